@@ -13,3 +13,6 @@ pub(crate) const UNCONFIRMED_LEADER_ANSWERS: u8 = 73;
 pub(crate) const UNFIT_LEADER_STAYS: u8 = 74;
 pub(crate) const STALLED_LEADER_STAYS: u8 = 75;
 pub(crate) const FIRST_SNAPSHOT_AWAITED: u8 = 81;
+pub(crate) const GIVEN_UP_NOT_TOLD: u8 = 82;
+pub(crate) const SILENCE_WAKES_NOBODY: u8 = 83;
+pub(crate) const NEW_RUN_NOT_NOTICED: u8 = 84;

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
-use kontiki_sim::{Order, Profile};
+use kontiki_sim::{GroupsProfile, Order, Profile};
 
 /// A run failed.
 const FAILED: u8 = 1;
@@ -90,8 +90,9 @@ pub fn run(args: &SimArgs) -> ExitCode {
         return worker::run();
     }
     if args.profiles {
+        let of_store = Profile::ALL.map(|profile| (profile.name(), profile.about()));
         let lines: String =
-            Profile::ALL.iter().map(|profile| format!("{:<12} {}\n", profile.name(), profile.about())).collect();
+            of_store.iter().chain(GroupsProfile::NAMES).map(|(name, about)| format!("{name:<12} {about}\n")).collect();
         return ending(crate::output::print(lines.as_bytes()).map(|()| true));
     }
     ending(match args.seed {

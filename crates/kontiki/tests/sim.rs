@@ -109,7 +109,8 @@ fn marks_that_are_not_reached_fail_where_they_are_required() {
 #[test]
 fn profiles_are_listed() {
     let out = held(&["--profiles"]);
-    for name in ["default", "calm", "network", "disk", "clocks", "membership", "crashes", "storm", "leaders"] {
+    for name in ["default", "calm", "network", "disk", "clocks", "membership", "crashes", "storm", "leaders", "groups"]
+    {
         assert!(out.lines().any(|line| line.split_whitespace().next() == Some(name)), "{out}");
     }
 }

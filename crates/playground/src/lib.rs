@@ -27,13 +27,11 @@
 mod answer;
 mod clients;
 mod command;
-mod desk;
 mod export;
 #[cfg(target_family = "wasm")]
 mod module;
 mod properties;
 mod recipe;
-mod registers;
 mod rules;
 mod run;
 mod story;
@@ -41,6 +39,8 @@ mod subject;
 mod view;
 mod why;
 mod words;
+
+use kontiki_sim::registers::{self, desk};
 
 pub use answer::Playground;
 pub use command::{Call, Command, CommandError, LinkKind, Request};

@@ -1,18 +1,15 @@
 //! The simulated program: an engine with a few groups of registers, on each member.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_engine::{Engine, GroupStart, Inbox};
-use kontiki_log::{Identity, Log};
-use kontiki_raft::{Attributes, Configuration, GroupId, NodeId};
-use kontiki_sim::{Birth, End, Process, Spawner, StartFailure, Subject, Violation, incarnation};
+use kontiki_engine::{Engine, Inbox};
+use kontiki_raft::{GroupId, NodeId};
+use kontiki_sim::{Birth, End, Process, Spawner, StartFailure, Subject, Violation};
 
 use crate::clients::{self, SharedClients, of};
-use crate::desk::{Desks, SharedDesk};
 use crate::recipe::{Recipe, Rule};
-use crate::registers::Registers;
+use crate::registers::{Registers, open_member};
 use crate::story::SharedStory;
 
 /// The registers and their clients.
@@ -32,37 +29,6 @@ impl Program {
         Program { seed, groups, compacts, clients, story, spawner: None }
     }
 
-    /// The first members. Their disks are known from the beginning, so that no entries of the log are needed for that.
-    fn founders(&self, birth: &Birth) -> Arc<Configuration> {
-        let mut founders = (*birth.founders).clone();
-        for member in founders.members() {
-            let incarnation = Some(incarnation(self.seed, member, 0));
-            founders.set_attributes(member, Attributes { incarnation, ..founders.attributes(member) });
-        }
-        Arc::new(founders)
-    }
-
-    fn begin_process(&self, birth: &Birth) -> Result<(Engine<Registers>, Desks), Box<dyn std::error::Error>> {
-        let identity = Identity { cluster_id: 1, member_id: birth.member.0 };
-        let (log, mut recovered) = Log::open(birth.disk.clone(), Path::new("/wal"), identity, birth.log)?;
-        let mut engine = Engine::new(birth.member, log, birth.settings, birth.clock.now());
-        let mut desks = Desks::new();
-        for group in self.groups() {
-            let desk = SharedDesk::default();
-            let registers = Registers::open(birth.disk.clone(), group, desk.clone(), self.compacts)?;
-            let start = GroupStart {
-                group,
-                configuration: self.founders(birth),
-                incarnation: Some(birth.incarnation),
-                seed: birth.entropy.draw(),
-                force_new_cluster: birth.force_new_cluster,
-            };
-            engine.add_group(start, recovered.remove(&group), registers)?;
-            desks.insert(group, desk);
-        }
-        Ok((engine, desks))
-    }
-
     fn now(&self) -> Duration {
         self.spawner.as_ref().map_or(Duration::ZERO, Spawner::now)
     }
@@ -77,11 +43,7 @@ impl Subject for Program {
 
     fn start(&mut self, birth: Birth) -> Result<Process<Registers>, StartFailure> {
         let member = birth.member;
-        let (engine, desks) = self.begin_process(&birth).map_err(|error| StartFailure {
-            member,
-            reason: error.to_string(),
-            damaged: false,
-        })?;
+        let (engine, desks) = open_member(&birth, self.seed, self.groups(), self.compacts, |registers| registers)?;
         let inbox = Arc::new(Inbox::default());
         of(&self.clients).open(member, inbox.clone(), desks);
         Ok(Process { engine, inbox, tasks: Vec::new(), waits_for_space: None, log_written: None })

@@ -48,6 +48,8 @@ pub mod etcd;
 mod executor;
 #[cfg(feature = "etcd")]
 mod lesson;
+#[cfg(feature = "etcd")]
+mod many;
 pub mod marks;
 mod observation;
 #[cfg(feature = "etcd")]
@@ -57,6 +59,7 @@ mod planted;
 mod quality;
 mod quorum;
 mod random;
+pub mod registers;
 #[cfg(feature = "etcd")]
 mod run;
 mod script;
@@ -89,7 +92,7 @@ pub use script::{
 #[cfg(feature = "etcd")]
 pub use shrink::shrink;
 pub use subject::{Birth, Process, StartFailure, Subject};
-pub use swarm::{Family, Plan, Profile, UnknownProfile};
+pub use swarm::{Family, GroupsProfile, Plan, Profile, UnknownProfile};
 pub use trace::{Fingerprint, Journal, Line, Trace};
 #[cfg(feature = "etcd")]
 pub use variety::VariedSeeds;

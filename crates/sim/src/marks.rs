@@ -14,11 +14,17 @@ use std::time::Duration;
 
 use crate::observation::{Checker, Observation, Violation};
 
-pub use names::{ALL, NOT_REQUIRED};
+pub use names::{ALL, ASLEEP, NOT_REQUIRED};
 
 /// The marks that a large number of runs must reach together, as in CI.
 pub fn required() -> impl Iterator<Item = &'static str> {
-    ALL.iter().map(|(name, _)| *name).filter(|name| NOT_REQUIRED.iter().all(|(other, _)| other != name))
+    let of_store = ALL.iter().map(|(name, _)| *name).filter(|name| !name.starts_with(ASLEEP));
+    of_store.filter(|name| NOT_REQUIRED.iter().all(|(other, _)| other != name))
+}
+
+/// The marks that a number of runs with many groups must reach together.
+pub fn required_of_groups() -> impl Iterator<Item = &'static str> {
+    ALL.iter().map(|(name, _)| *name).filter(|name| name.starts_with(ASLEEP))
 }
 
 /// How often each mark was reached.
@@ -88,7 +94,8 @@ mod tests {
     fn names_are_told_apart() {
         assert_eq!(ALL.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len(), ALL.len());
         let not_required = NOT_REQUIRED.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len();
-        assert_eq!(required().count() + not_required, ALL.len(), "whatever is not required is a mark");
+        let of_groups = required_of_groups().count();
+        assert_eq!(required().count() + of_groups + not_required, ALL.len(), "whatever is not required is a mark");
     }
 
     #[test]

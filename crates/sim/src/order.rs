@@ -6,6 +6,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::Cluster;
+use crate::marks::SharedMarks;
+use crate::subject::Subject;
 use crate::swarm::UnknownProfile;
 
 /// A run to make.
@@ -77,6 +80,22 @@ pub enum OrderError {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} at {:.3} s: {}", self.property, self.at.as_secs_f64(), self.what)
+    }
+}
+
+impl Report {
+    /// Takes over what a cluster has counted.
+    pub(crate) fn note<S: Subject>(&mut self, cluster: &Cluster<S>, calls: u64) {
+        self.time = cluster.now();
+        self.turns = cluster.turns();
+        self.calls = calls;
+        self.faults = cluster.counts().iter().map(|(kind, count)| (kind.to_owned(), count)).collect();
+        self.hash = cluster.trace().fingerprint().value();
+    }
+
+    /// Takes over the marks of a run.
+    pub(crate) fn note_marks(&mut self, marks: &SharedMarks) {
+        self.marks = marks.lock().reached().iter().map(|(name, count)| ((*name).to_owned(), *count)).collect();
     }
 }
 

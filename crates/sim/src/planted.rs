@@ -25,7 +25,7 @@ impl Planted {
 }
 
 /// The bugs that the simulator looks for with seeds, by number. Bug 60 is missing, because it concerns users, and
-/// simulated clients have none. The lessons look for those from 73 on.
+/// simulated clients have none. The lessons look for 73 to 81.
 pub const PLANTED: &[Planted] = &[
     Planted { number: 1, profile: "default", breaks: &[] },
     Planted { number: 2, profile: "default", breaks: &[] },
@@ -98,4 +98,7 @@ pub const PLANTED: &[Planted] = &[
     Planted { number: 70, profile: "default", breaks: &[] },
     Planted { number: 71, profile: "default", breaks: &[] },
     Planted { number: 72, profile: "leaders", breaks: &["leases"] },
+    Planted { number: 82, profile: "groups", breaks: &["liveness", "no wake-up is lost"] },
+    Planted { number: 83, profile: "groups", breaks: &["liveness", "no wake-up is lost"] },
+    Planted { number: 84, profile: "groups", breaks: &["liveness", "no wake-up is lost"] },
 ];

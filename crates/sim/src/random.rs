@@ -25,4 +25,5 @@ pub(crate) mod purpose {
     pub const PLAN: u64 = 5;
     pub const SCRIPT: u64 = 6;
     pub const INCARNATION: u64 = 7;
+    pub const CLIENTS: u64 = 8;
 }

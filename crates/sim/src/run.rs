@@ -12,6 +12,7 @@ use crate::checkers;
 use crate::cluster::Cluster;
 use crate::etcd::checks::{self, Limits};
 use crate::etcd::{EtcdSubject, History, LEASE_ERROR, Mix, Replay};
+use crate::many;
 use crate::marks::SharedMarks;
 use crate::observation::Violation;
 use crate::order::{Failure, Order, OrderError, Report};
@@ -19,7 +20,7 @@ use crate::quality::Quality;
 use crate::random::{purpose, stream};
 use crate::script::{Action, ClockFault, Script};
 use crate::subject::Subject;
-use crate::swarm::{Plan, Profile};
+use crate::swarm::{GroupsProfile, Plan, Profile};
 use crate::trace::Line;
 
 /// The trace is reported in steps of this virtual time.
@@ -60,8 +61,10 @@ pub fn script(order: &Order) -> Result<String, OrderError> {
 }
 
 fn plan(order: &Order) -> Result<Plan, OrderError> {
-    let profile = order.profile.parse::<Profile>()?;
-    let mut plan = Plan::draw(order.seed, profile);
+    let mut plan = match GroupsProfile::named(&order.profile) {
+        Some(profile) => Plan::draw_for_groups(order.seed, profile),
+        None => Plan::draw(order.seed, order.profile.parse()?),
+    };
     plan.settings.raft.check_quorum = true; // the store always needs it to renew leases safely
     if let Some(text) = &order.script {
         plan.script = text.parse::<Script>().map_err(|error| OrderError::Script(error.to_string()))?;
@@ -82,10 +85,15 @@ pub fn run(order: &Order, on_line: Option<&mut dyn FnMut(&Line)>) -> Result<Repo
     kontiki_store::planted::plant(order.planted);
     let mut plan = plan(order)?;
     plan.keep_trace = on_line.is_some();
+    let recovery = RECOVERY + election_timeout(&plan) * RECOVERY_ELECTIONS;
+    if let Some(profile) = GroupsProfile::named(&order.profile) {
+        let (report, outcome) = many::run(plan, profile, recovery, on_line);
+        let profile = order.profile.clone();
+        return Ok(Report { seed: order.seed, profile, failure: outcome.err().map(failure), ..report });
+    }
     let mix = if order.profile == Profile::Storm.name() { Mix::storm(order.seed) } else { Mix::drawn(order.seed) };
     let marks = SharedMarks::default();
     let subject = EtcdSubject::new(mix).tell_marks(marks.clone());
-    let recovery = RECOVERY + election_timeout(&plan) * RECOVERY_ELECTIONS;
     let mut run = Run { on_line, recovery, search_given_up: false };
     let mut report =
         Report { seed: order.seed, profile: order.profile.clone(), members: plan.founders, ..Report::default() };
@@ -97,19 +105,17 @@ pub fn run(order: &Order, on_line: Option<&mut dyn FnMut(&Line)>) -> Result<Repo
             cluster.tell_marks(marks.clone());
             let outcome = run.phases(&mut cluster);
             run.pass_lines(&mut cluster);
-            report.time = cluster.now();
-            report.turns = cluster.turns();
-            report.calls = cluster.subject().recorder().history().calls.len() as u64;
-            report.faults = cluster.counts().iter().map(|(kind, count)| (kind.to_owned(), count)).collect();
-            report.hash = cluster.trace().fingerprint().value();
+            report.note(&cluster, cluster.subject().recorder().history().calls.len() as u64);
             outcome
         }
     };
     report.search_given_up = run.search_given_up;
-    report.marks = marks.lock().reached().iter().map(|(name, count)| ((*name).to_owned(), *count)).collect();
-    report.failure =
-        outcome.err().map(|Violation { property, at, what }| Failure { property: property.to_owned(), at, what });
-    Ok(report)
+    report.note_marks(&marks);
+    Ok(Report { failure: outcome.err().map(failure), ..report })
+}
+
+fn failure(Violation { property, at, what }: Violation) -> Failure {
+    Failure { property: property.to_owned(), at, what }
 }
 
 struct Run<'a> {

@@ -1,5 +1,6 @@
 //! The subject of a simulation: a replicated state machine and its clients.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -101,6 +102,18 @@ pub trait Subject {
 
     /// True if all work has ended.
     fn is_idle(&self) -> bool {
+        true
+    }
+
+    /// The groups in which something has happened in the last turn of a member, if the subject knows. Otherwise the
+    /// cluster looks at all of them after each turn, which takes too long if there are thousands.
+    fn changed(&mut self, _at: Duration, _member: NodeId) -> Option<BTreeSet<GroupId>> {
+        None
+    }
+
+    /// Whether [`Cluster::out_of_service`](crate::Cluster::out_of_service) and
+    /// [`Cluster::leader_behind`](crate::Cluster::leader_behind) are needed. For thousands of groups they take too long.
+    fn needs_periods(&self) -> bool {
         true
     }
 

@@ -59,6 +59,10 @@ impl<T> Groups<T> {
         Some(&slot.group)
     }
 
+    pub fn sleeps(&self, id: GroupId) -> bool {
+        self.place(id).and_then(|place| self.slots[place.0 as usize].as_ref()).is_some_and(|slot| !slot.rest.awake)
+    }
+
     pub fn get_mut(&mut self, id: GroupId) -> Option<&mut T> {
         let place = self.place(id)?;
         self.at(place).map(|slot| &mut *slot.group)

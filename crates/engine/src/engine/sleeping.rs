@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_raft::{Input, NodeId};
+use kontiki_raft::{GroupId, Input, NodeId};
 
 use crate::engine::Engine;
 use crate::engine::groups::{Place, Slot};
@@ -43,6 +43,12 @@ impl<S: StateMachine> Engine<S> {
     #[must_use]
     pub fn awake(&self) -> usize {
         self.sleep.as_ref().map_or(self.groups.len(), |sleep| sleep.awake())
+    }
+
+    /// True if this replica gets no ticks now.
+    #[must_use]
+    pub fn sleeps(&self, group: GroupId) -> bool {
+        self.sleep.is_some() && self.groups.sleeps(group)
     }
 
     /// True if so many groups are awake that they cannot get all ticks.
@@ -209,7 +215,8 @@ impl<S: StateMachine> Engine<S> {
                 Change::Lost(process) | Change::Back(process) => {
                     let leads = group.node().leader() == Some(self.shared.id);
                     if leads && group.node().configuration().is_member(process) {
-                        let back = matches!(change, Change::Back(_)) && group.natural_leader(|_| false) == Some(process);
+                        let back =
+                            matches!(change, Change::Back(_)) && group.natural_leader(|_| false) == Some(process);
                         rest.hand_to = back.then_some(process);
                         self.wake(place);
                     }

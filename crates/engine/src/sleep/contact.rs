@@ -4,7 +4,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use kontiki_raft::NodeId;
+use kontiki_raft::planted::planted;
 
+use crate::bug;
 use crate::sleep::note::Note;
 use crate::sleep::{Change, Offer, Reign};
 
@@ -52,6 +54,9 @@ impl Contact {
 
     /// This process has given up a leadership on which the other one may rely.
     pub fn give_up(&mut self, reign: Reign) {
+        if planted(bug::GIVEN_UP_NOT_TOLD) {
+            return;
+        }
         self.given_up.push_back(reign);
         if self.given_up.len() > GIVEN_UP_MAX {
             // It has not answered for long. When it does, it should rely on nothing.
@@ -63,7 +68,7 @@ impl Contact {
 
     /// True if the process has just been silent for too long.
     pub fn pass_time(&mut self, now: Duration, timeout: Duration) -> bool {
-        let is_silent = now.saturating_sub(self.heard) >= timeout;
+        let is_silent = now.saturating_sub(self.heard) >= timeout && !planted(bug::SILENCE_WAKES_NOBODY);
         is_silent && !std::mem::replace(&mut self.away, true)
     }
 
@@ -83,7 +88,7 @@ impl Contact {
     /// Takes note of a beat. `boot` identifies this process. Of `note.given_up`, only what is new here remains.
     pub fn hear(&mut self, id: NodeId, boot: u64, note: &mut Note, now: Duration) -> Vec<Change> {
         let mut changes = Vec::new();
-        if self.boot.is_some_and(|known| known != note.boot) {
+        if self.boot.is_some_and(|known| known != note.boot) && !planted(bug::NEW_RUN_NOT_NOTICED) {
             // It has forgotten on whom it relied, and counts from the beginning.
             (self.away, self.received) = (true, 0);
             changes.push(Change::Lost(id));

@@ -6,7 +6,6 @@ use kontiki_raft::GroupId;
 
 use crate::finding::Finding;
 use crate::gaps::Gap;
-use crate::group::GroupLog;
 use crate::log::Log;
 use crate::read::scrub::{Cursor, Loss, ScrubDone, ScrubJob};
 
@@ -52,10 +51,9 @@ impl Log {
         let spans = match entries {
             Some(entries) => vec![entries],
             None => {
-                let spans = |(group, log): (&GroupId, &Box<GroupLog>)| {
-                    log.spans_in(sequence).into_iter().map(|gap| (*group, gap)).collect::<Vec<_>>()
-                };
-                let mut spans: Vec<(GroupId, Gap)> = self.groups.iter().flat_map(spans).collect();
+                let by_group = self.groups.iter().map(|(group, log)| (*group, log.spans_in(sequence)));
+                let mut spans: Vec<(GroupId, Gap)> =
+                    by_group.flat_map(|(group, spans)| spans.into_iter().map(move |gap| (group, gap))).collect();
                 spans.sort_unstable_by_key(|(group, gap)| (*group, gap.first));
                 spans
             }

@@ -15,7 +15,7 @@ use crate::quorum::is_quorum;
 
 const PROPERTY: &str = "leaders are elected by a quorum";
 
-/// Number of candidacies that are remembered. Older candidates can no longer be elected.
+/// Number of candidacies that are remembered for each group. Older candidates can no longer be elected.
 const CANDIDATURES: usize = 256;
 
 /// A candidate in a term.
@@ -36,8 +36,13 @@ struct Votes {
 
 impl ElectedByQuorum {
     fn of(&mut self, candidature: Candidature) -> &mut Votes {
-        if self.candidatures.len() >= CANDIDATURES {
-            self.candidatures.pop_first();
+        if !self.candidatures.contains_key(&candidature) {
+            let group = candidature.0;
+            let of_group = (group, Term(0), NodeId(0))..=(group, Term(u64::MAX), NodeId(u64::MAX));
+            let mut known = self.candidatures.range(of_group).map(|(candidature, _)| *candidature);
+            if let Some(oldest) = known.next().filter(|_| known.count() + 1 >= CANDIDATURES) {
+                self.candidatures.remove(&oldest);
+            }
         }
         self.candidatures.entry(candidature).or_default()
     }

@@ -125,7 +125,9 @@ impl<S: Subject> Cluster<S> {
         self.subject.groups().into_iter().all(|group| self.agrees(group, core))
     }
 
-    fn agrees(&self, group: GroupId, core: &[NodeId]) -> bool {
+    /// True if these members agree about a group.
+    #[must_use]
+    pub fn agrees(&self, group: GroupId, core: &[NodeId]) -> bool {
         let Some(leader) = self.leader(group) else { return false };
         let Some(node) = self.engine(leader).and_then(|engine| engine.node(group)) else { return false };
         let (term, last) = (node.term(), node.last_position());

@@ -90,7 +90,7 @@ pub(super) struct Running<M: StateMachine> {
     pub low_on_space: bool,
     pub log_written: Option<Box<dyn Fn(Duration) + Send>>,
     /// What the checkers know about its groups.
-    pub shadows: Vec<(GroupId, Shadow)>,
+    pub shadows: BTreeMap<GroupId, Shadow>,
 }
 
 /// The threads of a process that work on its disk.

@@ -3,6 +3,7 @@
 //! The operator knows the state of the whole cluster, but does only what the documentation allows. It never removes so
 //! many disks that acknowledged data is lost.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kontiki_engine::Event;
@@ -38,8 +39,8 @@ struct Order {
     what: MemberOrder,
     id: NodeId,
     since: Duration,
-    /// When the operator last asked for a change, and which leader.
-    asked: Option<(Duration, NodeId)>,
+    /// For each group, when the operator last asked for a change, and which leader.
+    asked: BTreeMap<GroupId, (Duration, NodeId)>,
     /// For a replacement: true if the member has been removed and has a new disk.
     renewed: bool,
 }
@@ -68,7 +69,7 @@ impl<S: Subject> Cluster<S> {
         let Some(id) = self.resolve(target) else { return };
         self.counts.add("member-order", 1);
         let since = self.now;
-        self.operator.orders.push(Order { what, id, since, asked: None, renewed: false });
+        self.operator.orders.push(Order { what, id, since, asked: BTreeMap::new(), renewed: false });
     }
 
     /// Cancels all orders.
@@ -104,14 +105,15 @@ impl<S: Subject> Cluster<S> {
         let (mut done, mut ready, mut busy) = (true, false, false);
         for group in self.subject.groups() {
             let Some((leader, configuration)) = self.settled_configuration(group) else { return Ok(false) };
-            match self.step_of(order, &configuration) {
+            match self.step_of(order, group, &configuration) {
                 Step::Done => {}
                 Step::Wait => done = false,
                 Step::Renew => ready = true,
                 Step::Ask(changes) => {
                     (done, busy) = (false, true);
-                    if order.asked.is_none_or(|(at, whom)| self.now - at > ASKS_AGAIN || whom != leader) {
-                        order.asked = Some((self.now, leader));
+                    let asked = order.asked.get(&group);
+                    if asked.is_none_or(|(at, whom)| self.now - *at > ASKS_AGAIN || *whom != leader) {
+                        order.asked.insert(group, (self.now, leader));
                         self.ask(leader, group, changes);
                     }
                 }
@@ -124,7 +126,7 @@ impl<S: Subject> Cluster<S> {
         Ok(done && !ready)
     }
 
-    fn step_of(&self, order: &Order, configuration: &Configuration) -> Step {
+    fn step_of(&self, order: &Order, group: GroupId, configuration: &Configuration) -> Step {
         let id = order.id;
         let (member, voter) = (configuration.is_member(id), configuration.is_voter(id));
         let learner = |promote| MemberChange::AddLearner { id, promote };
@@ -154,7 +156,7 @@ impl<S: Subject> Cluster<S> {
             MemberOrder::Replace(_) => ask(learner(self.can_vote(id, configuration))),
             MemberOrder::Swap(_) if voter => self.swap(id, configuration).map_or(Step::Done, Step::Ask),
             MemberOrder::Swap(_) => Step::Done,
-            MemberOrder::Prefer(_) if order.asked.is_some() || !member => Step::Done,
+            MemberOrder::Prefer(_) if order.asked.contains_key(&group) || !member => Step::Done,
             MemberOrder::Prefer(_) => {
                 let preferred = configuration.attributes(id).priority > Attributes::PRIORITY;
                 ask(MemberChange::SetPriority(id, if preferred { Attributes::PRIORITY } else { PREFERRED }))

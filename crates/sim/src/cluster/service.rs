@@ -55,7 +55,7 @@ impl<S: Subject> Cluster<S> {
     /// Checks whether groups are able to work, if a check is due.
     pub(super) fn check_service(&mut self) {
         let (before, now) = (self.service.looked, self.now);
-        if now < before + LOOKS_EVERY {
+        if now < before + LOOKS_EVERY || !self.subject.needs_periods() {
             return;
         }
         for group in self.subject.groups() {

@@ -108,13 +108,14 @@ impl<S: Subject> Cluster<S> {
         let member = &mut self.members[place];
         let Some(process) = &mut member.process else { return Ok(()) };
         let mut shadows = std::mem::take(&mut process.shadows);
-        let mut reported = Ok(());
-        for (group, shadow) in &mut shadows {
-            reported = self.report_group(place, *group, shadow);
-            if reported.is_err() {
-                break;
-            }
-        }
+        let id = member.id;
+        let reported = match self.subject.changed(self.now, id) {
+            None => shadows.iter_mut().try_for_each(|(group, shadow)| self.report_group(place, *group, shadow)),
+            Some(changed) => changed.into_iter().try_for_each(|group| match shadows.get_mut(&group) {
+                Some(shadow) => self.report_group(place, group, shadow),
+                None => Ok(()),
+            }),
+        };
         if let Some(process) = &mut self.members[place].process {
             process.shadows = shadows;
         }

@@ -85,6 +85,20 @@ pub const ALL: &[(&str, &str)] = &[
     ("disk stalled", "an operation of a disk took far too long"),
     ("disk stall handover", "a leader transferred its leadership because its disk hung"),
     ("group stopped", "a group stopped because data that it needs was lost on all members"),
+    // Sleeping groups.
+    ("asleep: whole process", "all groups of a process slept"),
+    ("asleep: process of leader ended", "the process ended that led sleeping groups"),
+    (
+        "asleep: processes of leaders ended together",
+        "two processes that led sleeping groups ended soon after each other",
+    ),
+    ("asleep: process of leader back at once", "such a process started again before the others missed it"),
+    ("asleep: leader replaced", "a group that slept elected another leader, because its leader's process had ended"),
+    ("asleep: leadership lost", "a member lost the leadership of a sleeping group, but its process was alive"),
+    ("asleep: disk of leader hangs", "the disk of a process hung that led sleeping groups"),
+    ("asleep: leader cut off one way", "a process that led sleeping groups could send to another one, but not hear it"),
+    ("asleep: membership changed", "the membership of a sleeping group changed"),
+    ("asleep: without a member", "a group went to sleep while the process of another member was down"),
     // The store.
     ("read after restart", "a client read at a member that had just started again"),
     ("former leader asked", "a client renewed a lease at a leader that did not know of its successor"),
@@ -93,6 +107,9 @@ pub const ALL: &[(&str, &str)] = &[
     ("many leases", "a client got more leases than a leader ends or loads in one turn"),
     ("contents compared", "two members were compared after the same entry: everything that clients can see"),
 ];
+
+/// Marks with this prefix are required of the seeds of the profile `groups`, and of no others.
+pub const ASLEEP: &str = "asleep: ";
 
 /// Marks that the seeds of the default profile need not reach, with the reason.
 pub const NOT_REQUIRED: &[(&str, &str)] = &[

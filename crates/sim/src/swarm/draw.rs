@@ -7,7 +7,7 @@ use kontiki_log::Options;
 use kontiki_raft::Settings as RaftSettings;
 use kontiki_world::Random;
 
-use super::{Plan, Profile, faults};
+use super::{GroupsProfile, Plan, Profile, faults};
 use crate::quality::{Pace, Quality};
 use crate::random::{purpose, stream};
 use crate::script::Script;
@@ -52,21 +52,7 @@ impl Plan {
         // With fewer than three members, no data may be damaged or lost.
         let sizes: &[u64] =
             if profile == Profile::Crashes { &[1, 1, 2, 3, 3, 3, 4, 5, 5, 7] } else { &[3, 3, 3, 3, 4, 5, 5, 5, 6, 7] };
-        let founders = dice.pick(sizes).unwrap_or(3);
-        let spares = if dice.percent(50) { dice.between(1, 2) } else { 0 };
-        let mut plan = Plan {
-            seed,
-            founders,
-            spares,
-            settings: settings(&mut dice),
-            log: log_options(&mut dice),
-            network: network(&mut dice),
-            disk: disk(&mut dice),
-            damageable: minority(&mut dice, founders),
-            duration: Duration::from_secs(dice.any_size(30, 300)),
-            script: Script::default(),
-            keep_trace: false,
-        };
+        let mut plan = Plan::without_faults(seed, sizes, &mut dice);
         let rest = dice.between(0, 99);
         if profile == Profile::Storm || rest < 15 {
             raise_limits(&mut plan);
@@ -75,6 +61,35 @@ impl Plan {
         }
         plan.script = faults::script(&plan, profile);
         plan
+    }
+
+    /// The plan of a seed for a cluster with many groups.
+    #[must_use]
+    pub fn draw_for_groups(seed: u64, profile: GroupsProfile) -> Plan {
+        let mut random = stream(seed, purpose::PLAN, Profile::ALL.len() as u64);
+        let mut dice = Dice(&mut random);
+        let mut plan = Plan::without_faults(seed, if profile.faults { &[3, 3, 3, 4, 5] } else { &[3] }, &mut dice);
+        share_among_groups(&mut plan, &mut dice);
+        plan.script = faults::script_of(&plan, profile.families(), false, None); // groups with a lease do not sleep
+        plan
+    }
+
+    fn without_faults(seed: u64, sizes: &[u64], dice: &mut Dice<'_>) -> Plan {
+        let founders = dice.pick(sizes).unwrap_or(3);
+        let spares = if dice.percent(50) { dice.between(1, 2) } else { 0 };
+        Plan {
+            seed,
+            founders,
+            spares,
+            settings: settings(dice),
+            log: log_options(dice),
+            network: network(dice),
+            disk: disk(dice),
+            damageable: minority(dice, founders),
+            duration: Duration::from_secs(dice.any_size(30, 300)),
+            script: Script::default(),
+            keep_trace: false,
+        }
     }
 }
 
@@ -93,6 +108,20 @@ fn raise_limits(plan: &mut Plan) {
     plan.settings.snapshot_window = 8;
     let (least, more) = &mut plan.disk.background_us;
     (*least, *more) = ((*least).min(1_000), (*more).min(8_000));
+}
+
+/// Settings for a process with many groups. All of them share one log and one thread for checkpoints, so these must not be
+/// much slower than real ones, and timeouts must not be shorter than the time in which all groups have had a turn.
+fn share_among_groups(plan: &mut Plan, dice: &mut Dice<'_>) {
+    let heartbeat = dice.between(5, 15) as u32;
+    plan.duration = Duration::from_secs(dice.between(30, 90));
+    plan.settings.tick = Duration::from_millis(dice.between(10, 20));
+    plan.settings.raft.heartbeat_interval_ticks = heartbeat;
+    plan.settings.raft.election_timeout_ticks = heartbeat * dice.between(5, 10) as u32;
+    plan.settings.checkpoint_bytes = plan.settings.checkpoint_bytes.max(16 << 10);
+    plan.settings.unsaved_bytes_max = plan.settings.checkpoint_bytes * 4;
+    plan.disk = Pace { log_us: (20, dice.any_size(20, 2_000) as u32), background_us: (20, 200) };
+    plan.log.segment_bytes = plan.log.segment_bytes.max(64 << 10);
 }
 
 /// Lets members apply entries long after they have received them, because they often wait for checkpoints. The log keeps

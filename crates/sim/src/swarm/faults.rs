@@ -15,12 +15,17 @@ const QUIET: Duration = Duration::from_secs(3);
 
 /// The script of a plan.
 pub(super) fn script(plan: &Plan, profile: Profile) -> Script {
+    let families: Vec<_> = profile.families().collect();
+    script_of(plan, &families, profile == Profile::Storm, read_lease(plan, profile))
+}
+
+/// A script with faults of these families: of `all` of them, or of those that the seed chooses.
+pub(super) fn script_of(plan: &Plan, families: &[(Family, u64)], all: bool, lease: Option<u32>) -> Script {
     let mut script = Script::default();
-    let lease = read_lease(plan, profile);
-    for (family, gap) in profile.families() {
+    for &(family, gap) in families {
         let mut random = stream(plan.seed, purpose::SCRIPT, family as u64);
         let mut dice = Dice(&mut random);
-        let on = matches!(profile, Profile::Storm) || dice.percent(60);
+        let on = all || dice.percent(60);
         let gap_ms = gap * dice.between(300, 2_000);
         // Reads by a lease are not safe if clocks jump or machines sleep.
         if !on || (lease.is_some() && is_about_time(family)) {
@@ -34,7 +39,7 @@ pub(super) fn script(plan: &Plan, profile: Profile) -> Script {
     }
     // A learner is there from the beginning in some runs, so that other faults find one.
     if plan.spares > 0
-        && profile.families().any(|(family, _)| family == Family::Membership)
+        && families.iter().any(|(family, _)| *family == Family::Membership)
         && plan.seed.is_multiple_of(2)
     {
         script.add(QUIET / 2, Action::Members(MemberOrder::AddLearner(Target::Member(plan.founders + plan.spares))));

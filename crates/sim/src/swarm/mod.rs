@@ -5,6 +5,7 @@
 
 mod draw;
 mod faults;
+mod groups;
 mod profile;
 
 use std::time::Duration;
@@ -14,6 +15,7 @@ use kontiki_engine::Settings;
 use crate::quality::{Pace, Quality};
 use crate::script::Script;
 
+pub use groups::GroupsProfile;
 pub use profile::{Family, Profile, UnknownProfile};
 
 /// Everything about a run except its subject.

@@ -163,7 +163,8 @@ impl FromStr for Profile {
 /// There is no such profile.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "no profile is called `{0}`; there are default, calm, network, disk, clocks, membership, crashes, storm and leaders"
+    "no profile is called `{0}`; there are default, calm, network, disk, clocks, membership, crashes, storm, leaders, \
+     groups and idle-groups"
 )]
 pub struct UnknownProfile(String);
 

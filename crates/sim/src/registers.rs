@@ -1,4 +1,8 @@
-//! The replicated state machine: keys with values, small enough to be seen as a whole.
+//! A small replicated state machine for simulations: keys with values, in any number of groups.
+
+pub mod desk;
+mod process;
+pub mod steps;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,7 +17,10 @@ use kontiki_engine::{
 use kontiki_raft::{Configuration, Exclusion, GroupId, Index, Leadership, LogPosition, ReadId, SnapshotMeta, Term};
 use kontiki_world::{Disk, OpenMode};
 
-use crate::desk::{Outcome, SharedDesk, at};
+use self::desk::{Outcome, SharedDesk, at};
+use self::steps::Steps;
+
+pub use process::open_member;
 
 /// An applied entry counts as this many bytes, so that a checkpoint begins after a number of entries.
 pub const ENTRY_BYTES: u64 = 1_000;
@@ -64,7 +71,9 @@ fn text(bytes: &mut &[u8]) -> Option<String> {
 /// The keys with their values at a position in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct State {
+    /// The position and the configuration there.
     pub meta: SnapshotMeta,
+    /// All keys.
     pub values: BTreeMap<String, String>,
 }
 
@@ -107,8 +116,10 @@ fn sum(bytes: &[u8]) -> u64 {
 /// The copy of a group's state on one member.
 #[derive(Debug)]
 pub struct Registers {
+    group: GroupId,
     disk: Arc<dyn Disk>,
     file: PathBuf,
+    /// Everything that was applied so far.
     pub state: State,
     saved: State,
     /// Entries that were applied since the last checkpoint began.
@@ -117,14 +128,16 @@ pub struct Registers {
     lost: bool,
     received: Vec<u8>,
     desk: SharedDesk,
+    steps: Option<Steps>,
 }
 
-fn failed(error: std::io::Error) -> MachineError {
-    MachineError { group: 1, reason: format!("the state: {error}"), damaged: false }
+/// Makes an error of the state machine from one of the disk.
+fn failed(group: GroupId) -> impl Fn(std::io::Error) -> MachineError {
+    move |error| MachineError { group: group.0, reason: format!("the state: {error}"), damaged: false }
 }
 
-fn damaged() -> MachineError {
-    MachineError { group: 1, reason: "the state is damaged".to_owned(), damaged: true }
+fn damaged(group: GroupId) -> MachineError {
+    MachineError { group: group.0, reason: "the state is damaged".to_owned(), damaged: true }
 }
 
 fn save(disk: &dyn Disk, path: &Path, state: &State) -> std::io::Result<()> {
@@ -137,14 +150,15 @@ fn save(disk: &dyn Disk, path: &Path, state: &State) -> std::io::Result<()> {
     disk.sync_dir(Path::new(DIR))
 }
 
-fn load(disk: &dyn Disk, path: &Path) -> Result<State, MachineError> {
-    if !disk.exists(path).map_err(failed)? {
+fn load(group: GroupId, disk: &dyn Disk, path: &Path) -> Result<State, MachineError> {
+    let failed = failed(group);
+    if !disk.exists(path).map_err(&failed)? {
         return Ok(State::default());
     }
-    let file = disk.open(path, OpenMode::Existing).map_err(failed)?;
-    let mut bytes = vec![0; file.len().map_err(failed)? as usize];
-    file.read_exact_at(&mut bytes, 0).map_err(failed)?;
-    State::decode(&bytes).ok_or_else(damaged)
+    let file = disk.open(path, OpenMode::Existing).map_err(&failed)?;
+    let mut bytes = vec![0; file.len().map_err(&failed)? as usize];
+    file.read_exact_at(&mut bytes, 0).map_err(&failed)?;
+    State::decode(&bytes).ok_or_else(|| damaged(group))
 }
 
 impl Registers {
@@ -158,15 +172,23 @@ impl Registers {
         desk: SharedDesk,
         compacts: bool,
     ) -> Result<Registers, MachineError> {
-        disk.create_dir_all(Path::new(DIR)).map_err(failed)?;
+        disk.create_dir_all(Path::new(DIR)).map_err(failed(group))?;
         let file = Path::new(DIR).join(format!("group{}", group.0));
-        let (saved, lost) = match load(&*disk, &file) {
+        let (saved, lost) = match load(group, &*disk, &file) {
             Ok(state) => (state, false),
             Err(error) if error.damaged => (State::default(), true),
             Err(error) => return Err(error),
         };
         let state = saved.clone();
-        Ok(Registers { disk, file, state, saved, unsaved: 0, compacts, lost, received: Vec::new(), desk })
+        let received = Vec::new();
+        Ok(Registers { group, disk, file, state, saved, unsaved: 0, compacts, lost, received, desk, steps: None })
+    }
+
+    /// Reports every step of the replica from now on.
+    #[must_use]
+    pub fn count_steps(mut self, steps: Steps) -> Registers {
+        self.steps = Some(steps);
+        self
     }
 }
 
@@ -207,8 +229,8 @@ impl StateMachine for Registers {
         self.unsaved = 0;
         let mut state = self.state.clone();
         state.meta = SnapshotMeta { position: at, configuration: Arc::clone(configuration) };
-        let (disk, file) = (self.disk.clone(), self.file.clone());
-        Some(Box::new(move || save(&*disk, &file, &state).map(|()| state).map_err(failed)))
+        let (group, disk, file) = (self.group, self.disk.clone(), self.file.clone());
+        Some(Box::new(move || save(&*disk, &file, &state).map(|()| state).map_err(failed(group))))
     }
 
     fn finish_checkpoint(&mut self, done: State) -> Result<(), MachineError> {
@@ -218,7 +240,7 @@ impl StateMachine for Registers {
     }
 
     fn snapshot(&mut self) -> Result<(SnapshotMeta, Box<dyn SnapshotSource>), MachineError> {
-        load(&*self.disk, &self.file)?;
+        load(self.group, &*self.disk, &self.file)?;
         Ok((self.saved.meta.clone(), Box::new(Parts(self.saved.encode()))))
     }
 
@@ -227,9 +249,10 @@ impl StateMachine for Registers {
     }
 
     fn lose_state(&mut self) -> Result<(), MachineError> {
-        if self.disk.exists(&self.file).map_err(failed)? {
-            self.disk.remove(&self.file).map_err(failed)?;
-            self.disk.sync_dir(Path::new(DIR)).map_err(failed)?;
+        let failed = failed(self.group);
+        if self.disk.exists(&self.file).map_err(&failed)? {
+            self.disk.remove(&self.file).map_err(&failed)?;
+            self.disk.sync_dir(Path::new(DIR)).map_err(&failed)?;
         }
         (self.state, self.saved, self.unsaved, self.lost) = (State::default(), State::default(), 0, true);
         Ok(())
@@ -254,8 +277,8 @@ impl StateMachine for Registers {
     }
 
     fn install(&mut self, _meta: &SnapshotMeta) -> Result<(), MachineError> {
-        let state = State::decode(&std::mem::take(&mut self.received)).ok_or_else(damaged)?;
-        save(&*self.disk, &self.file, &state).map_err(failed)?;
+        let state = State::decode(&std::mem::take(&mut self.received)).ok_or_else(|| damaged(self.group))?;
+        save(&*self.disk, &self.file, &state).map_err(failed(self.group))?;
         (self.saved, self.state, self.unsaved, self.lost) = (state.clone(), state, 0, false);
         Ok(())
     }
@@ -309,10 +332,21 @@ impl StateMachine for Registers {
     fn excluded(&mut self, _exclusion: Exclusion) {}
 
     fn tick(&mut self, _now: Duration, _leading: bool) -> Vec<Bytes> {
+        if let Some(steps) = &self.steps {
+            steps.tick(self.group);
+        }
         Vec::new()
     }
 
-    fn observe(&mut self, _progress: Progress) {}
+    fn may_sleep(&self) -> bool {
+        true
+    }
+
+    fn observe(&mut self, _progress: Progress) {
+        if let Some(steps) = &self.steps {
+            steps.turn(self.group);
+        }
+    }
 }
 
 struct Parts(Bytes);
