@@ -101,4 +101,6 @@ pub const PLANTED: &[Planted] = &[
     Planted { number: 82, profile: "groups", breaks: &["liveness", "no wake-up is lost"] },
     Planted { number: 83, profile: "groups", breaks: &["liveness", "no wake-up is lost"] },
     Planted { number: 84, profile: "groups", breaks: &["liveness", "no wake-up is lost"] },
+    Planted { number: 85, profile: "default", breaks: &["Silent connections are closed"] },
+    Planted { number: 86, profile: "default", breaks: &["Silent connections are closed"] },
 ];

@@ -92,6 +92,7 @@ mod error;
 mod frame;
 #[cfg(unix)]
 mod handshake;
+mod keepalive;
 #[cfg(unix)]
 mod link;
 #[cfg(unix)]
@@ -120,6 +121,7 @@ pub use codec::{FRAME_BYTES_MAX, HEADER_BYTES, decode, encode, split_frame};
 pub use connect::{Dialer, Exchange};
 pub use error::FrameError;
 pub use frame::{Class, Frame, Held, REFUSED_HEAD_BYTES};
+pub use keepalive::{Keepalive, KeepaliveStep};
 #[cfg(unix)]
 pub use listener::Listener;
 #[cfg(unix)]

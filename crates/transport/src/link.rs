@@ -12,6 +12,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use crate::frame::{Class, Frame};
+use crate::keepalive::{Keepalive, KeepaliveStep};
 use crate::pending::{NotTaken, Pending};
 use crate::report::lock;
 use crate::statistics::Counters;
@@ -46,11 +47,7 @@ struct Connection {
     /// The boot number of the peer's process.
     boot: u64,
     since: Instant,
-    /// A ping was sent and not answered yet.
-    ping_open: bool,
-    /// Total number of bytes written, now and when progress was last checked, if it was.
-    written: u64,
-    written_before: Option<u64>,
+    keepalive: Keepalive,
     /// Dropped with the connection, which ends the connection's task.
     _cut: oneshot::Sender<()>,
 }
@@ -124,15 +121,8 @@ impl Link {
         let (cut, ended) = oneshot::channel();
         let mut queue = lock(&self.queue);
         queue.pending.clear();
-        queue.connection = Some(Connection {
-            stream,
-            boot,
-            since: Instant::now(),
-            ping_open: false,
-            written: 0,
-            written_before: None,
-            _cut: cut,
-        });
+        queue.connection =
+            Some(Connection { stream, boot, since: Instant::now(), keepalive: Keepalive::default(), _cut: cut });
         ended
     }
 
@@ -174,32 +164,24 @@ impl Link {
         lock(&self.queue).flush(WRITE_BYTES_MAX, counters)
     }
 
-    /// Sends a ping, unless other traffic shows that the connection works. Returns false if the peer does not respond:
-    /// for a whole interval there was no answer, and no byte of the queue could be sent.
+    /// Sends a ping, unless other traffic shows that the connection works. Returns false if the peer does not respond.
     pub(crate) fn ping(&self, stamp: u64) -> bool {
         let mut guard = lock(&self.queue);
         let queue = &mut *guard;
         let Some(connection) = &mut queue.connection else { return true };
-        if connection.ping_open {
-            return false;
+        let step = connection.keepalive.check(!queue.pending.is_empty());
+        if step == KeepaliveStep::Ping {
+            queue.pending.push_ping(stamp);
+            drop(guard);
+            self.wake.notify_one();
         }
-        // A ping after a long queue would measure the queue, so on a busy connection the written bytes are checked
-        // instead.
-        if !queue.pending.is_empty() {
-            let before = connection.written_before.replace(connection.written);
-            return before != Some(connection.written);
-        }
-        connection.ping_open = true;
-        queue.pending.push_ping(stamp);
-        drop(guard);
-        self.wake.notify_one();
-        true
+        step != KeepaliveStep::Close
     }
 
     /// The last ping was answered.
     pub(crate) fn ping_answered(&self) {
         if let Some(connection) = &mut lock(&self.queue).connection {
-            connection.ping_open = false;
+            connection.keepalive.answered();
         }
     }
 }
@@ -213,7 +195,7 @@ impl Queue {
         match self.pending.write_with(bytes_max, |slices| connection.stream.try_write_vectored(slices)) {
             Ok(0) => Err(ErrorKind::WriteZero.into()),
             Ok(written) => {
-                connection.written += written as u64;
+                connection.keepalive.written(written as u64);
                 counters.bytes_sent.add(written as u64);
                 Ok(match self.pending.is_empty() {
                     false => Flushed::Part,

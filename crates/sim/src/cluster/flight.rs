@@ -37,6 +37,7 @@ impl<S: Subject> Cluster<S> {
         let mut bytes = BytesMut::with_capacity(256);
         encode(&frame, &mut bytes);
         let bytes = bytes.freeze();
+        self.sockets.sent(from, to, bytes.len());
         let delivery = self.network.delivery(self.now, from, to, &frame);
         self.fold_frame(from, to, &bytes, delivery);
         let Delivery { at: Some(at), again, parked, damaged } = delivery else {

@@ -16,6 +16,7 @@ mod operator;
 mod rot;
 mod service;
 mod shadow;
+mod silence;
 mod turn;
 mod view;
 mod work;
@@ -33,6 +34,7 @@ use self::member::{DiskThread, Health, Member};
 use self::network::Network;
 use self::operator::Operator;
 use self::service::Service;
+use self::silence::Sockets;
 use self::turn::TurnOutput;
 use crate::clock::MemberClock;
 use crate::executor::{Executor, Spawner};
@@ -80,6 +82,7 @@ pub struct Cluster<S: Subject> {
     next_line: usize,
     members: Vec<Member<S::Machine>>,
     network: Network,
+    sockets: Sockets,
     /// Random numbers for everything except members and links.
     random: Random,
     checkers: Vec<Box<dyn Checker>>,
@@ -140,6 +143,7 @@ impl<S: Subject> Cluster<S> {
             rounds: 0,
             turns: 0,
             service: Service::default(),
+            sockets: Sockets::default(),
             simple_ends: false,
         };
         for place in 0..cluster.plan.founders as usize {
@@ -251,7 +255,7 @@ impl<S: Subject> Cluster<S> {
             }
         }
         self.check_service();
-        Ok(())
+        self.check_connections()
     }
 
     fn handle(&mut self, event: Scheduled) -> Result<(), Violation> {

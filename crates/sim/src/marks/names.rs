@@ -73,6 +73,8 @@ pub const ALL: &[(&str, &str)] = &[
     // Processes and disks.
     ("restarted", "a process started again with the data on its disk"),
     ("wiped", "a member lost its disk"),
+    ("silent peer: ping", "a connection was closed because a ping was not answered"),
+    ("silent peer: queue", "a busy connection was closed because its peer took no more bytes"),
     ("vanished", "a process ended without a word, and the others noticed it only when the next one connected"),
     ("leader crashed", "the process of a leader ended"),
     ("tail lost", "a log was shorter after a crash than before"),
