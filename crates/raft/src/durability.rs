@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 
+use crate::pack::pack_fields;
 use crate::planted::{bug, planted};
 use crate::rare::{Empty, Rare};
 use crate::types::{Index, Ticket};
@@ -138,6 +139,10 @@ impl Durability {
         self.index = index;
     }
 }
+
+pack_fields!(Durability { issued, durable, hard_state, appends, index });
+pack_fields!(Appends { queue });
+pack_fields!(Appended { ticket, last });
 
 #[cfg(test)]
 mod tests {

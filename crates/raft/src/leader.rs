@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use crate::pack::pack_fields;
 use crate::progress::Progress;
 use crate::types::{Index, NodeId, ReadId};
 
@@ -161,6 +162,26 @@ pub(crate) struct Transfer {
     /// The target has been told to start an election.
     pub(crate) told: bool,
 }
+
+pack_fields!(Leader {
+    peers,
+    clock,
+    heartbeat_elapsed,
+    round,
+    reads,
+    transfer,
+    last_transfer_at,
+    departing,
+    rounds,
+    uncommitted,
+    uncommitted_bytes,
+    committed_in_own_term,
+    needs_flush
+});
+pack_fields!(Reads { fresh, unconfirmed });
+pack_fields!(UnconfirmedRead { id, asked_by, index, round });
+pack_fields!(HeartbeatRounds { first, sent, void });
+pack_fields!(Transfer { target, ticks_left, told });
 
 #[cfg(test)]
 mod tests {

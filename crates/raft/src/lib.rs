@@ -203,6 +203,7 @@ mod leader;
 mod log_view;
 mod membership;
 mod node;
+mod packed_node;
 mod progress;
 mod role;
 mod timer;
@@ -226,6 +227,7 @@ mod transitions;
 
 // Helpers.
 mod invariants;
+mod pack;
 pub mod planted;
 mod quorum;
 mod random;
@@ -236,6 +238,7 @@ pub use decision::{Decision, Ignored, Quiet, StepDown, VoteRefusal};
 pub use interface::*;
 pub use message::*;
 pub use node::Node;
+pub use packed_node::PackedNode;
 pub use status::*;
 pub use types::*;
 

@@ -2,6 +2,7 @@
 //!
 //! Terms never fall along a log. So a log of millions of entries from a few leaders is described by a few runs.
 
+use crate::pack::pack_fields;
 use crate::planted::{bug, planted};
 use crate::types::{Index, LogPosition, Term, TermRun, TermRuns};
 
@@ -197,6 +198,8 @@ pub(crate) fn clip_runs(runs: &[TermRun], first: Index, last: Index) -> TermRuns
     }
     clipped
 }
+
+pack_fields!(LogView { compacted, runs, last });
 
 #[cfg(test)]
 mod tests {

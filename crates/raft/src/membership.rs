@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::configuration::{Configuration, Placed};
 use crate::message::Configurations;
+use crate::pack::pack_fields;
 use crate::rare::{Empty, Rare};
 use crate::types::Index;
 
@@ -130,6 +131,9 @@ impl Membership {
         self.later = Rare::default();
     }
 }
+
+pack_fields!(Membership { base, later });
+pack_fields!(Later { list });
 
 #[cfg(test)]
 mod tests {

@@ -15,6 +15,7 @@
 use std::collections::VecDeque;
 
 use crate::interface::Settings;
+use crate::pack::{Pack, Packer, Unpacker, pack_fields};
 use crate::planted::{bug, planted};
 use crate::types::{Incarnation, Index, NodeId};
 
@@ -335,6 +336,49 @@ impl Window {
     fn clear(&mut self) {
         self.messages.clear();
         self.bytes = 0;
+    }
+}
+
+pack_fields!(Progress {
+    id,
+    session,
+    incarnation,
+    match_index,
+    next_index,
+    pace,
+    window,
+    waiting_since,
+    last_contact,
+    round,
+    commit_sent,
+    promised_since,
+    catch_up
+});
+pack_fields!(CatchUp { target, began, short });
+pack_fields!(Probe { prev, at });
+pack_fields!(Window { messages, bytes });
+
+impl Pack for Pace {
+    fn pack(&self, out: &mut Packer) {
+        match self {
+            Pace::Probe(probe) => {
+                0_u32.pack(out);
+                probe.pack(out);
+            }
+            Pace::Snapshot { since } => {
+                1_u32.pack(out);
+                since.pack(out);
+            }
+            Pace::Replicate => 2_u32.pack(out),
+        }
+    }
+
+    fn unpack(from: &mut Unpacker<'_>) -> Pace {
+        match u32::unpack(from) {
+            0 => Pace::Probe(Pack::unpack(from)),
+            1 => Pace::Snapshot { since: Pack::unpack(from) },
+            _ => Pace::Replicate,
+        }
     }
 }
 

@@ -1,5 +1,7 @@
 //! Random numbers from a seed. The same seed gives the same election timeouts, so that every run can be repeated.
 
+use crate::pack::pack_fields;
+
 /// A SplitMix64 generator. Its state has eight bytes. It is good enough for timers, but not for secrets.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Random(u64);
@@ -27,6 +29,8 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 }
+
+pack_fields!(Random { 0 });
 
 #[cfg(test)]
 mod tests {

@@ -2,6 +2,7 @@
 
 use crate::interface::RoleKind;
 use crate::leader::Leader;
+use crate::pack::{Pack, Packer, Unpacker, pack_fields};
 use crate::types::{Index, LogPosition, NodeId};
 
 /// A role, with the data that only this role has.
@@ -74,6 +75,42 @@ impl Role {
             Role::PreCandidate(_) => RoleKind::PreCandidate,
             Role::Candidate(_) => RoleKind::Candidate,
             Role::Leader(_) => RoleKind::Leader,
+        }
+    }
+}
+
+pack_fields!(Follower { verified, acknowledged, heartbeat_commit, session, reply_due });
+pack_fields!(Votes { 0 });
+pack_fields!(Vote { voter, granted, last });
+
+impl Pack for Role {
+    fn pack(&self, out: &mut Packer) {
+        match self {
+            Role::Follower(follower) => {
+                0_u32.pack(out);
+                follower.pack(out);
+            }
+            Role::PreCandidate(votes) => {
+                1_u32.pack(out);
+                votes.pack(out);
+            }
+            Role::Candidate(votes) => {
+                2_u32.pack(out);
+                votes.pack(out);
+            }
+            Role::Leader(leader) => {
+                3_u32.pack(out);
+                leader.pack(out);
+            }
+        }
+    }
+
+    fn unpack(from: &mut Unpacker<'_>) -> Role {
+        match u32::unpack(from) {
+            0 => Role::Follower(Pack::unpack(from)),
+            1 => Role::PreCandidate(Pack::unpack(from)),
+            2 => Role::Candidate(Pack::unpack(from)),
+            _ => Role::Leader(Box::new(Pack::unpack(from))),
         }
     }
 }

@@ -20,6 +20,7 @@
 //! votes arrives before A's at one of the others. For that, A's disk or its messages must be slower by more than *L*.
 
 use crate::interface::{RoleKind, Settings};
+use crate::pack::pack_fields;
 use crate::planted::{bug, planted};
 use crate::random::Random;
 use crate::types::NodeId;
@@ -63,6 +64,8 @@ impl ElectionTimer {
         self.timeout.saturating_sub(self.elapsed)
     }
 }
+
+pack_fields!(ElectionTimer { elapsed, timeout, random });
 
 #[cfg(test)]
 mod tests {

@@ -44,6 +44,11 @@ fn walk(plan: &Plan, planted: bool) -> Result<Seen, Failure> {
             actions.push(action.clone());
             walk.perform(&action);
         }
+        // The replicas are in all kinds of states now.
+        for node in walk.cluster.members.values().filter_map(|member| member.node.as_ref()) {
+            let packed = node.pack();
+            assert_eq!((&packed.unpack(), packed.configuration()), (node, node.configuration()));
+        }
         walk.calm();
         walk.cluster.seen
     }));

@@ -110,6 +110,19 @@ fn trio() -> (Trio, Arc<Configuration>) {
 }
 
 #[test]
+fn a_packed_replica_is_much_smaller() {
+    let (mut trio, _) = trio();
+    trio.elect();
+    trio.commit(100, 3);
+    for (node, bytes_max) in trio.nodes.iter().zip([150, 80, 80]) {
+        let packed = node.pack();
+        let copied = allocation_counter::measure(|| drop(std::hint::black_box(packed.clone())));
+        assert!(copied.bytes_total <= bytes_max, "{:?}: {} bytes", node.role(), copied.bytes_total);
+        assert_eq!(packed.unpack(), *node);
+    }
+}
+
+#[test]
 fn an_idle_follower_weighs_at_most_256_bytes() {
     assert!(size_of::<Node>() <= 256, "{}", size_of::<Node>());
     let (mut trio, configuration) = trio();
