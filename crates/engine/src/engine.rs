@@ -8,12 +8,13 @@
 //! The engine has no thread, socket or clock. [`crate::Runtime`] runs it with real ones, and a test can run a whole
 //! cluster in one thread.
 
-pub(crate) mod groups;
+mod elections;
+mod groups;
 mod repair;
 mod sleeping;
 pub(crate) mod start;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,10 +26,10 @@ use kontiki_transport::{Frame, Received};
 use crate::disk::room::Room;
 use crate::disk::scrubbing::Scrubbing;
 use crate::disk::stall::Stall;
-use crate::engine::groups::{Groups, Place};
+use crate::engine::groups::Groups;
 use crate::error::EngineError;
 use crate::event::Event;
-use crate::group::{Group, Release};
+use crate::group::{Group, Packed, Release};
 use crate::held::Held;
 use crate::machine::StateMachine;
 use crate::mending::Mending;
@@ -38,6 +39,7 @@ use crate::requests::proposals::Proposals;
 use crate::settings::Settings;
 use crate::shared::{Configurations, Shared};
 use crate::sleep::{PROCESS, Sleep};
+use crate::table::Place;
 use crate::transfer::{PartAck, ReceivedPart};
 
 /// If a group's oldest entry is more than this many segments back, the group must make a checkpoint.
@@ -60,7 +62,7 @@ const MESSAGES_MAX: usize = 4_096;
 /// All groups of a process.
 pub struct Engine<S: StateMachine> {
     shared: Shared,
-    groups: Groups<Group<S>>,
+    groups: Groups<S>,
     /// Damaged replicas, which have no core. A group is never in both maps.
     mending: BTreeMap<GroupId, Mending<S>>,
     scrubbing: Scrubbing,
@@ -76,8 +78,6 @@ pub struct Engine<S: StateMachine> {
     sleep: Option<Box<Sleep>>,
     /// Number of ticks, for groups that do not get all of them.
     ticks: u32,
-    /// If many groups have no leader, their elections begin at this time. By then, leaders that are alive were heard.
-    first_election: Duration,
 }
 
 impl<S: StateMachine> std::fmt::Debug for Engine<S> {
@@ -104,6 +104,7 @@ impl<S: StateMachine> Engine<S> {
             stall: Stall::default(),
             room: Room::default(),
             transfers: Arc::default(),
+            away: BTreeSet::new(),
             configurations: Configurations::default(),
         };
         Engine {
@@ -118,14 +119,13 @@ impl<S: StateMachine> Engine<S> {
             last_tick: now,
             sleep: None,
             ticks: 0,
-            first_election: now,
         }
     }
 
     /// The Raft core of a group, for tests and status pages. `None` while the replica is damaged.
     #[must_use]
     pub fn node(&self, group: GroupId) -> Option<&Node> {
-        self.groups.get(group).map(|group| group.node())
+        self.groups.node(group)
     }
 
     /// Decisions of a group's core since the last call. They are recorded from the first call on and kept until the
@@ -138,28 +138,27 @@ impl<S: StateMachine> Engine<S> {
     #[must_use]
     pub fn machine(&self, group: GroupId) -> Option<&S> {
         let mending = || self.mending.get(&group).map(|mending| &mending.replica.machine);
-        self.groups.get(group).map(|group| group.machine()).or_else(mending)
+        self.groups.machine(group).or_else(mending)
     }
 
     /// The state machine of a group.
     pub fn machine_mut(&mut self, group: GroupId) -> Option<&mut S> {
-        match self.groups.get_mut(group) {
-            Some(group) => Some(group.machine_mut()),
-            None => self.mending.get_mut(&group).map(|mending| &mut mending.replica.machine),
-        }
+        self.groups
+            .machine_mut(group)
+            .or_else(|| self.mending.get_mut(&group).map(|mending| &mut mending.replica.machine))
     }
 
     /// How much a replica keeps in memory. `None` while it is damaged.
     #[must_use]
     pub fn held(&self, group: GroupId) -> Option<Held> {
-        self.groups.get(group).map(|group| group.held())
+        self.groups.held(group)
     }
 
     /// The newest membership of a group that this replica knows.
     #[must_use]
     pub fn membership(&self, group: GroupId) -> Option<&Arc<Configuration>> {
         let mending = || self.mending.get(&group).map(Mending::members);
-        self.groups.get(group).map(|group| group.members()).or_else(mending)
+        self.groups.members(group).or_else(mending)
     }
 
     /// True if the replica is damaged, and does not take part in its group until it is repaired.
@@ -195,7 +194,10 @@ impl<S: StateMachine> Engine<S> {
     /// When the next turn is due without new events.
     #[must_use]
     pub fn next_tick(&self) -> Duration {
-        self.last_tick + self.shared.settings.tick
+        let next = self.last_tick + self.shared.settings.tick;
+        // While all groups sleep, only beats are due. The ticks in between are counted in the next turn.
+        let idle = self.sleep.as_ref().filter(|_| self.mending.is_empty() && self.pinning.is_empty());
+        idle.and_then(|sleep| sleep.idle_until()).map_or(next, |until| until.max(next))
     }
 
     /// Runs one turn. Returns true if work is left, so that the next turn should follow at once.
@@ -214,6 +216,7 @@ impl<S: StateMachine> Engine<S> {
         self.check_disk(now)?;
         self.shared.room.observe(self.shared.log.space());
         self.continue_mending(outbox)?;
+        self.start_elections()?;
         let touched = std::mem::take(&mut self.touched);
         for place in &touched {
             if let Some(slot) = self.groups.at(*place) {
@@ -228,7 +231,7 @@ impl<S: StateMachine> Engine<S> {
             }
             let Some(slot) = self.groups.at(*place) else { continue };
             if let Some(job) = slot.group.begin_checkpoint(&self.shared) {
-                outbox.checkpoint(slot.id, job);
+                outbox.checkpoint(slot.group.id(), job);
             }
             self.settle(*place);
         }
@@ -263,14 +266,18 @@ impl<S: StateMachine> Engine<S> {
     fn gathers(&self) -> bool {
         let staged = self.shared.log.staged_alone();
         let few = staged.filter(|staged| staged.entries < GATHERED_ENTRIES && staged.bytes < GATHERED_BYTES);
-        few.and_then(|staged| self.groups.get(staged.group)).is_some_and(|group| group.awaits_followers())
+        few.is_some_and(|staged| self.groups.awaits_followers(staged.group))
     }
 
     /// Checks whether the present write of the log takes too long.
     fn check_disk(&mut self, now: Duration) -> Result<(), EngineError> {
         let election_timeout = self.shared.election_timeout();
         if let Some(input) = self.shared.stall.pass_time(now, election_timeout) {
-            self.call_all(|group, shared| group.disk_hangs(shared, input.clone()))?;
+            let own = self.shared.id;
+            self.call_all(
+                |packed| packed.leader == Some(own),
+                |group, shared| group.disk_hangs(shared, input.clone()),
+            )?;
         }
         Ok(())
     }
@@ -331,10 +338,10 @@ impl<S: StateMachine> Engine<S> {
             self.last_tick = now - tick;
             if self.sleep.is_none() {
                 tracing::warn!(?pause, "the process was paused; this member steps down in the groups that it leads");
-                return self.call_all(|group, shared| group.input(shared, Input::Paused));
+                return self.call_unpacked(|group, shared| group.input(shared, Input::Paused));
             }
         }
-        if pause > tick * self.doubt_ticks() { self.call_all(Group::doubt_clock) } else { Ok(()) }
+        if pause > tick * self.doubt_ticks() { self.call_unpacked(Group::doubt_clock) } else { Ok(()) }
     }
 
     /// The longest pause after which this member still leads. The others wait for an election timeout after the last
@@ -424,10 +431,15 @@ impl<S: StateMachine> Engine<S> {
     fn receive(&mut self, news: Received, proposals: &mut BTreeMap<GroupId, Proposals>) -> Result<(), EngineError> {
         match news {
             Received::Frame { from, frame } => self.receive_frame(from, frame, proposals),
-            Received::Suspect(peer) => self.call_all(|group, shared| group.suspect(shared, peer)),
+            Received::Suspect(peer) => {
+                self.call_all(|packed| packed.leader == Some(peer), |group, shared| group.suspect(shared, peer))
+            }
             Received::Connected(peer) => {
                 self.mending.values_mut().for_each(|mending| mending.connected(&self.shared, peer));
-                self.call_all(|group, shared| group.connected(shared, peer))
+                if let Some(sleep) = &mut self.sleep {
+                    sleep.elections.connected(peer);
+                }
+                self.call_unpacked(|group, shared| group.connected(shared, peer))
             }
             Received::Refused { .. } => Ok(()), // handled by the owner of the transport
         }
@@ -489,7 +501,6 @@ impl<S: StateMachine> Engine<S> {
         mut payloads: Vec<Bytes>,
         proposals: &mut BTreeMap<GroupId, Proposals>,
     ) -> Result<(), EngineError> {
-        let leads = self.node(group).is_some_and(|node| node.leader() == Some(self.shared.id));
         self.with(group, |group, shared| {
             let before = payloads.len();
             payloads.retain(|payload| group.accepts(payload));
@@ -497,7 +508,7 @@ impl<S: StateMachine> Engine<S> {
                 let dropped = before - payloads.len();
                 tracing::warn!(%from, dropped, "dropped forwarded proposals that this version cannot read");
             }
-            if leads {
+            if group.node().leader() == Some(shared.id) {
                 proposals.entry(group.id()).or_default().extend(from, payloads);
                 return Ok(());
             }
@@ -530,16 +541,26 @@ impl<S: StateMachine> Engine<S> {
         }
     }
 
-    /// Calls all groups. The turn continues with them; if groups may sleep, only with those in which something happens.
+    /// Calls all groups about something that does not matter to packed ones.
+    fn call_unpacked(
+        &mut self,
+        call: impl FnMut(&mut Group<S>, &mut Shared) -> Result<(), EngineError>,
+    ) -> Result<(), EngineError> {
+        self.call_all(|_| false, call)
+    }
+
+    /// Calls all groups, but packed ones only if it `matters` to them. The turn continues with them; if groups may
+    /// sleep, only with those in which something happens.
     fn call_all(
         &mut self,
+        matters: impl Fn(&Packed<S>) -> bool,
         mut call: impl FnMut(&mut Group<S>, &mut Shared) -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
         let all = self.sleep.is_none();
-        for place in self.groups.all_places() {
+        for place in self.groups.places(matters) {
             let stirred = self.call_at(place, |group, shared| {
                 call(group, shared)?;
-                Ok(all || group.has_stirred())
+                Ok(all || group.has_stirred() || group.node().suspects_leader())
             })?;
             if stirred == Some(true) {
                 self.touch(place);
@@ -571,7 +592,7 @@ impl<S: StateMachine> Engine<S> {
         match call(&mut slot.group, &mut self.shared) {
             Ok(done) => Ok(Some(done)),
             Err(error) => {
-                let (id, damage) = (slot.id, error.damage().ok_or(error)?);
+                let (id, damage) = (slot.group.id(), error.damage().ok_or(error)?);
                 self.begin_mending(id, damage)?;
                 Ok(None)
             }

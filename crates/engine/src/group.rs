@@ -9,6 +9,7 @@ mod checkpoints;
 mod damage;
 mod entries;
 mod gathering;
+mod packed;
 mod proposing;
 mod resting;
 mod snapshots;
@@ -38,6 +39,7 @@ use crate::transfer::{Incoming, Wanted};
 
 pub(crate) use self::checkpoints::Release;
 pub(crate) use self::damage::Retired;
+pub(crate) use self::packed::Packed;
 pub(crate) use self::resting::Need;
 
 /// One replica with its core.
@@ -69,6 +71,8 @@ pub(crate) struct Group<S: StateMachine> {
     reliance: Reliance,
     /// The core has returned effects since [`Group::has_stirred`] was called.
     stirred: bool,
+    /// Neither term nor leader has changed since the core started.
+    just_started: bool,
 }
 
 impl<S: StateMachine> Group<S> {
@@ -92,6 +96,7 @@ impl<S: StateMachine> Group<S> {
             unsaved: None,
             reliance: Reliance::None,
             stirred: true,
+            just_started: true,
             replica,
         }
     }
@@ -332,6 +337,7 @@ impl<S: StateMachine> Group<S> {
             Effect::InstallSnapshot(meta) => self.install(shared, &meta)?,
             Effect::LeadershipChanged(leadership) => {
                 self.reads.leadership_changed();
+                self.just_started = false;
                 self.suspected = self.suspected.filter(|suspect| leadership.leader == Some(*suspect));
                 self.replica.machine.leadership(shared.now, leadership)?;
                 if leadership.role != RoleKind::Leader {
@@ -399,7 +405,8 @@ impl<S: StateMachine> Group<S> {
         self.step(shared, Input::Applied(self.replica.applied.index), NO_PAYLOADS)
     }
 
-    fn report_progress(&mut self, shared: &Shared) {
+    /// Tells the state machine how far this replica is.
+    pub fn report_progress(&mut self, shared: &Shared) {
         let low_space = self.is_low_on_space(shared);
         self.replica.machine.observe(Progress {
             term: self.node.term(),

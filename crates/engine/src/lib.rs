@@ -141,6 +141,7 @@ mod runtime;
 mod settings;
 mod shared;
 mod sleep;
+mod table;
 mod transfer;
 
 pub use engine::Engine;

@@ -76,6 +76,11 @@ impl<S: StateMachine> Replica<S> {
         }
     }
 
+    /// True while another thread writes something for this replica.
+    pub fn awaits_disk(&self) -> bool {
+        self.checkpointing.is_some() || self.abandoned > 0
+    }
+
     /// Removes a damaged state, and ignores a checkpoint of it that is being written.
     pub fn lose_state(&mut self) -> Result<(), EngineError> {
         self.machine.lose_state()?;

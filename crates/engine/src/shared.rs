@@ -1,6 +1,6 @@
 //! Data that all groups of an engine use during a turn.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +31,8 @@ pub(crate) struct Shared {
     pub room: Room,
     /// Each snapshot that is being sent holds a copy.
     pub transfers: Arc<()>,
+    /// The processes that are silent, if groups may sleep. The clock of a sleeping core stands still, so it cannot tell.
+    pub away: BTreeSet<NodeId>,
     /// Configurations that many groups have.
     pub configurations: Configurations,
 }

@@ -11,7 +11,6 @@
 //! - **The leader's process ends, or is silent for an election timeout.** Its followers wake, and elect another leader.
 //!   No beat is sent while the log's disk hangs.
 //! - **A follower's process is silent.** The group continues to sleep if the others are a quorum. When the process
-//!   returns, the leader wakes and brings the follower up to date.
 //!   returns, the leader wakes and brings the follower up to date. Then the returned process gets its share of the
 //!   leaderships.
 //! - **The leader no longer leads, but its process is alive.** Nobody would notice, so the process says so in its beats
@@ -20,24 +19,29 @@
 //! None of this decides what is committed. If a group sleeps too long, it only lacks a leader for that time.
 
 mod contact;
+pub(crate) mod elections;
 mod note;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_raft::{GroupId, Index, NodeId, Term};
 use kontiki_transport::Frame;
 
-use crate::engine::groups::Place;
 use crate::shared::Shared;
+use crate::table::Place;
 use contact::Contact;
+use elections::Elections;
 use note::Note;
 
 /// Notes between processes are calls to this group. Its number is reserved.
 pub(crate) const PROCESS: GroupId = GroupId(u64::MAX);
+
+/// If more groups are awake, they do not look for leaders independently of each other.
+pub(crate) const FEW_GROUPS: usize = 1_000;
 
 /// Beats in an election timeout.
 const BEATS: u32 = 6;
@@ -79,14 +83,16 @@ pub(crate) enum Reliance {
 pub(crate) struct Rest {
     /// True if the group needs ticks, so that it is in the [round](Sleep::round).
     pub awake: bool,
-    /// True if something has happened in it since it was last visited.
-    pub busy: bool,
+    /// When something last happened in it.
+    pub stirred: Duration,
     /// Number of the last tick that it got, or that it did not need.
     pub ticked: u32,
     /// The process that should lead this group again, because it is back.
     pub hand_to: Option<NodeId>,
-    /// Ticks that it did not get while another process was to find a leader.
-    pub waited: u32,
+    /// A process that is back, and has not heard from this leader yet.
+    pub greets: Option<NodeId>,
+    /// The term for which it waits in [`Elections`].
+    pub vacant: Option<Term>,
     /// Set while nothing happens in a group whose leader is here.
     pub settling: Option<Box<Settling>>,
 }
@@ -98,16 +104,16 @@ pub(crate) struct Settling {
     /// When the followers were last asked whether they rely on this process.
     asked: Option<Duration>,
     last: Index,
-    agreed: BTreeSet<NodeId>,
+    agreed: Vec<NodeId>,
 }
 
 impl Settling {
-    /// Nothing is under way in a group that this process leads, and `last` is its last entry.
-    pub fn note(settling: &mut Option<Box<Settling>>, last: Index, now: Duration) -> &mut Settling {
+    /// Nothing has been under way `since` then in a group that this process leads, and `last` is its last entry.
+    pub fn note(settling: &mut Option<Box<Settling>>, last: Index, since: Duration) -> &mut Settling {
         if settling.as_ref().is_some_and(|settling| settling.last != last) {
             *settling = None;
         }
-        settling.get_or_insert_with(|| Box::new(Settling { since: now, asked: None, last, agreed: BTreeSet::new() }))
+        settling.get_or_insert_with(|| Box::new(Settling { since, asked: None, last, agreed: Vec::new() }))
     }
 
     /// True if that has been so for `quiet`, and all of `others` rely on this process. The group can then sleep.
@@ -123,8 +129,8 @@ impl Settling {
 
     /// A follower relies on this process.
     pub fn agree(&mut self, from: NodeId, last: Index) {
-        if self.last == last {
-            self.agreed.insert(from);
+        if self.last == last && !self.agreed.contains(&from) {
+            self.agreed.push(from);
         }
     }
 }
@@ -149,6 +155,7 @@ pub(crate) struct Sleep {
     pub round: VecDeque<Place>,
     /// Those of them that stand for election. They get every tick.
     pub candidates: VecDeque<Place>,
+    pub elections: Elections,
     contacts: BTreeMap<NodeId, Contact>,
     next_beat: Duration,
     /// How long this process has listened to others. It does not count the time in which it was paused, or in which it
@@ -165,6 +172,7 @@ impl Sleep {
             quiet,
             round: VecDeque::new(),
             candidates: VecDeque::new(),
+            elections: Elections::default(),
             contacts: BTreeMap::new(),
             next_beat: now,
             listened: Duration::ZERO,
@@ -185,11 +193,16 @@ impl Sleep {
         self.round.len() + self.candidates.len()
     }
 
+    /// The time of the next beat, if nothing else is due before.
+    pub fn idle_until(&self) -> Option<Duration> {
+        (self.awake() == 0 && self.elections.is_empty()).then_some(self.next_beat)
+    }
+
     /// A turn begins. `is_behind` means that messages have waited since the last one.
     pub fn listen(&mut self, now: Duration, is_behind: bool, timeout: Duration) {
         let passed = now.saturating_sub(std::mem::replace(&mut self.turned, now));
         if !is_behind {
-            self.listened += passed.min(timeout / BEATS);
+            self.listened += passed.min(2 * timeout / BEATS);
         }
     }
 
@@ -243,6 +256,9 @@ impl Sleep {
             .iter_mut()
             .filter_map(|(id, contact)| contact.pass_time(self.listened, timeout).then_some(*id));
         let lost = silent.map(Change::Lost).collect();
+        if self.round.is_empty() {
+            self.round.shrink_to(FEW_GROUPS);
+        }
         if now >= self.next_beat && !shared.stall.hangs() {
             self.next_beat = now + timeout / BEATS;
             for (id, contact) in &mut self.contacts {

@@ -141,3 +141,18 @@ fn no_group_oversleeps_whatever_happens() {
         assert_eq!(awake(&cluster), [0, 0, 0], "seed {seed}");
     }
 }
+
+#[test]
+fn more_than_a_thousand_groups_take_turns_to_elect() {
+    const MANY: u64 = 1_500;
+    let led =
+        |cluster: &Cluster, id| (1..=MANY).filter(|group| cluster.leader(GroupId(*group)) == Some(NodeId(id))).count();
+    let mut cluster = Cluster::new(5, 3, MANY, Settings::default());
+    cluster.let_groups_sleep();
+    cluster.run(5 * SECOND);
+    assert_eq!(awake(&cluster), [0, 0, 0]);
+    assert!((1..=3).all(|id| (490..=510).contains(&led(&cluster, id))), "each member leads its share");
+    cluster.crash(NodeId(1));
+    cluster.run(2 * SECOND);
+    assert_eq!(led(&cluster, 2) + led(&cluster, 3), MANY as usize);
+}

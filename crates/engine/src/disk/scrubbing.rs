@@ -18,27 +18,22 @@ const PAUSE_MIN: Duration = Duration::from_millis(500);
 /// Longest pause, so that a small amount of data is read more than once a day.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// What to read next.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Turn {
-    Log,
-    /// The state of the first group after this one that can be scrubbed.
-    State(Option<GroupId>),
-}
-
 /// The schedule of an engine's scrub.
 #[derive(Debug)]
 pub struct Scrubbing {
     due: Duration,
     running: bool,
-    turn: Turn,
+    /// True if the last part was one of the log.
+    state_is_next: bool,
+    /// The group whose state was read last.
+    last_group: Option<GroupId>,
 }
 
 impl Scrubbing {
     /// The first part begins after a short pause.
     #[must_use]
     pub fn new(now: Duration) -> Scrubbing {
-        Scrubbing { due: now + PAUSE_MIN, running: false, turn: Turn::Log }
+        Scrubbing { due: now + PAUSE_MIN, running: false, state_is_next: false, last_group: None }
     }
 
     /// True if the next part should begin.
@@ -56,34 +51,38 @@ impl Scrubbing {
         bytes_max: u64,
         state: impl FnOnce(Option<GroupId>) -> Option<(GroupId, ScrubStateJob)>,
     ) -> Option<Scrub> {
-        let of_state = match self.turn {
-            Turn::Log => None,
-            Turn::State(after) => state(after),
-        };
+        let of_state = if self.state_is_next { state(self.last_group) } else { None };
+        self.state_is_next = of_state.is_none();
         let job = match of_state {
             Some((group, job)) => {
-                self.turn = Turn::State(Some(group));
+                self.last_group = Some(group);
                 Some(Scrub::State(group, job))
             }
-            None => {
-                self.turn = Turn::State(None);
-                log.start_scrub(bytes_max).map(Scrub::Log)
-            }
+            None => log.start_scrub(bytes_max).map(Scrub::Log),
         };
         self.running = job.is_some();
         self.due = now + PAUSE_MIN;
         job
     }
 
-    /// Takes note of the end of a part, which took `took` of CPU time. `log_bytes` is the size of the log.
-    pub fn ended(&mut self, now: Duration, settings: &Settings, done: &Scrubbed, took: Duration, log_bytes: u64) {
+    /// Takes note of the end of a part, which took `took` of CPU time. `log_bytes` is the size of the log. The states
+    /// of all `groups` share the time of a round.
+    pub fn ended(
+        &mut self,
+        now: Duration,
+        settings: &Settings,
+        done: &Scrubbed,
+        took: Duration,
+        log_bytes: u64,
+        groups: usize,
+    ) {
         self.running = false;
         let (bytes, total) = match done {
             Scrubbed::Log(done) => (done.bytes(), log_bytes),
             Scrubbed::State(_, Ok(done)) => (done.bytes, done.total),
             Scrubbed::State(_, Err(_)) => (0, 0),
         };
-        self.due = now + pause(settings, took, bytes, total);
+        self.due = now + pause(settings, took, bytes, total.saturating_mul(groups.max(1) as u64));
     }
 }
 

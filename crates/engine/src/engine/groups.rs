@@ -1,119 +1,213 @@
-//! The table of all groups of a process. There can be 100,000 of them, so finding one must not take long, and a turn
-//! must not look at those in which nothing happens.
+//! All replicas of a process that have a core. Those that have slept for a while are packed. Whoever needs to change
+//! one gets it unpacked, and need not know this.
 
-use std::collections::HashMap;
+use std::collections::VecDeque;
+use std::sync::Arc;
 
-use foldhash::fast::FixedState;
-use kontiki_raft::GroupId;
+use kontiki_raft::{Configuration, GroupId, Node};
 
+use crate::group::{Group, Packed};
+use crate::held::Held;
+use crate::machine::StateMachine;
+use crate::shared::Shared;
 use crate::sleep::Rest;
+use crate::table::{Place, Table};
 
-/// Where a group is in the table. It stays there until it is removed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place(u32);
+/// Limit for the groups that are packed in a tick, so that it does not take long.
+const PACKED_MAX: usize = 4_000;
 
 /// A group and what the engine notes about it.
-#[derive(Debug)]
-pub(crate) struct Slot<T> {
-    pub id: GroupId,
-    /// Boxed, so that adding a group does not move the others.
-    pub group: Box<T>,
+pub(crate) struct Slot<S: StateMachine> {
+    pub group: Group<S>,
     /// True if the group is in the list of those that this turn has to serve.
     pub touched: bool,
+    /// True if it is in the list of those that may be packed.
+    idle: bool,
     pub rest: Rest,
 }
 
+impl<S: StateMachine> Slot<S> {
+    fn new(group: Group<S>) -> Box<Slot<S>> {
+        Box::new(Slot { group, touched: false, idle: false, rest: Rest::default() })
+    }
+}
+
+enum Form<S: StateMachine> {
+    Unpacked(Box<Slot<S>>),
+    Packed(Box<Packed<S>>),
+}
+
+impl<S: StateMachine> Form<S> {
+    fn unpack(self) -> Box<Slot<S>> {
+        match self {
+            Form::Unpacked(slot) => slot,
+            Form::Packed(packed) => Slot::new(packed.unpack()),
+        }
+    }
+
+    fn machine(&mut self) -> (GroupId, &mut S) {
+        match self {
+            Form::Unpacked(slot) => (slot.group.id(), slot.group.machine_mut()),
+            Form::Packed(packed) => (packed.id, &mut packed.machine),
+        }
+    }
+}
+
 /// All groups with a core.
-#[derive(Debug)]
-pub(crate) struct Groups<T> {
-    places: HashMap<GroupId, Place, FixedState>,
-    slots: Vec<Option<Slot<T>>>,
-    free: Vec<Place>,
+pub(crate) struct Groups<S: StateMachine> {
+    table: Table<Form<S>>,
+    /// Groups that sleep and are not packed, with the tick at which this was noted.
+    idle: VecDeque<(Place, u32)>,
+    tick: u32,
 }
 
-impl<T> Default for Groups<T> {
-    fn default() -> Groups<T> {
-        Groups { places: HashMap::default(), slots: Vec::new(), free: Vec::new() }
+impl<S: StateMachine> Default for Groups<S> {
+    fn default() -> Groups<S> {
+        Groups { table: Table::default(), idle: VecDeque::new(), tick: 0 }
     }
 }
 
-impl<T> Groups<T> {
+impl<S: StateMachine> Groups<S> {
     pub fn len(&self) -> usize {
-        self.places.len()
-    }
-
-    pub fn contains(&self, id: GroupId) -> bool {
-        self.places.contains_key(&id)
+        self.table.len()
     }
 
     pub fn place(&self, id: GroupId) -> Option<Place> {
-        self.places.get(&id).copied()
+        self.table.place(id)
     }
 
-    pub fn at(&mut self, place: Place) -> Option<&mut Slot<T>> {
-        self.slots.get_mut(place.0 as usize)?.as_mut()
+    /// Adds a group that is not there yet.
+    pub fn insert(&mut self, group: Group<S>) -> Place {
+        self.table.insert(group.id(), Form::Unpacked(Slot::new(group)))
     }
 
-    pub fn get(&self, id: GroupId) -> Option<&T> {
-        let slot = self.slots.get(self.place(id)?.0 as usize)?.as_ref()?;
-        Some(&slot.group)
+    pub fn remove(&mut self, id: GroupId) -> Option<Group<S>> {
+        self.table.remove(id).map(|form| form.unpack().group)
     }
 
-    pub fn sleeps(&self, id: GroupId) -> bool {
-        self.place(id).and_then(|place| self.slots[place.0 as usize].as_ref()).is_some_and(|slot| !slot.rest.awake)
+    /// The group at this place. If it was packed, it is packed again later, unless it wakes.
+    pub fn at(&mut self, place: Place) -> Option<&mut Slot<S>> {
+        if self.packed(place).is_some() {
+            self.unpack(place);
+        }
+        self.unpacked(place)
     }
 
-    pub fn get_mut(&mut self, id: GroupId) -> Option<&mut T> {
-        let place = self.place(id)?;
-        self.at(place).map(|slot| &mut *slot.group)
+    pub fn get_mut(&mut self, id: GroupId) -> Option<&mut Group<S>> {
+        self.at(self.place(id)?).map(|slot| &mut slot.group)
     }
 
-    /// Adds a group that is not in the table.
-    pub fn insert(&mut self, id: GroupId, group: T) -> Place {
-        let slot = Slot { id, group: Box::new(group), touched: false, rest: Rest::default() };
-        let place = self.free.pop().unwrap_or_else(|| {
-            self.slots.push(None);
-            Place(u32::try_from(self.slots.len() - 1).expect("fewer than 2^32 groups"))
-        });
-        self.slots[place.0 as usize] = Some(slot);
-        self.places.insert(id, place);
-        place
+    #[cold]
+    fn unpack(&mut self, place: Place) {
+        self.table.convert(place, |form| Form::Unpacked(form.unpack()));
+        self.pack_later(place);
     }
 
-    pub fn remove(&mut self, id: GroupId) -> Option<Slot<T>> {
-        let place = self.places.remove(&id)?;
-        self.free.push(place);
-        self.slots[place.0 as usize].take()
+    /// The group at this place, unless it is packed.
+    pub fn unpacked(&mut self, place: Place) -> Option<&mut Slot<S>> {
+        match self.table.get_mut(place)? {
+            Form::Unpacked(slot) => Some(slot),
+            Form::Packed(_) => None,
+        }
     }
 
-    /// All places that have ever been used. Some of them can be empty.
-    pub fn all_places(&self) -> impl Iterator<Item = Place> + use<T> {
-        (0..self.slots.len()).map(|place| Place(place as u32))
+    /// The group at this place, if it is packed.
+    pub fn packed(&self, place: Place) -> Option<&Packed<S>> {
+        match self.table.get(place)? {
+            Form::Unpacked(_) => None,
+            Form::Packed(packed) => Some(packed),
+        }
     }
 
-    /// All groups, from the one after this group on.
-    pub fn after(&mut self, id: Option<GroupId>) -> impl Iterator<Item = &mut Slot<T>> {
-        let first = id.and_then(|id| self.place(id)).map_or(0, |place| place.0 as usize + 1);
-        self.slots.iter_mut().skip(first).flatten()
+    /// The places of all groups that are not packed, and of the packed ones for which something matters.
+    pub fn places(&self, matters: impl Fn(&Packed<S>) -> bool) -> Vec<Place> {
+        self.table.find(|form| match form {
+            Form::Unpacked(_) => true,
+            Form::Packed(packed) => matters(packed),
+        })
+    }
+
+    /// A group sleeps. It is not packed at once, because one that was used lately is often used again.
+    pub fn pack_later(&mut self, place: Place) {
+        if self.unpacked(place).is_some_and(|slot| !std::mem::replace(&mut slot.idle, true)) {
+            self.idle.push_back((place, self.tick));
+        }
+    }
+
+    /// Packs groups that have slept for an election timeout. `tick` is the number of the present tick.
+    pub fn pack_idle(&mut self, shared: &mut Shared, tick: u32) {
+        self.tick = tick;
+        let patience = shared.raft.election_timeout_ticks;
+        let is_old = |since: u32| tick.wrapping_sub(since) >= patience;
+        for _ in 0..PACKED_MAX {
+            let Some(&(place, _)) = self.idle.front().filter(|(_, since)| is_old(*since)) else { break };
+            self.idle.pop_front();
+            let Some(slot) = self.unpacked(place) else { continue };
+            slot.idle = false;
+            if is_old(slot.rest.ticked) {
+                self.pack(shared, place);
+            } else {
+                self.pack_later(place);
+            }
+        }
+        if self.idle.is_empty() {
+            self.idle = VecDeque::new();
+        }
+    }
+
+    /// Packs a group if it sleeps and nothing waits in it.
+    pub fn pack(&mut self, shared: &mut Shared, place: Place) {
+        if self.unpacked(place).is_some_and(|slot| !slot.rest.awake && !slot.touched && slot.group.can_pack()) {
+            self.table.convert(place, |form| Form::Packed(Box::new(form.unpack().group.pack(shared))));
+        }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// What can be seen of a group without unpacking it.
+impl<S: StateMachine> Groups<S> {
+    fn view<'g, T>(
+        &'g self,
+        id: GroupId,
+        unpacked: impl FnOnce(&'g Slot<S>) -> T,
+        packed: impl FnOnce(&'g Packed<S>) -> T,
+    ) -> Option<T> {
+        Some(match self.table.get(self.place(id)?)? {
+            Form::Unpacked(slot) => unpacked(slot),
+            Form::Packed(group) => packed(group),
+        })
+    }
 
-    #[test]
-    fn a_group_stays_at_its_place_while_others_come_and_go() {
-        let mut groups = Groups::default();
-        let places: Vec<Place> = (1..=4).map(|id| groups.insert(GroupId(id), id * 10)).collect();
-        assert_eq!(groups.remove(GroupId(2)).map(|slot| *slot.group), Some(20));
-        assert!(groups.remove(GroupId(2)).is_none() && groups.at(places[1]).is_none());
-        assert_eq!((groups.len(), groups.get(GroupId(3))), (3, Some(&30)));
-        assert_eq!(groups.at(places[3]).map(|slot| slot.id), Some(GroupId(4)));
-        assert_eq!(groups.insert(GroupId(9), 90), places[1], "the free place is used again");
-        let behind = |groups: &mut Groups<u64>, id| groups.after(id).map(|slot| slot.id.0).collect::<Vec<_>>();
-        assert_eq!(behind(&mut groups, None), [1, 9, 3, 4]);
-        assert_eq!(behind(&mut groups, Some(GroupId(9))), [3, 4]);
-        assert_eq!(behind(&mut groups, Some(GroupId(2))), [1, 9, 3, 4], "it was removed, so the search begins again");
+    pub fn node(&self, id: GroupId) -> Option<&Node> {
+        self.view(id, |slot| slot.group.node(), Packed::node)
+    }
+
+    pub fn members(&self, id: GroupId) -> Option<&Arc<Configuration>> {
+        self.view(id, |slot| slot.group.members(), Packed::members)
+    }
+
+    pub fn held(&self, id: GroupId) -> Option<Held> {
+        let packed = |packed: &Packed<S>| Held { unsaved_bytes: packed.machine.unsaved_bytes(), ..Held::default() };
+        self.view(id, |slot| slot.group.held(), packed)
+    }
+
+    pub fn sleeps(&self, id: GroupId) -> bool {
+        self.view(id, |slot| !slot.rest.awake, |_| true).unwrap_or(false)
+    }
+
+    pub fn awaits_followers(&self, id: GroupId) -> bool {
+        self.view(id, |slot| slot.group.awaits_followers(), |_| false).unwrap_or(false)
+    }
+
+    pub fn machine(&self, id: GroupId) -> Option<&S> {
+        self.view(id, |slot| slot.group.machine(), |packed| &packed.machine)
+    }
+
+    pub fn machine_mut(&mut self, id: GroupId) -> Option<&mut S> {
+        self.table.get_mut(self.place(id)?).map(|form| form.machine().1)
+    }
+
+    /// All state machines, beginning with the one after this group's.
+    pub fn machines(&mut self, after: Option<GroupId>) -> impl Iterator<Item = (GroupId, &mut S)> {
+        self.table.around(after).map(Form::machine)
     }
 }

@@ -22,9 +22,8 @@ use crate::transfer::{PartAck, PartDone, ReceivedPart};
 impl<S: StateMachine> Engine<S> {
     /// A replica is damaged: it steps down, gives up its core, and is repaired.
     pub(super) fn begin_mending(&mut self, id: GroupId, damage: Damage) -> Result<(), EngineError> {
-        let Some(mut slot) = self.groups.remove(id) else { return Ok(()) };
-        self.forget_reliance(&mut slot);
-        let group = *slot.group;
+        let Some(mut group) = self.groups.remove(id) else { return Ok(()) };
+        self.forget_reliance(&mut group);
         tracing::warn!(
             group = id.0,
             ?damage,
@@ -232,9 +231,8 @@ impl<S: StateMachine> Engine<S> {
             return;
         }
         let groups = &mut self.groups;
-        let state = |after: Option<GroupId>| {
-            groups.after(after).find_map(|slot| Some((slot.id, slot.group.machine_mut().scrub_job()?)))
-        };
+        let state =
+            |after: Option<GroupId>| groups.machines(after).find_map(|(id, machine)| Some((id, machine.scrub_job()?)));
         if let Some(job) = self.scrubbing.next(now, &mut self.shared.log, settings.scrub_bytes, state) {
             outbox.scrub(job);
         }
@@ -243,7 +241,7 @@ impl<S: StateMachine> Engine<S> {
     /// A part of the scrub has ended.
     pub(super) fn scrubbed(&mut self, done: Scrubbed, took: Duration) -> Result<(), EngineError> {
         let total = self.shared.log.disk_bytes();
-        self.scrubbing.ended(self.shared.now, &self.shared.settings, &done, took, total);
+        self.scrubbing.ended(self.shared.now, &self.shared.settings, &done, took, total, self.groups.len());
         match done {
             Scrubbed::Log(done) => {
                 for (id, gap) in self.shared.log.finish_scrub(done) {

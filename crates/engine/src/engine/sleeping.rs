@@ -3,40 +3,33 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_raft::{GroupId, Input, NodeId};
+use kontiki_raft::{GroupId, Input, NodeId, RoleKind};
 
 use crate::engine::Engine;
-use crate::engine::groups::{Place, Slot};
+use crate::engine::groups::Slot;
 use crate::error::EngineError;
-use crate::group::{Group, Need};
+use crate::group::{Group, Need, Packed};
 use crate::machine::StateMachine;
-use crate::sleep::{Change, Settling, Sleep};
-
-/// If more groups are awake, they do not look for leaders independently of each other.
-const FEW_GROUPS: usize = 1_000;
+use crate::shared::Shared;
+use crate::sleep::{Change, FEW_GROUPS, Rest, Settling, Sleep};
+use crate::table::Place;
 
 /// Limit for the groups that get a tick at the same time. If more are awake, each gets one when its turn comes, so its
 /// timeouts are longer while the load is high. Only groups with a lease always get all ticks, because a lease must not
 /// last longer.
 const TICKING_MAX: usize = 2_000;
 
-/// Limit for the elections that this process has started and that are not decided.
-const ELECTIONS_MAX: usize = 2_000;
-
-/// A group without a leader for which another process cares counts only one of this many ticks.
-const PATIENCE: u32 = 4;
-
 impl<S: StateMachine> Engine<S> {
     /// Lets groups sleep in which nothing has happened for `quiet`. They then cost no processor time and no messages.
-    /// This is useful with many groups; all members should do it. Call this before the first turn. `boot` identifies this
-    /// run of the process, so it should be a random number.
+    /// This is useful with many groups; all members should do it. Call this before the first turn, and best before groups
+    /// are added. `boot` identifies this run of the process, so it should be a random number.
     ///
     /// Only groups whose state machine agrees ([`StateMachine::may_sleep`]) and that have no read lease can sleep. The
     /// processes talk to each other in the name of the group with the number 2^64 − 1, so there must be no such group.
     pub fn let_groups_sleep(&mut self, quiet: Duration, boot: u64) {
-        self.sleep = Some(Box::new(Sleep::new(boot.max(1), quiet, self.last_tick)));
-        self.groups.all_places().for_each(|place| self.wake(place));
-        self.first_election = self.last_tick + self.shared.election_timeout();
+        let sleep = self.sleep.insert(Box::new(Sleep::new(boot.max(1), quiet, self.last_tick)));
+        sleep.elections.await_connections(self.last_tick + self.shared.election_timeout());
+        self.groups.places(|_| false).into_iter().for_each(|place| self.wake(place));
     }
 
     /// Number of groups that need ticks. All of them, unless they may sleep.
@@ -67,17 +60,19 @@ impl<S: StateMachine> Engine<S> {
     /// Gives a tick to the groups that need one.
     pub(super) fn tick_groups(&mut self) -> Result<(), EngineError> {
         self.ticks = self.ticks.wrapping_add(1);
-        let Some(sleep) = &mut self.sleep else { return self.call_all(Group::tick) };
+        let Some(sleep) = &mut self.sleep else { return self.call_unpacked(Group::tick) };
         let (awake, lost) = (sleep.awake(), sleep.pass_time(&mut self.shared));
+        let others = sleep.round.len().min(TICKING_MAX);
         // Candidates first: their elections end only by a tick if a message was lost.
         let candidates = std::mem::take(&mut sleep.candidates);
         for place in candidates {
             self.visit(place, awake > FEW_GROUPS)?;
         }
-        for _ in 0..awake.min(TICKING_MAX) {
+        for _ in 0..others {
             let Some(place) = self.sleep.as_mut().and_then(|sleep| sleep.round.pop_front()) else { break };
             self.visit(place, awake > FEW_GROUPS)?;
         }
+        self.groups.pack_idle(&mut self.shared, self.ticks);
         lost.into_iter().try_for_each(|change| self.process_changed(change))
     }
 
@@ -85,23 +80,25 @@ impl<S: StateMachine> Engine<S> {
     fn visit(&mut self, place: Place, many: bool) -> Result<(), EngineError> {
         let Some(sleep) = &mut self.sleep else { return Ok(()) };
         let Some(Slot { group, rest, .. }) = self.groups.at(place) else { return Ok(()) };
-        if let Some(to) = rest.hand_to
-            && group.keeps_up(to)
-        {
-            rest.hand_to = None;
-            self.call_at(place, |group, shared| group.input(shared, Input::TransferLeadership(Some(to))))?;
+        // After a lost connection, a leader finds out at once what the member has.
+        let greeting = rest.greets.take().filter(|_| group.node().role() == RoleKind::Leader).map(Input::Suspect);
+        let hand_over = || rest.hand_to.take_if(|to| group.keeps_up(*to)).map(|to| Input::TransferLeadership(Some(to)));
+        if let Some(input) = greeting.or_else(hand_over) {
+            self.call_at(place, |group, shared| group.input(shared, input))?;
             self.touch(place);
             self.requeue(place);
             return Ok(());
         }
-        let is_busy = std::mem::take(&mut rest.busy);
-        if !is_busy && falls_asleep(sleep, group, &mut rest.settling, self.shared.now) {
+        let is_busy = self.shared.now.saturating_sub(rest.stirred) < self.shared.settings.tick;
+        if !is_busy && falls_asleep(sleep, group, rest, self.shared.now) {
             (rest.awake, rest.settling) = (false, None);
-            group.relax(&mut self.shared);
+            self.groups.pack_later(place);
             return Ok(());
         }
         let missed = self.ticks.wrapping_sub(std::mem::replace(&mut rest.ticked, self.ticks)).saturating_sub(1);
-        if !(many && group.seeks_leader()) || self.seek_leader(place)? {
+        if many && group.seeks_leader() {
+            self.await_election(place);
+        } else {
             self.tick(place, missed)?;
         }
         self.requeue(place);
@@ -111,7 +108,8 @@ impl<S: StateMachine> Engine<S> {
     /// A group that is awake gets another tick later.
     fn requeue(&mut self, place: Place) {
         if let (Some(sleep), Some(slot)) = (&mut self.sleep, self.groups.at(place)) {
-            let round = if slot.group.is_candidate() { &mut sleep.candidates } else { &mut sleep.round };
+            let is_preferred = slot.group.is_candidate() && sleep.candidates.len() < TICKING_MAX;
+            let round = if is_preferred { &mut sleep.candidates } else { &mut sleep.round };
             round.push_back(place);
         }
     }
@@ -129,25 +127,6 @@ impl<S: StateMachine> Engine<S> {
         Ok(())
     }
 
-    /// Looks for a leader for a group, if that is up to this process. Returns true if the group should get a tick.
-    ///
-    /// If thousands of groups have no leader, they must not all start elections at the same time: these would take so long
-    /// that all of them would begin again and again. So each process cares for its share of these groups, and for a limited
-    /// number at a time. The others wait longer than usual.
-    fn seek_leader(&mut self, place: Place) -> Result<bool, EngineError> {
-        let Some(sleep) = &self.sleep else { return Ok(true) };
-        let Some(Slot { group, rest, .. }) = self.groups.at(place) else { return Ok(false) };
-        if !group.cares(|id| sleep.is_silent(id)) {
-            rest.waited = (rest.waited + 1) % PATIENCE;
-            return Ok(rest.waited == 0);
-        }
-        if self.shared.now >= self.first_election && sleep.candidates.len() < ELECTIONS_MAX {
-            self.call_at(place, |group, shared| group.input(shared, Input::Campaign))?;
-            self.touch(place);
-        }
-        Ok(false)
-    }
-
     /// Something happens in a group, so it needs ticks.
     pub(super) fn wake(&mut self, place: Place) {
         if let (Some(sleep), Some(slot)) = (&mut self.sleep, self.groups.at(place)) {
@@ -160,7 +139,7 @@ impl<S: StateMachine> Engine<S> {
         let Some(sleep) = &mut self.sleep else { return };
         let Some(Slot { group, rest, .. }) = self.groups.at(place) else { return };
         sleep.wake(place, rest, self.ticks);
-        rest.busy = true;
+        rest.stirred = self.shared.now;
         if let Some((reign, continues)) = group.outdated_reliance() {
             let members = group.node().configuration().members();
             let excluded = sleep.others(&members).into_iter();
@@ -169,10 +148,10 @@ impl<S: StateMachine> Engine<S> {
     }
 
     /// A replica loses its core. If it leads, nobody may rely on it any more.
-    pub(super) fn forget_reliance(&mut self, slot: &mut Slot<Group<S>>) {
+    pub(super) fn forget_reliance(&mut self, group: &mut Group<S>) {
         let Some(sleep) = &mut self.sleep else { return };
-        if let Some(reign) = slot.group.end_reliance() {
-            sleep.give_up(reign, slot.group.others());
+        if let Some(reign) = group.end_reliance() {
+            sleep.give_up(reign, group.others());
         }
     }
 
@@ -188,7 +167,7 @@ impl<S: StateMachine> Engine<S> {
             }
         }
         for offer in note.agreed {
-            let slot = self.groups.place(offer.reign.group).and_then(|place| self.groups.at(place));
+            let slot = self.groups.place(offer.reign.group).and_then(|place| self.groups.unpacked(place));
             if let Some(settling) = slot.and_then(|slot| slot.rest.settling.as_mut()) {
                 settling.agree(from, offer.last);
             }
@@ -205,7 +184,11 @@ impl<S: StateMachine> Engine<S> {
     /// Wakes the groups for which it matters that another process was lost or is back.
     fn process_changed(&mut self, change: Change) -> Result<(), EngineError> {
         tracing::debug!(?change, "another process has changed");
-        for place in self.groups.all_places() {
+        match change {
+            Change::Lost(process) => self.shared.away.insert(process),
+            Change::Back(process) => self.shared.away.remove(&process),
+        };
+        for place in self.groups.places(|packed| matters(packed, change, &self.shared)) {
             let Some(Slot { group, rest, .. }) = self.groups.at(place) else { continue };
             match change {
                 Change::Lost(process) if group.rely_no_more(process) => {
@@ -215,9 +198,9 @@ impl<S: StateMachine> Engine<S> {
                 Change::Lost(process) | Change::Back(process) => {
                     let leads = group.node().leader() == Some(self.shared.id);
                     if leads && group.node().configuration().is_member(process) {
-                        let back =
-                            matches!(change, Change::Back(_)) && group.natural_leader(|_| false) == Some(process);
-                        rest.hand_to = back.then_some(process);
+                        rest.greets = matches!(change, Change::Back(_)).then_some(process);
+                        rest.hand_to = rest.greets.filter(|_| group.natural_leader(|_| false) == Some(process));
+                        rest.settling = None; // the process has forgotten that it agreed
                         self.wake(place);
                     }
                 }
@@ -227,23 +210,30 @@ impl<S: StateMachine> Engine<S> {
     }
 }
 
+/// True if a packed group must wake: its leader is lost, its quorum is lost, or a follower may lack something.
+fn matters<S: StateMachine>(group: &Packed<S>, change: Change, shared: &Shared) -> bool {
+    let (leads, members) = (group.leader == Some(shared.id), group.members());
+    match change {
+        Change::Lost(_) if leads => {
+            2 * members.voters.iter().filter(|id| shared.away.contains(id)).count() >= members.voters.len()
+        }
+        Change::Lost(process) => group.leader == Some(process),
+        Change::Back(process) => leads && members.is_member(process),
+    }
+}
+
 /// True if a group needs no more ticks. If that depends on the other members, they are asked.
-fn falls_asleep<S: StateMachine>(
-    sleep: &mut Sleep,
-    group: &mut Group<S>,
-    settling: &mut Option<Box<Settling>>,
-    now: Duration,
-) -> bool {
+fn falls_asleep<S: StateMachine>(sleep: &mut Sleep, group: &mut Group<S>, rest: &mut Rest, now: Duration) -> bool {
     let is_away = |id| sleep.is_silent(id);
     match group.need(is_away) {
         Need::Ticks => {
-            *settling = None;
+            rest.settling = None;
             false
         }
         Need::Nothing => true,
         Need::Agreement(last) => {
             let present: Vec<NodeId> = group.others().filter(|id| !is_away(*id)).collect();
-            let settling = Settling::note(settling, last, now);
+            let settling = Settling::note(&mut rest.settling, last, rest.stirred);
             if settling.is_over(sleep.quiet, &present, now) {
                 return true;
             }

@@ -68,7 +68,7 @@ impl<S: StateMachine> Engine<S> {
         machine: S,
     ) -> Result<(), EngineError> {
         let GroupStart { group, configuration, incarnation, seed, force_new_cluster } = start;
-        assert!(!self.groups.contains(group) && !self.is_mending(group), "group {group} was already added");
+        assert!(self.groups.place(group).is_none() && !self.is_mending(group), "group {group} was already added");
         let checkpoint = machine.checkpointed();
         if recovered.is_none() && (checkpoint.position.index > Index(0) || machine.state_lost()) {
             return Err(EngineError::LogLost { group: group.0, checkpoint: checkpoint.position.index.0 });
@@ -141,8 +141,10 @@ impl<S: StateMachine> Engine<S> {
             seed: replica.origin.next_seed(),
             settings: Arc::clone(&self.shared.raft),
         });
-        let place = self.groups.insert(id, Group::new(replica, node));
-        self.touch(place);
+        let place = self.groups.insert(Group::new(replica, node));
+        if !self.sleeps_until_election(place) {
+            self.touch(place);
+        }
         Ok(Started::Running)
     }
 

@@ -119,7 +119,7 @@ impl<S: StateMachine> Group<S> {
             let (held, sent_bytes) = self.sending.reached(peer.id, peer.match_index);
             if held >= keep {
                 self.sending.caught_up(peer.id);
-            } else if peer.active || self.sending.contains(peer.id) {
+            } else if peer.active && !shared.away.contains(&peer.id) || self.sending.contains(peer.id) {
                 cut = cut.min(held.max(before(settings.follower_bytes_max + sent_bytes)));
             }
         }

@@ -4,7 +4,6 @@ use kontiki_raft::{Index, NodeId, PaceKind, RoleKind};
 
 use crate::group::Group;
 use crate::machine::StateMachine;
-use crate::shared::Shared;
 use crate::sleep::{Offer, Reign, Reliance};
 
 /// What a replica needs after a turn.
@@ -31,9 +30,20 @@ impl<S: StateMachine> Group<S> {
         }
     }
 
-    /// True if this replica has no leader that works, and has not started an election.
+    /// True if this replica has no leader that works, and could start an election. Those with a lease are left to their
+    /// own timers, because they must count every tick.
     pub fn seeks_leader(&self) -> bool {
-        self.node.role() == RoleKind::Follower && (self.node.leader().is_none() || self.node.suspects_leader())
+        let (members, id) = (self.node.configuration(), self.node.id());
+        self.node.role() == RoleKind::Follower
+            && (self.node.leader().is_none() || self.node.suspects_leader())
+            && members.is_voter(id)
+            && members.attributes(id).priority > 0
+            && members.lease.is_none()
+    }
+
+    /// True if this replica knows of no election of another member: it has just started, or lost its leader.
+    pub fn knows_no_candidate(&self) -> bool {
+        self.just_started || self.node.suspects_leader()
     }
 
     /// True if this replica has started an election that is not decided.
@@ -44,7 +54,8 @@ impl<S: StateMachine> Group<S> {
     /// True if this member should stand for election before all others. Every voter that is not silent cares for an
     /// equal share of the groups.
     pub fn cares(&self, is_silent: impl Fn(NodeId) -> bool) -> bool {
-        self.natural_leader(is_silent) == Some(self.node.id())
+        let suspect = self.node.leader().filter(|_| self.node.suspects_leader());
+        self.natural_leader(|id| is_silent(id) || suspect == Some(id)) == Some(self.node.id())
     }
 
     /// The voter that should lead this group if all are equal. Every voter that is not silent gets an equal share of the
@@ -64,7 +75,7 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// True if something waits that is given up or tried again as time passes.
-    fn has_waiting_work(&self) -> bool {
+    pub fn has_waiting_work(&self) -> bool {
         !self.replica.machine.may_sleep()
             || !self.replica.parked.is_empty()
             || !self.reads.is_empty()
@@ -75,12 +86,6 @@ impl<S: StateMachine> Group<S> {
             || self.checkpoint_now
             || self.committed > self.replica.applied.index
             || self.lag.is_unfit()
-    }
-
-    /// Frees memory that this replica does not need while nothing happens in its group.
-    pub fn relax(&mut self, shared: &mut Shared) {
-        self.node.relax(&mut |configuration| shared.configurations.share(configuration));
-        shared.log.relax(self.replica.id);
     }
 
     /// The other members.

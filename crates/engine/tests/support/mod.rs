@@ -411,7 +411,8 @@ impl Cluster {
                 .filter(|(id, _)| !self.asleep.contains(id))
                 .filter_map(|(_, member)| member.engine.as_ref().map(Engine::next_tick))
                 .min()
-                .unwrap_or(end);
+                .unwrap_or(end)
+                .min(self.now + self.settings.tick); // an idle engine needs no ticks, but events may wait
             let next = self.happenings.keys().next().map_or(next_tick, |(at, _)| next_tick.min(*at));
             self.now = next.max(self.now).min(end);
             self.happen();

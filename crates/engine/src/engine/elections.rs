@@ -1,0 +1,73 @@
+//! Starts the elections of many groups, in the order of [`crate::sleep::elections`].
+
+use kontiki_raft::Input;
+
+use crate::engine::Engine;
+use crate::engine::groups::Slot;
+use crate::error::EngineError;
+use crate::machine::StateMachine;
+use crate::sleep::FEW_GROUPS;
+use crate::sleep::elections::{Urgency, Vacancy};
+use crate::table::Place;
+
+/// Election timeouts after which this process stands for election where another one should have.
+const PATIENCE: u32 = 2;
+/// Limit for the waiting groups that a turn looks at.
+const LOOKED_AT_MAX: usize = 4_000;
+
+impl<S: StateMachine> Engine<S> {
+    /// A core has started. If there are many, it has nothing to do until a message arrives or its election is due, so it
+    /// sleeps. Returns true if it does.
+    pub(super) fn sleeps_until_election(&mut self, place: Place) -> bool {
+        if self.sleep.is_none() || self.groups.len() <= FEW_GROUPS {
+            return false;
+        }
+        let slot = self.groups.at(place).filter(|slot| slot.group.seeks_leader() && slot.group.can_pack());
+        let Some(slot) = slot else { return false };
+        slot.group.report_progress(&self.shared);
+        self.await_election(place);
+        self.groups.pack(&mut self.shared, place);
+        true
+    }
+
+    /// Lets a group without a leader wait for its election, unless it does already.
+    pub(super) fn await_election(&mut self, place: Place) {
+        let (Some(sleep), Some(Slot { group, rest, .. })) = (&mut self.sleep, self.groups.at(place)) else { return };
+        let term = group.node().term();
+        if rest.vacant.replace(term) == Some(term) {
+            return;
+        }
+        let urgency = match group.knows_no_candidate() {
+            true if group.has_waiting_work() => Urgency::First,
+            true if group.cares(|id| sleep.is_silent(id)) => Urgency::Soon,
+            true | false => Urgency::After(self.shared.now + self.shared.election_timeout() * PATIENCE),
+        };
+        let others = group.members().voters.iter().copied().filter(|id| *id != self.shared.id);
+        sleep.elections.add(Vacancy { place, term }, urgency, others);
+    }
+
+    /// Starts as many elections as there is room for.
+    pub(super) fn start_elections(&mut self) -> Result<(), EngineError> {
+        let waiting = self.sleep.as_mut().filter(|sleep| !sleep.elections.is_empty() && !self.shared.stall.hangs());
+        let Some(sleep) = waiting else { return Ok(()) };
+        let now = self.shared.now;
+        sleep
+            .elections
+            .make_room(now, |place| self.groups.unpacked(place).is_some_and(|slot| slot.group.is_candidate()));
+        for _ in 0..LOOKED_AT_MAX {
+            let Some(sleep) = &mut self.sleep else { break };
+            let Some(Vacancy { place, term }) = sleep.elections.next(now) else { break };
+            if self.groups.packed(place).is_some_and(|packed| packed.leader.is_some()) {
+                continue;
+            }
+            let Some(slot) = self.groups.at(place).filter(|slot| slot.group.node().term() == term) else { continue };
+            slot.rest.vacant = None;
+            if slot.group.seeks_leader() {
+                sleep.elections.begun(place, now + self.shared.election_timeout() / 2);
+                self.call_at(place, |group, shared| group.input(shared, Input::Campaign))?;
+                self.touch(place);
+            }
+        }
+        Ok(())
+    }
+}
