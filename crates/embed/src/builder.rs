@@ -14,6 +14,7 @@ use crate::machine::StateMachine;
 use crate::network::Network;
 use crate::settings::Settings;
 use crate::storage::{Place, Plan};
+use crate::transport::{OwnTransport, Transport};
 
 /// The directory of a node on its disk in memory.
 const MEMORY_DIR: &str = "/node";
@@ -39,6 +40,7 @@ pub struct Builder<M> {
     pub(crate) advertise: Option<String>,
     pub(crate) peers: BTreeMap<NodeId, String>,
     pub(crate) network: Option<Network>,
+    pub(crate) transport: Option<OwnTransport>,
     groups: BTreeSet<GroupId>,
     joins: bool,
     pub(crate) settings: Settings,
@@ -62,6 +64,7 @@ impl<M: StateMachine> Builder<M> {
             advertise: None,
             peers: BTreeMap::new(),
             network: None,
+            transport: None,
             groups: BTreeSet::from([GroupId(1)]),
             joins: false,
             settings: Settings::default(),
@@ -106,6 +109,13 @@ impl<M: StateMachine> Builder<M> {
     /// [`peer`](Builder::peer).
     pub fn network(mut self, network: &Network) -> Self {
         self.network = Some(network.clone());
+        self
+    }
+
+    /// Connects the node with the others through a transport of your own. This replaces [`listen`](Builder::listen) and
+    /// [`peer`](Builder::peer). At their first start, all members must name the same `members`.
+    pub fn transport(mut self, transport: impl Transport, members: impl IntoIterator<Item = NodeId>) -> Self {
+        self.transport = Some(OwnTransport { transport: Arc::new(transport), members: members.into_iter().collect() });
         self
     }
 
@@ -165,21 +175,7 @@ impl<M: StateMachine> Builder<M> {
                 return wrong(format!("{place}: {address:?} is not an address: write host:port"));
             }
         }
-        let others: Vec<NodeId> = match &self.network {
-            Some(_) if self.listen.is_some() || !self.peers.is_empty() => {
-                return wrong(format!("{me} has a network in memory and addresses as well: use only one of them"));
-            }
-            Some(network) if !self.joins && !network.members().contains(&me) => {
-                return wrong(format!("{me} is not in Network::new: name it there, or call Builder::join"));
-            }
-            Some(network) => network.members().iter().copied().filter(|id| *id != me).collect(),
-            None if !self.peers.is_empty() && self.listen.is_none() => {
-                return wrong(format!(
-                    "{me} has peers, but they cannot reach it: add its address with Builder::listen"
-                ));
-            }
-            None => self.peers.keys().copied().collect(),
-        };
+        let others = self.others().map_err(StartError::Settings)?;
         if self.joins && others.is_empty() {
             return wrong(format!("{me} has no cluster to join: name the members that exist with Builder::peer"));
         }
@@ -193,6 +189,28 @@ impl<M: StateMachine> Builder<M> {
             sleep_after: self.settings.sleep_after,
             incarnation: None,
         })
+    }
+
+    /// The other members that the node knows at its start.
+    fn others(&self) -> Result<Vec<NodeId>, String> {
+        let me = self.member;
+        let has_addresses = self.listen.is_some() || !self.peers.is_empty();
+        let (members, place): (BTreeSet<&NodeId>, _) = match (&self.network, &self.transport, has_addresses) {
+            (Some(network), None, false) => (network.members().iter().collect(), "Network::new"),
+            (None, Some(own), false) => (own.members.iter().collect(), "Builder::transport"),
+            (None, None, true) if self.listen.is_none() => {
+                return Err(format!("{me} has peers, but they cannot reach it: add its address with Builder::listen"));
+            }
+            (None, None, _) => (self.peers.keys().chain([&me]).collect(), "Builder::peer"),
+            _ => return Err(format!("{me} can have addresses, a network in memory, or a transport: use only one")),
+        };
+        if members.contains(&NodeId(0)) {
+            return Err(format!("{place}: NodeId(0) cannot be a member: number the members from 1"));
+        }
+        if !self.joins && !members.contains(&me) {
+            return Err(format!("{me} is not in {place}: name it there, or call Builder::join"));
+        }
+        Ok(members.into_iter().copied().filter(|id| *id != me).collect())
     }
 
     /// Where the data is.

@@ -99,6 +99,11 @@
 //! One member is the leader, and puts the commands in order. You need not know which: each member sends commands to the
 //! leader by itself. If the leader fails, the others elect a new one after [`Settings::election_timeout`].
 //!
+//! # Your own transport
+//!
+//! Nodes connect to each other over plain TCP. If you need TLS, or have connections between your processes already,
+//! implement [`Transport`], two methods, and give it to [`Builder::transport`].
+//!
 //! # Reads
 //!
 //! [`Group::read`] runs a function on the state machine of the member that is asked. Before that, the member makes sure
@@ -207,7 +212,6 @@ mod network;
 mod node;
 mod office;
 mod own_disk;
-mod own_thread;
 mod reads;
 mod seat;
 mod settings;
@@ -216,6 +220,7 @@ mod simulator;
 mod storage;
 #[cfg(test)]
 mod tests;
+mod transport;
 mod waiting;
 
 pub use builder::Builder;
@@ -230,6 +235,7 @@ pub use seat::{Members, Status};
 pub use settings::Settings;
 #[cfg(feature = "simulator")]
 pub use simulator::{Client, Simulation, SimulationFailure};
+pub use transport::{BadMessage, Inbox, Transport};
 
 /// Runs the examples in the README as tests.
 #[cfg(doctest)]

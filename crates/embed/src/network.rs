@@ -7,10 +7,8 @@ use std::sync::{Arc, Mutex};
 use kontiki_raft::NodeId;
 use kontiki_transport::{Frame, Received};
 
+use crate::transport::Deliver;
 use crate::waiting::lock;
-
-/// Receives what the network brings. It must return soon, and must not use the network.
-pub(crate) type Deliver = Arc<dyn Fn(Vec<Received>) + Send + Sync>;
 
 /// Connects nodes of one process in memory, for tests. Clones are the same network.
 ///
@@ -105,7 +103,7 @@ impl Network {
     }
 
     /// A member has started.
-    pub(crate) fn join(&self, member: NodeId, deliver: Deliver) {
+    fn join(&self, member: NodeId, deliver: Deliver) {
         let mut state = lock(&self.state);
         state.running.insert(member, deliver);
         if !state.disconnected.contains(&member) {
@@ -114,7 +112,7 @@ impl Network {
     }
 
     /// A member has stopped.
-    pub(crate) fn leave(&self, member: NodeId) {
+    fn leave(&self, member: NodeId) {
         let mut state = lock(&self.state);
         if !state.disconnected.contains(&member) {
             state.tell(member, Received::Suspect);
@@ -125,11 +123,34 @@ impl Network {
     }
 
     /// Sends frames. They are lost if one of the two members is cut off or does not run.
-    pub(crate) fn send(&self, from: NodeId, to: NodeId, frames: Vec<Frame>) {
+    fn send(&self, from: NodeId, to: NodeId, frames: Vec<Frame>) {
         let state = lock(&self.state);
         if let Some(deliver) = state.running.get(&to).filter(|_| state.reaches(from, to)) {
             deliver(frames.into_iter().map(|frame| Received::Frame { from, frame }).collect());
         }
+    }
+}
+
+/// A member on a network. It leaves when this is dropped, which happens when its engine ends.
+pub(crate) struct Plug {
+    network: Network,
+    member: NodeId,
+}
+
+impl Plug {
+    pub fn new(network: &Network, member: NodeId, deliver: Deliver) -> Plug {
+        network.join(member, deliver);
+        Plug { network: network.clone(), member }
+    }
+
+    pub fn send(&self, to: NodeId, frames: Vec<Frame>) {
+        self.network.send(self.member, to, frames);
+    }
+}
+
+impl Drop for Plug {
+    fn drop(&mut self) {
+        self.network.leave(self.member);
     }
 }
 

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use kontiki_engine::{EngineError, Event, Inbox, Runtime, Timings};
 use kontiki_raft::{GroupId, NodeId};
-use kontiki_transport::{Identity as PeerIdentity, Listener, Options as TransportOptions, Received, Tend, Transport};
+use kontiki_transport::{
+    Frame, Identity as PeerIdentity, Listener, Options as TransportOptions, Received, Tend, Transport,
+};
 use kontiki_world::{DirectoryLock, entropy};
 use tokio::sync::watch;
 
@@ -17,9 +19,10 @@ use crate::builder::Builder;
 use crate::error::{StartError, io};
 use crate::group::Group;
 use crate::machine::StateMachine;
-use crate::office::{Bell, Life, Office};
-use crate::own_thread::OwnThread;
+use crate::network::Plug;
+use crate::office::{Life, Office};
 use crate::storage::{self, Opened};
+use crate::transport::{self, Deliver};
 
 /// How often to look whether other members have taken over.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
@@ -36,7 +39,7 @@ pub struct Node<M: StateMachine> {
 }
 
 /// Totals of what a node and the others have sent each other over the network. Nodes on a
-/// [`Network`](crate::Network) in memory do not count.
+/// [`Network`](crate::Network) in memory or with a [transport of their own](crate::Transport) do not count.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Traffic {
@@ -52,16 +55,13 @@ pub struct Traffic {
 
 /// What ends with a node, in this order.
 struct Running<M: StateMachine> {
-    engine: Threads<M>,
+    _threads: Runtime<Adapter<M>>,
+    sockets: Option<Arc<Transport>>,
     _lock: DirectoryLock,
 }
 
-/// The threads that run the engine. They end when this is dropped.
-#[allow(dead_code, reason = "the values only have to exist")]
-enum Threads<M: StateMachine> {
-    Runtime(Runtime<Adapter<M>>, Arc<Transport>),
-    Own(OwnThread),
-}
+/// Sends frames to a member.
+type Sender = Box<dyn FnMut(NodeId, Vec<Frame>) + Send>;
 
 impl<M: StateMachine> fmt::Debug for Node<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -93,29 +93,46 @@ impl<M: StateMachine> Builder<M> {
             common,
             seats,
             inbox: Arc::new(Inbox::default()),
-            bell: self.network.is_some().then(Arc::<Bell>::default),
             clock: Arc::clone(&clock),
             settings: self.settings,
             failure: watch::Sender::new(None),
             stopped: AtomicBool::new(false),
         });
         let address = listener.as_ref().and_then(|listener| listener.local_addr().ok());
-        let threads = match self.network.clone() {
-            Some(network) => OwnThread::start(engine, Arc::clone(&office), network).map(Threads::Own),
-            None => self.connect(&office, listener, address).and_then(|transport| {
-                let life = Life(Arc::clone(&office));
-                let failed = move |error: EngineError| life.0.fail(error.to_string());
-                let (inbox, timings) = (Arc::clone(&office.inbox), Arc::new(Timings::default()));
-                let runtime = Runtime::start(engine, inbox, Arc::clone(&transport), clock, timings, failed)?;
-                Ok(Threads::Runtime(runtime, transport))
-            }),
-        };
-        let threads = threads.map_err(io("start the threads and connections of", self.member))?;
-        Ok(Node { office, address, running: Some(Running { engine: threads, _lock: lock }) })
+        let (send, sockets) = self.connect(&office, listener, address).map_err(io("connect", self.member))?;
+        let life = Life(Arc::clone(&office));
+        let failed = move |error: EngineError| life.0.fail(error.to_string());
+        let (inbox, timings) = (Arc::clone(&office.inbox), Arc::new(Timings::default()));
+        let threads = Runtime::start_with(engine, inbox, send, clock, timings, failed);
+        let threads = threads.map_err(io("start the threads of", self.member))?;
+        Ok(Node { office, address, running: Some(Running { _threads: threads, sockets, _lock: lock }) })
     }
 
-    /// Starts the connections to the other members.
+    /// Connects the node with the other members in the way that was chosen. Also returns the sockets, if it has some.
     fn connect(
+        &self,
+        office: &Arc<Office<M>>,
+        listener: Option<TcpListener>,
+        address: Option<SocketAddr>,
+    ) -> std::io::Result<(Sender, Option<Arc<Transport>>)> {
+        let inbox = Arc::clone(&office.inbox);
+        let deliver: Deliver = Arc::new(move |news| {
+            inbox.post(Event::Received(news));
+        });
+        if let Some(network) = &self.network {
+            let plug = Plug::new(network, self.member, deliver);
+            return Ok((Box::new(move |to, frames| plug.send(to, frames)), None));
+        }
+        if let Some(own) = self.transport.clone() {
+            own.transport.start(transport::Inbox(deliver));
+            return Ok((Box::new(move |to, frames| own.send(to, &frames)), None));
+        }
+        let sockets = self.open_sockets(office, listener, address)?;
+        let sender = Arc::clone(&sockets);
+        Ok((Box::new(move |to, frames| sender.send(to, frames)), Some(sockets)))
+    }
+
+    fn open_sockets(
         &self,
         office: &Arc<Office<M>>,
         listener: Option<TcpListener>,
@@ -180,7 +197,7 @@ impl<M: StateMachine> Node<M> {
     /// What this node and the others have sent each other since it started.
     #[must_use]
     pub fn traffic(&self) -> Traffic {
-        let Some(Threads::Runtime(_, transport)) = self.running.as_ref().map(|running| &running.engine) else {
+        let Some(transport) = self.running.as_ref().and_then(|running| running.sockets.as_ref()) else {
             return Traffic::default();
         };
         transport.statistics().values().fold(Traffic::default(), |sum, peer| Traffic {

@@ -1,8 +1,8 @@
 //! What a node and the handles of its groups share: everything that a call needs.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 use kontiki_engine::{Event, Inbox};
@@ -16,15 +16,12 @@ use crate::error::Error;
 use crate::machine::StateMachine;
 use crate::seat::Seat;
 use crate::settings::Settings;
-use crate::waiting::lock;
 
 /// What a node and the handles of its groups share.
 pub struct Office<M: StateMachine> {
     pub common: Arc<Common<M>>,
     pub seats: BTreeMap<GroupId, Arc<Seat<M>>>,
     pub inbox: Arc<Inbox<Adapter<M>>>,
-    /// Rung for every event, if the engine does not run in the engine's own runtime.
-    pub bell: Option<Arc<Bell>>,
     pub clock: Arc<dyn Clock>,
     pub settings: Settings,
     /// Why the node has stopped by itself.
@@ -35,15 +32,8 @@ pub struct Office<M: StateMachine> {
 impl<M: StateMachine> Office<M> {
     /// Gives an event to the engine.
     pub fn post(&self, event: Event<Adapter<M>>) -> Result<(), Error> {
-        let taken = match &self.bell {
-            Some(bell) => {
-                let taken = self.inbox.post(event);
-                bell.ring();
-                taken
-            }
-            None if self.common.proposals.is_busy() => self.inbox.post(event),
-            None => self.inbox.post_and_turn(event),
-        };
+        let taken =
+            if self.common.proposals.is_busy() { self.inbox.post(event) } else { self.inbox.post_and_turn(event) };
         if taken { Ok(()) } else { Err(Error::Stopped) }
     }
 
@@ -66,9 +56,6 @@ impl<M: StateMachine> Office<M> {
     pub fn stop(&self) {
         self.stopped.store(true, Relaxed);
         self.inbox.close();
-        if let Some(bell) = &self.bell {
-            bell.ring();
-        }
         self.common.proposals.stop();
         self.common.changes.stop();
         for seat in self.seats.values() {
@@ -93,28 +80,5 @@ impl<M: StateMachine> Drop for Life<M> {
         if !self.0.has_stopped() {
             self.0.fail("a thread has panicked, perhaps in the state machine".to_owned());
         }
-    }
-}
-
-/// Wakes a thread that waits for events.
-#[derive(Debug, Default)]
-pub struct Bell {
-    rung: Mutex<bool>,
-    wake: Condvar,
-}
-
-impl Bell {
-    /// Wakes the thread, or lets its next wait end at once.
-    pub fn ring(&self) {
-        *lock(&self.rung) = true;
-        self.wake.notify_one();
-    }
-
-    /// Waits until the bell rings, but not longer than `patience`.
-    pub fn wait(&self, patience: Duration) {
-        let rung = lock(&self.rung);
-        let (mut rung, _) =
-            self.wake.wait_timeout_while(rung, patience, |rung| !*rung).unwrap_or_else(PoisonError::into_inner);
-        *rung = false;
     }
 }

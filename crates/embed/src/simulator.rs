@@ -230,7 +230,6 @@ impl<M: StateMachine> Members<M> {
             common,
             seats,
             inbox: Arc::new(Inbox::default()),
-            bell: None,
             clock: place.clock,
             settings: Settings::default(),
             failure: watch::Sender::new(None),

@@ -41,6 +41,11 @@ fn many_groups_share_a_log() {
 }
 
 #[test]
+fn a_program_brings_its_own_transport() {
+    prints("own_transport", &[], &["3 commands went through channels"]);
+}
+
+#[test]
 fn reads_are_linearizable() {
     prints("linearizable_reads", &[], &["1000 reads, all current"]);
 }

@@ -39,6 +39,22 @@ impl<S: StateMachine> Runtime<S> {
         timings: Arc<Timings>,
         failed: impl FnOnce(EngineError) + Send + 'static,
     ) -> std::io::Result<Runtime<S>> {
+        Runtime::start_with(engine, inbox, move |to, frames| transport.send(to, frames), clock, timings, failed)
+    }
+
+    /// Starts the threads with a transport of your own. `send` gets the frames for a member, and must not block. They may
+    /// get lost, but none may arrive twice. Post those that arrive as [`Event::Received`].
+    ///
+    /// # Errors
+    /// If the operating system cannot create a thread.
+    pub fn start_with(
+        engine: Engine<S>,
+        inbox: Arc<Inbox<S>>,
+        send: impl FnMut(NodeId, Vec<Frame>) + Send + 'static,
+        clock: Arc<dyn Clock>,
+        timings: Arc<Timings>,
+        failed: impl FnOnce(EngineError) + Send + 'static,
+    ) -> std::io::Result<Runtime<S>> {
         let (writes, write_jobs) = mpsc::channel::<LogJob>();
         let (background, background_jobs) = mpsc::channel::<Background<S>>();
         let mut threads = Vec::with_capacity(3);
@@ -46,7 +62,7 @@ impl<S: StateMachine> Runtime<S> {
         threads.push(spawn("log", move || write_log(write_jobs, &events, &*watch, &times))?);
         let (events, watch, times) = (inbox.clone(), clock.clone(), timings.clone());
         threads.push(spawn("checkpoint", move || work_in_background(background_jobs, &events, &*watch, &times))?);
-        let outbox = Threads { transport, writes, background };
+        let outbox = Threads { send: Box::new(send), writes, background };
         inbox.install(Driver::new(engine, Box::new(outbox), clock, timings, Box::new(failed)));
         let turning = inbox.clone();
         threads.push(spawn("engine", move || turning.run())?);
@@ -140,14 +156,14 @@ enum Background<S: StateMachine> {
 
 /// Passes the engine's work to threads and sockets.
 struct Threads<S: StateMachine> {
-    transport: Arc<Transport>,
+    send: Box<dyn FnMut(NodeId, Vec<Frame>) + Send>,
     writes: mpsc::Sender<LogJob>,
     background: mpsc::Sender<Background<S>>,
 }
 
 impl<S: StateMachine> Outbox<S> for Threads<S> {
     fn send(&mut self, to: NodeId, frames: Vec<Frame>) {
-        self.transport.send(to, frames);
+        (self.send)(to, frames);
     }
 
     fn write(&mut self, job: WriteJob) {

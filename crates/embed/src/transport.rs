@@ -1,0 +1,139 @@
+//! Connections between members that the program provides itself.
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use kontiki_raft::NodeId;
+use kontiki_transport::{Frame, Received, decode, encode, split_frame};
+
+/// A message takes no more frames when it has this many bytes.
+const MESSAGE_BYTES: usize = 1 << 20;
+
+/// Receives what other members send. It returns at once, and sends nothing.
+pub(crate) type Deliver = Arc<dyn Fn(Vec<Received>) + Send + Sync>;
+
+/// Carries messages between members, in place of the node's own TCP connections: for example over TLS, QUIC, or the
+/// RPC system that your program has already. Give it to [`Builder::transport`](crate::Builder::transport).
+///
+/// A message may get lost, but **must not arrive twice**: a forwarded command would then be executed twice. Messages to one
+/// member should keep their order. `examples/own_transport.rs` has a complete transport.
+pub trait Transport: Send + Sync + 'static {
+    /// The node starts. Pass everything that arrives for it to `inbox`.
+    fn start(&self, inbox: Inbox);
+
+    /// Sends a message. This must not block, so drop the message if too many are waiting. It holds what all groups have
+    /// to say to this member at the moment: usually less than 2 MiB, and more if a command is larger.
+    fn send(&self, to: NodeId, message: Bytes);
+}
+
+/// Takes what a [`Transport`] receives. Its methods do not block, and do nothing after the node has stopped.
+#[derive(Clone)]
+pub struct Inbox(pub(crate) Deliver);
+
+/// A message is not as it was sent.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a message from {from} was ignored: {reason}; deliver each message whole and unchanged")]
+pub struct BadMessage {
+    from: NodeId,
+    reason: String,
+}
+
+impl Inbox {
+    /// A message has arrived. The node trusts `from`, so the transport must know who the sender is.
+    ///
+    /// # Errors
+    /// If the message is damaged or incomplete. Nothing of it is used then.
+    pub fn receive(&self, from: NodeId, message: Bytes) -> Result<(), BadMessage> {
+        let bad = |reason: &dyn fmt::Display| BadMessage { from, reason: reason.to_string() };
+        if from.0 == 0 {
+            return Err(bad(&"no member has the number 0"));
+        }
+        let (mut rest, mut received) = (BytesMut::from(message), Vec::new());
+        while !rest.is_empty() {
+            let frame =
+                split_frame(&mut rest).map_err(|error| bad(&error))?.ok_or_else(|| bad(&"its end is missing"))?;
+            received.push(Received::Frame { from, frame: decode(frame).map_err(|error| bad(&error))? });
+        }
+        self.0(received);
+        Ok(())
+    }
+
+    /// A member can be reached, for the first time or again. Calling this is optional; it shortens some waits.
+    pub fn connected(&self, member: NodeId) {
+        self.0(vec![Received::Connected(member)]);
+    }
+
+    /// A member has probably stopped, because its connection was closed. Calling this is optional; the groups that it
+    /// leads then elect other leaders at once, and not only after the election timeout.
+    pub fn disconnected(&self, member: NodeId) {
+        self.0(vec![Received::Suspect(member)]);
+    }
+}
+
+impl fmt::Debug for Inbox {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Inbox").finish_non_exhaustive()
+    }
+}
+
+/// A transport, and the first members of its cluster.
+#[derive(Clone)]
+pub(crate) struct OwnTransport {
+    pub transport: Arc<dyn Transport>,
+    pub members: Vec<NodeId>,
+}
+
+impl OwnTransport {
+    pub fn send(&self, to: NodeId, frames: &[Frame]) {
+        let mut message = BytesMut::new();
+        for (place, frame) in frames.iter().enumerate() {
+            encode(frame, &mut message);
+            if message.len() >= MESSAGE_BYTES || place + 1 == frames.len() {
+                self.transport.send(to, std::mem::take(&mut message).freeze());
+            }
+        }
+    }
+}
+
+impl fmt::Debug for OwnTransport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OwnTransport").field("members", &self.members).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Mutex, mpsc};
+
+    use kontiki_raft::GroupId;
+
+    use super::*;
+
+    impl Transport for mpsc::Sender<Bytes> {
+        fn start(&self, _inbox: Inbox) {}
+
+        fn send(&self, _to: NodeId, message: Bytes) {
+            self.send(message).unwrap();
+        }
+    }
+
+    #[test]
+    fn frames_share_messages_and_only_whole_ones_count() {
+        let call = |bytes| Frame::Call { group: GroupId(1), id: 7, body: vec![0; bytes].into() };
+        let (frames, (sender, sent), from) = ([1, MESSAGE_BYTES, 2, 3].map(call), mpsc::channel(), NodeId(2));
+        OwnTransport { transport: Arc::new(sender), members: Vec::new() }.send(NodeId(1), &frames);
+        let sent: Vec<Bytes> = sent.iter().collect();
+        assert_eq!(sent.len(), 2);
+
+        let received = Arc::new(Mutex::new(Vec::new()));
+        let list = Arc::clone(&received);
+        let inbox = Inbox(Arc::new(move |news| list.lock().unwrap().extend(news)));
+        let error = inbox.receive(from, sent[1].slice(..sent[1].len() - 1)).unwrap_err();
+        assert!(error.to_string().contains("its end is missing"), "{error}");
+        assert!(inbox.receive(from, "GET / HTTP/1.1".into()).is_err());
+        assert!(inbox.receive(NodeId(0), sent[1].clone()).is_err());
+        sent.into_iter().for_each(|message| inbox.receive(from, message).unwrap());
+        assert_eq!(*received.lock().unwrap(), frames.map(|frame| Received::Frame { from, frame }));
+    }
+}
