@@ -134,6 +134,7 @@ mod held;
 mod machine;
 mod mending;
 mod not_taken;
+mod orders;
 mod outbox;
 mod replica;
 mod requests;
@@ -155,6 +156,7 @@ pub use machine::{
     SnapshotSource, StateMachine,
 };
 pub use not_taken::NotTaken;
+pub use orders::{FIRST_STATE, NewGroup, NotCreated, Orders};
 pub use outbox::{Outbox, Scrub, Scrubbed};
 pub use requests::calls::QUESTIONS_MAX;
 pub use runtime::inbox::Inbox;

@@ -11,6 +11,7 @@ use kontiki_raft::{
 
 use crate::error::{EngineError, MachineError};
 use crate::not_taken::NotTaken;
+use crate::orders::{NewGroup, NotCreated};
 
 /// A committed entry for the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -290,6 +291,26 @@ pub trait StateMachine: Send + 'static {
 
     /// Everything about the replica, after [`StateMachine::wants_status`].
     fn describe(&mut self, _status: Status) {}
+
+    /// Removes and returns the groups that were split off from this one since the last call. Called after entries were
+    /// applied or a snapshot was installed. The engine makes them durable before it begins this group's next checkpoint.
+    ///
+    /// After a restart, entries are applied again and split off the same groups. These are refused, because they exist.
+    fn split_off(&mut self) -> Vec<NewGroup<Self>>
+    where
+        Self: Sized,
+    {
+        Vec::new()
+    }
+
+    /// This state machine came in a [`NewGroup`]. Now its replica is durable and runs, or it is dropped.
+    fn created(&mut self, _result: Result<(), NotCreated>) {}
+
+    /// The replica was [removed](crate::Orders::remove), and this is the last call. Returns a job that deletes the state.
+    /// It runs after all earlier jobs, and only an error counts of its result.
+    fn removed(&mut self) -> Option<CheckpointJob<Self::CheckpointDone>> {
+        None
+    }
 
     /// The state of the replica after a turn, for status pages.
     fn observe(&mut self, progress: Progress);

@@ -32,7 +32,7 @@ use crate::transfer::{Incoming, Outcome, PartAck};
 
 /// The ticket of this last write. It is higher than all tickets of the old core, so it cannot be confused with one of
 /// them, and it is the one that the log reports for the batch.
-const FENCE: Ticket = Ticket(u64::MAX);
+const FENCE: Ticket = Ticket(u64::MAX - 1);
 
 /// Time until the first warning that a replica is still damaged. Each later one takes twice as long, up to `WARN_LAST`.
 const WARN_FIRST: Duration = Duration::from_secs(1);
@@ -149,7 +149,7 @@ impl<S: StateMachine> Mending<S> {
     /// Begins a checkpoint if that makes the lost entry unnecessary.
     fn begin_checkpoint(&mut self, lost: Index, log: &Log) -> Option<CheckpointJob<S::CheckpointDone>> {
         let at = self.replica.applied;
-        if self.replica.checkpointing.is_some() || lost > at.index || self.applied_members.voters.is_empty() {
+        if !self.replica.can_checkpoint() || lost > at.index || self.applied_members.voters.is_empty() {
             return None;
         }
         let id = self.replica.id;

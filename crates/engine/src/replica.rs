@@ -58,6 +58,8 @@ pub struct Replica<S: StateMachine> {
     pub abandoned: u32,
     /// Bytes of entries applied since the last checkpoint began.
     pub replay_bytes: u64,
+    /// Number of groups that were split off from this one, and are not durable yet.
+    pub unsaved_children: u32,
 }
 
 impl<S: StateMachine> Replica<S> {
@@ -73,12 +75,19 @@ impl<S: StateMachine> Replica<S> {
             checkpointing: None,
             abandoned: 0,
             replay_bytes: 0,
+            unsaved_children: 0,
         }
     }
 
     /// True while another thread writes something for this replica.
     pub fn awaits_disk(&self) -> bool {
-        self.checkpointing.is_some() || self.abandoned > 0
+        !self.can_checkpoint() || self.abandoned > 0
+    }
+
+    /// True if a checkpoint may begin. After a split, the last checkpoint and the log are the only durable copy of what
+    /// was split off, until the new group is durable.
+    pub fn can_checkpoint(&self) -> bool {
+        self.checkpointing.is_none() && self.unsaved_children == 0
     }
 
     /// Removes a damaged state, and ignores a checkpoint of it that is being written.

@@ -29,6 +29,7 @@ impl<S: StateMachine> Engine<S> {
             ?damage,
             "a replica is damaged and takes no part in its group until it is repaired"
         );
+        let children = group.machine_mut().split_off();
         let first_members = group.first_members().clone();
         let Retired { mut replica, members, mut applied_members } = group.retire(&mut self.shared)?;
         match damage {
@@ -39,7 +40,7 @@ impl<S: StateMachine> Engine<S> {
             }
         }
         self.mending.insert(id, Mending::new(replica, members, applied_members, false, &self.shared));
-        Ok(())
+        children.into_iter().try_for_each(|child| self.create(child, Some(id)))
     }
 
     /// Continues the repair of all damaged replicas. Those that are complete get their cores.
@@ -197,16 +198,20 @@ impl<S: StateMachine> Engine<S> {
             },
             Err(error) if !error.damaged => Err(error.into()),
             Err(error) => {
-                let replica = match self.mending.get_mut(&id) {
-                    Some(mending) => Some(&mut mending.replica),
-                    None => self.groups.get_mut(id).map(|group| group.replica_mut()),
-                };
-                if replica.is_some_and(Replica::forget_abandoned) {
+                if self.replica_mut(id).is_some_and(Replica::forget_abandoned) {
                     return Ok(()); // the checkpoint of a state that was replaced
                 }
                 tracing::warn!(group = id.0, %error, "a checkpoint found damage");
                 self.handle_damage(id, Damage::State)
             }
+        }
+    }
+
+    /// A replica, whether it is damaged or not.
+    pub(super) fn replica_mut(&mut self, id: GroupId) -> Option<&mut Replica<S>> {
+        match self.mending.get_mut(&id) {
+            Some(mending) => Some(&mut mending.replica),
+            None => self.groups.get_mut(id).map(Group::replica_mut),
         }
     }
 

@@ -60,7 +60,7 @@ impl<S: StateMachine> Engine<S> {
     /// If the log is missing although there is a checkpoint, or if it cannot be read.
     ///
     /// # Panics
-    /// If the group was already added.
+    /// If the group was already added, or [was removed](Engine::was_removed).
     pub fn add_group(
         &mut self,
         start: GroupStart,
@@ -69,6 +69,7 @@ impl<S: StateMachine> Engine<S> {
     ) -> Result<(), EngineError> {
         let GroupStart { group, configuration, incarnation, seed, force_new_cluster } = start;
         assert!(self.groups.place(group).is_none() && !self.is_mending(group), "group {group} was already added");
+        assert!(!self.was_removed(group), "group {group} was removed");
         let checkpoint = machine.checkpointed();
         if recovered.is_none() && (checkpoint.position.index > Index(0) || machine.state_lost()) {
             return Err(EngineError::LogLost { group: group.0, checkpoint: checkpoint.position.index.0 });

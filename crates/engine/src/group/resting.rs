@@ -20,7 +20,13 @@ pub(crate) enum Need {
 impl<S: StateMachine> Group<S> {
     /// Whether this replica needs ticks. Processes for which `is_away` is true are silent.
     pub fn need(&self, is_away: impl Fn(NodeId) -> bool) -> Need {
-        if self.has_waiting_work() || !self.node.is_quiet(is_away) {
+        if self.has_waiting_work() {
+            return Need::Ticks;
+        }
+        if self.node.leader().is_none() && self.node.configuration().voters.is_empty() {
+            return Need::Nothing; // it knows no member, so it can only wait until it is added
+        }
+        if !self.node.is_quiet(is_away) {
             return Need::Ticks;
         }
         match self.reliance {
@@ -109,7 +115,10 @@ impl<S: StateMachine> Group<S> {
     /// Relies on the process of the leader `from`, if this replica agrees that it leads and has committed everything.
     pub fn accept(&mut self, from: NodeId, offer: Offer) -> bool {
         let follows = self.node.leader() == Some(from) && self.node.term() == offer.reign.term;
-        let agrees = follows && self.node.commit_index() == offer.last && self.node.last_index() == offer.last;
+        let agrees = follows
+            && self.node.commit_index() == offer.last
+            && self.node.last_index() == offer.last
+            && self.replica.machine.may_sleep();
         if agrees {
             self.reliance = Reliance::Taken(offer.reign.term);
         }

@@ -1,0 +1,190 @@
+//! Passes the events of a turn to their groups.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kontiki_log::WriteDone;
+use kontiki_raft::{GroupId, Input, NodeId};
+use kontiki_transport::{Frame, Received};
+
+use crate::engine::Engine;
+use crate::error::EngineError;
+use crate::event::Event;
+use crate::machine::StateMachine;
+use crate::mending::respond::RepairRequest;
+use crate::requests::proposals::Proposals;
+use crate::sleep::PROCESS;
+use crate::transfer::{PartAck, ReceivedPart};
+
+/// About so many messages of other members are handled in a turn. The next ones wait, so that a turn does not take long.
+const MESSAGES_MAX: usize = 4_096;
+
+impl<S: StateMachine> Engine<S> {
+    /// Handles all events in order. Proposals come last, so that each group's core handles them in one step.
+    pub(super) fn take(&mut self, events: Vec<Event<S>>) -> Result<(), EngineError> {
+        let mut proposals: BTreeMap<GroupId, Proposals> = BTreeMap::new();
+        let (mut events, mut left) = (events.into_iter(), MESSAGES_MAX);
+        if !self.backlog.is_empty() {
+            self.backlog.extend(events.by_ref());
+        }
+        while left > 0
+            && let Some(event) = self.backlog.pop_front().or_else(|| events.next())
+        {
+            left = left.saturating_sub(event.messages());
+            self.take_event(event, &mut proposals)?;
+        }
+        self.backlog.extend(events);
+        for (group, proposals) in proposals {
+            if let Some(mending) = self.mending.get_mut(&group) {
+                mending.replica.park(&mut self.shared, proposals);
+                continue;
+            }
+            self.with(group, |group, shared| group.propose(shared, proposals, None))?;
+        }
+        Ok(())
+    }
+
+    fn take_event(&mut self, event: Event<S>, proposals: &mut BTreeMap<GroupId, Proposals>) -> Result<(), EngineError> {
+        match event {
+            Event::Propose { group, payload } => proposals.entry(group).or_default().push(None, payload),
+            Event::Received(received) => {
+                received.into_iter().try_for_each(|news| self.receive(news, proposals))?;
+            }
+            Event::Read(group) => self.with(group, |group, _| {
+                group.want_read();
+                Ok(())
+            })?,
+            Event::Call { group, id, .. } if self.mending.contains_key(&group) => self.answer_none(group, id),
+            Event::Call { group, id, body } => self.with(group, |group, shared| {
+                group.call(shared, id, body);
+                Ok(())
+            })?,
+            Event::Transfer(group, to) => {
+                self.with(group, |group, shared| group.input(shared, Input::TransferLeadership(to)))?;
+            }
+            Event::ChangeMembership { group, id, .. } if self.mending.contains_key(&group) => {
+                self.refuse_change(group, id);
+            }
+            Event::ChangeMembership { group, id, changes } => {
+                self.with(group, |group, shared| group.change_membership(shared, id, changes))?;
+            }
+            Event::LogWritten(done) => self.log_written(done?)?,
+            Event::PartWritten(group, done) => self.part_written(group, done)?,
+            Event::LogReserved(done) => self.shared.log.finish_reserve(done),
+            Event::CheckpointDone(group, done) if self.is_arriving(group) => self.first_state_saved(group, done?)?,
+            Event::CheckpointDone(group, done) => self.checkpoint_done(group, done)?,
+            Event::Damaged(group) => self.state_is_damaged(group)?,
+            Event::Scrubbed(done, took) => self.scrubbed(done, took)?,
+        }
+        Ok(())
+    }
+
+    fn log_written(&mut self, done: WriteDone) -> Result<(), EngineError> {
+        self.shared.stall.end(self.shared.now);
+        for (group, ticket) in self.shared.log.finish_write(done) {
+            if self.recorded(group, ticket)? {
+                continue;
+            }
+            if self.mending.contains_key(&group) {
+                self.persisted(group, ticket)?;
+            } else {
+                self.with(group, |group, shared| group.persisted(shared, ticket))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn receive(&mut self, news: Received, proposals: &mut BTreeMap<GroupId, Proposals>) -> Result<(), EngineError> {
+        match news {
+            Received::Frame { from, frame } => self.receive_frame(from, frame, proposals),
+            Received::Suspect(peer) => {
+                self.call_all(|packed| packed.leader == Some(peer), |group, shared| group.suspect(shared, peer))
+            }
+            Received::Connected(peer) => {
+                self.mending.values_mut().for_each(|mending| mending.connected(&self.shared, peer));
+                if let Some(sleep) = &mut self.sleep {
+                    sleep.elections.connected(peer);
+                }
+                self.call_unpacked(|group, shared| group.connected(shared, peer))
+            }
+            Received::Refused { .. } => Ok(()), // handled by the owner of the transport
+        }
+    }
+
+    fn receive_frame(
+        &mut self,
+        from: NodeId,
+        frame: Frame,
+        proposals: &mut BTreeMap<GroupId, Proposals>,
+    ) -> Result<(), EngineError> {
+        if self.sleep.is_some()
+            && let Frame::Call { group: PROCESS, body, .. } = &frame
+        {
+            return self.receive_note(from, body);
+        }
+        if self.mending.contains_key(&frame.group()) {
+            return self.receive_mending(from, frame);
+        }
+        match frame {
+            Frame::Raft { group, message, .. } if self.groups.place(group).is_none() => {
+                self.receive_early(group, from, message);
+                Ok(())
+            }
+            Frame::Raft { group, message, payloads } => {
+                self.with(group, |group, shared| group.receive(shared, from, message, &payloads))
+            }
+            Frame::Forward { group, payloads } => self.receive_forwarded(from, group, payloads, proposals),
+            Frame::Refused { group, reason, payloads } => self.with(group, |group, _| {
+                group.refused(reason, payloads);
+                Ok(())
+            }),
+            Frame::Call { group, id, body } => self.with(group, |group, shared| {
+                group.called(shared, from, id, &body);
+                Ok(())
+            }),
+            Frame::Answer { group, id, body } => self.with(group, |group, _| {
+                group.answered(id, body);
+                Ok(())
+            }),
+            Frame::SnapshotChunk { group, meta, sequence, last, rows } => {
+                let part = ReceivedPart { from, meta: &meta, sequence, last, rows: &rows };
+                self.with(group, |group, shared| group.snapshot_part(shared, &part))
+            }
+            Frame::SnapshotAck { group, position, sequence, accepted } => {
+                let ack = PartAck { position, sequence, accepted };
+                self.with(group, |group, shared| group.snapshot_answer(shared, from, ack))
+            }
+            Frame::Repair { group, first, last, bytes_max, state } => {
+                let request = RepairRequest { first, last, bytes_max, state };
+                self.with(group, |group, shared| group.repair_requested(shared, from, &request))
+            }
+            Frame::Repaired { .. } => Ok(()), // a late response: another member has already helped
+        }
+    }
+
+    /// Handles proposals that another member forwards. A leader takes them together with its own proposals of this
+    /// turn; any other member forwards them again.
+    fn receive_forwarded(
+        &mut self,
+        from: NodeId,
+        group: GroupId,
+        mut payloads: Vec<Bytes>,
+        proposals: &mut BTreeMap<GroupId, Proposals>,
+    ) -> Result<(), EngineError> {
+        self.with(group, |group, shared| {
+            let before = payloads.len();
+            payloads.retain(|payload| group.accepts(payload));
+            if payloads.len() < before {
+                let dropped = before - payloads.len();
+                tracing::warn!(%from, dropped, "dropped forwarded proposals that this version cannot read");
+            }
+            if group.node().leader() == Some(shared.id) {
+                proposals.entry(group.id()).or_default().extend(from, payloads);
+                return Ok(());
+            }
+            let mut passed_on = Proposals::default();
+            passed_on.extend(from, payloads);
+            group.propose(shared, passed_on, Some(from))
+        })
+    }
+}

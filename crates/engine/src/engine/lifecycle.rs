@@ -1,0 +1,204 @@
+//! Groups that come and go while the engine runs (decision 43).
+//!
+//! The log says which groups exist. A new replica first saves its state, then writes a record to the log, and then gets its
+//! core. A removed one leaves a *tombstone* in the log, and deletes its state after that. So a crash in between leaves
+//! only a checkpoint that nobody needs.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use kontiki_log::Write;
+use kontiki_raft::{Body, GroupId, HardState, Input, LogPosition, Message, NodeId, Term, Ticket};
+
+use crate::engine::Engine;
+use crate::error::{EngineError, MachineError};
+use crate::machine::{CheckpointJob, StateMachine};
+use crate::orders::{FIRST_STATE, NewGroup, NotCreated, Order, Orders};
+use crate::replica::{Origin, Replica};
+use crate::sleep::PROCESS;
+
+/// The term of a removed replica.
+const TOMBSTONE: Term = Term(u64::MAX);
+/// The ticket of the record that creates or removes a replica. No core and no repair has it, and it is higher than theirs.
+const RECORDED: Ticket = Ticket(u64::MAX);
+/// Limit for the groups whose requests for votes are kept.
+const EARLY_MAX: usize = 50_000;
+
+/// A replica that is not durable yet.
+struct Arriving<S: StateMachine> {
+    replica: Replica<S>,
+    /// The group from which it was split off.
+    parent: Option<GroupId>,
+}
+
+/// The replicas that are being created or removed.
+pub(super) struct Lifecycle<S: StateMachine> {
+    orders: Option<Orders<S>>,
+    arriving: BTreeMap<GroupId, Arriving<S>>,
+    leaving: BTreeMap<GroupId, S>,
+    /// Their work for the disk.
+    pub jobs: Vec<(GroupId, CheckpointJob<S::CheckpointDone>)>,
+    /// Requests for votes in groups that another member has created sooner. Without them, the first election would have
+    /// to time out.
+    early: BTreeMap<GroupId, (NodeId, Message)>,
+    early_until: VecDeque<(Duration, GroupId)>,
+}
+
+impl<S: StateMachine> Default for Lifecycle<S> {
+    fn default() -> Lifecycle<S> {
+        Lifecycle {
+            orders: None,
+            arriving: BTreeMap::new(),
+            leaving: BTreeMap::new(),
+            jobs: Vec::new(),
+            early: BTreeMap::new(),
+            early_until: VecDeque::new(),
+        }
+    }
+}
+
+impl<S: StateMachine> Engine<S> {
+    /// A handle that creates and removes groups while this engine runs.
+    pub fn orders(&mut self) -> Orders<S> {
+        self.lifecycle.orders.get_or_insert_with(Orders::new).clone()
+    }
+
+    /// True if the replica was removed. The log still lists its group, but it must not be added.
+    #[must_use]
+    pub fn was_removed(&self, group: GroupId) -> bool {
+        self.shared.log.recovered(group).is_some_and(|known| known.hard_state.term == TOMBSTONE)
+    }
+
+    pub(super) fn take_orders(&mut self) -> Result<(), EngineError> {
+        let Lifecycle { orders, early, early_until, .. } = &mut self.lifecycle;
+        while let Some((_, group)) = early_until.front().filter(|(until, _)| *until <= self.shared.now) {
+            early.remove(group);
+            early_until.pop_front();
+        }
+        for order in orders.as_ref().map(Orders::take).unwrap_or_default() {
+            match order {
+                Order::Create(new) => self.create(new, None)?,
+                Order::Remove(group) => self.remove(group)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Begins to create a replica.
+    pub(super) fn create(&mut self, new: NewGroup<S>, parent: Option<GroupId>) -> Result<(), EngineError> {
+        let NewGroup { group, configuration, incarnation, seed, mut machine } = new;
+        if let Some(why) = self.why_not_create(group) {
+            machine.created(Err(why));
+            return Ok(());
+        }
+        let configuration = self.shared.configurations.share(&configuration);
+        let mut replica = Replica::new(group, Origin { configuration, incarnation, seed }, machine);
+        if replica.origin.configuration.voters.is_empty() {
+            self.record(group, FIRST_STATE.term, LogPosition::START);
+        } else {
+            let job = replica.machine.begin_checkpoint(FIRST_STATE, &replica.origin.configuration, &|_| None);
+            let reason = "the state machine of a new group returns no checkpoint";
+            let job = job.ok_or_else(|| MachineError { group: group.0, reason: reason.to_owned(), damaged: false })?;
+            replica.applied = FIRST_STATE;
+            self.lifecycle.jobs.push((group, job));
+        }
+        if let Some(parent) = parent.and_then(|parent| self.replica_mut(parent)) {
+            parent.unsaved_children += 1;
+        }
+        self.lifecycle.arriving.insert(group, Arriving { replica, parent });
+        Ok(())
+    }
+
+    fn why_not_create(&self, group: GroupId) -> Option<NotCreated> {
+        let is_known =
+            self.machine(group).is_some() || self.is_arriving(group) || self.shared.log.recovered(group).is_some();
+        match () {
+            () if group == PROCESS => Some(NotCreated::Reserved),
+            () if self.was_removed(group) => Some(NotCreated::Removed),
+            () => is_known.then_some(NotCreated::Exists),
+        }
+    }
+
+    pub(super) fn is_arriving(&self, group: GroupId) -> bool {
+        self.lifecycle.arriving.contains_key(&group)
+    }
+
+    /// The first checkpoint of a new replica is durable.
+    pub(super) fn first_state_saved(&mut self, group: GroupId, done: S::CheckpointDone) -> Result<(), EngineError> {
+        if let Some(arriving) = self.lifecycle.arriving.get_mut(&group) {
+            arriving.replica.machine.finish_checkpoint(done)?;
+            self.record(group, FIRST_STATE.term, FIRST_STATE);
+        }
+        Ok(())
+    }
+
+    /// Stages a log without entries for a group.
+    fn record(&mut self, group: GroupId, term: Term, after: LogPosition) {
+        let hard_state = Some(HardState { term, voted_for: None });
+        self.shared.log.reset(group, after);
+        self.shared.log.save(Write { group, ticket: RECORDED, hard_state, entries: Vec::new() });
+    }
+
+    /// A write for a group is durable. Returns true if it creates or removes the replica.
+    pub(super) fn recorded(&mut self, group: GroupId, ticket: Ticket) -> Result<bool, EngineError> {
+        if ticket != RECORDED {
+            return Ok(false);
+        }
+        if let Some(arriving) = self.lifecycle.arriving.remove(&group) {
+            self.arrive(arriving)?;
+        } else if let Some(mut machine) = self.lifecycle.leaving.remove(&group) {
+            self.shared.log.relax(group);
+            self.lifecycle.jobs.extend(machine.removed().map(|job| (group, job)));
+        }
+        Ok(true)
+    }
+
+    /// A new replica is durable, and takes part in its group. One member starts an election at once.
+    fn arrive(&mut self, Arriving { mut replica, parent }: Arriving<S>) -> Result<(), EngineError> {
+        let id = replica.id;
+        replica.machine.created(Ok(()));
+        self.start_core(replica)?; // it has no entries that could be damaged
+        if let Some(parent) = parent
+            && let Some(replica) = self.replica_mut(parent)
+        {
+            replica.unsaved_children -= 1;
+            self.with(parent, |_, _| Ok(()))?; // its checkpoint may be due
+        }
+        let early = self.lifecycle.early.remove(&id);
+        self.with(id, |group, shared| match early {
+            Some((from, request)) => group.receive(shared, from, request, &[]),
+            None if group.seeks_leader() && group.cares(|id| shared.away.contains(&id)) => {
+                group.input(shared, Input::Campaign)
+            }
+            None => Ok(()),
+        })
+    }
+
+    /// A message has arrived for a group that is not here, or not yet.
+    pub(super) fn receive_early(&mut self, group: GroupId, from: NodeId, message: Message) {
+        let Lifecycle { early, early_until, .. } = &mut self.lifecycle;
+        if matches!(message.body, Body::RequestVote(_)) && early_until.len() < EARLY_MAX {
+            early.insert(group, (from, message));
+            early_until.push_back((self.shared.now + self.shared.election_timeout(), group));
+        }
+    }
+
+    fn remove(&mut self, id: GroupId) -> Result<(), EngineError> {
+        let has_unsaved_children = self.replica_mut(id).is_some_and(|replica| replica.unsaved_children > 0);
+        if self.is_arriving(id) || has_unsaved_children {
+            self.orders().remove(id); // a later turn
+            return Ok(());
+        }
+        let replica = match (self.groups.remove(id), self.mending.remove(&id)) {
+            (Some(mut group), _) => {
+                self.forget_reliance(&mut group);
+                group.retire(&mut self.shared)?.replica
+            }
+            (None, Some(mending)) => mending.end(self.shared.now).0,
+            (None, None) => return Ok(()),
+        };
+        self.record(id, TOMBSTONE, LogPosition::START);
+        self.lifecycle.leaving.insert(id, replica.machine);
+        Ok(())
+    }
+}

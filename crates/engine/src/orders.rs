@@ -1,0 +1,90 @@
+//! Orders to create and remove groups, which any thread can give while the engine runs.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use kontiki_raft::{Configuration, GroupId, Incarnation, Index, LogPosition, Term};
+
+/// Position of the first checkpoint of a group that was created while its engine ran. No log has this entry, so a member
+/// that lacks the first state receives it as a snapshot.
+pub const FIRST_STATE: LogPosition = LogPosition { term: Term(1), index: Index(1) };
+
+/// A replica that is to be created while the engine runs.
+#[derive(Debug)]
+pub struct NewGroup<S> {
+    /// The group.
+    pub group: GroupId,
+    /// The first members. All of them must create the group with the same members and the same state. Empty if the group
+    /// exists elsewhere, and this replica waits for a snapshot.
+    pub configuration: Arc<Configuration>,
+    /// As in [`GroupStart`](crate::GroupStart).
+    pub incarnation: Option<Incarnation>,
+    /// Seed for random numbers.
+    pub seed: u64,
+    /// The first state. It must have no checkpoint, and must not touch the disk before the engine asks for one.
+    pub machine: S,
+}
+
+/// Why a replica was not created.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum NotCreated {
+    /// The engine has this group already.
+    #[error("this member has the group already")]
+    Exists,
+    /// The replica has forgotten its votes and entries, so it must not take part again.
+    #[error("the group was removed from this member, and cannot return to it: choose another number")]
+    Removed,
+    /// The number is 2^64 − 1.
+    #[error("the highest number is reserved: choose another one")]
+    Reserved,
+}
+
+pub(crate) enum Order<S> {
+    Create(NewGroup<S>),
+    Remove(GroupId),
+}
+
+/// Creates and removes replicas of a running engine. Made by [`Engine::orders`](crate::Engine::orders).
+///
+/// The next turn carries out the orders. To have one at once, post an event, such as an empty
+/// [`Event::Received`](crate::Event::Received). Other groups do not wait for any of this.
+pub struct Orders<S>(Arc<Mutex<Vec<Order<S>>>>);
+
+impl<S> Orders<S> {
+    pub(crate) fn new() -> Orders<S> {
+        Orders(Arc::default())
+    }
+
+    /// Creates a replica. [`StateMachine::created`](crate::StateMachine::created) receives the result. After a restart,
+    /// the group is among those that the log has recovered, and must be added like any other.
+    pub fn create(&self, new: NewGroup<S>) {
+        self.lock().push(Order::Create(new));
+    }
+
+    /// Removes a replica for good, if it exists. When that is durable, its state machine receives
+    /// [`StateMachine::removed`](crate::StateMachine::removed). The other members see a member that is down, so remove it
+    /// from the membership first, unless the whole group ends.
+    pub fn remove(&self, group: GroupId) {
+        self.lock().push(Order::Remove(group));
+    }
+
+    pub(crate) fn take(&self) -> Vec<Order<S>> {
+        std::mem::take(&mut self.lock())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<Order<S>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<S> Clone for Orders<S> {
+    fn clone(&self) -> Orders<S> {
+        Orders(Arc::clone(&self.0))
+    }
+}
+
+impl<S> std::fmt::Debug for Orders<S> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Orders").finish_non_exhaustive()
+    }
+}
