@@ -3,40 +3,44 @@
 //! There is an adapter for each group, and there can be very many. So it has no thread, task, timer or channel, and
 //! allocates only while something happens in its group.
 
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_engine::{
-    ChangeOutcome, CheckpointJob, Committed, EngineError, InLog, MachineError, Mend, NotTaken, Progress, ReceiveJob,
-    ScrubStateJob, ScrubbedState, SnapshotSource, StateMachine as EngineMachine,
+    ChangeOutcome, CheckpointJob, Committed, EngineError, InLog, MachineError, Mend, NewGroup, NotCreated, NotTaken,
+    Progress, ReceiveJob, ScrubStateJob, ScrubbedState, SnapshotSource, StateMachine as EngineMachine,
 };
 use kontiki_raft::{Configuration, Exclusion, GroupId, Leadership, LogPosition, ReadId, SnapshotMeta};
 
 use crate::adapter::common::Common;
-use crate::adapter::receiving::{Receiving, received_path};
-use crate::adapter::state_file::{InUse, LoadError, Saved, disk_failure, file_failure};
-use crate::checked::{Problem, Reader, give_name};
-use crate::entry;
+use crate::adapter::family::Family;
+use crate::adapter::reading::{LoadError, Loaded, Parts, Saved, check_part, load};
+use crate::adapter::receiving::Receiving;
+use crate::checked::give_name;
+use crate::entry::{self, Command};
 use crate::error::{Error, StartError};
 use crate::machine::StateMachine;
 use crate::reads::Reads;
 use crate::seat::Seat;
+use crate::states::head::Head;
+use crate::states::save::{Request, SMALL_BYTES};
+use crate::states::{Checkpoint, Stored, Unusable, disk_failure};
 use crate::waiting::lock;
 
 pub mod common;
+mod family;
+mod reading;
 mod receiving;
-mod state_file;
 #[cfg(test)]
 mod tests;
 
 /// A checkpoint never begins before this many bytes of commands, so that small states are not saved all the time.
 const CHECKPOINT_BYTES_MIN: u64 = 4 << 20;
+/// After more bytes of commands, a state may be too large to keep copies of thousands in memory.
+const SHARED_UNSAVED_MAX: u64 = 256 << 10;
 /// What an applied command counts in addition to its length.
 const COMMAND_OVERHEAD: u64 = 32;
-/// How much of a checkpoint is checked at a time.
-const SCRUB_BYTES: u64 = 1 << 20;
 
 /// A state machine, as the engine sees it.
 pub struct Adapter<M> {
@@ -50,12 +54,14 @@ pub struct Adapter<M> {
     /// The state was damaged, and there is no checkpoint of a new one yet.
     lost: bool,
     /// Set while a checkpoint is being written.
-    writing: Option<InUse>,
+    writing: Option<Arc<Request>>,
     receiving: Option<Arc<Receiving<M>>>,
     /// Batches of reads that are being confirmed. There are seldom more than two.
     batches: Vec<(ReadId, Reads<M>)>,
     /// Where the search for damage continues. The adapter drops it when there is another file.
-    scrub: Option<Arc<Mutex<Option<Reader>>>>,
+    scrub: Option<Arc<Mutex<Option<Checkpoint>>>>,
+    /// Set if groups were split off from this one.
+    family: Option<Box<Family<M>>>,
 }
 
 impl<M: StateMachine> Adapter<M> {
@@ -63,41 +69,54 @@ impl<M: StateMachine> Adapter<M> {
     ///
     /// # Errors
     /// If there is one that cannot be used. A damaged one is no error: the engine replaces it.
-    pub fn open(common: Arc<Common<M>>, seat: Arc<Seat<M>>) -> Result<Adapter<M>, StartError> {
-        let path = state_file::path(&common.states, seat.id);
-        let mut lost = false;
-        let loaded = match state_file::load(&common, seat.id, &path) {
-            Ok(loaded) => loaded,
-            Err(LoadError::Refused(source)) => return Err(StartError::Unreadable { path, source }),
-            Err(LoadError::File(problem)) if problem.is_damage() => {
+    pub fn open(common: Arc<Common<M>>, seat: Arc<Seat<M>>, stored: Stored) -> Result<Adapter<M>, StartError> {
+        let opened = common.states.open_stored(seat.id, stored).transpose();
+        let lost = match opened.map(|opened| load(&common, seat.id, opened)) {
+            None => false,
+            Some(Ok(Loaded { machine, saved, children })) => {
+                let mut adapter = Adapter::new(common, seat, machine);
+                adapter.continue_from(saved, children);
+                return Ok(adapter);
+            }
+            Some(Err(LoadError::Refused(path, source))) => return Err(StartError::Unreadable { path, source }),
+            Some(Err(LoadError::File(Unusable { path, problem }))) if problem.is_damage() => {
                 tracing::warn!(
                     path = %path.display(),
                     %problem,
                     "a checkpoint is damaged; its state will be restored from the log or another member"
                 );
-                lost = true;
-                None
+                true
             }
-            Err(LoadError::File(problem)) => {
+            Some(Err(LoadError::File(Unusable { path, problem }))) => {
                 return Err(StartError::Storage(format!("{} {problem}; check its permissions", path.display())));
             }
         };
-        let (machine, saved) = loaded.unwrap_or_else(|| ((common.make)(seat.id), Saved::default()));
-        if !saved.meta.configuration.voters.is_empty() {
-            seat.set_configuration(Arc::clone(&saved.meta.configuration));
-        }
-        Ok(Adapter {
+        let machine = (common.make)(seat.id);
+        Ok(Adapter { lost, ..Adapter::new(common, seat, machine) })
+    }
+
+    /// An adapter without a checkpoint.
+    fn new(common: Arc<Common<M>>, seat: Arc<Seat<M>>, machine: M) -> Adapter<M> {
+        Adapter {
             common,
             seat,
             machine,
-            saved,
+            saved: Saved::default(),
             unsaved: 0,
-            lost,
+            lost: false,
             writing: None,
             receiving: None,
             batches: Vec::new(),
             scrub: None,
-        })
+            family: None,
+        }
+    }
+
+    /// The state machine has the state of this checkpoint.
+    fn continue_from(&mut self, saved: Saved, children: Vec<GroupId>) {
+        self.seat.set_configuration(Arc::clone(&saved.meta.configuration));
+        (self.saved, self.unsaved, self.lost, self.scrub) = (saved, 0, false, None);
+        self.set_children(children);
     }
 
     /// The state machine.
@@ -110,14 +129,10 @@ impl<M: StateMachine> Adapter<M> {
         self.seat.id
     }
 
-    fn path(&self) -> PathBuf {
-        state_file::path(&self.common.states, self.group())
-    }
-
     /// The state was replaced, so a checkpoint of the old one must not become the present one.
     fn abandon_checkpoint(&mut self) {
-        if let Some(in_use) = self.writing.take() {
-            *lock(&in_use) = false;
+        if let Some(request) = self.writing.take() {
+            request.abandon();
         }
     }
 }
@@ -131,15 +146,19 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
 
     fn apply(&mut self, entries: Vec<Committed>) -> Result<(), MachineError> {
         let mut results = Vec::new();
+        self.seat.count(entries.iter().filter(|entry| entry.command.is_some()).count());
         for entry in entries {
             if let Some(configuration) = entry.configuration {
                 self.seat.set_configuration(configuration);
             }
             let Some((proposer, command)) = entry.command.as_deref().and_then(entry::decode) else { continue };
-            let result = self.machine.apply(command);
-            self.unsaved += command.len() as u64 + COMMAND_OVERHEAD;
+            let result = match command {
+                Command::Apply(command) => Some(Ok(self.machine.apply(command))),
+                Command::Split(child, argument) => self.split(proposer, child, argument).err().map(Err),
+            };
+            self.unsaved += command.bytes().len() as u64 + COMMAND_OVERHEAD;
             if proposer.member == self.common.member {
-                results.push((proposer.token, Ok(result)));
+                results.extend(result.map(|result| (proposer.token, result)));
             }
         }
         if !results.is_empty() {
@@ -158,6 +177,11 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
         self.unsaved >= self.saved.bytes.max(CHECKPOINT_BYTES_MIN)
     }
 
+    /// The size of the state is not known, but it seldom grows by more than its commands.
+    fn shares_checkpoints(&self) -> bool {
+        self.saved.bytes <= SMALL_BYTES as u64 && self.unsaved <= SHARED_UNSAVED_MAX
+    }
+
     fn begin_checkpoint(
         &mut self,
         at: LogPosition,
@@ -167,13 +191,12 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
         if at == self.saved.meta.position {
             return None;
         }
-        let snapshot = self.machine.snapshot();
-        self.unsaved = 0;
-        let in_use: InUse = Arc::new(Mutex::new(true));
-        self.writing = Some(Arc::clone(&in_use));
         let meta = SnapshotMeta { position: at, configuration: Arc::clone(configuration) };
         let (common, group) = (Arc::clone(&self.common), self.group());
-        Some(Box::new(move || state_file::save(&common, group, meta, snapshot, &in_use)))
+        let head = Head { meta: meta.clone(), children: self.children().to_vec() };
+        let request = common.states.request(group, Some((head, self.machine.snapshot())));
+        (self.unsaved, self.writing) = (0, Some(Arc::clone(&request)));
+        Some(Box::new(move || Ok(Saved { meta, bytes: common.states.complete(group, &request)? })))
     }
 
     fn finish_checkpoint(&mut self, done: Saved) -> Result<(), MachineError> {
@@ -182,13 +205,8 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
     }
 
     fn snapshot(&mut self) -> Result<(SnapshotMeta, Box<dyn SnapshotSource>), MachineError> {
-        let (path, group) = (self.path(), self.group());
-        let failed = |problem| file_failure(group, &path, &problem);
-        let reader = Reader::open(&*self.common.disk, &path).and_then(|reader| reader.ok_or(Problem::Damaged(0)));
-        let mut reader = reader.map_err(failed)?;
-        // A new checkpoint may be durable before the engine knows it. So the file itself says what it contains.
-        let meta = state_file::read_meta(&mut reader, group).map_err(failed)?;
-        let parts = Parts { reader: reader.again().map_err(failed)?, group, path: path.clone() };
+        let opened = Parts::open(&self.common.states, self.group(), self.saved.meta.position.index);
+        let (meta, parts) = opened.map_err(|file| file.of(self.group()))?;
         Ok((meta, Box::new(parts)))
     }
 
@@ -198,13 +216,9 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
 
     fn lose_state(&mut self) -> Result<(), MachineError> {
         self.abandon_checkpoint();
-        let (path, disk) = (self.path(), &self.common.disk);
-        let removed = match disk.remove(&path) {
-            Ok(()) => disk.sync_dir(path.parent().unwrap_or(&path)),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-            Err(error) => Err(error),
-        };
-        removed.map_err(|error| disk_failure(self.group(), &path, &error))?;
+        // What is damaged in a bundle is ignored, until the next checkpoint replaces it.
+        self.common.states.remove_file(self.group(), &self.common.states.path(self.group()))?;
+        self.set_children(Vec::new());
         self.machine = (self.common.make)(self.group());
         (self.saved, self.unsaved, self.lost) = (Saved::default(), 0, true);
         (self.receiving, self.scrub) = (None, None);
@@ -215,14 +229,19 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
         if self.saved.meta.position == LogPosition::START {
             return None;
         }
+        let (common, group, saved) = (Arc::clone(&self.common), self.group(), self.saved.meta.position.index);
+        if self.saved.bytes <= SMALL_BYTES as u64 {
+            // One job reads all of it, so the group keeps no memory for this.
+            return Some(Box::new(move || {
+                check_part(&common.states, group, saved, &mut None).map_err(|file| file.of(group))
+            }));
+        }
         let scrub = Arc::clone(self.scrub.get_or_insert_default());
-        let (common, group) = (Arc::clone(&self.common), self.group());
         Some(Box::new(move || {
-            let path = state_file::path(&common.states, group);
-            check_part(&common, &path, &mut lock(&scrub)).or_else(|problem| {
+            check_part(&common.states, group, saved, &mut lock(&scrub)).or_else(|file| {
                 // If the adapter has dropped the scrub, there is another file, and the damage was in the old one.
                 let is_current = Arc::strong_count(&scrub) > 1;
-                if is_current { Err(file_failure(group, &path, &problem)) } else { Ok(ScrubbedState::default()) }
+                if is_current { Err(file.of(group)) } else { Ok(ScrubbedState::default()) }
             })
         }))
     }
@@ -257,17 +276,18 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
     fn install(&mut self, meta: &SnapshotMeta) -> Result<(), MachineError> {
         let group = self.group();
         let ready = self.receiving.take().and_then(|receiving| receiving.take_ready());
-        let (machine, saved) = ready.filter(|(_, saved)| saved.meta == *meta).ok_or_else(|| MachineError {
+        let loaded = ready.filter(|loaded| loaded.saved.meta == *meta).ok_or_else(|| MachineError {
             group: group.0,
             reason: format!("the snapshot at {} was not received completely", meta.position),
             damaged: false,
         })?;
         self.abandon_checkpoint();
-        let path = self.path();
-        give_name(&*self.common.disk, &received_path(&self.common.states, group), &path)
+        let (states, path) = (&self.common.states, self.common.states.path(group));
+        give_name(&*states.disk, &states.received_path(group), &path)
             .map_err(|error| disk_failure(group, &path, &error))?;
-        self.seat.set_configuration(Arc::clone(&saved.meta.configuration));
-        (self.machine, self.saved, self.unsaved, self.lost, self.scrub) = (machine, saved, 0, false, None);
+        self.machine = loaded.machine;
+        self.continue_from(loaded.saved, loaded.children);
+        self.join_children();
         Ok(())
     }
 
@@ -306,7 +326,7 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
             NotTaken::NoSpace => Error::Rejected { reason: "the leader's disk is full".to_owned() },
         };
         // The first byte is the engine's tag.
-        let proposer = payload.get(1..).and_then(entry::decode).map(|(proposer, _)| proposer);
+        let proposer = payload.get(1..).and_then(entry::proposer);
         if let Some(proposer) = proposer.filter(|proposer| proposer.member == self.common.member) {
             self.common.proposals.answer([(proposer.token, Err(error))]);
         }
@@ -339,41 +359,31 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
         Vec::new()
     }
 
+    /// A single group keeps its own timers.
     fn may_sleep(&self) -> bool {
-        true
+        self.common.seats.are_several()
+    }
+
+    fn split_off(&mut self) -> Vec<NewGroup<Adapter<M>>> {
+        self.take_new_groups()
+    }
+
+    fn created(&mut self, result: Result<(), NotCreated>) {
+        self.announce(result);
+    }
+
+    fn removed(&mut self) -> Option<CheckpointJob<Saved>> {
+        let (common, seat) = (Arc::clone(&self.common), Arc::clone(&self.seat));
+        let request = common.states.request(seat.id, None);
+        Some(Box::new(move || {
+            common.states.complete_removal(seat.id, &request)?;
+            let caller = common.seats.remove(seat.id);
+            common.proposals.answer(caller.map(|token| (token, Ok(Bytes::new()))));
+            Ok(Saved::default())
+        }))
     }
 
     fn observe(&mut self, progress: Progress) {
         self.seat.observe(self.common.member, &progress);
-    }
-}
-
-/// Checks the next part of a checkpoint.
-fn check_part<M>(
-    common: &Common<M>,
-    path: &std::path::Path,
-    scrub: &mut Option<Reader>,
-) -> Result<ScrubbedState, Problem> {
-    let reader = match scrub {
-        Some(reader) => reader,
-        None => scrub.insert(Reader::open(&*common.disk, path)?.ok_or(Problem::Damaged(0))?),
-    };
-    let (bytes, total) = (reader.read_on(SCRUB_BYTES)?, reader.bytes());
-    if bytes < SCRUB_BYTES {
-        *scrub = None; // the end, so the next round begins
-    }
-    Ok(ScrubbedState { bytes, total })
-}
-
-/// A checkpoint that is being sent to another member. It is checked at the same time.
-struct Parts {
-    reader: Reader,
-    group: GroupId,
-    path: PathBuf,
-}
-
-impl SnapshotSource for Parts {
-    fn next_rows(&mut self, bytes_max: usize) -> Result<Option<Bytes>, MachineError> {
-        self.reader.next_part(bytes_max).map_err(|problem| file_failure(self.group, &self.path, &problem))
     }
 }

@@ -42,6 +42,7 @@ pub struct Builder<M> {
     pub(crate) network: Option<Network>,
     pub(crate) transport: Option<OwnTransport>,
     groups: BTreeSet<GroupId>,
+    expected_groups: usize,
     joins: bool,
     pub(crate) settings: Settings,
     machine: PhantomData<fn() -> M>,
@@ -66,6 +67,7 @@ impl<M: StateMachine> Builder<M> {
             network: None,
             transport: None,
             groups: BTreeSet::from([GroupId(1)]),
+            expected_groups: 0,
             joins: false,
             settings: Settings::default(),
             machine: PhantomData,
@@ -119,8 +121,8 @@ impl<M: StateMachine> Builder<M> {
         self
     }
 
-    /// The groups of this node; only group 1 by default. All members must have the same ones. Groups can be added at a
-    /// later start, but not left out.
+    /// The groups that all members found together at their start; only group 1 by default. More can be named at a later
+    /// start. A node also has all groups that it had before, until they are [removed](crate::Node::remove_group).
     ///
     /// ```
     /// # use kontiki_embed::{Node, NodeId, GroupId, StateMachine};
@@ -130,6 +132,13 @@ impl<M: StateMachine> Builder<M> {
     /// ```
     pub fn groups(mut self, groups: impl IntoIterator<Item = GroupId>) -> Self {
         self.groups = groups.into_iter().collect();
+        self
+    }
+
+    /// About how many groups the node will have, if most of them are created later. This is no limit: it chooses timers and
+    /// sizes of files that suit so many groups.
+    pub fn expected_groups(mut self, number: usize) -> Self {
+        self.expected_groups = number;
         self
     }
 
@@ -161,8 +170,8 @@ impl<M: StateMachine> Builder<M> {
         if me.0 == 0 {
             return wrong("NodeId(0) cannot be a member: number the members from 1".to_owned());
         }
-        if self.groups.is_empty() {
-            return wrong(format!("{me} has no groups: name at least one in Builder::groups"));
+        if self.groups.contains(&GroupId(u64::MAX)) {
+            return wrong("Builder::groups: the highest number is reserved: choose another one".to_owned());
         }
         if self.peers.contains_key(&me) {
             return wrong(format!("{me} is named as a peer of itself: give Builder::peer only the other members"));
@@ -185,7 +194,7 @@ impl<M: StateMachine> Builder<M> {
             member: me,
             founders,
             groups: self.groups.clone(),
-            engine: self.settings.engine(self.groups.len()),
+            engine: self.settings.engine(self.groups.len().max(self.expected_groups)),
             sleep_after: self.settings.sleep_after,
             incarnation: None,
         })
@@ -224,7 +233,7 @@ impl<M: StateMachine> Builder<M> {
             }
             Some(Storage::Directory(dir)) => {
                 let disk = self.disk.clone().unwrap_or_else(|| Arc::new(RealDisk));
-                (disk, dir.clone(), log_options(self.groups.len()))
+                (disk, dir.clone(), log_options(self.groups.len().max(self.expected_groups)))
             }
             Some(Storage::Memory) => {
                 let small = LogOptions {
@@ -244,8 +253,9 @@ impl<M: StateMachine> Builder<M> {
 /// so that this is a small part of what is written.
 fn log_options(groups: usize) -> LogOptions {
     let usual = LogOptions::default();
-    let bytes = (groups as u64 * SEGMENT_BYTES_PER_GROUP).next_multiple_of(1 << 20);
-    LogOptions { segment_bytes: usual.segment_bytes.max(bytes).min(SEGMENT_BYTES_MAX), ..usual }
+    let bytes =
+        (groups as u64).saturating_mul(SEGMENT_BYTES_PER_GROUP).min(SEGMENT_BYTES_MAX).next_multiple_of(1 << 20);
+    LogOptions { segment_bytes: usual.segment_bytes.max(bytes), ..usual }
 }
 
 fn has_port(address: &str) -> bool {
@@ -273,7 +283,7 @@ mod tests {
         let network = Network::new([NodeId(1), NodeId(2)]);
         refused(Builder::new(NodeId(1)), "n1 has no place for its data: call Builder::data_dir");
         refused(builder(0), "number the members from 1");
-        refused(builder(1).groups([]), "name at least one");
+        refused(builder(1).groups([GroupId(u64::MAX)]), "is reserved");
         refused(builder(1).listen("a:1").peer(NodeId(1), "b:1"), "peer of itself");
         refused(builder(1).peer(NodeId(2), "b:1"), "Builder::listen");
         refused(builder(1).listen("a:1").peer(NodeId(2), "b"), "Builder::peer for n2: \"b\" is not an address");

@@ -111,11 +111,8 @@ impl Writer {
 
     fn put(&mut self, content: &[u8]) -> io::Result<()> {
         let length = u32::try_from(content.len()).map_err(|_| io::ErrorKind::InvalidInput)?.to_le_bytes();
-        self.sum = next_sum(self.sum, length, content);
         let mut bytes = Vec::with_capacity(HEAD_BYTES + content.len());
-        bytes.extend_from_slice(&length);
-        bytes.extend_from_slice(&self.sum.to_le_bytes());
-        bytes.extend_from_slice(content);
+        self.sum = put_block(&mut bytes, self.sum, length, content);
         self.file.write_all_at(&bytes, self.offset)?;
         self.offset += bytes.len() as u64;
         Ok(())
@@ -142,14 +139,55 @@ impl Write for Writer {
     }
 }
 
+/// The bytes of a file with these blocks, which must be short. Empty ones are left out.
+pub fn image(blocks: &[&[u8]]) -> Bytes {
+    let (mut bytes, mut sum) = (MAGIC.to_vec(), crc32c::crc32c(&MAGIC));
+    for content in blocks.iter().copied().filter(|content| !content.is_empty()).chain([&[][..]]) {
+        sum = put_block(&mut bytes, sum, (content.len() as u32).to_le_bytes(), content);
+    }
+    bytes.into()
+}
+
+/// Appends a block after one with the checksum `before`, and returns its own.
+fn put_block(out: &mut Vec<u8>, before: u32, length: [u8; 4], content: &[u8]) -> u32 {
+    let sum = next_sum(before, length, content);
+    out.extend_from_slice(&length);
+    out.extend_from_slice(&sum.to_le_bytes());
+    out.extend_from_slice(content);
+    sum
+}
+
 /// The checksum of a block after one with the checksum `before`.
 fn next_sum(before: u32, length: [u8; 4], content: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(before, &length), content)
 }
 
+/// A file on disk, or its bytes in memory.
+#[derive(Clone)]
+enum Source {
+    File(Arc<dyn File>),
+    Image(Bytes),
+}
+
+impl Source {
+    fn len(&self) -> io::Result<u64> {
+        match self {
+            Source::File(file) => file.len(),
+            Source::Image(bytes) => Ok(bytes.len() as u64),
+        }
+    }
+
+    fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        match self {
+            Source::File(file) => file.read_exact_at(buffer, offset),
+            Source::Image(bytes) => bytes.get(offset as usize..).unwrap_or_default().read_exact(buffer),
+        }
+    }
+}
+
 /// Reads a file and checks it.
 pub struct Reader {
-    file: Arc<dyn File>,
+    file: Source,
     bytes: u64,
     offset: u64,
     sum: u32,
@@ -168,15 +206,21 @@ impl Reader {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(Problem::Io(error)),
         };
-        Reader::begin(file).map(Some)
+        Reader::begin(Source::File(file)).map(Some)
+    }
+
+    /// Reads a file that is in memory. All of it is checked at once.
+    pub fn of_image(image: Bytes) -> Result<Reader, Problem> {
+        let reader = Reader::begin(Source::Image(image))?;
+        reader.again()?.finish().map(|()| reader)
     }
 
     /// Reads the same file again, from the beginning. It is the same one even if its name now belongs to another.
     pub fn again(&self) -> Result<Reader, Problem> {
-        Reader::begin(Arc::clone(&self.file))
+        Reader::begin(self.file.clone())
     }
 
-    fn begin(file: Arc<dyn File>) -> Result<Reader, Problem> {
+    fn begin(file: Source) -> Result<Reader, Problem> {
         let bytes = file.len().map_err(Problem::Io)?;
         let mut magic = [0; MAGIC.len()];
         if bytes < magic.len() as u64 {

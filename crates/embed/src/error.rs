@@ -51,9 +51,15 @@ pub enum Error {
     /// The node has stopped. [`Node::stopped`](crate::Node::stopped) returns the reason.
     #[error("this node has stopped")]
     Stopped,
-    /// The node was started without this group.
-    #[error("this node has no group {group}: name it in Builder::groups")]
+    /// The node does not have this group.
+    #[error("this node has no group {group}: name it in Builder::groups, or create or join it")]
     UnknownGroup {
+        /// The group.
+        group: GroupId,
+    },
+    /// The node has this group already, or is creating it.
+    #[error("this node has the group {group} already: use Node::group, or choose another number")]
+    GroupExists {
         /// The group.
         group: GroupId,
     },

@@ -1,14 +1,14 @@
 //! The handle of a group, with everything that a program can ask of it.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_engine::{ChangeOutcome, Event};
 use kontiki_raft::{ChangeRefusal, GroupId, MemberChange, NodeId};
 
-use crate::entry::{self, COMMAND_BYTES_MAX, Proposer};
+use crate::entry::{self, COMMAND_BYTES_MAX, Command, Proposer};
 use crate::error::Error;
 use crate::machine::StateMachine;
 use crate::office::Office;
@@ -27,7 +27,8 @@ const AGAIN: Duration = Duration::from_millis(20);
 pub struct Group<M: StateMachine> {
     office: Arc<Office<M>>,
     id: GroupId,
-    seat: Option<Arc<Seat<M>>>,
+    /// Looked up at the first call for which the node has the group.
+    seat: OnceLock<Arc<Seat<M>>>,
 }
 
 impl<M: StateMachine> Clone for Group<M> {
@@ -44,8 +45,7 @@ impl<M: StateMachine> fmt::Debug for Group<M> {
 
 impl<M: StateMachine> Group<M> {
     pub(crate) fn new(office: Arc<Office<M>>, id: GroupId) -> Group<M> {
-        let seat = office.seats.get(&id).cloned();
-        Group { office, id, seat }
+        Group { office, id, seat: OnceLock::new() }
     }
 
     /// The number of the group.
@@ -62,17 +62,42 @@ impl<M: StateMachine> Group<M> {
     /// # Errors
     /// After [`Error::Unknown`], the command may still take effect. After all others it does not.
     pub async fn propose(&self, command: impl AsRef<[u8]>) -> Result<Bytes, Error> {
-        let (office, command) = (&*self.office, command.as_ref());
+        self.execute(Command::Apply(command.as_ref())).await
+    }
+
+    /// Moves a part of the state into a new group with the same members, and returns that group.
+    ///
+    /// Every member calls [`StateMachine::split`] with this argument, at the same place among the commands. No data goes
+    /// over the network, and this group continues to serve. The number of the new group is drawn at random from 2^63
+    /// upwards, so that members need not agree on who may use which.
+    ///
+    /// # Errors
+    /// [`Error::Rejected`] if the state machine refuses. After [`Error::Unknown`], the split may still take effect; only
+    /// the state shows whether it has.
+    pub async fn split(&self, argument: impl AsRef<[u8]>) -> Result<Group<M>, Error> {
+        let new = GroupId((self.office.common.entropy.draw() | 1 << 63).min(u64::MAX - 1));
+        self.execute(Command::Split(new, argument.as_ref())).await?;
+        Ok(self.sibling(new))
+    }
+
+    /// A handle of another group of the same node, as from [`Node::group`](crate::Node::group).
+    #[must_use]
+    pub fn sibling(&self, id: GroupId) -> Group<M> {
+        Group::new(Arc::clone(&self.office), id)
+    }
+
+    async fn execute(&self, command: Command<'_>) -> Result<Bytes, Error> {
+        let (office, bytes) = (&*self.office, command.bytes().len());
         self.member_seat()?;
-        if command.len() > COMMAND_BYTES_MAX {
-            let reason = format!("the command has {} bytes, and the limit is {COMMAND_BYTES_MAX}", command.len());
+        if bytes > COMMAND_BYTES_MAX {
+            let reason = format!("the command has {bytes} bytes, and the limit is {COMMAND_BYTES_MAX}");
             return Err(Error::Rejected { reason });
         }
-        let deadline = office.deadline();
-        let mut expected = office.common.proposals.expect(command.len())?;
-        let proposer = Proposer { member: office.common.member, token: expected.token() };
-        office.post(Event::Propose { group: self.id, payload: entry::encode(proposer, command) })?;
-        office.until(deadline, expected.result()).await.flatten().unwrap_or(Err(Error::Unknown))
+        let propose = |token| {
+            let payload = entry::encode(Proposer { member: office.common.member, token }, command);
+            office.post(Event::Propose { group: self.id, payload })
+        };
+        office.call(bytes, propose).await
     }
 
     /// Reads the state machine, and returns what `read` returns. The state contains everything that any member had
@@ -90,7 +115,7 @@ impl<M: StateMachine> Group<M> {
         office.post(Event::Read(self.id))?;
         match office.until(deadline, asked.result()).await {
             Some(Some(result)) => Ok(result),
-            Some(None) => Err(Error::Stopped),
+            Some(None) => self.seat().and(Err(Error::Stopped)),
             None => Err(Error::Unavailable),
         }
     }
@@ -112,7 +137,7 @@ impl<M: StateMachine> Group<M> {
     }
 
     /// Adds a member that receives all commands but does not vote. Its node must be started with
-    /// [`Builder::join`](crate::Builder::join).
+    /// [`Builder::join`](crate::Builder::join), or call [`Node::join_group`](crate::Node::join_group).
     ///
     /// # Errors
     /// [`Error::NotLeader`] on other members than the leader.
@@ -194,7 +219,9 @@ impl<M: StateMachine> Group<M> {
     }
 
     fn seat(&self) -> Result<&Seat<M>, Error> {
-        self.seat.as_deref().ok_or(Error::UnknownGroup { group: self.id })
+        let look_up = || self.office.common.seats.get(self.id).map(|seat| self.seat.get_or_init(|| seat));
+        let seat = self.seat.get().or_else(look_up).filter(|seat| !seat.is_closed());
+        seat.map(|seat| &**seat).ok_or(Error::UnknownGroup { group: self.id })
     }
 
     /// The group, if this node is a member of it.

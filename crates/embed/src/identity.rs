@@ -72,9 +72,21 @@ impl Identity {
 
     /// The first members of a group, if this directory has it.
     pub fn founders(&self, group: GroupId) -> Option<&[NodeId]> {
-        let is_in = |(first, last): &(u64, u64)| (*first..=*last).contains(&group.0);
-        let founding = self.foundings.iter().find(|founding| founding.groups.iter().any(is_in));
+        let has = |founding: &&Founding| {
+            let place = founding.groups.partition_point(|(_, last)| *last < group.0);
+            founding.groups.get(place).is_some_and(|(first, _)| *first <= group.0)
+        };
+        let founding = self.foundings.iter().find(has);
         founding.map(|founding| &founding.members[..])
+    }
+
+    /// All groups that were named at a start.
+    pub fn groups(&self) -> impl Iterator<Item = GroupId> {
+        self.foundings
+            .iter()
+            .flat_map(|founding| &founding.groups)
+            .flat_map(|(first, last)| *first..=*last)
+            .map(GroupId)
     }
 
     /// Adds new groups, in ascending order, with their first members.

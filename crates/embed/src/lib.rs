@@ -181,6 +181,18 @@
 //! # }
 //! ```
 //!
+//! [`Node::metrics`] has totals of all groups, and names the busiest ones.
+//!
+//! # Groups that come and go
+//!
+//! While a node runs, [`Node::create_group`] adds a group, and [`Node::remove_group`] deletes one. [`Group::split`] moves a
+//! part of a state into a new group, if the state machine implements [`StateMachine::split`]; see `examples/split.rs`.
+//! Other groups do not wait for any of this, and a node finds such groups again when it starts. If there will be many,
+//! say so with [`Builder::expected_groups`].
+//!
+//! To move a replica, call [`Node::join_group`] on the new node, change the members as in the next section, and call
+//! [`Node::remove_group`] on the old one.
+//!
 //! # Replacing a member
 //!
 //! A member that has lost its disk has also forgotten its votes, so it must never come back under its ID. Start a new
@@ -208,15 +220,18 @@ mod error;
 mod group;
 mod identity;
 mod machine;
+mod metrics;
 mod network;
 mod node;
 mod office;
 mod own_disk;
 mod reads;
 mod seat;
+mod seats;
 mod settings;
 #[cfg(feature = "simulator")]
 mod simulator;
+mod states;
 mod storage;
 #[cfg(test)]
 mod tests;
@@ -229,6 +244,7 @@ pub use error::{Error, StartError};
 pub use group::Group;
 pub use kontiki_raft::{GroupId, Index, NodeId, Term};
 pub use machine::{RestoreError, Snapshot, StateMachine};
+pub use metrics::Metrics;
 pub use network::Network;
 pub use node::{Node, Traffic};
 pub use seat::{Members, Status};

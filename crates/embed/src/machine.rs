@@ -4,6 +4,7 @@ use std::fmt;
 use std::io::{Read, Write};
 
 use bytes::Bytes;
+use kontiki_raft::GroupId;
 
 /// Why a snapshot cannot be read or written: any error, so `?` works with all of them.
 pub type RestoreError = Box<dyn std::error::Error + Send + Sync>;
@@ -70,6 +71,22 @@ pub trait StateMachine: Send + 'static {
     /// # Errors
     /// If this is not a state that `self` can read.
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), RestoreError>;
+
+    /// Moves a part of the state into a new state machine, for the group `new`. Only needed for
+    /// [`Group::split`](crate::Group::split), whose argument says which part.
+    ///
+    /// This is a command like any other, and must be as deterministic as [`StateMachine::apply`]. Remember `new`, so that
+    /// you can tell clients where the part has gone.
+    ///
+    /// # Errors
+    /// The reason why the state cannot be split like this. It must then stay as it is.
+    fn split(&mut self, new: GroupId, argument: &[u8]) -> Result<Self, String>
+    where
+        Self: Sized,
+    {
+        let _ = (new, argument);
+        Err("this state machine cannot be split: implement StateMachine::split".to_owned())
+    }
 }
 
 /// Writes a snapshot.

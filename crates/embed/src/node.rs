@@ -1,26 +1,27 @@
 //! A running node, and how it starts and stops.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use kontiki_engine::{EngineError, Event, Inbox, Runtime, Timings};
-use kontiki_raft::{GroupId, NodeId};
+use kontiki_engine::{EngineError, Event, Runtime, Timings};
+use kontiki_raft::{Configuration, GroupId, NodeId};
 use kontiki_transport::{
     Frame, Identity as PeerIdentity, Listener, Options as TransportOptions, Received, Tend, Transport,
 };
 use kontiki_world::{DirectoryLock, entropy};
-use tokio::sync::watch;
 
 use crate::adapter::Adapter;
 use crate::builder::Builder;
-use crate::error::{StartError, io};
+use crate::error::{Error, StartError, io};
 use crate::group::Group;
 use crate::machine::StateMachine;
+use crate::metrics::Metrics;
 use crate::network::Plug;
 use crate::office::{Life, Office};
+use crate::seat::Seat;
 use crate::storage::{self, Opened};
 use crate::transport::{self, Deliver};
 
@@ -34,6 +35,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(10);
 pub struct Node<M: StateMachine> {
     office: Arc<Office<M>>,
     address: Option<SocketAddr>,
+    timings: Arc<Timings>,
     /// `None` only after [`Node::shutdown`].
     running: Option<Running<M>>,
 }
@@ -88,24 +90,16 @@ impl<M: StateMachine> Builder<M> {
             Ok::<_, StartError>((opened, listener))
         });
         let ended = opening.await.map_err(|error| StartError::Storage(format!("cannot open the data: {error}")))?;
-        let (Opened { engine, common, seats, lock }, listener) = ended?;
-        let office = Arc::new(Office {
-            common,
-            seats,
-            inbox: Arc::new(Inbox::default()),
-            clock: Arc::clone(&clock),
-            settings: self.settings,
-            failure: watch::Sender::new(None),
-            stopped: AtomicBool::new(false),
-        });
+        let (Opened { mut engine, common, lock }, listener) = ended?;
+        let office = Arc::new(Office::new(common, engine.orders(), Arc::clone(&clock), self.settings));
         let address = listener.as_ref().and_then(|listener| listener.local_addr().ok());
         let (send, sockets) = self.connect(&office, listener, address).map_err(io("connect", self.member))?;
         let life = Life(Arc::clone(&office));
         let failed = move |error: EngineError| life.0.fail(error.to_string());
         let (inbox, timings) = (Arc::clone(&office.inbox), Arc::new(Timings::default()));
-        let threads = Runtime::start_with(engine, inbox, send, clock, timings, failed);
+        let threads = Runtime::start_with(engine, inbox, send, clock, Arc::clone(&timings), failed);
         let threads = threads.map_err(io("start the threads of", self.member))?;
-        Ok(Node { office, address, running: Some(Running { _threads: threads, sockets, _lock: lock }) })
+        Ok(Node { office, address, timings, running: Some(Running { _threads: threads, sockets, _lock: lock }) })
     }
 
     /// Connects the node with the other members in the way that was chosen. Also returns the sockets, if it has some.
@@ -188,10 +182,79 @@ impl<M: StateMachine> Node<M> {
     }
 
     /// A handle of a group. If the node does not have it, all its calls return
-    /// [`Error::UnknownGroup`](crate::Error::UnknownGroup).
+    /// [`Error::UnknownGroup`].
     #[must_use]
     pub fn group(&self, id: GroupId) -> Group<M> {
         Group::new(Arc::clone(&self.office), id)
+    }
+
+    /// The groups that this node has, in ascending order.
+    #[must_use]
+    pub fn groups(&self) -> Vec<GroupId> {
+        let mut groups: Vec<GroupId> = self.office.common.seats.all().iter().map(|seat| seat.id).collect();
+        groups.sort_unstable();
+        groups
+    }
+
+    /// Creates a group with an empty state machine. Call this on each of `members`, with the same ones; the group works
+    /// as soon as a majority has. When this returns, the node has the group after every restart as well.
+    ///
+    /// # Errors
+    /// [`Error::GroupExists`] if the node has the group already. [`Error::Rejected`] if the node is not among the members,
+    /// or the group was removed from it.
+    pub async fn create_group(
+        &self,
+        id: GroupId,
+        members: impl IntoIterator<Item = NodeId>,
+    ) -> Result<Group<M>, Error> {
+        let (common, members) = (&self.office.common, members.into_iter().collect::<BTreeSet<_>>());
+        if !members.contains(&self.id()) || members.contains(&NodeId(0)) {
+            let reason = format!("the members of a new group must include {}, and cannot include n0", self.id());
+            return Err(Error::Rejected { reason });
+        }
+        self.add_group(id, Some((common.share(Configuration::of(members)), (common.make)(id)))).await
+    }
+
+    /// Prepares this node for a group that others have. It receives the state after the leader has called
+    /// [`Group::add_learner`].
+    ///
+    /// # Errors
+    /// As [`Node::create_group`].
+    pub async fn join_group(&self, id: GroupId) -> Result<Group<M>, Error> {
+        self.add_group(id, None).await
+    }
+
+    async fn add_group(&self, id: GroupId, first: Option<(Arc<Configuration>, M)>) -> Result<Group<M>, Error> {
+        let order = |token| {
+            self.office.orders.create(Adapter::new_group(&self.office.common, id, first, Some(token)));
+            self.office.post(Event::Received(Vec::new()))
+        };
+        self.office.call(0, order).await.map(|_| self.group(id))
+    }
+
+    /// Removes a group and its data from this node, for good: it cannot be created or joined here again.
+    ///
+    /// To end a group, call this on all its members. To leave a group that goes on, call [`Group::remove`] at its leader
+    /// first; otherwise the others count this node as a member that is down.
+    ///
+    /// # Errors
+    /// [`Error::UnknownGroup`] if the node does not have the group.
+    pub async fn remove_group(&self, id: GroupId) -> Result<(), Error> {
+        let order = |token| {
+            if !self.office.common.seats.close(id, token) {
+                return Err(Error::UnknownGroup { group: id });
+            }
+            self.office.orders.remove(id);
+            self.office.post(Event::Received(Vec::new()))
+        };
+        self.office.call(0, order).await.map(|_| ())
+    }
+
+    /// Totals of all groups, and the busiest ones since the last call. This looks at every group, so call it every few
+    /// seconds at most, and from one place.
+    #[must_use]
+    pub fn metrics(&self) -> Metrics {
+        Metrics::collect(&self.office.common.seats, &self.timings)
     }
 
     /// What this node and the others have sent each other since it started.
@@ -231,11 +294,11 @@ impl<M: StateMachine> Node<M> {
     /// Waits until others lead, but not longer than an election would take.
     async fn hand_over(&self) {
         let office = &*self.office;
-        let leads = |id: &GroupId| office.seats[id].status().leads;
-        let mut led: Vec<GroupId> = office.seats.keys().copied().filter(leads).collect();
-        led.retain(|id| office.seats[id].members().voters.iter().any(|voter| *voter != self.id()));
-        for id in &led {
-            let _ = office.post(Event::Transfer(*id, None)); // fails if the node has stopped already
+        let leads = |seat: &Arc<Seat<M>>| seat.status().leads;
+        let mut led = office.common.seats.all();
+        led.retain(|seat| leads(seat) && seat.configuration().voters.iter().any(|voter| *voter != self.id()));
+        for seat in &led {
+            office.inbox.post(Event::Transfer(seat.id, None)); // a turn takes many of them together
         }
         let deadline = office.clock.now() + office.settings.election_timeout;
         while led.iter().any(leads) && !office.has_stopped() && office.clock.now() < deadline {

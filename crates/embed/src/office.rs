@@ -1,12 +1,11 @@
 //! What a node and the handles of its groups share: everything that a call needs.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use kontiki_engine::{Event, Inbox};
-use kontiki_raft::GroupId;
+use bytes::Bytes;
+use kontiki_engine::{Event, Inbox, Orders};
 use kontiki_world::{Clock, before};
 use tokio::sync::watch;
 
@@ -14,13 +13,12 @@ use crate::adapter::Adapter;
 use crate::adapter::common::Common;
 use crate::error::Error;
 use crate::machine::StateMachine;
-use crate::seat::Seat;
 use crate::settings::Settings;
 
 /// What a node and the handles of its groups share.
 pub struct Office<M: StateMachine> {
     pub common: Arc<Common<M>>,
-    pub seats: BTreeMap<GroupId, Arc<Seat<M>>>,
+    pub orders: Orders<Adapter<M>>,
     pub inbox: Arc<Inbox<Adapter<M>>>,
     pub clock: Arc<dyn Clock>,
     pub settings: Settings,
@@ -30,6 +28,24 @@ pub struct Office<M: StateMachine> {
 }
 
 impl<M: StateMachine> Office<M> {
+    pub fn new(
+        common: Arc<Common<M>>,
+        orders: Orders<Adapter<M>>,
+        clock: Arc<dyn Clock>,
+        settings: Settings,
+    ) -> Office<M> {
+        let (failure, stopped) = (watch::Sender::new(None), AtomicBool::new(false));
+        Office { common, orders, inbox: Arc::default(), clock, settings, failure, stopped }
+    }
+
+    /// Sends a request of `bytes` bytes, and waits for its result. `send` gets the token of the caller.
+    pub async fn call(&self, bytes: usize, send: impl FnOnce(u64) -> Result<(), Error>) -> Result<Bytes, Error> {
+        let deadline = self.deadline();
+        let mut expected = self.common.proposals.expect(bytes)?;
+        send(expected.token())?;
+        self.until(deadline, expected.result()).await.flatten().unwrap_or(Err(Error::Unknown))
+    }
+
     /// Gives an event to the engine.
     pub fn post(&self, event: Event<Adapter<M>>) -> Result<(), Error> {
         let taken =
@@ -58,7 +74,7 @@ impl<M: StateMachine> Office<M> {
         self.inbox.close();
         self.common.proposals.stop();
         self.common.changes.stop();
-        for seat in self.seats.values() {
+        for seat in self.common.seats.all() {
             drop(seat.reads.take());
         }
     }

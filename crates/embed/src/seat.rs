@@ -1,5 +1,6 @@
 //! The part of a group that its handles and the engine share: what is known about it, and the reads that wait.
 
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use kontiki_engine::Progress;
@@ -43,6 +44,10 @@ pub struct Seat<M> {
     pub id: GroupId,
     pub reads: Gathering<M>,
     view: Mutex<View>,
+    /// Commands that were applied since [`Seat::take_count`].
+    commands: AtomicU32,
+    /// The group was removed from this node.
+    closed: AtomicBool,
 }
 
 struct View {
@@ -61,15 +66,43 @@ impl<M> Seat<M> {
             repairing: false,
             excluded: false,
         };
-        Seat { id, reads: Gathering::default(), view: Mutex::new(View { status, configuration }) }
+        Seat {
+            id,
+            reads: Gathering::default(),
+            view: Mutex::new(View { status, configuration }),
+            commands: AtomicU32::new(0),
+            closed: AtomicBool::new(false),
+        }
     }
 
     pub fn status(&self) -> Status {
         lock(&self.view).status
     }
 
+    /// The membership at the last applied entry.
+    pub fn configuration(&self) -> Arc<Configuration> {
+        Arc::clone(&lock(&self.view).configuration)
+    }
+
+    pub fn count(&self, commands: usize) {
+        self.commands.fetch_add(commands as u32, Relaxed);
+    }
+
+    pub fn take_count(&self) -> u64 {
+        self.commands.swap(0, Relaxed).into()
+    }
+
+    pub fn close(&self) {
+        self.closed.store(true, Relaxed);
+        drop(self.reads.take());
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.closed.load(Relaxed)
+    }
+
     pub fn members(&self) -> Members {
-        let configuration = Arc::clone(&lock(&self.view).configuration);
+        let configuration = self.configuration();
         let learners = configuration.learners.iter().copied().filter(|id| configuration.is_learner(*id)).collect();
         Members { voters: configuration.voters.clone(), learners }
     }

@@ -8,13 +8,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use kontiki_engine::{Engine, Inbox};
+use kontiki_engine::Engine;
 use kontiki_raft::{GroupId, NodeId};
 use kontiki_sim::{
-    Birth, Cluster, End, Plan as Faults, Process, Profile, Spawner, StartFailure, Subject, Violation, checkers,
+    Birth, Checker, Cluster, End, Observation, Plan as Faults, Process, Profile, Spawner, StartFailure, Subject,
+    Violation, checkers,
 };
 use kontiki_world::Random;
-use tokio::sync::watch;
 
 use crate::adapter::Adapter;
 use crate::error::StartError;
@@ -24,6 +24,9 @@ use crate::office::Office;
 use crate::settings::Settings;
 use crate::storage::{self, Opened, Place, Plan};
 use crate::waiting::lock;
+
+#[cfg(test)]
+mod tests;
 
 /// The group of a simulated cluster.
 const GROUP: GroupId = GroupId(1);
@@ -45,6 +48,9 @@ type Make<M> = Arc<dyn Fn(GroupId) -> M + Send + Sync>;
 ///
 /// The state machine and the clients must not use threads, real time or random numbers of their own. They may not
 /// depend on the order of a `HashMap` either.
+///
+/// Clients may split the group. The new groups meet the same faults, but only the clients check them, and their members
+/// are not replaced.
 pub struct Simulation<M: StateMachine> {
     make: Make<M>,
     clients: Vec<Live<M>>,
@@ -101,18 +107,42 @@ impl<M: StateMachine> Simulation<M> {
     pub fn run(&self, seed: u64) -> Result<(), SimulationFailure> {
         let faults = Faults::draw(seed, Profile::Default);
         let script = faults.script.to_string();
-        let run = || {
-            let members = Members {
-                make: Arc::clone(&self.make),
-                clients: self.clients.clone(),
-                check: Arc::clone(&self.check),
-                seed,
-                town: Arc::new(Town::default()),
-            };
-            let mut cluster = Cluster::new(faults, members, checkers::all())?;
-            run_through(&mut cluster)
+        let failure = |violation: Violation| SimulationFailure { seed, what: violation.to_string(), faults: script };
+        self.run_with(faults).map(|_| ()).map_err(failure)
+    }
+
+    fn run_with(&self, faults: Faults) -> Result<Cluster<Members<M>>, Violation> {
+        let members = Members {
+            make: Arc::clone(&self.make),
+            clients: self.clients.clone(),
+            check: Arc::clone(&self.check),
+            seed: faults.seed,
+            town: Arc::new(Town::default()),
         };
-        run().map_err(|violation: Violation| SimulationFailure { seed, what: violation.to_string(), faults: script })
+        let checkers = checkers::all().into_iter().map(|checker| Box::new(FirstGroup(checker)) as Box<dyn Checker>);
+        let mut cluster = Cluster::new(faults, members, checkers.collect())?;
+        run_through(&mut cluster).map(|()| cluster)
+    }
+}
+
+/// The simulator follows only the logs of the first group, so its checkers must not see the messages of those that were
+/// split off.
+struct FirstGroup(Box<dyn Checker>);
+
+impl Checker for FirstGroup {
+    fn property(&self) -> &'static str {
+        self.0.property()
+    }
+
+    fn observe(&mut self, at: Duration, what: &Observation<'_>) -> Result<(), Violation> {
+        match what {
+            Observation::Sent { frame, .. } if frame.group() != GROUP => Ok(()),
+            _ => self.0.observe(at, what),
+        }
+    }
+
+    fn finish(&mut self, at: Duration, live: &[NodeId]) -> Result<(), Violation> {
+        self.0.finish(at, live)
     }
 }
 
@@ -214,7 +244,7 @@ impl<M: StateMachine> Members<M> {
             founders: birth.founders.members(),
             groups: BTreeSet::from([GROUP]),
             engine: birth.settings,
-            sleep_after: Duration::MAX,
+            sleep_after: Settings::default().sleep_after,
             incarnation: Some(birth.incarnation),
         };
         let place = Place {
@@ -225,16 +255,8 @@ impl<M: StateMachine> Members<M> {
             entropy: Arc::clone(&birth.entropy),
         };
         let make = Arc::clone(&self.make);
-        let Opened { engine, common, seats, .. } = storage::open(&plan, &place, Box::new(move |group| make(group)))?;
-        let office = Office {
-            common,
-            seats,
-            inbox: Arc::new(Inbox::default()),
-            clock: place.clock,
-            settings: Settings::default(),
-            failure: watch::Sender::new(None),
-            stopped: AtomicBool::new(false),
-        };
+        let Opened { mut engine, common, .. } = storage::open(&plan, &place, Box::new(move |group| make(group)))?;
+        let office = Office::new(common, engine.orders(), place.clock, Settings::default());
         Ok((engine, Arc::new(office)))
     }
 }

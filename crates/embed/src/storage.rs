@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_engine::{Engine, GroupStart, Settings as EngineSettings};
-use kontiki_log::{Finding, Identity as LogIdentity, Log, Options as LogOptions};
+use kontiki_engine::{Engine, EngineError, FIRST_STATE, GroupStart, Settings as EngineSettings};
+use kontiki_log::{Finding, Identity as LogIdentity, Log, Options as LogOptions, Recovered};
 use kontiki_raft::{Configuration, GroupId, Incarnation, NodeId};
 use kontiki_world::{Clock, DirectoryLock, Disk, Entropy};
 
@@ -17,7 +17,7 @@ use crate::error::{StartError, io};
 use crate::identity::Identity;
 use crate::machine::StateMachine;
 use crate::seat::Seat;
-use crate::waiting::Waiting;
+use crate::states::{States, Stored};
 
 /// Where the data is, and from where time and chance come.
 pub struct Place {
@@ -45,7 +45,6 @@ pub struct Plan {
 pub struct Opened<M: StateMachine> {
     pub engine: Engine<Adapter<M>>,
     pub common: Arc<Common<M>>,
-    pub seats: BTreeMap<GroupId, Arc<Seat<M>>>,
     pub lock: DirectoryLock,
 }
 
@@ -60,65 +59,79 @@ pub fn open<M: StateMachine>(plan: &Plan, place: &Place, make: Make<M>) -> Resul
     let identity = identify(plan, place)?;
     let log_identity = LogIdentity { cluster_id: plan.cluster, member_id: plan.member.0 };
     let opened = Log::open(Arc::clone(disk), &dir.join("log"), log_identity, place.log);
-    let (log, mut recovered) = opened.map_err(|error| StartError::Storage(error.to_string()))?;
+    let (log, recovered) = opened.map_err(|error| StartError::Storage(error.to_string()))?;
     for finding in log.findings() {
         match finding {
             Finding::Cut { .. } => tracing::info!(%finding, "opening the log"), // no damage: a crash may leave this
             damage => tracing::warn!(finding = %damage, "opening the log"),
         }
     }
-    let common = Arc::new(Common {
-        member: plan.member,
-        disk: Arc::clone(disk),
-        states: dir.join("states"),
-        make,
-        proposals: Waiting::new(entropy.draw()),
-        changes: Waiting::new(entropy.draw()),
-    });
+    let states = States::new(Arc::clone(disk), dir.join("states"));
+    let common = Arc::new(Common::new(plan.member, identity.incarnation, states, Arc::clone(entropy), make));
     let mut engine = Engine::new(plan.member, log, plan.engine, clock.now());
-    let (mut seats, mut configurations) = (BTreeMap::new(), Configurations::default());
-    let seed = entropy.draw();
-    for group in &plan.groups {
-        let configuration = configurations.of(identity.founders(*group).unwrap_or_default());
-        let seat = Arc::new(Seat::new(*group, Arc::clone(&configuration)));
+    if plan.sleep_after < Duration::MAX {
+        engine.let_groups_sleep(plan.sleep_after, entropy.draw());
+    }
+    add_groups(&mut engine, &common, &identity, recovered)?;
+    Ok(Opened { engine, common, lock })
+}
+
+/// Adds the groups that were named at any start, and those that the log knows.
+fn add_groups<M: StateMachine>(
+    engine: &mut Engine<Adapter<M>>,
+    common: &Arc<Common<M>>,
+    identity: &Identity,
+    mut recovered: BTreeMap<GroupId, Recovered>,
+) -> Result<(), StartError> {
+    let mut stored = common.states.list()?;
+    let mut groups: Vec<GroupId> = identity.groups().chain(recovered.keys().copied()).collect();
+    groups.sort_unstable();
+    groups.dedup();
+    groups.retain(|group| !engine.was_removed(*group));
+    let (seed, mut children) = (common.entropy.draw(), Vec::new());
+    for &group in &groups {
+        let configuration =
+            common.share(Configuration::of(identity.founders(group).unwrap_or_default().iter().copied()));
+        let seat = Arc::new(Seat::new(group, Arc::clone(&configuration)));
+        common.seats.insert(Arc::clone(&seat));
         let start = GroupStart {
-            group: *group,
+            group,
             configuration,
             incarnation: Some(identity.incarnation),
             seed: seed.wrapping_add(group.0),
             force_new_cluster: false,
         };
-        let adapter = Adapter::open(Arc::clone(&common), Arc::clone(&seat))?;
-        let added = engine.add_group(start, recovered.remove(group), adapter);
+        let adapter = Adapter::open(Arc::clone(common), seat, stored.remove(&group).unwrap_or_default())?;
+        children.extend(adapter.children().iter().filter(|child| groups.binary_search(child).is_err()));
+        let added = engine.add_group(start, recovered.remove(&group), adapter);
         added.map_err(|error| StartError::Storage(error.to_string()))?;
-        seats.insert(*group, seat);
     }
-    if plan.groups.len() > 1 && plan.sleep_after < Duration::MAX {
-        engine.let_groups_sleep(plan.sleep_after, entropy.draw());
+    // The node may have ended right after it had installed the snapshot that names them.
+    for child in children {
+        engine.orders().create(Adapter::new_group(common, child, None, None));
     }
-    if let Some(group) = recovered.keys().next() {
-        return Err(StartError::Settings(format!(
-            "{} has data of group {}, but this node is started without it: name all its groups in Builder::groups",
-            dir.display(),
-            group.0
-        )));
-    }
-    Ok(Opened { engine, common, seats, lock })
+    delete_leftovers(engine, &common.states, stored)
 }
 
-/// Groups with the same first members share their configuration.
-#[derive(Default)]
-struct Configurations(BTreeMap<Vec<NodeId>, Arc<Configuration>>);
-
-impl Configurations {
-    fn of(&mut self, members: &[NodeId]) -> Arc<Configuration> {
-        if let Some(known) = self.0.get(members) {
-            return Arc::clone(known);
+/// Deletes the checkpoints of groups that were being created or removed when the node ended.
+fn delete_leftovers<M: StateMachine>(
+    engine: &Engine<Adapter<M>>,
+    states: &States,
+    stored: BTreeMap<GroupId, Stored>,
+) -> Result<(), StartError> {
+    let mut requests = Vec::new();
+    for (group, stored) in stored {
+        if !engine.was_removed(group)
+            && let Ok(Some(checkpoint)) = states.open_stored(group, stored)
+            && checkpoint.head.meta.position > FIRST_STATE
+        {
+            let lost = EngineError::LogLost { group: group.0, checkpoint: checkpoint.head.meta.position.index.0 };
+            return Err(StartError::Storage(lost.to_string()));
         }
-        let configuration = Arc::new(Configuration::of(members.iter().copied()));
-        self.0.insert(members.to_vec(), Arc::clone(&configuration));
-        configuration
+        requests.push((group, states.request(group, None)));
     }
+    let deleted = requests.iter().try_for_each(|(group, request)| states.complete_removal(*group, request));
+    deleted.map_err(|error| StartError::Storage(error.to_string()))
 }
 
 /// Reads the identity of the directory, or creates one, and records who founds the new groups.

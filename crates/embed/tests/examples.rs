@@ -46,6 +46,11 @@ fn a_program_brings_its_own_transport() {
 }
 
 #[test]
+fn a_group_splits() {
+    prints("split", &[], &["old group: ask g", r#"g1 has {"balsa", "hemp"}"#, r#"has {"mast", "raft", "sail"}"#]);
+}
+
+#[test]
 fn reads_are_linearizable() {
     prints("linearizable_reads", &[], &["1000 reads, all current"]);
 }

@@ -3,5 +3,6 @@
 
 mod cluster;
 mod examples;
+mod groups;
 mod one_node;
 mod support;

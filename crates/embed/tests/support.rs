@@ -20,6 +20,15 @@ impl StateMachine for Sum {
         self.0.to_string().into()
     }
 
+    /// Gives half of the sum away.
+    fn split(&mut self, _new: GroupId, _argument: &[u8]) -> Result<Sum, String> {
+        if self.0 % 2 == 1 {
+            return Err("the sum is odd".to_owned());
+        }
+        self.0 /= 2;
+        Ok(Sum(self.0))
+    }
+
     fn snapshot(&self) -> Snapshot {
         self.0.to_le_bytes().to_vec().into()
     }
@@ -64,11 +73,22 @@ pub async fn three(network: &Network, settings: Settings) -> Vec<Node<Sum>> {
 
 /// Waits until one of the nodes leads, and returns its place in the list.
 pub async fn leader(nodes: &[Node<Sum>]) -> usize {
-    for _ in 0..2_000 {
-        if let Some(place) = nodes.iter().position(|node| node.group(GROUP).status().unwrap().leads) {
-            return place;
+    let mut leader = None;
+    until("there is a leader", || {
+        leader = nodes.iter().position(|node| node.group(GROUP).status().unwrap().leads);
+        leader.is_some()
+    })
+    .await;
+    leader.unwrap()
+}
+
+/// Waits until something is true.
+pub async fn until(what: &str, mut is_true: impl FnMut() -> bool) {
+    for _ in 0..6_000 {
+        if is_true() {
+            return;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    panic!("there is no leader after 20 s");
+    panic!("not true after a minute: {what}");
 }

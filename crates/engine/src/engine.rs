@@ -231,7 +231,7 @@ impl<S: StateMachine> Engine<S> {
             let (id, children) = (slot.group.id(), slot.group.machine_mut().split_off());
             children.into_iter().try_for_each(|child| self.create(child, Some(id)))?;
             let Some(slot) = self.groups.at(*place) else { continue };
-            if let Some(job) = slot.group.begin_checkpoint(&self.shared) {
+            if let Some(job) = slot.group.begin_checkpoint(&mut self.shared) {
                 outbox.checkpoint(id, job);
             }
             self.settle(*place);
@@ -308,7 +308,7 @@ impl<S: StateMachine> Engine<S> {
     /// Frees old segments of the log that groups keep.
     fn release_segments(&mut self) -> Result<(), EngineError> {
         if self.shared.log.segments_behind() <= PINNED_SEGMENTS_MAX {
-            self.pinning.clear();
+            self.pinning = VecDeque::new();
             return Ok(());
         }
         if self.pinning.is_empty() && self.ticks.wrapping_sub(self.pinning_found) as usize > self.groups.len() / 1_000 {
@@ -317,10 +317,13 @@ impl<S: StateMachine> Engine<S> {
             self.pinning = self.shared.log.pinning().into();
         }
         for _ in 0..RELEASED_MAX {
-            let Some(place) = self.pinning.pop_front().and_then(|id| self.groups.place(id)) else { break };
+            let Some(id) = self.pinning.pop_front() else { break };
+            let Some(place) = self.groups.place(id) else { continue };
             if self.call_at(place, Group::release_segments)? == Some(Release::ByCheckpoint) {
                 self.touch(place); // the turn begins the checkpoint, even if the group sleeps
-                break; // one of them at a time is enough work for the disk
+                if self.groups.at(place).is_some_and(|slot| !slot.group.machine().shares_checkpoints()) {
+                    break; // one of them at a time is enough work for the disk
+                }
             }
         }
         Ok(())

@@ -164,6 +164,7 @@ pub use runtime::inbox::Inbox;
 pub use runtime::threads::Runtime;
 pub use runtime::timings::{Histogram, HistogramSnapshot, Timings};
 pub use settings::Settings;
+pub use shared::Configurations;
 pub use transfer::{PartDone, PartJob};
 
 /// Runs the examples in the README as tests.

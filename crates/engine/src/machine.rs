@@ -130,6 +130,12 @@ pub trait StateMachine: Send + 'static {
         false
     }
 
+    /// True if the checkpoints of many such state machines cost hardly more than one, because they are small and share
+    /// their syncs. When idle groups keep old segments of the log, the engine then begins theirs together.
+    fn shares_checkpoints(&self) -> bool {
+        false
+    }
+
     /// Freezes the present state, and returns a job that saves it together with `at` and `configuration`. `None` if
     /// nothing has changed.
     ///

@@ -39,7 +39,7 @@ pub(crate) struct Shared {
 
 /// The configurations that were used last. Most groups have the same members, and need only one copy.
 #[derive(Debug, Default)]
-pub(crate) struct Configurations(VecDeque<Arc<Configuration>>);
+pub struct Configurations(VecDeque<Arc<Configuration>>);
 
 impl Configurations {
     const KEPT: usize = 16;

@@ -25,5 +25,6 @@ pub(crate) mod purpose {
     pub const PLAN: u64 = 5;
     pub const SCRIPT: u64 = 6;
     pub const INCARNATION: u64 = 7;
+    #[cfg(feature = "etcd")]
     pub const CLIENTS: u64 = 8;
 }

@@ -1,7 +1,7 @@
 //! A snapshot that arrives from another member. It is written, checked and read on another thread, so the engine only
 //! has to exchange the state machine.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -10,8 +10,10 @@ use kontiki_raft::{GroupId, SnapshotMeta};
 use kontiki_world::{File, OpenMode, is_full};
 
 use crate::adapter::common::Common;
-use crate::adapter::state_file::{LoadError, Saved, disk_failure, file_failure, load, path};
+use crate::adapter::reading::{LoadError, Loaded, load};
+use crate::checked::{Problem, Reader};
 use crate::machine::StateMachine;
+use crate::states::{Checkpoint, disk_failure};
 use crate::waiting::lock;
 
 /// A snapshot that is being received.
@@ -26,12 +28,7 @@ struct Progress<M> {
     file: Option<Arc<dyn File>>,
     bytes: u64,
     /// The state machine with the new state, after the last part.
-    ready: Option<(M, Saved)>,
-}
-
-/// The file of a snapshot that is not installed yet.
-pub fn received_path(states: &Path, group: GroupId) -> PathBuf {
-    path(states, group).with_extension("received.new")
+    ready: Option<Loaded<M>>,
 }
 
 impl<M: StateMachine> Receiving<M> {
@@ -42,7 +39,7 @@ impl<M: StateMachine> Receiving<M> {
     /// Writes a part. After the last one, reads the new state. False if the transfer must be given up, because the disk
     /// is full or the snapshot cannot be used.
     pub fn take(&self, common: &Common<M>, group: GroupId, part: &Bytes, last: bool) -> Result<bool, MachineError> {
-        let path = received_path(&common.states, group);
+        let path = common.states.received_path(group);
         let mut progress = lock(&self.progress);
         match progress.write(common, &path, part, last) {
             Ok(()) if last => {}
@@ -50,21 +47,22 @@ impl<M: StateMachine> Receiving<M> {
             Err(error) if is_full(&error) => return Ok(false),
             Err(error) => return Err(disk_failure(group, &path, &error)),
         }
-        match load(common, group, &path) {
-            Ok(Some((machine, saved))) if saved.meta == self.meta => {
-                progress.ready = Some((machine, saved));
+        let reader = Reader::open(&*common.states.disk, &path).and_then(|reader| reader.ok_or(Problem::Damaged(0)));
+        match load(common, group, Checkpoint::begin(reader, group, path)) {
+            Ok(loaded) if loaded.saved.meta == self.meta => {
+                progress.ready = Some(loaded);
                 Ok(true)
             }
             Ok(_) => {
                 tracing::warn!(group = group.0, "a received snapshot is not the announced one");
                 Ok(false)
             }
-            Err(LoadError::File(problem)) if problem.is_damage() => {
-                tracing::warn!(group = group.0, %problem, "a received snapshot is damaged");
+            Err(LoadError::File(file)) if file.problem.is_damage() => {
+                tracing::warn!(group = group.0, problem = %file.problem, "a received snapshot is damaged");
                 Ok(false)
             }
-            Err(LoadError::File(problem)) => Err(file_failure(group, &path, &problem)),
-            Err(LoadError::Refused(error)) => {
+            Err(LoadError::File(file)) => Err(file.of(group)),
+            Err(LoadError::Refused(_, error)) => {
                 tracing::error!(
                     group = group.0,
                     %error,
@@ -77,7 +75,7 @@ impl<M: StateMachine> Receiving<M> {
     }
 
     /// The state machine with the new state, once everything has arrived.
-    pub fn take_ready(&self) -> Option<(M, Saved)> {
+    pub fn take_ready(&self) -> Option<Loaded<M>> {
         lock(&self.progress).ready.take()
     }
 }
@@ -87,8 +85,8 @@ impl<M> Progress<M> {
         let file = match &self.file {
             Some(file) => file,
             None => {
-                common.disk.create_dir_all(path.parent().unwrap_or(path))?;
-                let file = common.disk.open(path, OpenMode::ExistingOrNew)?;
+                common.states.disk.create_dir_all(path.parent().unwrap_or(path))?;
+                let file = common.states.disk.open(path, OpenMode::ExistingOrNew)?;
                 file.set_len(0)?;
                 self.file.insert(file)
             }

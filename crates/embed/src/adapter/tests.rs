@@ -1,29 +1,33 @@
 //! The adapter, as the engine calls it.
 
-use kontiki_raft::{Index, NodeId, Term};
-use kontiki_world::{Disk, OpenMode, SimDisk};
+use kontiki_raft::{Incarnation, Index, NodeId, Term};
+use kontiki_world::{Disk, OpenMode, SeededEntropy, SimDisk};
 
 use super::*;
 use crate::entry::Proposer;
+use crate::states::States;
 use crate::tests::Log;
-use crate::waiting::Waiting;
 
 const GROUP: GroupId = GroupId(7);
 const MEMBER: NodeId = NodeId(1);
 
 fn common(disk: &SimDisk) -> Arc<Common<Log>> {
-    Arc::new(Common {
-        member: MEMBER,
-        disk: Arc::new(disk.clone()),
-        states: "/states".into(),
-        make: Box::new(|_| Log::default()),
-        proposals: Waiting::new(0),
-        changes: Waiting::new(0),
-    })
+    let states = States::new(Arc::new(disk.clone()), "/states".into());
+    Arc::new(Common::new(MEMBER, Incarnation(1), states, Arc::new(SeededEntropy::new(1)), Box::new(|_| Log::default())))
 }
 
 fn open(disk: &SimDisk) -> Adapter<Log> {
-    Adapter::open(common(disk), Arc::new(Seat::new(GROUP, Arc::default()))).unwrap()
+    open_group(&common(disk), GROUP)
+}
+
+fn open_group(common: &Arc<Common<Log>>, group: GroupId) -> Adapter<Log> {
+    let stored = common.states.list().unwrap().remove(&group).unwrap_or_default();
+    Adapter::open(Arc::clone(common), Arc::new(Seat::new(group, Arc::default())), stored).unwrap()
+}
+
+/// A command that makes a state too large for a bundle.
+fn large() -> String {
+    "a".repeat(SMALL_BYTES)
 }
 
 fn members() -> Arc<Configuration> {
@@ -37,7 +41,7 @@ fn at(index: u64) -> LogPosition {
 /// Applies commands, each as one entry, from this index on.
 fn apply(adapter: &mut Adapter<Log>, first: u64, commands: &[&str]) {
     let entries = (first..).zip(commands).map(|(index, command)| {
-        let payload = entry::encode(Proposer { member: NodeId(2), token: 0 }, command.as_bytes());
+        let payload = entry::encode(Proposer { member: NodeId(2), token: 0 }, Command::Apply(command.as_bytes()));
         Committed { index: Index(index), term: Term(1), command: Some(payload.slice(1..)), configuration: None }
     });
     adapter.apply(entries.collect()).unwrap();
@@ -64,7 +68,7 @@ fn send(from: &mut Adapter<Log>, to: &mut Adapter<Log>) -> (SnapshotMeta, bool) 
 }
 
 fn damage(disk: &SimDisk) {
-    let file = disk.open(&state_file::path("/states".as_ref(), GROUP), OpenMode::Existing).unwrap();
+    let file = disk.open(&common(disk).states.path(GROUP), OpenMode::Existing).unwrap();
     let last = file.len().unwrap() - 1;
     file.write_all_at(&[0xff], last).unwrap();
 }
@@ -89,7 +93,7 @@ fn a_checkpoint_comes_back_after_a_restart() {
 fn a_damaged_checkpoint_is_given_up() {
     let disk = SimDisk::new(1);
     let mut adapter = open(&disk);
-    apply(&mut adapter, 1, &["a"]);
+    apply(&mut adapter, 1, &[&large()]);
     checkpoint(&mut adapter, 1);
     assert!(adapter.scrub_job().unwrap()().is_ok());
     damage(&disk);
@@ -99,8 +103,8 @@ fn a_damaged_checkpoint_is_given_up() {
     assert!(again.state_lost());
     assert_eq!(again.machine, Log::default());
     again.lose_state().unwrap();
-    assert!(!disk.exists(&again.path()).unwrap());
-    apply(&mut again, 1, &["a"]);
+    assert!(!disk.exists(&again.common.states.path(GROUP)).unwrap());
+    apply(&mut again, 1, &[&large()]);
     checkpoint(&mut again, 1);
     assert!(!again.state_lost());
 }
@@ -109,7 +113,7 @@ fn a_damaged_checkpoint_is_given_up() {
 fn damage_in_a_file_that_was_replaced_does_not_count() {
     let disk = SimDisk::new(1);
     let mut adapter = open(&disk);
-    apply(&mut adapter, 1, &["a"]);
+    apply(&mut adapter, 1, &[&large()]);
     checkpoint(&mut adapter, 1);
     let job = adapter.scrub_job().unwrap();
     damage(&disk);
@@ -141,7 +145,7 @@ fn a_snapshot_replaces_the_state_of_another_member() {
 fn a_damaged_snapshot_is_refused() {
     let (disk, other_disk) = (SimDisk::new(1), SimDisk::new(2));
     let (mut adapter, mut other) = (open(&disk), open(&other_disk));
-    apply(&mut adapter, 1, &["a"]);
+    apply(&mut adapter, 1, &[&large()]);
     checkpoint(&mut adapter, 1);
     let (meta, mut parts) = adapter.snapshot().unwrap();
     let part = parts.next_rows(1 << 20).unwrap().unwrap();
@@ -160,11 +164,47 @@ fn a_refused_command_is_reported_to_its_caller() {
     let adapter = &mut open(&SimDisk::new(1));
     let common = Arc::clone(&adapter.common);
     let expected = common.proposals.expect(1).unwrap();
-    let payload = entry::encode(Proposer { member: MEMBER, token: expected.token() }, b"a");
-    let foreign = entry::encode(Proposer { member: NodeId(9), token: expected.token() }, b"a");
+    let payload = entry::encode(Proposer { member: MEMBER, token: expected.token() }, Command::Apply(b"a"));
+    let foreign = entry::encode(Proposer { member: NodeId(9), token: expected.token() }, Command::Apply(b"a"));
     adapter.refused(foreign, NotTaken::TooMuch);
     adapter.refused(payload, NotTaken::TooMuch);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let mut expected = expected;
     assert_eq!(runtime.block_on(expected.result()), Some(Err(Error::Overloaded)));
+}
+
+#[test]
+fn small_checkpoints_share_their_syncs_but_not_their_damage() {
+    let disk = SimDisk::new(1);
+    let (shared, groups) = (common(&disk), || (0..50).map(|place| GroupId(GROUP.0 + 256 * place)));
+    let mut adapters: Vec<_> = groups().map(|group| open_group(&shared, group)).collect();
+    adapters.iter_mut().for_each(|adapter| apply(adapter, 1, &[&adapter.group().to_string()]));
+    let (syncs, jobs) =
+        (disk.syncs(), adapters.iter_mut().map(|adapter| begin_checkpoint(adapter, 1)).collect::<Vec<_>>());
+    adapters.iter_mut().zip(jobs).for_each(|(adapter, job)| adapter.finish_checkpoint(job().unwrap()).unwrap());
+    assert!(disk.syncs() - syncs <= 2, "the file and its directory");
+
+    disk.crash();
+    disk.open(&shared.states.bundle_path(GROUP), OpenMode::Existing).unwrap().write_all_at(&[0xff], 30).unwrap();
+    for mut adapter in adapters {
+        let (again, is_damaged) = (open_group(&common(&disk), adapter.group()), adapter.group() == GROUP);
+        assert_eq!((again.state_lost(), again.machine == adapter.machine), (is_damaged, !is_damaged));
+        assert_eq!(adapter.scrub_job().unwrap()().is_err(), is_damaged);
+    }
+}
+
+#[test]
+fn a_state_moves_between_the_bundle_and_its_own_file() {
+    let disk = SimDisk::new(1);
+    for (index, command) in (1..).zip(["small", &large(), "small again"]) {
+        let mut adapter = open(&disk);
+        adapter.machine = Log::default();
+        apply(&mut adapter, index, &[command]);
+        checkpoint(&mut adapter, index);
+        disk.crash();
+        assert_eq!(open(&disk).machine, adapter.machine);
+        assert_eq!(disk.exists(&adapter.common.states.path(GROUP)).unwrap(), index == 2);
+    }
+    open(&disk).removed().unwrap()().unwrap();
+    assert!(common(&disk).states.list().unwrap().is_empty());
 }

@@ -43,8 +43,8 @@ pub(crate) enum Release {
 
 impl<S: StateMachine> Group<S> {
     /// Begins a checkpoint if it is time for one.
-    pub fn begin_checkpoint(&mut self, shared: &Shared) -> Option<CheckpointJob<S::CheckpointDone>> {
-        let Shared { now, settings, log, .. } = shared;
+    pub fn begin_checkpoint(&mut self, shared: &mut Shared) -> Option<CheckpointJob<S::CheckpointDone>> {
+        let Shared { now, settings, log, configurations, .. } = shared;
         let asked_for = self.replica.machine.wants_checkpoint()
             || self.replica.machine.unsaved_bytes() >= settings.checkpoint_bytes;
         let due = self.checkpoint_now
@@ -59,6 +59,7 @@ impl<S: StateMachine> Group<S> {
             // This member was added, but has not reached the entry that says so. It could not start from such a checkpoint.
             return None;
         }
+        let configuration = &configurations.share(configuration); // the state machine may keep it
         let job = self
             .replica
             .machine

@@ -1,0 +1,60 @@
+//! The groups that a node has now.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+
+use foldhash::fast::FixedState;
+use kontiki_raft::GroupId;
+
+use crate::seat::Seat;
+use crate::waiting::lock;
+
+/// The seats of all groups of a node.
+pub struct Seats<M> {
+    table: Mutex<HashMap<GroupId, Arc<Seat<M>>, FixedState>>,
+    /// Groups that are being removed, with the token of the caller.
+    leaving: Mutex<BTreeMap<GroupId, u64>>,
+    several: AtomicBool,
+}
+
+impl<M> Default for Seats<M> {
+    fn default() -> Seats<M> {
+        Seats { table: Mutex::default(), leaving: Mutex::default(), several: AtomicBool::new(false) }
+    }
+}
+
+impl<M> Seats<M> {
+    pub fn get(&self, group: GroupId) -> Option<Arc<Seat<M>>> {
+        lock(&self.table).get(&group).cloned()
+    }
+
+    /// All seats, in no certain order.
+    pub fn all(&self) -> Vec<Arc<Seat<M>>> {
+        lock(&self.table).values().cloned().collect()
+    }
+
+    /// True if the node has had more than one group at a time since it started.
+    pub fn are_several(&self) -> bool {
+        self.several.load(Relaxed)
+    }
+
+    pub fn insert(&self, seat: Arc<Seat<M>>) {
+        let mut table = lock(&self.table);
+        table.insert(seat.id, seat);
+        self.several.fetch_or(table.len() > 1, Relaxed);
+    }
+
+    /// A caller wants to remove a group, so it takes no more calls. False if there is none.
+    pub fn close(&self, group: GroupId, caller: u64) -> bool {
+        let Some(seat) = lock(&self.table).remove(&group) else { return false };
+        seat.close();
+        lock(&self.leaving).insert(group, caller);
+        true
+    }
+
+    /// The data of a group is deleted. Returns the caller that waits for this.
+    pub fn remove(&self, group: GroupId) -> Option<u64> {
+        lock(&self.leaving).remove(&group)
+    }
+}

@@ -1,0 +1,99 @@
+//! Groups that split while members crash, links break and disks are damaged.
+
+use std::io::Read;
+
+use bytes::Bytes;
+use kontiki_sim::Action;
+
+use super::*;
+use crate::error::Error;
+use crate::machine::{RestoreError, Snapshot};
+
+/// Coins with numbers. A split takes half of them away.
+#[derive(Debug, Default, PartialEq)]
+struct Purse {
+    coins: Vec<u64>,
+    children: Vec<u64>,
+}
+
+impl StateMachine for Purse {
+    fn apply(&mut self, coin: &[u8]) -> Bytes {
+        self.coins.push(u64::from_le_bytes(coin.try_into().unwrap()));
+        Bytes::new()
+    }
+
+    fn split(&mut self, new: GroupId, _argument: &[u8]) -> Result<Purse, String> {
+        self.children.push(new.0);
+        Ok(Purse { coins: self.coins.split_off(self.coins.len() / 2), children: Vec::new() })
+    }
+
+    fn snapshot(&self) -> Snapshot {
+        let numbers = [&[self.coins.len() as u64][..], &self.coins, &self.children].concat();
+        numbers.into_iter().flat_map(u64::to_le_bytes).collect::<Vec<u8>>().into()
+    }
+
+    fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), RestoreError> {
+        let mut bytes = Vec::new();
+        snapshot.read_to_end(&mut bytes)?;
+        let mut numbers = bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes);
+        let count = numbers.next().ok_or("empty")? as usize;
+        *self = Purse { coins: numbers.by_ref().take(count).collect(), children: numbers.collect() };
+        Ok(())
+    }
+}
+
+/// For each coin, whether it must be there at the end. `None` if nobody knows.
+type Receipts = Arc<Mutex<BTreeMap<u64, Option<bool>>>>;
+
+async fn pay_and_split(mut client: Client<Purse>, receipts: Receipts) -> Result<(), String> {
+    let mut known = vec![GROUP];
+    while let Some(first) = client.next().await {
+        let group = first.sibling(known[client.random(known.len() as u64) as usize]);
+        if client.random(20) == 0 {
+            known.extend(group.split("").await.map(|new| new.id()));
+        } else {
+            let coin = client.random(u64::MAX);
+            let result = group.propose(coin.to_le_bytes()).await;
+            lock(&receipts).insert(coin, (result != Err(Error::Unknown)).then_some(result.is_ok()));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the number of groups at the end.
+fn check_splits(seed: u64, profile: Profile) -> usize {
+    let receipts = Receipts::default();
+    let simulation = (0..3).fold(Simulation::new(|_| Purse::default()), |simulation, _| {
+        let receipts = Arc::clone(&receipts);
+        simulation.client(move |client| pay_and_split(client, Arc::clone(&receipts)))
+    });
+    let mut faults = Faults { duration: Duration::from_secs(40), ..Faults::draw(seed, profile) };
+    faults.script.lines.retain(|line| !matches!(line.action, Action::Wipe(_) | Action::Members(_)));
+    let mut cluster = simulation.run_with(faults).unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
+    cluster.run_for(Duration::from_secs(60)).unwrap();
+    let (mut left, mut groups, mut coins) = (vec![GROUP], 0, BTreeSet::new());
+    while let Some(group) = left.pop() {
+        let purse = |id| cluster.engine(id)?.machine(group).map(Adapter::machine);
+        let leader =
+            cluster.leader(group).and_then(purse).unwrap_or_else(|| panic!("seed {seed}: nobody leads {group}"));
+        for id in cluster.fit_members(GROUP) {
+            assert_eq!(purse(id), Some(leader), "seed {seed}: {group} at {id}");
+        }
+        assert!(leader.coins.iter().all(|coin| coins.insert(*coin)), "seed {seed}: a coin is there twice");
+        left.extend(leader.children.iter().copied().map(GroupId));
+        groups += 1;
+    }
+    for (coin, paid) in lock(&receipts).iter() {
+        assert!(paid.is_none_or(|paid| paid == coins.contains(coin)), "seed {seed}: coin {coin} was paid: {paid:?}");
+    }
+    groups
+}
+
+/// `SPLIT_SEEDS=1000` in the environment runs more.
+#[test]
+fn splits_lose_nothing_and_double_nothing_under_faults() {
+    let seeds = std::env::var("SPLIT_SEEDS").map_or(16, |seeds| seeds.parse().unwrap());
+    let profiles = [Profile::Crashes, Profile::Network, Profile::Disk, Profile::Default].into_iter().cycle();
+    let groups: usize = (0..seeds).zip(profiles).map(|(seed, profile)| check_splits(seed, profile)).sum();
+    assert!(groups as u64 > 10 * seeds, "only {groups} groups");
+}
