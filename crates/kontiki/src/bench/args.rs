@@ -90,6 +90,12 @@ pub struct BenchArgs {
     /// For groups: measure how fast one member hands all its groups to the others and gets them back
     #[arg(long)]
     pub transfers: bool,
+    /// For groups: end all members after the writes, start them again, and measure how long until all groups have a leader
+    #[arg(long)]
+    pub restart: bool,
+    /// For groups: split off so many new groups at the end, and write in each
+    #[arg(long, value_name = "NUMBER")]
+    pub splits: Option<u64>,
     /// For groups: let a member fail that leads a third of them, and measure how long its groups take no writes. It
     /// returns after --idle. Separate several faults with commas
     #[arg(long, value_enum, value_delimiter = ',', value_name = "FAULT")]

@@ -1,7 +1,7 @@
 //! `kontiki bench groups`: three members with many Raft groups in this process, with real files and sockets.
 //!
-//! The parts run in this order, on one [`cluster`]: elections, a [`quiet`] time, [`load`], [`transfers`], and an [`outage`]
-//! for each fault. [`reach`] finds out when groups can be written. [`report`] has all results.
+//! The parts run in this order, on one [`cluster`]: elections, a [`quiet`] time, [`load`], a restart, [`transfers`], an
+//! [`outage`] for each fault, and [`splits`]. [`reach`] finds out when groups can be written. [`report`] has all results.
 
 mod cluster;
 mod counter;
@@ -10,6 +10,7 @@ mod outage;
 mod quiet;
 mod reach;
 mod report;
+mod splits;
 mod transfers;
 mod usage;
 
@@ -68,12 +69,16 @@ async fn measure(args: &BenchArgs) -> Result<Report, Failure> {
     numbers.push(args.groups);
     let active = load.measure(&cluster, &numbers).await?;
     let writes = active[numbers.len() - 1].writes.clone();
+    let seconds_to_restart = if args.restart { Some(cluster.restart_all().await?) } else { None };
     let transfers = if args.transfers { Some(transfers::measure(&cluster, CHOSEN).await) } else { None };
     let mut outages = Vec::new();
     for fault in &args.fault {
         outages.push(outage::measure(&mut cluster, CHOSEN, *fault, args.one_leader, args.idle).await?);
     }
-    cluster.shutdown().await;
+    let splits = match args.splits {
+        Some(number) => Some(splits::measure(&cluster, number).await?),
+        None => None,
+    };
     Ok(Report {
         format: FORMAT,
         environment,
@@ -86,6 +91,8 @@ async fn measure(args: &BenchArgs) -> Result<Report, Failure> {
         active,
         transfers,
         outages,
+        seconds_to_restart,
+        splits,
     })
 }
 

@@ -4,6 +4,7 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::future::{join_all, try_join_all};
 use kontiki_embed::{Builder, GroupId, Node, NodeId, StartError};
 use kontiki_world::Disk;
 use tempfile::TempDir;
@@ -41,19 +42,36 @@ impl Cluster {
             addresses.push(port.map_err(|error| Failure::io(format!("no port on 127.0.0.1: {error}")))?.to_string());
         }
         let mut cluster = Cluster { nodes: Vec::new(), groups, addresses, dir };
-        let start = |id| tokio::spawn(cluster.describe(NodeId(id)).start(|_group| Counter::default()));
-        let starting: Vec<_> = (1..=MEMBERS).map(start).collect();
-        for node in starting {
-            let started = node.await.map_err(|error| Failure::error(error.to_string()))?;
-            cluster.nodes.push(started.map_err(|error| Failure::io(error.to_string()))?);
-        }
+        cluster.start_all().await?;
         Ok(cluster)
+    }
+
+    /// Ends all members without a word, and starts them again. Returns the seconds from then until all groups have a leader.
+    pub async fn restart_all(&mut self) -> Result<f64, Failure> {
+        let nodes = std::mem::take(&mut self.nodes).into_iter();
+        join_all(nodes.map(|node| tokio::task::spawn_blocking(move || drop(node)))).await;
+        let begin = Instant::now();
+        self.start_all().await?;
+        self.elect().await?;
+        Ok(begin.elapsed().as_secs_f64())
+    }
+
+    async fn start_all(&mut self) -> Result<(), Failure> {
+        self.nodes = try_join_all((1..=MEMBERS).map(|id| self.start_one(NodeId(id), None))).await?;
+        Ok(())
     }
 
     /// Starts a member that has ended. Without a disk it uses the system's.
     pub async fn restart(&mut self, id: NodeId, disk: Option<Arc<dyn Disk>>) -> Result<(), Failure> {
+        let node = self.start_one(id, disk).await?;
+        let place = self.nodes.partition_point(|other| other.id() < id);
+        self.nodes.insert(place, node);
+        Ok(())
+    }
+
+    async fn start_one(&self, id: NodeId, disk: Option<Arc<dyn Disk>>) -> Result<Node<Counter>, Failure> {
         let begin = Instant::now();
-        let node = loop {
+        loop {
             let mut builder = self.describe(id);
             if let Some(disk) = &disk {
                 builder = builder.disk(Arc::clone(disk));
@@ -62,12 +80,9 @@ impl Cluster {
                 Err(StartError::Listen { .. }) if begin.elapsed() < PORT_PATIENCE => {
                     tokio::time::sleep(LOOK_AGAIN).await;
                 }
-                started => break started.map_err(|error| Failure::io(error.to_string()))?,
+                started => return started.map_err(|error| Failure::io(error.to_string())),
             }
-        };
-        let place = self.nodes.partition_point(|other| other.id() < id);
-        self.nodes.insert(place, node);
-        Ok(())
+        }
     }
 
     fn describe(&self, own: NodeId) -> Builder<Counter> {
@@ -81,11 +96,15 @@ impl Cluster {
     /// Waits until every group has a leader.
     pub async fn elect(&self) -> Result<(), Failure> {
         let begin = Instant::now();
-        let mut waiting: Vec<GroupId> = self.ids().collect();
-        while !waiting.is_empty() {
-            waiting.retain(|id| self.leader(*id).is_none());
+        // Looking at all groups again and again would take the processor from them.
+        let mut waiting = self.ids().peekable();
+        loop {
+            while waiting.next_if(|id| self.leader(*id).is_some()).is_some() {}
+            if waiting.peek().is_none() {
+                return Ok(());
+            }
             if begin.elapsed() > PATIENCE {
-                let left = waiting.len();
+                let left = waiting.filter(|id| self.leader(*id).is_none()).count();
                 return Err(Failure::error(format!(
                     "{left} of {} groups have no leader after {PATIENCE:?}",
                     self.groups
@@ -94,18 +113,10 @@ impl Cluster {
             }
             tokio::time::sleep(LOOK_AGAIN).await;
         }
-        Ok(())
-    }
-
-    /// Ends all members in order.
-    pub async fn shutdown(self) {
-        for node in self.nodes {
-            node.shutdown().await;
-        }
     }
 
     /// All groups.
-    pub fn ids(&self) -> impl Iterator<Item = GroupId> + use<> {
+    pub fn ids(&self) -> impl Iterator<Item = GroupId> + Clone + use<> {
         (1..=self.groups).map(GroupId)
     }
 

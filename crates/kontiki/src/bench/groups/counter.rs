@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use bytes::Bytes;
-use kontiki_embed::{RestoreError, Snapshot, StateMachine};
+use kontiki_embed::{GroupId, RestoreError, Snapshot, StateMachine};
 
 /// Counts its commands.
 #[derive(Default)]
@@ -13,6 +13,10 @@ impl StateMachine for Counter {
     fn apply(&mut self, _command: &[u8]) -> Bytes {
         self.0 += 1;
         Bytes::new()
+    }
+
+    fn split(&mut self, _new: GroupId, _argument: &[u8]) -> Result<Counter, String> {
+        Ok(Counter(std::mem::take(&mut self.0)))
     }
 
     fn snapshot(&self) -> Snapshot {

@@ -9,6 +9,7 @@ use super::load::{Active, Writes};
 use super::outage::{Fault, Outage};
 use super::quiet::Quiet;
 use super::reach::Reached;
+use super::splits::Splits;
 use super::transfers::Transfers;
 use crate::bench::environment::Environment;
 use crate::client::failure::Failure;
@@ -34,6 +35,9 @@ pub struct Report {
     pub active: Vec<Active>,
     pub transfers: Option<Transfers>,
     pub outages: Vec<Outage>,
+    /// As `seconds_to_elect`, but with the data of the writes.
+    pub seconds_to_restart: Option<f64>,
+    pub splits: Option<Splits>,
 }
 
 /// The time in which nobody used the groups.
@@ -80,6 +84,12 @@ impl Report {
             let ratio = of_one_group.map_or_else(String::new, |ratio| format!(", {ratio:.2} of one group"));
             let (rate, cpu) = (writes.operations_per_second, figure(writes.cpu_us_per_operation, 1));
             writeln!(text, "  in {groups:<7}{rate:.0}/s, {cpu} us{ratio}")?;
+        }
+        if let Some(seconds) = self.seconds_to_restart {
+            writeln!(text, "restart     all groups had a leader again after {seconds:.2} s")?;
+        }
+        if let Some(Splits { splits, seconds }) = self.splits {
+            writeln!(text, "splits      {splits} new groups had executed a command after {seconds:.2} s")?;
         }
         if let Some(Transfers { transfers, failed, seconds, per_second }) = &self.transfers {
             writeln!(text, "transfers   {per_second:.0}/s: {transfers} in {seconds:.2} s; {failed} failed")?;
