@@ -25,6 +25,8 @@ impl Gap {
 pub(crate) struct Gaps(Vec<Gap>);
 
 impl Gaps {
+    pub(crate) const NONE: Gaps = Gaps(Vec::new());
+
     pub(crate) fn list(&self) -> &[Gap] {
         &self.0
     }

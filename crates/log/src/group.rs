@@ -5,7 +5,7 @@ pub(crate) mod extent;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use kontiki_raft::{HardState, Index, LogPosition, Term, TermRun};
+use kontiki_raft::{HardState, Index, LogPosition, NodeId, Term, TermRun};
 
 use crate::error::Misfit;
 use crate::format::record::Head;
@@ -28,41 +28,56 @@ impl Shared {
     }
 }
 
-/// One group's log.
+/// One group's log. There can be 100,000, so what an idle one does not need is behind pointers.
 #[derive(Debug, Default)]
 pub(crate) struct GroupLog {
-    hard_state: HardState,
+    /// Term and vote, in less memory than a `HardState`.
+    term: Term,
+    vote: u64,
+    has_voted: bool,
     compacted: LogPosition,
     last: Index,
-    runs: VecDeque<TermRun>,
+    runs: Vec<TermRun>,
     /// Extents, sorted by index. They cover `compacted.index + 1 ..= last`. During recovery there can be holes, until a
     /// later record explains them: a compaction, or repaired entries. After `mended_up_to` the extents are also sorted
     /// by batch number.
     extents: VecDeque<Extent>,
+    repairs: Option<Box<Repairs>>,
+    /// The newest entries, up to `last`. All entries that are not durable are here.
+    cached: Option<Box<Cached>>,
+    /// Entries up to here are durable.
+    durable: Index,
+    /// The group's position in the list of the last batch that names it.
+    pub(crate) touched: u32,
+}
+
+#[derive(Debug, Default)]
+struct Cached(VecDeque<Entry>);
+
+/// Entries that are lost, or were written again.
+#[derive(Debug, Default)]
+struct Repairs {
     /// Entries up to here may have been repaired, so their extents can be in any batch.
     mended_up_to: Index,
     /// Entries whose payloads are lost. Their extents remain, and so do the segments that still know index and term.
     gaps: Gaps,
     /// Repaired entries that are not durable yet, with the numbers of their batches.
     mended: BTreeMap<Index, (u64, Entry)>,
-    /// The newest entries, up to `last`. All entries that are not durable are here.
-    cached: VecDeque<Entry>,
-    /// Entries up to here are durable.
-    durable: Index,
-    /// State after the last batch that was given to the disk. The next segment begins with it.
-    pub(crate) started: Head,
-    /// Number of the last batch that names the group, and the group's position in that batch's list.
-    pub(crate) touched: (u64, usize),
 }
+
+static NO_REPAIRS: Repairs = Repairs { mended_up_to: Index(0), gaps: Gaps::NONE, mended: BTreeMap::new() };
 
 impl GroupLog {
     /// A group of which only the record at the beginning of a segment is known.
     pub(crate) fn from_head(head: Head) -> GroupLog {
-        GroupLog { hard_state: head.hard_state, compacted: head.compacted, last: head.last, ..GroupLog::default() }
+        let mut log = GroupLog { compacted: head.compacted, last: head.last, ..GroupLog::default() };
+        log.set_hard_state(head.hard_state);
+        log
     }
 
     pub(crate) fn head(&self) -> Head {
-        Head { hard_state: self.hard_state, compacted: self.compacted, last: self.last }
+        let hard_state = HardState { term: self.term, voted_for: self.has_voted.then_some(NodeId(self.vote)) };
+        Head { hard_state, compacted: self.compacted, last: self.last }
     }
 
     pub(crate) fn last(&self) -> Index {
@@ -82,30 +97,35 @@ impl GroupLog {
     }
 
     pub(crate) fn cached(&self) -> &VecDeque<Entry> {
-        &self.cached
+        static NONE: VecDeque<Entry> = VecDeque::new();
+        self.cached.as_ref().map_or(&NONE, |cached| &cached.0)
     }
 
     /// Index of the first entry in memory; the index after the last entry if there is none.
     pub(crate) fn cached_first(&self) -> Index {
-        self.cached.front().map_or(self.last.next(), |entry| entry.index)
+        self.cached().front().map_or(self.last.next(), |entry| entry.index)
     }
 
     pub(crate) fn gaps(&self) -> &Gaps {
-        &self.gaps
+        &self.repairs().gaps
+    }
+
+    fn repairs(&self) -> &Repairs {
+        self.repairs.as_deref().unwrap_or(&NO_REPAIRS)
     }
 
     /// A repaired entry that is not durable yet.
     pub(crate) fn mended(&self, index: Index) -> Option<&Entry> {
-        self.mended.get(&index).map(|(_, entry)| entry)
+        self.repairs().mended.get(&index).map(|(_, entry)| entry)
     }
 
     pub(crate) fn recovered(&self) -> Recovered {
         Recovered {
-            hard_state: self.hard_state,
+            hard_state: self.head().hard_state,
             compacted: self.compacted,
-            runs: self.runs.iter().copied().collect(),
+            runs: self.runs.clone(),
             last: self.last,
-            gaps: self.gaps.list().to_vec(),
+            gaps: self.gaps().list().to_vec(),
         }
     }
 
@@ -122,7 +142,8 @@ impl GroupLog {
     }
 
     pub(crate) fn set_hard_state(&mut self, hard_state: HardState) {
-        self.hard_state = hard_state;
+        let HardState { term, voted_for } = hard_state;
+        (self.term, self.vote, self.has_voted) = (term, voted_for.map_or(0, |id| id.0), voted_for.is_some());
     }
 
     /// Replaces everything from `first` on with `count` entries of one term, which are in the batch that is being
@@ -140,8 +161,8 @@ impl GroupLog {
         }
         self.truncate(first, shared);
         self.last = Index(first.0 + u64::from(count) - 1);
-        if self.runs.back().is_none_or(|run| run.term != term) {
-            self.runs.push_back(TermRun { term, first });
+        if self.runs.last().is_none_or(|run| run.term != term) {
+            self.runs.push(TermRun { term, first });
         }
         let sequence = shared.segments.staged_sequence();
         match self.extents.back_mut() {
@@ -159,9 +180,9 @@ impl GroupLog {
 
     /// Keeps a newly appended entry in memory.
     pub(crate) fn keep(&mut self, entry: Entry, cache: &mut Cache) {
-        debug_assert!(self.cached.back().is_none_or(|newest| newest.index.next() == entry.index));
+        debug_assert!(self.cached().back().is_none_or(|newest| newest.index.next() == entry.index));
         cache.add(&entry);
-        self.cached.push_back(entry);
+        self.cached.get_or_insert_default().0.push_back(entry);
     }
 
     /// Removes everything from `first` on.
@@ -169,8 +190,8 @@ impl GroupLog {
         if first > self.last {
             return;
         }
-        while self.runs.back().is_some_and(|run| run.first >= first) {
-            self.runs.pop_back();
+        while self.runs.last().is_some_and(|run| run.first >= first) {
+            self.runs.pop();
         }
         while self.extents.back().is_some_and(|extent| extent.first >= first) {
             self.drop_extent(VecDeque::pop_back, shared);
@@ -180,11 +201,13 @@ impl GroupLog {
         {
             extent.shorten((first.0 - extent.first.0) as u32);
         }
-        while self.cached.back().is_some_and(|entry| entry.index >= first) {
+        while self.cached().back().is_some_and(|entry| entry.index >= first) {
             self.drop_cached(VecDeque::pop_back, &mut shared.cache);
         }
-        self.gaps.remove(Gap { first, last: self.last });
-        self.mended.split_off(&first);
+        if let Some(repairs) = &mut self.repairs {
+            repairs.gaps.remove(Gap { first, last: self.last });
+            repairs.mended.split_off(&first);
+        }
         self.last = Index(first.0.saturating_sub(1));
         self.durable = self.durable.min(self.last);
     }
@@ -201,12 +224,11 @@ impl GroupLog {
             return Err(Misfit::Compact { position, last: self.last, found });
         }
         let first = position.index.next();
-        while self.runs.get(1).is_some_and(|run| run.first <= first) {
-            self.runs.pop_front();
-        }
+        let begun = self.runs.partition_point(|run| run.first <= first);
+        self.runs.drain(..begun.saturating_sub(1));
         if position.index == self.last {
             self.runs.clear();
-        } else if let Some(run) = self.runs.front_mut() {
+        } else if let Some(run) = self.runs.first_mut() {
             run.first = run.first.max(first);
         }
         while self.extents.front().is_some_and(|extent| extent.last() < first) {
@@ -219,8 +241,10 @@ impl GroupLog {
             extent.first = first;
         }
         self.forget_cached(position.index, &mut shared.cache);
-        self.gaps.remove(Gap { first: Index(0), last: position.index });
-        self.mended = self.mended.split_off(&first);
+        if let Some(repairs) = &mut self.repairs {
+            repairs.gaps.remove(Gap { first: Index(0), last: position.index });
+            repairs.mended = repairs.mended.split_off(&first);
+        }
         self.compacted = position;
         self.durable = self.durable.max(position.index);
         Ok(())
@@ -241,13 +265,15 @@ impl GroupLog {
     pub(crate) fn settle(&mut self, sequence: u64) -> bool {
         let durable = self.extents.iter().rev().find(|extent| extent.sequence <= sequence).map(Extent::last);
         self.durable = self.durable.max(durable.unwrap_or_default());
-        self.mended.retain(|_, (staged, _)| *staged > sequence);
-        self.cached.front().is_some_and(|entry| entry.index <= self.durable)
+        if let Some(repairs) = &mut self.repairs {
+            repairs.mended.retain(|_, (staged, _)| *staged > sequence);
+        }
+        self.cached().front().is_some_and(|entry| entry.index <= self.durable)
     }
 
     /// The oldest batch that this group still needs.
     pub(crate) fn oldest_sequence(&self) -> Option<u64> {
-        let disordered = self.extents.partition_point(|extent| extent.first <= self.mended_up_to);
+        let disordered = self.extents.partition_point(|extent| extent.first <= self.repairs().mended_up_to);
         self.extents.iter().take(disordered + 1).map(|extent| extent.sequence).min()
     }
 
@@ -259,14 +285,14 @@ impl GroupLog {
     /// Takes note of lost payloads: in all batches, or only in `batch`. Batches after `durable` are still in memory and
     /// lose nothing. Returns the losses that were not known before.
     pub(crate) fn lose(&mut self, lost: Gap, batch: Option<u64>, durable: u64, cache: &mut Cache) -> Vec<Gap> {
-        let known = self.gaps.clone();
+        let known = self.gaps().clone();
         let from = self.extents.partition_point(|extent| extent.last() < lost.first);
         let mut new = Gaps::default();
         for extent in self.extents.range(from..).take_while(|extent| extent.first <= lost.last) {
             let hit = batch.is_none_or(|batch| batch == extent.sequence) && extent.sequence <= durable;
             if let Some(gap) = extent.span().common(lost).filter(|_| hit) {
                 new.add(gap);
-                self.gaps.add(gap);
+                self.repairs.get_or_insert_default().gaps.add(gap);
             }
         }
         if let Some(gap) = new.list().last() {
@@ -323,8 +349,9 @@ impl GroupLog {
         }
         self.extents.extend(pieces);
         self.extents.extend(tail);
-        self.mended_up_to = self.mended_up_to.max(last);
-        self.gaps.remove(span);
+        let repairs = self.repairs.get_or_insert_default();
+        repairs.mended_up_to = repairs.mended_up_to.max(last);
+        repairs.gaps.remove(span);
         Ok(())
     }
 
@@ -345,12 +372,12 @@ impl GroupLog {
 
     /// Keeps a repaired entry in memory until its batch is durable.
     pub(crate) fn keep_mended(&mut self, entry: Entry, sequence: u64) {
-        self.mended.insert(entry.index, (sequence, entry));
+        self.repairs.get_or_insert_default().mended.insert(entry.index, (sequence, entry));
     }
 
     /// Removes entries up to an index from the cache.
     pub(crate) fn forget_cached(&mut self, last: Index, cache: &mut Cache) {
-        while self.cached.front().is_some_and(|entry| entry.index <= last) {
+        while self.cached().front().is_some_and(|entry| entry.index <= last) {
             self.drop_cached(VecDeque::pop_front, cache);
         }
     }
@@ -358,13 +385,16 @@ impl GroupLog {
     /// Frees memory that is not needed while nothing is written. Entries that are durable can be read again.
     pub(crate) fn relax(&mut self, cache: &mut Cache) {
         self.forget_cached(self.durable, cache);
-        self.cached.shrink_to_fit();
-        self.runs.shrink_to_fit();
-        self.extents.shrink_to_fit();
+        self.cached.take_if(|cached| cached.0.is_empty());
+        // Copies, because allocators keep a block that shrinks by less than half.
+        (self.runs, self.extents) = (self.runs.clone(), self.extents.clone());
+        if let Some(repairs) = self.repairs.as_mut().filter(|repairs| repairs.mended.is_empty()) {
+            repairs.mended = BTreeMap::new();
+        }
     }
 
     fn drop_cached(&mut self, pop: fn(&mut VecDeque<Entry>) -> Option<Entry>, cache: &mut Cache) {
-        if let Some(entry) = pop(&mut self.cached) {
+        if let Some(entry) = self.cached.as_mut().and_then(|cached| pop(&mut cached.0)) {
             cache.remove(&entry);
         }
     }

@@ -102,7 +102,6 @@ impl Log {
             let damage = Damage::MissingEntries { group, first, last };
             return Err(LogError::Damaged { file: self.dir.clone(), offset: 0, damage });
         }
-        self.groups.values_mut().for_each(|log| log.started = log.head());
         self.judge_losses();
         Ok(plans)
     }

@@ -55,6 +55,13 @@ impl Cache {
         }
     }
 
+    /// Frees the queue if nothing is left to evict.
+    pub(crate) fn relax(&mut self) {
+        if self.bytes == 0 {
+            (self.queue, self.sweep_at) = (VecDeque::new(), SWEEP_MIN);
+        }
+    }
+
     #[cfg(test)]
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes

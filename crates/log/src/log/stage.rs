@@ -68,6 +68,7 @@ impl Log {
     pub fn relax(&mut self, group: GroupId) {
         if let Some(log) = self.groups.get_mut(&group) {
             log.relax(&mut self.shared.cache);
+            self.shared.cache.relax();
         }
     }
 
@@ -77,7 +78,7 @@ impl Log {
             return None;
         }
         let log = self.groups.entry(group).or_default();
-        self.staged.touch(group, log, self.shared.segments.staged_sequence(), ticket);
+        self.staged.touch(group, log, ticket);
         Some(log)
     }
 }

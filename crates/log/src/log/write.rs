@@ -49,10 +49,10 @@ impl Log {
     /// The job that writes everything staged: to a new segment if `fresh`, otherwise to the current one.
     fn write_staged(&mut self, fresh: bool) -> WriteJob {
         if fresh {
-            let heads = self.groups.iter().map(|(group, log)| (*group, &log.started));
-            let mut heads: Vec<(GroupId, &Head)> = heads.filter(|(_, head)| **head != Head::default()).collect();
+            let heads = self.groups.iter().map(|(group, log)| (*group, self.staged.head_before(*group, log)));
+            let mut heads: Vec<(GroupId, Head)> = heads.filter(|(_, head)| *head != Head::default()).collect();
             heads.sort_unstable_by_key(|(group, _)| *group);
-            self.staged.put_heads(heads.into_iter());
+            self.staged.put_heads(heads.iter().map(|(group, head)| (*group, head)));
         }
         let sequence = self.shared.segments.staged_sequence();
         let (batch, touched) = self.staged.finish(sequence, std::mem::take(&mut self.buffer));
@@ -60,11 +60,6 @@ impl Log {
         let target = if fresh { self.begin_segment(sequence, batch.header.length, row) } else { self.current_target() };
         let lent = if matches!(target, Target::Fresh { spare: None, .. }) { self.lend() } else { Vec::new() };
         self.shared.segments.place(batch.header.length, row);
-        for touched in &touched {
-            if let Some(log) = self.groups.get_mut(&touched.group) {
-                log.started = log.head();
-            }
-        }
         let dead = self.take_dead();
         self.job(InFlight { sequence, touched }, batch, target, dead, lent)
     }

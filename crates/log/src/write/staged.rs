@@ -26,6 +26,8 @@ pub(crate) struct Staged {
 pub(crate) struct Touched {
     pub(crate) group: GroupId,
     pub(crate) ticket: Option<Ticket>,
+    /// State of the group before these changes.
+    before: Head,
 }
 
 /// Entries of one group that wait for the next write.
@@ -82,14 +84,23 @@ impl Staged {
         self.touched.is_empty()
     }
 
-    /// Adds the group to those with changes in this batch, whose number is `sequence`.
-    pub(crate) fn touch(&mut self, group: GroupId, log: &mut GroupLog, sequence: u64, ticket: Option<Ticket>) {
-        if log.touched.0 != sequence {
-            log.touched = (sequence, self.touched.len());
-            self.touched.push(Touched { group, ticket: None });
+    /// Adds the group to those with changes in this batch. This must come before the first change.
+    pub(crate) fn touch(&mut self, group: GroupId, log: &mut GroupLog, ticket: Option<Ticket>) {
+        if self.find(group, log).is_none() {
+            log.touched = self.touched.len() as u32;
+            self.touched.push(Touched { group, ticket: None, before: log.head() });
         }
-        let touched = &mut self.touched[log.touched.1];
+        let touched = &mut self.touched[log.touched as usize];
         touched.ticket = touched.ticket.max(ticket);
+    }
+
+    /// State of a group before this batch. A new segment begins with it.
+    pub(crate) fn head_before(&self, group: GroupId, log: &GroupLog) -> Head {
+        self.find(group, log).map_or_else(|| log.head(), |touched| touched.before)
+    }
+
+    fn find(&self, group: GroupId, log: &GroupLog) -> Option<&Touched> {
+        self.touched.get(log.touched as usize).filter(|touched| touched.group == group)
     }
 
     /// The staged entries, if all of them are of one group and there is no vote.
