@@ -51,6 +51,14 @@ pub struct Adapter<M> {
     saved: Saved,
     /// Bytes of the commands since the last checkpoint began.
     unsaved: u64,
+    /// `None` in an idle group.
+    work: Option<Box<Work<M>>>,
+    /// Set if groups were split off from this one.
+    family: Option<Box<Family<M>>>,
+}
+
+/// What is under way in a group.
+struct Work<M> {
     /// The state was damaged, and there is no checkpoint of a new one yet.
     lost: bool,
     /// Set while a checkpoint is being written.
@@ -60,8 +68,22 @@ pub struct Adapter<M> {
     batches: Vec<(ReadId, Reads<M>)>,
     /// Where the search for damage continues. The adapter drops it when there is another file.
     scrub: Option<Arc<Mutex<Option<Checkpoint>>>>,
-    /// Set if groups were split off from this one.
-    family: Option<Box<Family<M>>>,
+}
+
+impl<M> Default for Work<M> {
+    fn default() -> Work<M> {
+        Work { lost: false, writing: None, receiving: None, batches: Vec::new(), scrub: None }
+    }
+}
+
+impl<M> Work<M> {
+    fn is_done(&self) -> bool {
+        !self.lost
+            && self.writing.is_none()
+            && self.receiving.is_none()
+            && self.batches.is_empty()
+            && self.scrub.is_none()
+    }
 }
 
 impl<M: StateMachine> Adapter<M> {
@@ -92,30 +114,20 @@ impl<M: StateMachine> Adapter<M> {
             }
         };
         let machine = (common.make)(seat.id);
-        Ok(Adapter { lost, ..Adapter::new(common, seat, machine) })
+        let work = lost.then(|| Box::new(Work { lost, ..Work::default() }));
+        Ok(Adapter { work, ..Adapter::new(common, seat, machine) })
     }
 
     /// An adapter without a checkpoint.
     fn new(common: Arc<Common<M>>, seat: Arc<Seat<M>>, machine: M) -> Adapter<M> {
-        Adapter {
-            common,
-            seat,
-            machine,
-            saved: Saved::default(),
-            unsaved: 0,
-            lost: false,
-            writing: None,
-            receiving: None,
-            batches: Vec::new(),
-            scrub: None,
-            family: None,
-        }
+        Adapter { common, seat, machine, saved: Saved::default(), unsaved: 0, work: None, family: None }
     }
 
     /// The state machine has the state of this checkpoint.
     fn continue_from(&mut self, saved: Saved, children: Vec<GroupId>) {
         self.seat.set_configuration(Arc::clone(&saved.meta.configuration));
-        (self.saved, self.unsaved, self.lost, self.scrub) = (saved, 0, false, None);
+        self.use_checkpoint(saved);
+        self.unsaved = 0;
         self.set_children(children);
     }
 
@@ -125,13 +137,24 @@ impl<M: StateMachine> Adapter<M> {
         &self.machine
     }
 
+    fn use_checkpoint(&mut self, saved: Saved) {
+        self.saved = saved;
+        if let Some(work) = &mut self.work {
+            (work.lost, work.scrub) = (false, None);
+        }
+    }
+
+    fn work(&mut self) -> &mut Work<M> {
+        self.work.get_or_insert_default()
+    }
+
     fn group(&self) -> GroupId {
         self.seat.id
     }
 
     /// The state was replaced, so a checkpoint of the old one must not become the present one.
     fn abandon_checkpoint(&mut self) {
-        if let Some(request) = self.writing.take() {
+        if let Some(request) = self.work().writing.take() {
             request.abandon();
         }
     }
@@ -195,12 +218,13 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
         let (common, group) = (Arc::clone(&self.common), self.group());
         let head = Head { meta: meta.clone(), children: self.children().to_vec() };
         let request = common.states.request(group, Some((head, self.machine.snapshot())));
-        (self.unsaved, self.writing) = (0, Some(Arc::clone(&request)));
+        (self.unsaved, self.work().writing) = (0, Some(Arc::clone(&request)));
         Some(Box::new(move || Ok(Saved { meta, bytes: common.states.complete(group, &request)? })))
     }
 
     fn finish_checkpoint(&mut self, done: Saved) -> Result<(), MachineError> {
-        (self.saved, self.lost, self.writing, self.scrub) = (done, false, None, None);
+        self.work().writing = None;
+        self.use_checkpoint(done);
         Ok(())
     }
 
@@ -211,7 +235,7 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
     }
 
     fn state_lost(&self) -> bool {
-        self.lost
+        self.work.as_ref().is_some_and(|work| work.lost)
     }
 
     fn lose_state(&mut self) -> Result<(), MachineError> {
@@ -220,8 +244,8 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
         self.common.states.remove_file(self.group(), &self.common.states.path(self.group()))?;
         self.set_children(Vec::new());
         self.machine = (self.common.make)(self.group());
-        (self.saved, self.unsaved, self.lost) = (Saved::default(), 0, true);
-        (self.receiving, self.scrub) = (None, None);
+        (self.saved, self.unsaved, self.work().lost) = (Saved::default(), 0, true);
+        (self.work().receiving, self.work().scrub) = (None, None);
         Ok(())
     }
 
@@ -236,7 +260,7 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
                 check_part(&common.states, group, saved, &mut None).map_err(|file| file.of(group))
             }));
         }
-        let scrub = Arc::clone(self.scrub.get_or_insert_default());
+        let scrub = Arc::clone(self.work().scrub.get_or_insert_default());
         Some(Box::new(move || {
             check_part(&common.states, group, saved, &mut lock(&scrub)).or_else(|file| {
                 // If the adapter has dropped the scrub, there is another file, and the damage was in the old one.
@@ -255,7 +279,7 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
     }
 
     fn receive_begin(&mut self, meta: &SnapshotMeta) -> Result<bool, MachineError> {
-        self.receiving = Some(Arc::new(Receiving::new(meta.clone())));
+        self.work().receiving = Some(Arc::new(Receiving::new(meta.clone())));
         Ok(true)
     }
 
@@ -268,14 +292,14 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
     }
 
     fn receive_job(&mut self, rows: &Bytes, last: bool) -> Option<ReceiveJob> {
-        let receiving = Arc::clone(self.receiving.as_ref()?);
+        let receiving = Arc::clone(self.work().receiving.as_ref()?);
         let (common, group, part) = (Arc::clone(&self.common), self.group(), rows.clone());
         Some(Box::new(move || receiving.take(&common, group, &part, last)))
     }
 
     fn install(&mut self, meta: &SnapshotMeta) -> Result<(), MachineError> {
         let group = self.group();
-        let ready = self.receiving.take().and_then(|receiving| receiving.take_ready());
+        let ready = self.work().receiving.take().and_then(|receiving| receiving.take_ready());
         let loaded = ready.filter(|loaded| loaded.saved.meta == *meta).ok_or_else(|| MachineError {
             group: group.0,
             reason: format!("the snapshot at {} was not received completely", meta.position),
@@ -300,22 +324,19 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
         let reads = self.seat.reads.take();
         let any = !reads.is_empty();
         if any {
-            self.batches.push((id, reads));
+            self.work().batches.push((id, reads));
         }
         any
     }
 
     fn reads_ready(&mut self, id: ReadId) {
-        for (_, reads) in self.batches.extract_if(.., |(batch, _)| *batch == id) {
+        for (_, reads) in self.work.get_or_insert_default().batches.extract_if(.., |(batch, _)| *batch == id) {
             reads.into_values().for_each(|read| read.run(&self.machine));
-        }
-        if self.batches.is_empty() {
-            self.batches = Vec::new(); // an idle group keeps no memory
         }
     }
 
     fn reads_again(&mut self, id: ReadId) {
-        for (_, reads) in self.batches.extract_if(.., |(batch, _)| *batch == id) {
+        for (_, reads) in self.work.get_or_insert_default().batches.extract_if(.., |(batch, _)| *batch == id) {
             self.seat.reads.put_back(reads);
         }
     }
@@ -384,6 +405,7 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
     }
 
     fn observe(&mut self, progress: Progress) {
+        self.work.take_if(|work| work.is_done());
         self.seat.observe(self.common.member, &progress);
     }
 }

@@ -12,6 +12,7 @@ use kontiki_transport::{
     Frame, Identity as PeerIdentity, Listener, Options as TransportOptions, Received, Tend, Transport,
 };
 use kontiki_world::{DirectoryLock, entropy};
+use tokio::sync::oneshot;
 
 use crate::adapter::Adapter;
 use crate::builder::Builder;
@@ -83,14 +84,19 @@ impl<M: StateMachine> Builder<M> {
     pub async fn start(self, machine: impl Fn(GroupId) -> M + Send + Sync + 'static) -> Result<Node<M>, StartError> {
         let (plan, place) = (self.plan()?, self.place()?);
         let (clock, listen) = (Arc::clone(&place.clock), self.listen.clone());
-        // This reads files and may look up a name, so it must not block a thread that runs tasks.
-        let opening = tokio::task::spawn_blocking(move || {
+        // This reads files and may look up a name, so it must not block a thread that runs tasks. It has a thread of its
+        // own, because what others free of a thread's memory is often not used again while that thread idles in a pool.
+        let open = move || {
             let opened = storage::open(&plan, &place, Box::new(machine))?;
             let listener = listen.map(|address| bind(&address)).transpose()?;
             Ok::<_, StartError>((opened, listener))
-        });
-        let ended = opening.await.map_err(|error| StartError::Storage(format!("cannot open the data: {error}")))?;
-        let (Opened { mut engine, common, lock }, listener) = ended?;
+        };
+        let (sender, opening) = oneshot::channel();
+        let thread = std::thread::Builder::new().name("kontiki-open".to_owned());
+        thread.spawn(move || drop(sender.send(open()))).map_err(io("start a thread of", self.member))?;
+        let panicked =
+            |_| StartError::Storage("cannot open the data: a panic, perhaps in the state machine".to_owned());
+        let (Opened { mut engine, common, lock }, listener) = opening.await.map_err(panicked)??;
         let office = Arc::new(Office::new(common, engine.orders(), Arc::clone(&clock), self.settings));
         let address = listener.as_ref().and_then(|listener| listener.local_addr().ok());
         let (send, sockets) = self.connect(&office, listener, address).map_err(io("connect", self.member))?;

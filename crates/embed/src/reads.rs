@@ -45,13 +45,14 @@ impl<M, T: Send, F: FnOnce(&M) -> T + Send> Read<M> for Question<F, T> {
 pub struct Gathering<M>(Mutex<Gathered<M>>);
 
 struct Gathered<M> {
-    reads: Reads<M>,
+    /// Only a pointer while there are none.
+    reads: Option<Box<Reads<M>>>,
     next: u64,
 }
 
 impl<M> Default for Gathering<M> {
     fn default() -> Gathering<M> {
-        Gathering(Mutex::new(Gathered { reads: BTreeMap::new(), next: 0 }))
+        Gathering(Mutex::new(Gathered { reads: None, next: 0 }))
     }
 }
 
@@ -63,24 +64,24 @@ impl<M> Gathering<M> {
     ) -> Result<Asked<'_, M, T>, Error> {
         let (sender, receiver) = oneshot::channel();
         let mut gathered = lock(&self.0);
-        if gathered.reads.len() >= READS_MAX {
+        if gathered.reads.get_or_insert_default().len() >= READS_MAX {
             return Err(Error::Overloaded);
         }
         let number = gathered.next;
         gathered.next += 1;
-        gathered.reads.insert(number, Box::new(Question { read, sender }));
+        gathered.reads.get_or_insert_default().insert(number, Box::new(Question { read, sender }));
         Ok(Asked { gathering: self, number, receiver })
     }
 
     /// Takes all reads, as a batch.
     pub fn take(&self) -> Reads<M> {
-        std::mem::take(&mut lock(&self.0).reads)
+        lock(&self.0).reads.take().map(|reads| *reads).unwrap_or_default()
     }
 
     /// Returns the reads of a batch that could not be confirmed. Those for which nobody waits any more are dropped.
     pub fn put_back(&self, mut batch: Reads<M>) {
         batch.retain(|_, read| read.is_awaited());
-        lock(&self.0).reads.append(&mut batch);
+        lock(&self.0).reads.get_or_insert_default().append(&mut batch);
     }
 }
 
@@ -101,7 +102,7 @@ impl<M, T> Asked<'_, M, T> {
 
 impl<M, T> Drop for Asked<'_, M, T> {
     fn drop(&mut self) {
-        let withdrawn = lock(&self.gathering.0).reads.remove(&self.number);
+        let withdrawn = lock(&self.gathering.0).reads.as_mut().and_then(|reads| reads.remove(&self.number));
         drop(withdrawn); // after the lock, because it runs code of the caller
     }
 }

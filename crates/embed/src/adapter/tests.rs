@@ -117,7 +117,7 @@ fn damage_in_a_file_that_was_replaced_does_not_count() {
     checkpoint(&mut adapter, 1);
     let job = adapter.scrub_job().unwrap();
     damage(&disk);
-    adapter.scrub = None; // as after a new checkpoint
+    adapter.work().scrub = None; // as after a new checkpoint
     assert!(job().is_ok());
 }
 
