@@ -69,6 +69,8 @@ pub struct Engine<S: StateMachine> {
     /// Groups that keep the oldest segment of the log, and the tick at which they were found.
     pinning: VecDeque<GroupId>,
     pinning_found: u32,
+    /// True if a write of the log has begun since then.
+    has_written: bool,
     last_tick: Duration,
     /// Which groups sleep. `None` if all of them get every tick.
     sleep: Option<Box<Sleep>>,
@@ -97,6 +99,7 @@ impl<S: StateMachine> Engine<S> {
             now,
             outgoing: BTreeMap::new(),
             parts: Vec::new(),
+            effects: Vec::new(),
             stall: Stall::default(),
             room: Room::default(),
             transfers: Arc::default(),
@@ -113,6 +116,7 @@ impl<S: StateMachine> Engine<S> {
             backlog: VecDeque::new(),
             pinning: VecDeque::new(),
             pinning_found: 0,
+            has_written: true,
             last_tick: now,
             sleep: None,
             ticks: 0,
@@ -247,6 +251,7 @@ impl<S: StateMachine> Engine<S> {
             && let Some(job) = self.shared.log.start_write()
         {
             self.shared.stall.begin(self.shared.now);
+            self.has_written = true;
             outbox.write(job);
         }
         if self.shared.room.tries(self.shared.now)
@@ -279,7 +284,7 @@ impl<S: StateMachine> Engine<S> {
         if let Some(input) = self.shared.stall.pass_time(now, election_timeout) {
             let own = self.shared.id;
             self.call_all(
-                |packed| packed.leader == Some(own),
+                |packed| packed.leader() == Some(own),
                 |group, shared| group.disk_hangs(shared, input.clone()),
             )?;
         }
@@ -311,9 +316,11 @@ impl<S: StateMachine> Engine<S> {
             self.pinning = VecDeque::new();
             return Ok(());
         }
-        if self.pinning.is_empty() && self.ticks.wrapping_sub(self.pinning_found) as usize > self.groups.len() / 1_000 {
-            // This looks at all groups, so it must not happen often if there are many.
-            self.pinning_found = self.ticks;
+        // The search looks at all groups. If there are many, it is rare, and waits until the log has changed.
+        let rarity = self.groups.len() / 1_000;
+        let is_due = self.ticks.wrapping_sub(self.pinning_found) as usize > rarity && (self.has_written || rarity == 0);
+        if self.pinning.is_empty() && is_due {
+            (self.pinning_found, self.has_written) = (self.ticks, false);
             self.pinning = self.shared.log.pinning().into();
         }
         for _ in 0..RELEASED_MAX {

@@ -73,6 +73,8 @@ pub(crate) struct Group<S: StateMachine> {
     stirred: bool,
     /// Neither term nor leader has changed since the core started.
     just_started: bool,
+    /// There was a command or a read since the core was started or unpacked.
+    in_use: bool,
 }
 
 impl<S: StateMachine> Group<S> {
@@ -97,6 +99,7 @@ impl<S: StateMachine> Group<S> {
             reliance: Reliance::None,
             stirred: true,
             just_started: true,
+            in_use: false,
             replica,
         }
     }
@@ -241,6 +244,13 @@ impl<S: StateMachine> Group<S> {
 
     /// Any other input without payloads.
     pub fn input(&mut self, shared: &mut Shared, input: Input) -> Result<(), EngineError> {
+        let input = match input {
+            // The core would choose the same member for all idle groups.
+            Input::TransferLeadership(None) if self.reliance != Reliance::None => {
+                Input::TransferLeadership(self.successor(shared))
+            }
+            input => input,
+        };
         self.step(shared, input, NO_PAYLOADS)
     }
 
@@ -259,6 +269,7 @@ impl<S: StateMachine> Group<S> {
     /// There are new reads.
     pub fn want_read(&mut self) {
         self.reads.wanted = true;
+        self.in_use = true;
     }
 
     /// Ends the inputs of a turn. Waiting proposals go to the leader if there is one, a batch of reads may begin, and
@@ -276,13 +287,13 @@ impl<S: StateMachine> Group<S> {
                 self.reads.cancel();
             }
         }
-        let mut effects = Vec::new();
+        let mut effects = std::mem::take(&mut shared.effects);
         self.node.flush(&Sizes { log: &shared.log, group: self.replica.id }, &mut effects);
         self.carry_out(shared, effects, NO_PAYLOADS)
     }
 
     fn step(&mut self, shared: &mut Shared, input: Input, payloads: Payloads<'_>) -> Result<(), EngineError> {
-        let mut effects = Vec::new();
+        let mut effects = std::mem::take(&mut shared.effects);
         self.node.step(input, &mut effects);
         self.carry_out(shared, effects, payloads)
     }
@@ -291,17 +302,18 @@ impl<S: StateMachine> Group<S> {
     fn carry_out(
         &mut self,
         shared: &mut Shared,
-        effects: Vec<Effect>,
+        mut effects: Vec<Effect>,
         payloads: Payloads<'_>,
     ) -> Result<(), EngineError> {
         let mut damage = Ok(());
         self.stirred |= !effects.is_empty();
-        for effect in effects {
+        for effect in effects.drain(..) {
             match self.carry_out_one(shared, effect, payloads) {
                 Err(error) if error.damage().is_some() => damage = damage.and(Err(error)),
                 done => done?,
             }
         }
+        shared.effects = effects;
         damage
     }
 
@@ -395,6 +407,7 @@ impl<S: StateMachine> Group<S> {
             self.replica.applied = LogPosition { term: entry.term, index: entry.index };
             let mut entry = entries::decode_committed(id, &entry)?;
             entry.configuration = entry.configuration.map(|members| shared.configurations.share(&members));
+            self.in_use |= entry.command.is_some();
             committed.push(entry);
         }
         let configurations: Vec<_> =

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_log::Log;
-use kontiki_raft::{Configuration, GroupId, NodeId, Settings as RaftSettings};
+use kontiki_raft::{Configuration, Effect, GroupId, NodeId, Settings as RaftSettings};
 use kontiki_transport::Frame;
 
 use crate::disk::room::Room;
@@ -25,6 +25,8 @@ pub(crate) struct Shared {
     pub outgoing: BTreeMap<NodeId, Vec<Frame>>,
     /// Parts of received snapshots to write.
     pub parts: Vec<(GroupId, PartJob)>,
+    /// An empty buffer for the effects of the next step.
+    pub effects: Vec<Effect>,
     /// Whether the log's disk hangs.
     pub stall: Stall,
     /// Whether the log's disk is full.

@@ -28,7 +28,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_raft::{GroupId, Index, NodeId, Term};
+use kontiki_raft::{GroupId, Index, Node, NodeId, RoleKind, Term};
 use kontiki_transport::Frame;
 
 use crate::shared::Shared;
@@ -76,6 +76,17 @@ pub(crate) enum Reliance {
     },
     /// This replica follows, and relies on the leader of this term.
     Taken(Term),
+}
+
+impl Reliance {
+    /// The agreement that fits the present role and term of a replica.
+    pub fn of(node: &Node) -> Reliance {
+        if node.role() == RoleKind::Leader {
+            Reliance::Given { term: node.term(), members: node.configuration_index() }
+        } else {
+            Reliance::Taken(node.term())
+        }
+    }
 }
 
 /// What the engine notes about the ticks of a group.
@@ -195,7 +206,8 @@ impl Sleep {
 
     /// The time of the next beat, if nothing else is due before.
     pub fn idle_until(&self) -> Option<Duration> {
-        (self.awake() == 0 && self.elections.is_empty()).then_some(self.next_beat)
+        (self.awake() == 0 && self.elections.is_empty() && !self.contacts.values().any(Contact::has_news))
+            .then_some(self.next_beat)
     }
 
     /// A turn begins. `is_behind` means that messages have waited since the last one.
@@ -259,9 +271,16 @@ impl Sleep {
         if self.round.is_empty() {
             self.round.shrink_to(FEW_GROUPS);
         }
-        if now >= self.next_beat && !shared.stall.hangs() {
-            self.next_beat = now + timeout / BEATS;
-            for (id, contact) in &mut self.contacts {
+        if !shared.stall.hangs() {
+            let is_due = now >= self.next_beat;
+            if is_due {
+                // Beats keep their times, even if one of them is late.
+                let interval = timeout / BEATS;
+                self.next_beat =
+                    now + interval - Duration::from_nanos((now.as_nanos() % interval.as_nanos().max(1)) as u64);
+            }
+            // Groups stay awake until their questions are answered, so these do not wait for a beat.
+            for (id, contact) in self.contacts.iter_mut().filter(|(_, contact)| is_due || contact.has_news()) {
                 let body = contact.write(self.boot).encode();
                 shared.send(*id, Frame::Call { group: PROCESS, id: 0, body });
             }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::support::Cluster;
-use kontiki_engine::Settings;
+use kontiki_engine::{Event, Settings};
 use kontiki_raft::{GroupId, NodeId};
 
 const GROUPS: u64 = 20;
@@ -155,4 +155,17 @@ fn more_than_a_thousand_groups_take_turns_to_elect() {
     cluster.crash(NodeId(1));
     cluster.run(2 * SECOND);
     assert_eq!(led(&cluster, 2) + led(&cluster, 3), MANY as usize);
+}
+
+#[test]
+fn a_member_hands_its_groups_to_all_others() {
+    let mut cluster = sleeping(6, Settings::default());
+    for to in [Some(NodeId(1)), None] {
+        for group in groups() {
+            cluster.bring(cluster.leader(group).unwrap(), Event::Transfer(group, to));
+        }
+        cluster.run(5 * SECOND);
+    }
+    let led = [1, 2, 3].map(|id| groups().filter(|group| cluster.leader(*group) == Some(NodeId(id))).count());
+    assert!(led[0] == 0 && led[1].abs_diff(led[2]) <= 4, "{led:?}");
 }

@@ -27,13 +27,15 @@ pub struct Scrubbing {
     state_is_next: bool,
     /// The group whose state was read last.
     last_group: Option<GroupId>,
+    /// The log keeps its own pace, however many states there are.
+    log_due: Duration,
 }
 
 impl Scrubbing {
     /// The first part begins after a short pause.
     #[must_use]
     pub fn new(now: Duration) -> Scrubbing {
-        Scrubbing { due: now + PAUSE_MIN, running: false, state_is_next: false, last_group: None }
+        Scrubbing { due: now + PAUSE_MIN, running: false, state_is_next: false, last_group: None, log_due: now }
     }
 
     /// True if the next part should begin.
@@ -42,23 +44,23 @@ impl Scrubbing {
         !self.running && now >= self.due && settings.scrub_cpu_permille > 0
     }
 
-    /// The next part to read. `state` returns a job for the first group after the given one. `None` if there is nothing
+    /// The next part to read. `state` looks for a job in groups after the given one, and notes
+    /// the last that it has asked. `None` if there is nothing
     /// to read; the next attempt then follows after a short pause.
     pub fn next(
         &mut self,
         now: Duration,
         log: &mut Log,
         bytes_max: u64,
-        state: impl FnOnce(Option<GroupId>) -> Option<(GroupId, ScrubStateJob)>,
+        state: impl FnOnce(&mut Option<GroupId>) -> Option<(GroupId, ScrubStateJob)>,
     ) -> Option<Scrub> {
-        let of_state = if self.state_is_next { state(self.last_group) } else { None };
-        self.state_is_next = of_state.is_none();
+        let log_is_due = now >= self.log_due;
+        let of_state = if self.state_is_next || !log_is_due { state(&mut self.last_group) } else { None };
+        self.state_is_next = of_state.is_none() && log_is_due;
         let job = match of_state {
-            Some((group, job)) => {
-                self.last_group = Some(group);
-                Some(Scrub::State(group, job))
-            }
-            None => log.start_scrub(bytes_max).map(Scrub::Log),
+            Some((group, job)) => Some(Scrub::State(group, job)),
+            None if log_is_due => log.start_scrub(bytes_max).map(Scrub::Log),
+            None => None,
         };
         self.running = job.is_some();
         self.due = now + PAUSE_MIN;
@@ -82,6 +84,9 @@ impl Scrubbing {
             Scrubbed::State(_, Ok(done)) => (done.bytes, done.total),
             Scrubbed::State(_, Err(_)) => (0, 0),
         };
+        if matches!(done, Scrubbed::Log(_)) {
+            self.log_due = now + pause(settings, took, bytes, total);
+        }
         self.due = now + pause(settings, took, bytes, total.saturating_mul(groups.max(1) as u64));
     }
 }

@@ -57,7 +57,7 @@ impl<S: StateMachine> Engine<S> {
         for _ in 0..LOOKED_AT_MAX {
             let Some(sleep) = &mut self.sleep else { break };
             let Some(Vacancy { place, term }) = sleep.elections.next(now) else { break };
-            if self.groups.packed(place).is_some_and(|packed| packed.leader.is_some()) {
+            if self.groups.packed(place).is_some_and(|packed| packed.leader().is_some()) {
                 continue;
             }
             let Some(slot) = self.groups.at(place).filter(|slot| slot.group.node().term() == term) else { continue };

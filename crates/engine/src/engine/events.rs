@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kontiki_log::WriteDone;
-use kontiki_raft::{GroupId, Input, NodeId};
+use kontiki_raft::{Body, GroupId, Input, Message, NodeId};
 use kontiki_transport::{Frame, Received};
 
 use crate::engine::Engine;
@@ -98,7 +98,7 @@ impl<S: StateMachine> Engine<S> {
         match news {
             Received::Frame { from, frame } => self.receive_frame(from, frame, proposals),
             Received::Suspect(peer) => {
-                self.call_all(|packed| packed.leader == Some(peer), |group, shared| group.suspect(shared, peer))
+                self.call_all(|packed| packed.leader() == Some(peer), |group, shared| group.suspect(shared, peer))
             }
             Received::Connected(peer) => {
                 self.mending.values_mut().for_each(|mending| mending.connected(&self.shared, peer));
@@ -130,6 +130,8 @@ impl<S: StateMachine> Engine<S> {
                 self.receive_early(group, from, message);
                 Ok(())
             }
+            // The answer to a leader's last heartbeat would wake it, and then it would send the next one.
+            Frame::Raft { group, message, .. } if confirms_heartbeat(&message) && self.sleeps(group) => Ok(()),
             Frame::Raft { group, message, payloads } => {
                 self.with(group, |group, shared| group.receive(shared, from, message, &payloads))
             }
@@ -187,4 +189,9 @@ impl<S: StateMachine> Engine<S> {
             group.propose(shared, passed_on, Some(from))
         })
     }
+}
+
+/// A reply with the round 0 confirms nothing, but reports a newer term.
+fn confirms_heartbeat(message: &Message) -> bool {
+    matches!(message.body, Body::HeartbeatReply(reply) if reply.round > 0)
 }

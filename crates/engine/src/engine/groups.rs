@@ -127,7 +127,7 @@ impl<S: StateMachine> Groups<S> {
         })
     }
 
-    /// A group sleeps. It is not packed at once, because one that was used lately is often used again.
+    /// Packs a group when it has slept for a while.
     pub fn pack_later(&mut self, place: Place) {
         if self.unpacked(place).is_some_and(|slot| !std::mem::replace(&mut slot.idle, true)) {
             self.idle.push_back((place, self.tick));

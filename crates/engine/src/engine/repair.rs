@@ -19,6 +19,9 @@ use crate::outbox::{Outbox, Scrubbed};
 use crate::replica::Replica;
 use crate::transfer::{PartAck, PartDone, ReceivedPart};
 
+/// Limit for the groups without a checkpoint that the scrub passes over at a time.
+const SCRUB_SEARCH_MAX: usize = 100;
+
 impl<S: StateMachine> Engine<S> {
     /// A replica is damaged: it steps down, gives up its core, and is repaired.
     pub(super) fn begin_mending(&mut self, id: GroupId, damage: Damage) -> Result<(), EngineError> {
@@ -236,8 +239,10 @@ impl<S: StateMachine> Engine<S> {
             return;
         }
         let groups = &mut self.groups;
-        let state =
-            |after: Option<GroupId>| groups.machines(after).find_map(|(id, machine)| Some((id, machine.scrub_job()?)));
+        let state = |last: &mut Option<GroupId>| {
+            let mut next = groups.machines(*last).take(SCRUB_SEARCH_MAX);
+            next.find_map(|(id, machine)| Some((*last.insert(id), machine.scrub_job()?)))
+        };
         if let Some(job) = self.scrubbing.next(now, &mut self.shared.log, settings.scrub_bytes, state) {
             outbox.scrub(job);
         }

@@ -92,6 +92,9 @@ impl<S: StateMachine> Engine<S> {
         let is_busy = self.shared.now.saturating_sub(rest.stirred) < self.shared.settings.tick;
         if !is_busy && falls_asleep(sleep, group, rest, self.shared.now) {
             (rest.awake, rest.settling) = (false, None);
+            if !group.is_in_use() {
+                self.groups.pack(&mut self.shared, place);
+            }
             self.groups.pack_later(place);
             return Ok(());
         }
@@ -212,12 +215,12 @@ impl<S: StateMachine> Engine<S> {
 
 /// True if a packed group must wake: its leader is lost, its quorum is lost, or a follower may lack something.
 fn matters<S: StateMachine>(group: &Packed<S>, change: Change, shared: &Shared) -> bool {
-    let (leads, members) = (group.leader == Some(shared.id), group.members());
+    let (leads, members) = (group.leader() == Some(shared.id), group.members());
     match change {
         Change::Lost(_) if leads => {
             2 * members.voters.iter().filter(|id| shared.away.contains(id)).count() >= members.voters.len()
         }
-        Change::Lost(process) => group.leader == Some(process),
+        Change::Lost(process) => group.leader() == Some(process),
         Change::Back(process) => leads && members.is_member(process),
     }
 }

@@ -50,8 +50,8 @@ impl<S: StateMachine> Group<S> {
         let due = self.checkpoint_now
             || self.replica.replay_bytes >= settings.checkpoint_bytes
             || self.unsaved.is_some_and(|unsaved| unsaved.is_due(*now, settings));
-        let before = self.replica.machine.checkpointed().position.index;
-        if !(asked_for || due && self.replica.applied.index > before) || !self.replica.can_checkpoint() {
+        let before = || self.replica.machine.checkpointed().position.index;
+        if !(asked_for || due && self.replica.applied.index > before()) || !self.replica.can_checkpoint() {
             return None;
         }
         let configuration = self.node.configuration_at(self.replica.applied.index);

@@ -1,9 +1,10 @@
 //! A replica that has slept for a while. Nothing waits in it, so only its state machine and a few numbers remain.
 
 use std::cell::OnceCell;
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
-use kontiki_raft::{Configuration, GroupId, LogPosition, Node, NodeId, PackedNode};
+use kontiki_raft::{Configuration, GroupId, Incarnation, LogPosition, Node, NodeId, PackedNode};
 
 use crate::group::Group;
 use crate::machine::StateMachine;
@@ -15,14 +16,17 @@ use crate::sleep::Reliance;
 pub(crate) struct Packed<S> {
     pub id: GroupId,
     pub machine: S,
-    pub leader: Option<NodeId>,
+    leader: Option<NonZeroU64>,
     node: PackedNode,
     /// A copy of the core, if a test or a status page has asked for it.
     view: OnceCell<Box<Node>>,
-    origin: Origin,
-    next_read: u64,
-    replay_bytes: u64,
-    reliance: Reliance,
+    /// The parts of its [`Origin`].
+    first_members: Arc<Configuration>,
+    incarnation: Option<NonZeroU64>,
+    seed: u64,
+    replay_bytes: u32,
+    /// True if it relies on the present leader, or others on it.
+    relies: bool,
 }
 
 impl<S: StateMachine> Group<S> {
@@ -35,29 +39,42 @@ impl<S: StateMachine> Group<S> {
     pub fn pack(mut self, shared: &mut Shared) -> Packed<S> {
         self.node.relax(&mut |configuration| shared.configurations.share(configuration));
         shared.log.relax(self.replica.id);
-        let Replica { id, machine, origin, replay_bytes, .. } = self.replica;
+        let Replica { id, machine, mut origin, replay_bytes, .. } = self.replica;
+        // Batches of reads are numbered from the seed on, and must not get the same numbers again.
+        origin.next_seed();
         Packed {
             id,
             machine,
-            leader: self.node.leader(),
+            leader: self.node.leader().and_then(|id| NonZeroU64::new(id.0)),
             node: self.node.pack(),
             view: OnceCell::new(),
-            origin,
-            next_read: self.reads.end_all().1,
-            replay_bytes,
-            reliance: self.reliance,
+            first_members: origin.configuration,
+            incarnation: origin.incarnation.and_then(|incarnation| NonZeroU64::new(incarnation.0)),
+            seed: origin.seed,
+            replay_bytes: u32::try_from(replay_bytes).unwrap_or(u32::MAX),
+            relies: self.reliance == Reliance::of(&self.node),
         }
     }
 }
 
 impl<S: StateMachine> Packed<S> {
     pub fn unpack(self) -> Group<S> {
-        let Packed { id, machine, node, origin, next_read, replay_bytes, reliance, leader, .. } = self;
+        let Packed { id, machine, node, first_members, incarnation, seed, replay_bytes, relies, leader, .. } = self;
+        let origin = Origin {
+            configuration: first_members,
+            incarnation: incarnation.map(|number| Incarnation(number.get())),
+            seed,
+        };
         let node = node.unpack();
         let term = node.term_at(node.applied()).expect("only applied entries are compacted");
         let applied = LogPosition { term, index: node.applied() };
-        let replica = Replica { applied, next_read, replay_bytes, ..Replica::new(id, origin, machine) };
+        let replica = Replica { applied, replay_bytes: replay_bytes.into(), ..Replica::new(id, origin, machine) };
+        let reliance = if relies { Reliance::of(&node) } else { Reliance::None };
         Group { reliance, stirred: false, just_started: leader.is_none(), ..Group::new(replica, node) }
+    }
+
+    pub fn leader(&self) -> Option<NodeId> {
+        self.leader.map(|id| NodeId(id.get()))
     }
 
     pub fn node(&self) -> &Node {

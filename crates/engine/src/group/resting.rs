@@ -4,6 +4,7 @@ use kontiki_raft::{Index, NodeId, PaceKind, RoleKind};
 
 use crate::group::Group;
 use crate::machine::StateMachine;
+use crate::shared::Shared;
 use crate::sleep::{Offer, Reign, Reliance};
 
 /// What a replica needs after a turn.
@@ -67,11 +68,21 @@ impl<S: StateMachine> Group<S> {
     /// The voter that should lead this group if all are equal. Every voter that is not silent gets an equal share of the
     /// groups.
     pub fn natural_leader(&self, is_silent: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+        self.share_of(|id| id == self.node.id() || !is_silent(id))
+    }
+
+    /// The member to which this leader should hand over, if all groups of its process do. They get equal shares.
+    pub fn successor(&self, shared: &Shared) -> Option<NodeId> {
+        let priority = |id| self.node.configuration().attributes(id).priority;
+        self.share_of(|id| self.keeps_up(id) && !shared.away.contains(&id) && priority(id) >= priority(shared.id))
+    }
+
+    /// One of the voters that are fit, chosen by the number of the group.
+    fn share_of(&self, is_fit: impl Fn(NodeId) -> bool) -> Option<NodeId> {
         const SPREAD: u64 = 0x9E37_79B9_7F4A_7C15;
-        let voters = &self.node.configuration().voters;
-        let present = || voters.iter().filter(|id| **id == self.node.id() || !is_silent(**id));
-        let place = (self.replica.id.0.wrapping_mul(SPREAD) >> 32) as usize % present().count().max(1);
-        present().nth(place).copied()
+        let fit = || self.node.configuration().voters.iter().filter(|id| is_fit(**id));
+        let place = (self.replica.id.0.wrapping_mul(SPREAD) >> 32) as usize % fit().count().max(1);
+        fit().nth(place).copied()
     }
 
     /// True if the core has done anything since the last call, or something waits, so that the turn must continue with
@@ -94,6 +105,11 @@ impl<S: StateMachine> Group<S> {
             || self.lag.is_unfit()
     }
 
+    /// True if clients have used this replica lately, so that they will probably do so again.
+    pub fn is_in_use(&self) -> bool {
+        self.in_use
+    }
+
     /// The other members.
     pub fn others(&self) -> impl Iterator<Item = NodeId> + use<S> {
         let id = self.node.id();
@@ -107,9 +123,8 @@ impl<S: StateMachine> Group<S> {
 
     /// The question to the other members whether they rely on this leader. From now on they may.
     pub fn offer(&mut self) -> Offer {
-        let (term, members) = (self.node.term(), self.node.configuration_index());
-        self.reliance = Reliance::Given { term, members };
-        Offer { reign: Reign { group: self.replica.id, term }, last: self.node.last_index() }
+        self.reliance = Reliance::of(&self.node);
+        Offer { reign: Reign { group: self.replica.id, term: self.node.term() }, last: self.node.last_index() }
     }
 
     /// Relies on the process of the leader `from`, if this replica agrees that it leads and has committed everything.
@@ -159,8 +174,7 @@ impl<S: StateMachine> Group<S> {
         if leads && members == self.node.configuration_index() {
             return None;
         }
-        self.reliance =
-            if leads { Reliance::Given { term, members: self.node.configuration_index() } } else { Reliance::None };
+        self.reliance = if leads { Reliance::of(&self.node) } else { Reliance::None };
         Some((Reign { group: self.replica.id, term }, leads))
     }
 }

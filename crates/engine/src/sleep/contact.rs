@@ -52,6 +52,11 @@ impl Contact {
         self.away
     }
 
+    /// True if offers or answers wait for a process that is listening.
+    pub fn has_news(&self) -> bool {
+        !(self.away || self.offers.is_empty() && self.agreed.is_empty())
+    }
+
     /// This process has given up a leadership on which the other one may rely.
     pub fn give_up(&mut self, reign: Reign) {
         if planted(bug::GIVEN_UP_NOT_TOLD) {

@@ -12,7 +12,7 @@ use kontiki_raft::{NodeId, Term};
 use crate::table::Place;
 
 /// Limit for the elections that this process has started and that are not decided.
-const RUNNING_MAX: usize = 512;
+const RUNNING_MAX: usize = 256;
 
 /// A group that has no leader in this term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
