@@ -25,7 +25,8 @@ impl Planted {
 }
 
 /// The bugs that the simulator looks for with seeds, by number. Bug 60 is missing, because it concerns users, and
-/// simulated clients have none. The lessons look for 73 to 81.
+/// simulated clients have none. The lessons look for 73 to 81. Bug 84 is hidden, because simulated connections report
+/// every restart.
 pub const PLANTED: &[Planted] = &[
     Planted { number: 1, profile: "default", breaks: &[] },
     Planted { number: 2, profile: "default", breaks: &[] },
@@ -100,7 +101,6 @@ pub const PLANTED: &[Planted] = &[
     Planted { number: 72, profile: "leaders", breaks: &["leases"] },
     Planted { number: 82, profile: "groups", breaks: &["liveness", "no wake-up is lost"] },
     Planted { number: 83, profile: "groups", breaks: &["liveness", "no wake-up is lost"] },
-    Planted { number: 84, profile: "groups", breaks: &["liveness", "no wake-up is lost"] },
     Planted { number: 85, profile: "default", breaks: &["Silent connections are closed"] },
     Planted { number: 86, profile: "default", breaks: &["Silent connections are closed"] },
 ];

@@ -22,6 +22,9 @@ const BUSY_ONE_IN: u64 = 100;
 /// Limit for the search of an order that explains the results of a group.
 const STEPS_MAX: u64 = 100_000;
 
+/// With more requests to one group at the same time, the search for their order would take too long.
+const WAITING_MAX: usize = 6;
+
 /// A request.
 struct Asked {
     group: GroupId,
@@ -89,6 +92,12 @@ impl Clients {
         Some(id)
     }
 
+    /// Number of requests to a group that have had no result in the last seconds.
+    fn waiting(&self, group: GroupId, now: Duration) -> usize {
+        let recent = self.asked.iter().rev().take_while(|asked| now - asked.began < super::PATIENCE);
+        recent.filter(|asked| asked.group == group && asked.done.is_none() && !asked.refused).count()
+    }
+
     /// Passes an event to a member, if it is running.
     pub fn post(&self, member: NodeId, event: Event<Registers>) {
         if let Some(door) = self.doors.get(&member) {
@@ -123,7 +132,12 @@ impl Clients {
     /// Looks for an order of all requests that explains their results. Returns what is wrong if there is none, and
     /// otherwise whether the search was complete.
     pub fn check(&self) -> Result<bool, String> {
-        let operations: Vec<_> = self.asked.iter().enumerate().filter_map(operation).collect();
+        // Each write has a value of its own. If its outcome is unknown and nobody has read it, it explains nothing, and
+        // would only make the search longer.
+        let reads = self.asked.iter().filter(|asked| !asked.writes);
+        let seen: BTreeSet<&String> = reads.filter_map(|asked| asked.done.as_ref()?.1.as_ref()).collect();
+        let matters = |(id, asked): &(usize, &Asked)| asked.done.is_some() || seen.contains(&id.to_string());
+        let operations: Vec<_> = self.asked.iter().enumerate().filter(matters).filter_map(operation).collect();
         let history = History::from_operations(operations).map_err(|error| error.to_string())?;
         match Checker::new(Register::default()).steps(STEPS_MAX).check(&history) {
             Verdict::Illegal(witness) => {
@@ -178,6 +192,7 @@ pub fn work(clients: &SharedClients, spawner: &Spawner, seed: u64, groups: u64, 
             let writes = !random.one_in(3);
             let open = all.doors.len() as u64;
             if open > 0
+                && all.waiting(group, spawner_of_task.now()) < WAITING_MAX
                 && let Some(member) = all.doors.keys().nth(random.below(open) as usize).copied()
             {
                 all.ask(spawner_of_task.now(), group, member, writes);

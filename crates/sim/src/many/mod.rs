@@ -112,6 +112,9 @@ impl Run<'_> {
             self.write_everywhere(cluster, |_, _| core.clone())?;
         }
         cluster.heal_all()?;
+        // Bad links have held some frames back for long. Each of them wakes its group.
+        let last = cluster.frames().iter().filter_map(|frame| frame.arrives).max();
+        cluster.run_until(last.unwrap_or_default())?;
         let fit = |cluster: &Cluster<Groups>, group| cluster.fit_members(group);
         self.agree(cluster, fit, "all members")?;
         self.fall_asleep(cluster)?;
