@@ -43,7 +43,8 @@ impl Subject for Program {
 
     fn start(&mut self, birth: Birth) -> Result<Process<Registers>, StartFailure> {
         let member = birth.member;
-        let (engine, desks) = open_member(&birth, self.seed, self.groups(), self.compacts, |registers| registers)?;
+        let (engine, desks) =
+            open_member(&birth, self.seed, self.groups(), self.compacts, None, |registers| registers)?;
         let inbox = Arc::new(Inbox::default());
         of(&self.clients).open(member, inbox.clone(), desks);
         Ok(Process { engine, inbox, tasks: Vec::new(), waits_for_space: None, log_written: None })

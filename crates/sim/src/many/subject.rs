@@ -38,8 +38,7 @@ impl Subject for Groups {
     fn start(&mut self, birth: Birth) -> Result<Process<Registers>, StartFailure> {
         let (member, steps) = (birth.member, Steps::default());
         let counted = |registers: Registers| registers.count_steps(steps.clone());
-        let (mut engine, desks) = open_member(&birth, self.seed, self.groups(), true, counted)?;
-        engine.let_groups_sleep(self.quiet, birth.entropy.draw());
+        let (engine, desks) = open_member(&birth, self.seed, self.groups(), true, Some(self.quiet), counted)?;
         let inbox = Arc::new(Inbox::default());
         of(&self.clients).open(member, inbox.clone(), desks);
         self.steps.insert(member, steps);

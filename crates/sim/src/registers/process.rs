@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kontiki_engine::{Engine, GroupStart};
 use kontiki_log::{Identity, Log};
@@ -23,6 +24,7 @@ fn founders(birth: &Birth, seed: u64) -> Arc<Configuration> {
 }
 
 /// Opens the log and the replicas of a member in the run of a seed. `prepare` can change each replica before it is added.
+/// With `quiet`, groups sleep after that time.
 ///
 /// # Errors
 /// If the disk fails, or the data on it cannot be used.
@@ -31,12 +33,16 @@ pub fn open_member(
     seed: u64,
     groups: impl IntoIterator<Item = GroupId>,
     compacts: bool,
+    quiet: Option<Duration>,
     prepare: impl Fn(Registers) -> Registers,
 ) -> Result<(Engine<Registers>, Desks), StartFailure> {
     let open = || -> Result<_, Box<dyn std::error::Error>> {
         let identity = Identity { cluster_id: 1, member_id: birth.member.0 };
         let (log, mut recovered) = Log::open(birth.disk.clone(), Path::new("/wal"), identity, birth.log)?;
         let mut engine = Engine::new(birth.member, log, birth.settings, birth.clock.now());
+        if let Some(quiet) = quiet {
+            engine.let_groups_sleep(quiet, birth.entropy.draw());
+        }
         let (mut desks, configuration) = (Desks::new(), founders(birth, seed));
         for group in groups {
             let desk = SharedDesk::default();
