@@ -350,7 +350,7 @@ impl<S: StateMachine> Engine<S> {
         let pause = now.saturating_sub(self.last_tick);
         if pause > tick * self.pause_ticks() {
             self.last_tick = now - tick;
-            if self.sleep.is_none() {
+            if self.sleep.is_none() || self.groups.len() == 1 {
                 tracing::warn!(?pause, "the process was paused; this member steps down in the groups that it leads");
                 return self.call_unpacked(|group, shared| group.input(shared, Input::Paused));
             }
@@ -443,7 +443,7 @@ impl<S: StateMachine> Engine<S> {
         call: impl FnOnce(&mut Group<S>, &mut Shared) -> Result<T, EngineError>,
     ) -> Result<Option<T>, EngineError> {
         let Some(slot) = self.groups.at(place) else { return Ok(None) };
-        match call(&mut slot.group, &mut self.shared) {
+        match slot.catch_up(&mut self.shared, self.ticks).and_then(|()| call(&mut slot.group, &mut self.shared)) {
             Ok(done) => Ok(Some(done)),
             Err(error) => {
                 let (id, damage) = (slot.group.id(), error.damage().ok_or(error)?);

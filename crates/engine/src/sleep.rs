@@ -102,8 +102,8 @@ pub(crate) struct Rest {
     pub hand_to: Option<NodeId>,
     /// A process that is back, and has not heard from this leader yet.
     pub greets: Option<NodeId>,
-    /// The term for which it waits in [`Elections`].
-    pub vacant: Option<Term>,
+    /// The term for which it waits in [`Elections`], and whether clients wait, too.
+    pub vacant: Option<(Term, bool)>,
     /// Set while nothing happens in a group whose leader is here.
     pub settling: Option<Box<Settling>>,
 }

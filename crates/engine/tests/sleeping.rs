@@ -169,3 +169,17 @@ fn a_member_hands_its_groups_to_all_others() {
     let led = [1, 2, 3].map(|id| groups().filter(|group| cluster.leader(*group) == Some(NodeId(id))).count());
     assert!(led[0] == 0 && led[1].abs_diff(led[2]) <= 4, "{led:?}");
 }
+
+#[test]
+fn a_single_group_steps_down_after_a_pause_although_it_may_sleep() {
+    let mut cluster = Cluster::new(7, 3, 1, Settings::default());
+    cluster.let_groups_sleep();
+    cluster.run(5 * SECOND);
+    let leader = cluster.leader(GroupId(1)).unwrap();
+    cluster.propose(leader, GroupId(1));
+    cluster.run(SECOND / 20);
+    cluster.cut.extend(cluster.ids().into_iter().map(|id| (id, leader)));
+    cluster.sleep(leader, 3 * SECOND);
+    cluster.run(SECOND / 50);
+    assert_eq!(cluster.engine(leader).unwrap().node(GroupId(1)).unwrap().leader(), None);
+}

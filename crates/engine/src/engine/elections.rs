@@ -33,12 +33,12 @@ impl<S: StateMachine> Engine<S> {
     /// Lets a group without a leader wait for its election, unless it does already.
     pub(super) fn await_election(&mut self, place: Place) {
         let (Some(sleep), Some(Slot { group, rest, .. })) = (&mut self.sleep, self.groups.at(place)) else { return };
-        let term = group.node().term();
-        if rest.vacant.replace(term) == Some(term) {
+        let (term, is_awaited) = (group.node().term(), group.has_waiting_work());
+        if rest.vacant.replace((term, is_awaited)) == Some((term, is_awaited)) {
             return;
         }
         let urgency = match group.knows_no_candidate() {
-            true if group.has_waiting_work() => Urgency::First,
+            true if is_awaited => Urgency::First,
             true if group.cares(|id| sleep.is_silent(id)) => Urgency::Soon,
             true | false => Urgency::After(self.shared.now + self.shared.election_timeout() * PATIENCE),
         };

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use kontiki_raft::{Configuration, GroupId, Node};
 
+use crate::error::EngineError;
 use crate::group::{Group, Packed};
 use crate::held::Held;
 use crate::machine::StateMachine;
@@ -29,6 +30,16 @@ pub(crate) struct Slot<S: StateMachine> {
 impl<S: StateMachine> Slot<S> {
     fn new(group: Group<S>) -> Box<Slot<S>> {
         Box::new(Slot { group, touched: false, idle: false, rest: Rest::default() })
+    }
+
+    /// While many groups are awake, they do not get every tick. A lease would then last too long, so a group that has one
+    /// gets all ticks up to the present one before anything else happens in it.
+    pub fn catch_up(&mut self, shared: &mut Shared, tick: u32) -> Result<(), EngineError> {
+        if !self.rest.awake || self.rest.ticked == tick || self.group.members().lease.is_none() {
+            return Ok(());
+        }
+        let missed = tick.wrapping_sub(std::mem::replace(&mut self.rest.ticked, tick));
+        (0..missed).try_for_each(|_| self.group.tick(shared))
     }
 }
 

@@ -32,7 +32,7 @@ pub(crate) struct Packed<S> {
 impl<S: StateMachine> Group<S> {
     /// True if nothing is under way that [`Group::pack`] would forget.
     pub fn can_pack(&self) -> bool {
-        !self.has_waiting_work() && !self.replica.awaits_disk() && self.suspected.is_none()
+        !self.has_waiting_work() && !self.replica.awaits_disk() && self.suspected.is_none() && self.receiving.is_none()
     }
 
     /// Frees all memory that this replica does not need while nothing happens in its group.
