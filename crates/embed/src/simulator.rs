@@ -112,6 +112,11 @@ impl<M: StateMachine> Simulation<M> {
     }
 
     fn run_with(&self, faults: Faults) -> Result<Cluster<Members<M>>, Violation> {
+        let mut cluster = self.start(faults)?;
+        run_through(&mut cluster).map(|()| cluster)
+    }
+
+    fn start(&self, faults: Faults) -> Result<Cluster<Members<M>>, Violation> {
         let members = Members {
             make: Arc::clone(&self.make),
             clients: self.clients.clone(),
@@ -120,8 +125,7 @@ impl<M: StateMachine> Simulation<M> {
             town: Arc::new(Town::default()),
         };
         let checkers = checkers::all().into_iter().map(|checker| Box::new(FirstGroup(checker)) as Box<dyn Checker>);
-        let mut cluster = Cluster::new(faults, members, checkers.collect())?;
-        run_through(&mut cluster).map(|()| cluster)
+        Cluster::new(faults, members, checkers.collect())
     }
 }
 

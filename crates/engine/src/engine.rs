@@ -239,6 +239,7 @@ impl<S: StateMachine> Engine<S> {
                 outbox.checkpoint(id, job);
             }
             self.settle(*place);
+            self.release_parent_if_safe(id);
         }
         self.scrub(outbox);
         self.dispatch(outbox);

@@ -75,6 +75,8 @@ pub(crate) struct Group<S: StateMachine> {
     just_started: bool,
     /// There was a command or a read since the core was started or unpacked.
     in_use: bool,
+    /// This replica was told that it is not a member.
+    excluded: bool,
 }
 
 impl<S: StateMachine> Group<S> {
@@ -100,6 +102,7 @@ impl<S: StateMachine> Group<S> {
             stirred: true,
             just_started: true,
             in_use: false,
+            excluded: false,
             replica,
         }
     }

@@ -299,7 +299,7 @@ pub trait StateMachine: Send + 'static {
     fn describe(&mut self, _status: Status) {}
 
     /// Removes and returns the groups that were split off from this one since the last call. Called after entries were
-    /// applied or a snapshot was installed. The engine makes them durable before it begins this group's next checkpoint.
+    /// applied or a snapshot was installed. This group's next checkpoint waits until a quorum has saved them.
     ///
     /// After a restart, entries are applied again and split off the same groups. These are refused, because they exist.
     fn split_off(&mut self) -> Vec<NewGroup<Self>>

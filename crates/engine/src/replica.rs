@@ -58,7 +58,7 @@ pub struct Replica<S: StateMachine> {
     pub abandoned: u32,
     /// Bytes of entries applied since the last checkpoint began.
     pub replay_bytes: u64,
-    /// Number of groups that were split off from this one, and are not durable yet.
+    /// Number of groups that were split off from this one, and that no quorum is known to have saved.
     pub unsaved_children: u32,
 }
 
@@ -85,7 +85,8 @@ impl<S: StateMachine> Replica<S> {
     }
 
     /// True if a checkpoint may begin. After a split, the last checkpoint and the log are the only durable copy of what
-    /// was split off, until the new group is durable.
+    /// was split off, until a quorum has saved the new group. A later checkpoint would replace them here, and as a
+    /// snapshot on other members.
     pub fn can_checkpoint(&self) -> bool {
         self.checkpointing.is_none() && self.unsaved_children == 0
     }

@@ -3,6 +3,7 @@
 use std::io::Read;
 
 use bytes::Bytes;
+use kontiki_engine::{FIRST_STATE, StateMachine as _};
 use kontiki_sim::Action;
 
 use super::*;
@@ -96,4 +97,29 @@ fn splits_lose_nothing_and_double_nothing_under_faults() {
     let profiles = [Profile::Crashes, Profile::Network, Profile::Disk, Profile::Default].into_iter().cycle();
     let groups: usize = (0..seeds).zip(profiles).map(|(seed, profile)| check_splits(seed, profile)).sum();
     assert!(groups as u64 > 10 * seeds, "only {groups} groups");
+}
+
+/// Otherwise a snapshot of the old group could replace all other copies of what was split off.
+#[test]
+fn no_checkpoint_passes_a_split_before_a_quorum_has_the_new_group() {
+    let simulation = Simulation::new(|_| Purse::default()).client(|mut client| async move {
+        while let Some(group) = client.next().await {
+            let _ = group.split("").await;
+        }
+        Ok(())
+    });
+    let mut faults = Faults::draw(1, Profile::Calm);
+    faults.settings.checkpoint_bytes = 1;
+    let (mut cluster, mut passed) = (simulation.start(faults).unwrap(), 0);
+    while passed < 10 {
+        assert!(cluster.now() < Duration::from_secs(60), "there are no checkpoints");
+        cluster.run_for(Duration::from_micros(200)).unwrap();
+        let engine = cluster.engine(NodeId(1)).unwrap();
+        let first = engine.machine(GROUP).unwrap();
+        if first.checkpointed().position.index == engine.node(GROUP).unwrap().applied() {
+            let is_safe = |child: &GroupId| engine.node(*child).unwrap().commit_index() > FIRST_STATE.index;
+            assert!(first.children().iter().all(is_safe));
+            passed = first.children().len();
+        }
+    }
 }

@@ -12,6 +12,7 @@ use kontiki_raft::{Body, GroupId, HardState, Input, LogPosition, Message, NodeId
 
 use crate::engine::Engine;
 use crate::error::{EngineError, MachineError};
+use crate::group::Group;
 use crate::machine::{CheckpointJob, StateMachine};
 use crate::orders::{FIRST_STATE, NewGroup, NotCreated, Order, Orders};
 use crate::replica::{Origin, Replica};
@@ -24,17 +25,13 @@ const RECORDED: Ticket = Ticket(u64::MAX);
 /// Limit for the groups whose requests for votes are kept.
 const EARLY_MAX: usize = 50_000;
 
-/// A replica that is not durable yet.
-struct Arriving<S: StateMachine> {
-    replica: Replica<S>,
-    /// The group from which it was split off.
-    parent: Option<GroupId>,
-}
-
 /// The replicas that are being created or removed.
 pub(super) struct Lifecycle<S: StateMachine> {
     orders: Option<Orders<S>>,
-    arriving: BTreeMap<GroupId, Arriving<S>>,
+    /// Replicas that are not durable yet.
+    arriving: BTreeMap<GroupId, Replica<S>>,
+    /// Groups that were split off and are not safe yet, each with the group from which it came.
+    parents: BTreeMap<GroupId, GroupId>,
     leaving: BTreeMap<GroupId, S>,
     /// Their work for the disk.
     pub jobs: Vec<(GroupId, CheckpointJob<S::CheckpointDone>)>,
@@ -49,6 +46,7 @@ impl<S: StateMachine> Default for Lifecycle<S> {
         Lifecycle {
             orders: None,
             arriving: BTreeMap::new(),
+            parents: BTreeMap::new(),
             leaving: BTreeMap::new(),
             jobs: Vec::new(),
             early: BTreeMap::new(),
@@ -87,7 +85,17 @@ impl<S: StateMachine> Engine<S> {
     /// Begins to create a replica.
     pub(super) fn create(&mut self, new: NewGroup<S>, parent: Option<GroupId>) -> Result<(), EngineError> {
         let NewGroup { group, configuration, incarnation, seed, mut machine } = new;
+        if let Some(parent) = parent
+            && !configuration.voters.is_empty()
+            && !self.was_removed(group)
+            && !self.lifecycle.parents.contains_key(&group)
+            && let Some(replica) = self.replica_mut(parent)
+        {
+            replica.unsaved_children += 1;
+            self.lifecycle.parents.insert(group, parent);
+        }
         if let Some(why) = self.why_not_create(group) {
+            self.release_parent_if_safe(group);
             machine.created(Err(why));
             return Ok(());
         }
@@ -102,10 +110,7 @@ impl<S: StateMachine> Engine<S> {
             replica.applied = FIRST_STATE;
             self.lifecycle.jobs.push((group, job));
         }
-        if let Some(parent) = parent.and_then(|parent| self.replica_mut(parent)) {
-            parent.unsaved_children += 1;
-        }
-        self.lifecycle.arriving.insert(group, Arriving { replica, parent });
+        self.lifecycle.arriving.insert(group, replica);
         Ok(())
     }
 
@@ -126,7 +131,7 @@ impl<S: StateMachine> Engine<S> {
     /// The first checkpoint of a new replica is durable.
     pub(super) fn first_state_saved(&mut self, group: GroupId, done: S::CheckpointDone) -> Result<(), EngineError> {
         if let Some(arriving) = self.lifecycle.arriving.get_mut(&group) {
-            arriving.replica.machine.finish_checkpoint(done)?;
+            arriving.machine.finish_checkpoint(done)?;
             self.record(group, FIRST_STATE.term, FIRST_STATE);
         }
         Ok(())
@@ -154,16 +159,10 @@ impl<S: StateMachine> Engine<S> {
     }
 
     /// A new replica is durable, and takes part in its group. One member starts an election at once.
-    fn arrive(&mut self, Arriving { mut replica, parent }: Arriving<S>) -> Result<(), EngineError> {
+    fn arrive(&mut self, mut replica: Replica<S>) -> Result<(), EngineError> {
         let id = replica.id;
         replica.machine.created(Ok(()));
         self.start_core(replica)?; // it has no entries that could be damaged
-        if let Some(parent) = parent
-            && let Some(replica) = self.replica_mut(parent)
-        {
-            replica.unsaved_children -= 1;
-            self.with(parent, |_, _| Ok(()))?; // its checkpoint may be due
-        }
         let early = self.lifecycle.early.remove(&id);
         self.with(id, |group, shared| match early {
             Some((from, request)) => group.receive(shared, from, request, &[]),
@@ -172,6 +171,24 @@ impl<S: StateMachine> Engine<S> {
             }
             None => Ok(()),
         })
+    }
+
+    /// A group that was split off is safe when it has committed an entry, because a quorum then has its first state.
+    pub(super) fn release_parent_if_safe(&mut self, child: GroupId) {
+        let is_safe = |group: &mut Group<S>| group.node().commit_index() > FIRST_STATE.index || group.was_excluded();
+        if self.lifecycle.parents.contains_key(&child) && self.groups.get_mut(child).is_some_and(is_safe) {
+            self.release_parent(child);
+        }
+    }
+
+    fn release_parent(&mut self, child: GroupId) {
+        let Some(parent) = self.lifecycle.parents.remove(&child) else { return };
+        if let Some(replica) = self.replica_mut(parent) {
+            replica.unsaved_children -= 1;
+        }
+        if let Some(place) = self.groups.place(parent) {
+            self.touch(place); // its checkpoint may be due
+        }
     }
 
     /// A message has arrived for a group that is not here, or not yet.
@@ -184,8 +201,12 @@ impl<S: StateMachine> Engine<S> {
     }
 
     fn remove(&mut self, id: GroupId) -> Result<(), EngineError> {
-        let has_unsaved_children = self.replica_mut(id).is_some_and(|replica| replica.unsaved_children > 0);
-        if self.is_arriving(id) || has_unsaved_children {
+        for child in self.machine_mut(id).map(StateMachine::split_off).unwrap_or_default() {
+            self.create(child, Some(id))?;
+        }
+        let awaits_child =
+            self.lifecycle.parents.iter().any(|(child, parent)| *parent == id && self.is_arriving(*child));
+        if self.is_arriving(id) || awaits_child {
             self.orders().remove(id); // a later turn
             return Ok(());
         }
@@ -197,6 +218,7 @@ impl<S: StateMachine> Engine<S> {
             (None, Some(mending)) => mending.end(self.shared.now).0,
             (None, None) => return Ok(()),
         };
+        self.release_parent(id);
         self.record(id, TOMBSTONE, LogPosition::START);
         self.lifecycle.leaving.insert(id, replica.machine);
         Ok(())

@@ -58,7 +58,12 @@ impl<S: StateMachine> Group<S> {
     pub(super) fn exclude(&mut self, exclusion: Exclusion) {
         let wanted = matches!(exclusion, Exclusion::Removed { .. });
         self.end_change(if wanted { ChangeOutcome::Done } else { ChangeOutcome::Unknown });
+        self.excluded = true;
         self.replica.machine.excluded(exclusion);
+    }
+
+    pub fn was_excluded(&self) -> bool {
+        self.excluded
     }
 
     /// This replica is damaged, and will not see the end of the change.
