@@ -114,7 +114,8 @@ fn a_packed_replica_is_much_smaller() {
     let (mut trio, _) = trio();
     trio.elect();
     trio.commit(100, 3);
-    for (node, bytes_max) in trio.nodes.iter().zip([150, 80, 80]) {
+    for (node, bytes_max) in trio.nodes.iter_mut().zip([150, 80, 80]) {
+        node.relax(&mut Arc::clone);
         let packed = node.pack();
         let copied = allocation_counter::measure(|| drop(std::hint::black_box(packed.clone())));
         assert!(copied.bytes_total <= bytes_max, "{:?}: {} bytes", node.role(), copied.bytes_total);
