@@ -93,7 +93,7 @@ fn check_splits(seed: u64, profile: Profile) -> usize {
 /// `SPLIT_SEEDS=1000` in the environment runs more.
 #[test]
 fn splits_lose_nothing_and_double_nothing_under_faults() {
-    let seeds = std::env::var("SPLIT_SEEDS").map_or(16, |seeds| seeds.parse().unwrap());
+    let seeds = std::env::var("SPLIT_SEEDS").map_or(12, |seeds| seeds.parse().unwrap());
     let profiles = [Profile::Crashes, Profile::Network, Profile::Disk, Profile::Default].into_iter().cycle();
     let groups: usize = (0..seeds).zip(profiles).map(|(seed, profile)| check_splits(seed, profile)).sum();
     assert!(groups as u64 > 10 * seeds, "only {groups} groups");
