@@ -61,7 +61,9 @@ pub fn run(args: &PlaygroundArgs) -> ExitCode {
 
 /// Writes all files. Files of others stay as they are.
 fn write(folder: &Path) -> Result<(), Box<dyn Error>> {
-    let failed = |path: &Path, error: io::Error| format!("{}: {error}", path.display());
+    let failed = |path: &Path, error: io::Error| {
+        format!("{}: {error}; give --out a directory in which you may write", path.display())
+    };
     std::fs::create_dir_all(folder).map_err(|error| failed(folder, error))?;
     let is_ours = folder.join("raft.wasm").exists();
     let is_empty = std::fs::read_dir(folder).map_err(|error| failed(folder, error))?.next().is_none();
