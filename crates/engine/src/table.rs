@@ -105,7 +105,8 @@ mod tests {
         let places: Vec<Place> = (1..=4).map(|id| table.insert(GroupId(id), id)).collect();
         assert_eq!((table.remove(GroupId(2)), table.remove(GroupId(2))), (Some(2), None));
         assert_eq!((table.len(), table.get(places[3])), (3, Some(&4)));
-        let ninth = table.insert(GroupId(9), 9);
+        let ninth = table.insert(GroupId(9), 3);
+        table.convert(ninth, |value| value * 3);
         table.convert(places[1], |_| 0);
         assert!(table.get(places[1]).is_none() && table.get_mut(places[1]).is_none(), "an old place finds nothing");
         assert_eq!(table.find(|value| *value > 3), [ninth, places[3]]);

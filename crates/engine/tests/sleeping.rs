@@ -46,6 +46,8 @@ fn write_everywhere(cluster: &mut Cluster, at: NodeId) -> Duration {
 #[test]
 fn quiet_minutes_cost_beats_and_nothing_else() {
     let mut cluster = sleeping(1, Settings::default());
+    let engine = cluster.engine(NodeId(1)).unwrap();
+    assert!(groups().all(|group| engine.sleeps(group) && engine.membership(group).unwrap().voters == cluster.ids()));
     let before = cluster.frames;
     let syncs = |cluster: &Cluster| cluster.ids().iter().map(|id| cluster.disk(*id).syncs()).sum::<u64>();
     let syncs_before = syncs(&cluster);
