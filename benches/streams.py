@@ -123,9 +123,9 @@ async def write(contexts: list[nats.js.JetStreamContext], options: argparse.Name
 async def measure(servers: Servers, options: argparse.Namespace) -> dict[str, float]:
     clients = [await nats.connect(f"nats://127.0.0.1:{port}") for port in servers.ports]
     contexts = [client.jetstream(timeout=60) for client in clients]
-    while True:  # until the cluster has a leader of its own
+    while True:  # until the cluster has a leader of its own; requests before that may get no answer
         try:
-            await contexts[0].account_info()
+            await clients[0].jetstream(timeout=1).account_info()
             break
         except nats.errors.Error:
             await asyncio.sleep(0.1)
