@@ -1,6 +1,6 @@
 //! `kontiki bench groups`: three members with many Raft groups in this process, with real files and sockets.
 //!
-//! The parts run in this order, on one [`cluster`]: elections, a [`quiet`] time, [`load`], a restart, [`transfers`], an
+//! The parts run in this order, on one [`cluster`]: elections, a [`quiet`] time, [`mod@load`], a restart, [`transfers`], an
 //! [`outage`] for each fault, and [`splits`]. [`reach`] finds out when groups can be written. [`report`] has all results.
 
 mod cluster;
