@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
-use foldhash::fast::FixedState;
 use kontiki_raft::GroupId;
+use kontiki_world::NumberHashing;
 
 use crate::seat::Seat;
 use crate::waiting::lock;
 
 /// The seats of all groups of a node.
 pub struct Seats<M> {
-    table: Mutex<HashMap<GroupId, Arc<Seat<M>>, FixedState>>,
+    table: Mutex<HashMap<GroupId, Arc<Seat<M>>, NumberHashing>>,
     /// Groups that are being removed, with the token of the caller.
     leaving: Mutex<BTreeMap<GroupId, u64>>,
     several: AtomicBool,

@@ -3,8 +3,8 @@
 
 use std::collections::HashMap;
 
-use foldhash::fast::FixedState;
 use kontiki_raft::GroupId;
+use kontiki_world::NumberHashing;
 
 /// Where a group is in the table. After the group was removed, this finds nothing, even if another one is there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,7 +23,7 @@ struct Row<T> {
 /// A value for each group.
 #[derive(Debug)]
 pub(crate) struct Table<T> {
-    places: HashMap<GroupId, Place, FixedState>,
+    places: HashMap<GroupId, Place, NumberHashing>,
     rows: Vec<Row<T>>,
     free: Vec<u32>,
 }

@@ -13,9 +13,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use foldhash::fast::FixedState;
 use kontiki_raft::{GroupId, Index};
 use kontiki_world::Disk;
+use kontiki_world::NumberHashing;
 
 use crate::error::LogError;
 use crate::finding::Finding;
@@ -42,7 +42,7 @@ pub struct Log {
     pub(crate) identity: Identity,
     pub(crate) options: Options,
     /// A quick table, because there can be 100,000 groups. Whoever needs an order must sort.
-    pub(crate) groups: HashMap<GroupId, Box<GroupLog>, FixedState>,
+    pub(crate) groups: HashMap<GroupId, Box<GroupLog>, NumberHashing>,
     pub(crate) shared: Shared,
     pub(crate) findings: Vec<Finding>,
     pub(crate) staged: Staged,

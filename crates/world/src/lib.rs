@@ -49,6 +49,7 @@ mod direct;
 mod disk;
 mod entropy;
 mod faulty;
+mod hashing;
 mod lock;
 #[cfg(unix)]
 mod private;
@@ -64,6 +65,7 @@ pub use clock::{Clock, Sleep, before};
 pub use disk::{Disk, File, OpenMode, is_full, remedy};
 pub use entropy::{Entropy, Random, RealEntropy, SeededEntropy, entropy};
 pub use faulty::{Damage, Fault, FaultId, FaultyDisk, Operation};
+pub use hashing::{NumberHasher, NumberHashing};
 pub use lock::DirectoryLock;
 #[cfg(unix)]
 pub use private::{Concern, Matter, Place, Reviewed, Tightened, Unsafe, make_private, review};

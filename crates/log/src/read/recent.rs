@@ -6,8 +6,8 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use foldhash::fast::FixedState;
 use kontiki_raft::GroupId;
+use kontiki_world::NumberHashing;
 
 use crate::format::record::Record;
 
@@ -17,7 +17,7 @@ pub(crate) struct SharedBatch {
     sequence: u64,
     pub(crate) bytes: Bytes,
     /// The records about entries.
-    records: HashMap<GroupId, Vec<Record>, FixedState>,
+    records: HashMap<GroupId, Vec<Record>, NumberHashing>,
 }
 
 impl SharedBatch {
@@ -42,7 +42,7 @@ impl Recent {
 
     /// Keeps a batch if it has entries of many groups.
     pub(crate) fn keep(&self, sequence: u64, bytes: &Bytes, records: Vec<Record>) {
-        let mut by_group: HashMap<GroupId, Vec<Record>, FixedState> = HashMap::default();
+        let mut by_group: HashMap<GroupId, Vec<Record>, NumberHashing> = HashMap::default();
         if records.len() < RECORDS_MIN {
             return;
         }
