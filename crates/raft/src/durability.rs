@@ -1,11 +1,10 @@
 //! Which writes are on disk. Each write has a ticket, and messages that rest on a write wait for its ticket (decision
 //! 1).
 
-use std::collections::VecDeque;
-
 use crate::pack::pack_fields;
 use crate::planted::{bug, planted};
 use crate::rare::{Empty, Rare};
+use crate::short_queue::ShortQueue;
 use crate::types::{Index, Ticket};
 
 /// The writes that the driver was asked for, and how far they are durable.
@@ -26,12 +25,12 @@ pub(crate) struct Durability {
 /// The queue of appends that are being written.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Appends {
-    queue: VecDeque<Appended>,
+    queue: ShortQueue<Appended>,
 }
 
 impl Empty for Appends {
     fn empty() -> &'static Appends {
-        const { &Appends { queue: VecDeque::new() } }
+        const { &Appends { queue: ShortQueue::EMPTY } }
     }
 
     fn is_empty(&self) -> bool {

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use crate::pack::pack_fields;
 use crate::progress::Progress;
+use crate::short_queue::ShortQueue;
 use crate::types::{Index, NodeId, ReadId};
 
 /// The state of a leader. It is created anew with each leadership.
@@ -25,7 +26,7 @@ pub(crate) struct Leader {
     pub(crate) departing: Vec<NodeId>,
     pub(crate) rounds: HeartbeatRounds,
     /// The last index and the bytes of each proposal that is not yet both committed and on this leader's disk.
-    pub(crate) uncommitted: VecDeque<(Index, u64)>,
+    pub(crate) uncommitted: ShortQueue<(Index, u64)>,
     pub(crate) uncommitted_bytes: u64,
     /// An entry of the current term is committed, so the commit index includes everything that earlier leaders have
     /// acknowledged.
@@ -48,7 +49,7 @@ impl Leader {
             last_transfer_at: 0,
             departing: Vec::new(),
             rounds: HeartbeatRounds::default(),
-            uncommitted: VecDeque::new(),
+            uncommitted: ShortQueue::EMPTY,
             uncommitted_bytes: 0,
             committed_in_own_term: false,
             needs_flush: true,

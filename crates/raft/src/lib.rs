@@ -232,6 +232,7 @@ pub mod planted;
 mod quorum;
 mod random;
 mod rare;
+mod short_queue;
 
 pub use configuration::{Attributes, ChangeRefusal, Configuration, Exclusion, Lease, MemberChange};
 pub use decision::{Decision, Ignored, Quiet, StepDown, VoteRefusal};

@@ -14,22 +14,20 @@ use crate::types::Index;
 /// takes back everything at once (bugs M10, M13).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Membership {
-    /// The configuration before the first one in `later`. Its index is that of its entry, or that of the last compacted
-    /// entry.
-    base: Placed,
-    later: Rare<Later>,
+    newest: Placed,
+    earlier: Rare<Earlier>,
 }
 
-/// The configurations in the log after `base`, oldest first. A configuration is added when its entry is appended, and
-/// removed when its entry is truncated.
+/// The configurations before the newest one, oldest first. The index of the oldest of all is that of its entry, or that of
+/// the last compacted entry. A configuration is added when its entry is appended, and removed when its entry is truncated.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-struct Later {
+struct Earlier {
     list: Vec<Placed>,
 }
 
-impl Empty for Later {
-    fn empty() -> &'static Later {
-        const { &Later { list: Vec::new() } }
+impl Empty for Earlier {
+    fn empty() -> &'static Earlier {
+        const { &Earlier { list: Vec::new() } }
     }
 
     fn is_empty(&self) -> bool {
@@ -54,7 +52,8 @@ impl Membership {
         );
         // Another configuration may have been in force before the first one in the log. But nothing before `applied`
         // can be truncated, so it cannot come back.
-        let mut membership = Membership { base: Placed { index: compacted, configuration }, later: Rare::default() };
+        let mut membership =
+            Membership { newest: Placed { index: compacted, configuration }, earlier: Rare::default() };
         for (index, configuration) in in_log {
             membership.append(index, configuration);
         }
@@ -63,77 +62,81 @@ impl Membership {
 
     /// The configuration in force.
     pub(crate) fn current(&self) -> &Arc<Configuration> {
-        &self.newest().configuration
+        &self.newest.configuration
     }
 
     /// The index of the configuration in force.
     pub(crate) fn index(&self) -> Index {
-        self.newest().index
+        self.newest.index
     }
 
-    fn newest(&self) -> &Placed {
-        self.later.list.last().unwrap_or(&self.base)
+    /// All configurations, oldest first.
+    fn all(&self) -> impl DoubleEndedIterator<Item = &Placed> {
+        self.earlier.list.iter().chain([&self.newest])
     }
 
     /// The configuration that was in force at `index`. A snapshot of that index contains it.
     pub(crate) fn at(&self, index: Index) -> &Arc<Configuration> {
-        let newest = self.later.list.iter().rev().find(|placed| placed.index <= index);
-        &newest.unwrap_or(&self.base).configuration
+        let oldest = self.earlier.list.first().unwrap_or(&self.newest);
+        &self.all().rev().find(|placed| placed.index <= index).unwrap_or(oldest).configuration
     }
 
     /// The configurations among the entries `first ..= last`.
     pub(crate) fn between(&self, first: Index, last: Index) -> Configurations {
-        let inside = self.later.list.iter().filter(|placed| (first..=last).contains(&placed.index));
+        if self.newest.index < first {
+            return Configurations::default();
+        }
+        let inside = self.all().skip(1).filter(|placed| (first..=last).contains(&placed.index));
         inside.map(|placed| (placed.index, Arc::clone(&placed.configuration))).collect()
     }
 
     /// Adds the configuration of an entry that was appended.
     pub(crate) fn append(&mut self, index: Index, configuration: Arc<Configuration>) {
-        assert!(
-            self.later.list.last().is_none_or(|newest| newest.index < index),
-            "configurations must be in order of index"
-        );
-        self.later.list.push(Placed { index, configuration });
+        assert!(self.earlier.is_empty() || self.newest.index < index, "configurations must be in order of index");
+        let before = std::mem::replace(&mut self.newest, Placed { index, configuration });
+        self.earlier.list.push(before);
     }
 
     /// The entries from `first` on were removed, and with them their configurations. Returns whether there were any.
     pub(crate) fn truncate(&mut self, first: Index) -> bool {
-        let kept = self.later.list.partition_point(|placed| placed.index < first);
-        let changed = kept < self.later.list.len();
-        if changed {
-            self.later.list.truncate(kept);
+        let mut changed = false;
+        while self.newest.index >= first
+            && let Some(before) = self.earlier.list.pop()
+        {
+            (self.newest, changed) = (before, true);
         }
         changed
     }
 
     /// The entries up to `index` are compacted, so their configurations can no longer be truncated.
     pub(crate) fn compact(&mut self, index: Index) {
-        let settled = self.later.list.partition_point(|placed| placed.index <= index);
-        if settled > 0 {
-            self.base = self.later.list.drain(..settled).next_back().expect("there is at least one");
+        let replaced = self.all().skip(1).take_while(|placed| placed.index <= index).count();
+        if replaced > 0 {
+            self.earlier.list.drain(..replaced);
         }
-        self.later.relax();
+        self.earlier.relax();
     }
 
     /// Frees memory. `share` returns an equal configuration, which others may use as well.
     pub(crate) fn relax(&mut self, share: &mut dyn FnMut(&Arc<Configuration>) -> Arc<Configuration>) {
-        self.base.configuration = share(&self.base.configuration);
-        if !self.later.list.is_empty() {
-            self.later.list.iter_mut().for_each(|placed| placed.configuration = share(&placed.configuration));
-            self.later.list.shrink_to_fit();
+        if !self.earlier.is_empty() {
+            self.earlier.list.iter_mut().for_each(|placed| placed.configuration = share(&placed.configuration));
+            self.earlier.list.shrink_to_fit();
         }
-        self.later.relax();
+        self.newest.configuration = share(&self.newest.configuration);
+        self.earlier.relax();
     }
 
     /// A snapshot has replaced the log up to `index`. Its configuration is the only one left (bugs M11, M18).
     pub(crate) fn reset(&mut self, index: Index, configuration: Arc<Configuration>) {
-        self.base = Placed { index, configuration };
-        self.later = Rare::default();
+        self.newest = Placed { index, configuration };
+        self.earlier = Rare::default();
     }
 }
 
-pack_fields!(Membership { base, later });
-pack_fields!(Later { list });
+// `PackedNode::configuration` takes the last one that was packed.
+pack_fields!(Membership { earlier, newest });
+pack_fields!(Earlier { list });
 
 #[cfg(test)]
 mod tests {

@@ -12,11 +12,10 @@
 //! sends entries without waiting for replies, up to the limits of a window. During a **snapshot** nothing else is sent;
 //! this state always ends (bugs S01, S02).
 
-use std::collections::VecDeque;
-
 use crate::interface::Settings;
 use crate::pack::{Pack, Packer, Unpacker, pack_fields};
 use crate::planted::{bug, planted};
+use crate::short_queue::ShortQueue;
 use crate::types::{Incarnation, Index, NodeId};
 
 /// What a leader knows about one follower or learner. Times are ticks since the election.
@@ -286,7 +285,7 @@ impl Progress {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Window {
     /// The last index and the bytes of each message, oldest first.
-    messages: VecDeque<(Index, u64)>,
+    messages: ShortQueue<(Index, u64)>,
     /// The sum of all bytes. Only `push`, `free_up_to` and `clear` change it (bug L11).
     bytes: u64,
 }
