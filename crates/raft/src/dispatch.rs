@@ -13,8 +13,24 @@ impl Node {
     /// Handles one input and appends the resulting effects to `effects`. The driver must carry them out in order before
     /// it calls `step` again.
     pub fn step(&mut self, input: Input, effects: &mut Vec<Effect>) {
-        let before = Moment::of(self);
-        let first_effect = effects.len();
+        self.stepped(effects, |node, effects| node.on_input(input, effects));
+    }
+
+    /// Makes a change, and does what every step ends with.
+    #[inline]
+    pub(crate) fn stepped(&mut self, effects: &mut Vec<Effect>, change: impl FnOnce(&mut Node, &mut Vec<Effect>)) {
+        let (before, first_effect) = (Moment::of(self), effects.len());
+        change(self, effects);
+        self.persist_unsaved(first_effect, effects);
+        let present = self.leadership();
+        if present != before.leadership {
+            effects.insert(first_effect, Effect::LeadershipChanged(present));
+        }
+        before.check_against(self);
+    }
+
+    #[inline]
+    fn on_input(&mut self, input: Input, effects: &mut Vec<Effect>) {
         match input {
             Input::Tick => self.on_tick(effects),
             Input::Receive { from, message } => self.on_receive(from, message, effects),
@@ -32,12 +48,6 @@ impl Node {
             Input::Paused => self.on_paused(effects),
             Input::ForceNewCluster => self.on_force_new_cluster(effects),
         }
-        self.persist_unsaved(first_effect, effects);
-        let present = self.leadership();
-        if present != before.leadership {
-            effects.insert(first_effect, Effect::LeadershipChanged(present));
-        }
-        before.check_against(self);
     }
 
     /// Ends a turn: sends and commits what its steps have made possible.

@@ -23,7 +23,7 @@ use crate::role::{Role, Vote, Votes};
 use crate::types::{Index, LogPosition, NodeId, Term};
 
 /// For this many ticks after the connection broke, messages from a dead leader may still arrive.
-const LAST_WORDS_TICKS: u32 = 2;
+pub(crate) const LAST_WORDS_TICKS: u32 = 2;
 
 /// Whether a candidate's log is less complete than this replica's own (§3.6.1).
 fn is_older(theirs: LogPosition, own: LogPosition) -> bool {
@@ -162,17 +162,22 @@ impl Node {
             }
             return;
         }
+        if self.begin_suspicion(peer) && self.timer.timeout == 0 {
+            self.start_pre_vote(effects);
+        }
+    }
+
+    /// Suspects a member, and sets the election timer to a few ticks. False if it is not the leader, or already suspected.
+    pub(crate) fn begin_suspicion(&mut self, peer: NodeId) -> bool {
         if self.leader() != Some(peer) || self.extra.suspicion.is_some() {
-            return;
+            return false;
         }
         self.decide(|| Decision::Suspects(peer));
         let ticks_left = self.settings.election_timeout_ticks.max(1);
         self.extra.suspicion = Some(Suspicion { leader: peer, ticks_left });
         self.timer.elapsed = 0;
         self.timer.timeout = self.timer.random.below(3) + 2 * self.voters_to_go_first();
-        if self.timer.timeout == 0 {
-            self.start_pre_vote(effects);
-        }
+        true
     }
 
     /// The leader has stepped down, so promises to it no longer hold.

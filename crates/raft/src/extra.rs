@@ -50,6 +50,17 @@ pub(crate) struct Suspicion {
     pub(crate) ticks_left: u32,
 }
 
+impl Extra {
+    /// True if nothing here waits for a message, a write or a tick.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.withheld.is_empty()
+            && self.forwarded.is_empty()
+            && self.suspicion.is_none()
+            && self.pulls.is_empty()
+            && self.exclusion.is_none()
+    }
+}
+
 impl Empty for Extra {
     fn empty() -> &'static Extra {
         const {
@@ -67,12 +78,7 @@ impl Empty for Extra {
     }
 
     fn is_empty(&self) -> bool {
-        self.withheld.is_empty()
-            && self.forwarded.is_empty()
-            && self.suspicion.is_none()
-            && self.pulls.is_empty()
-            && self.exclusion.is_none()
-            && self.decisions.is_empty()
+        self.is_settled() && self.decisions.is_empty()
     }
 }
 

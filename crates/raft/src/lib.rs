@@ -215,6 +215,7 @@ mod effects;
 mod election;
 mod forgotten;
 mod lease;
+mod many_groups;
 mod pre_vote;
 mod pull;
 mod read_index;

@@ -9,7 +9,6 @@ use crate::leader::Leader;
 use crate::node::Node;
 use crate::progress::{Pace, Progress};
 use crate::quorum;
-use crate::rare::Empty as _;
 use crate::role::Role;
 use crate::types::{Incarnation, Index, NodeId};
 
@@ -223,7 +222,7 @@ impl Node {
             && self.last_applied == last
             && self.durable_index() == last
             && self.hard_state_is_durable()
-            && self.extra.is_empty()
+            && self.extra.is_settled()
             && configuration.lease.is_none()
             && !configuration.is_joint()
             && self.promise_left == 0;
@@ -232,18 +231,19 @@ impl Node {
             && match &self.role {
                 Role::Leader(leader) => {
                     let own_priority = configuration.attributes(self.id).priority;
-                    let follows = |peer: &Progress| peer.has_everything(last) || !is_present(&peer.id);
-                    let waits_for_change = |id: &NodeId| {
-                        let attributes = configuration.attributes(*id);
-                        attributes.promote && configuration.is_learner(*id)
-                            || attributes.priority > own_priority && configuration.is_voter(*id)
+                    let waits_for_change = |peer: &Progress| {
+                        let attributes = configuration.attributes(peer.id);
+                        attributes.promote && configuration.is_learner(peer.id)
+                            || attributes.priority > own_priority && configuration.is_voter(peer.id)
+                            || attributes.incarnation.is_none() && peer.incarnation.is_some()
                     };
+                    let follows =
+                        |peer: &Progress| peer.has_everything(last) && !waits_for_change(peer) || !is_present(&peer.id);
                     leader.committed_in_own_term
                         && leader.transfer.is_none()
                         && leader.reads.fresh.is_empty()
                         && leader.reads.unconfirmed.is_empty()
                         && leader.peers.iter().all(follows)
-                        && !configuration.members().iter().filter(|id| is_present(id)).any(waits_for_change)
                         && quorum::reached(configuration, |voter| u64::from(is_present(&voter))) == 1
                 }
                 Role::Follower(_) => self.leader().is_some_and(|leader| configuration.is_voter(leader)),
