@@ -129,7 +129,7 @@ impl<M: StateMachine> Builder<M> {
         }
         let sockets = self.open_sockets(office, listener, address)?;
         let sender = Arc::clone(&sockets);
-        Ok((Box::new(move |to, frames| sender.send(to, frames)), Some(sockets)))
+        Ok((Box::new(move |to, frames| sender.send_batched(to, &frames)), Some(sockets)))
     }
 
     fn open_sockets(

@@ -208,7 +208,10 @@ impl Receiver {
                 Ok(Packet::Frame(frame)) if frame.class() == self.class => {
                     batch.push(Received::Frame { from: self.peer.id, frame });
                 }
-                Ok(Packet::Frame(_)) => {
+                Ok(Packet::Batch(frames)) if self.class == Class::Consensus => {
+                    batch.extend(frames.into_iter().map(|frame| Received::Frame { from: self.peer.id, frame }));
+                }
+                Ok(Packet::Frame(_) | Packet::Batch(_)) => {
                     return (batch, Err(Ended::Failed("a frame of another class arrived".to_owned())));
                 }
                 Ok(Packet::Ping(stamp)) => {

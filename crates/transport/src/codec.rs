@@ -8,6 +8,7 @@
 //! The payloads come last. So the head of a frame can be built in a small buffer, and large payloads are written to the
 //! socket without a copy.
 
+pub(crate) mod batch;
 mod configuration;
 mod raft;
 mod repair;
@@ -49,6 +50,7 @@ pub fn encode(frame: &Frame, out: &mut BytesMut) {
 pub fn decode(bytes: Bytes) -> Result<Frame, FrameError> {
     match decode_packet(bytes)? {
         Packet::Frame(frame) => Ok(frame),
+        Packet::Batch(_) => Err(FrameError::UnknownKind { kind: kind::BATCH }),
         Packet::Ping(_) => Err(FrameError::UnknownKind { kind: kind::PING }),
         Packet::Pong(_) => Err(FrameError::UnknownKind { kind: kind::PONG }),
     }
@@ -78,6 +80,8 @@ pub(crate) fn frame_length(buffer: &[u8]) -> Result<Option<usize>, FrameError> {
 pub(crate) enum Packet {
     /// A frame for the layer above.
     Frame(Frame),
+    /// Several of them.
+    Batch(Vec<Frame>),
     /// Requests a pong with the same number.
     Ping(u64),
     /// Answers a ping.
@@ -90,6 +94,15 @@ pub(crate) enum Packet {
 ///
 /// [`FrameError::TooLong`] or [`FrameError::Invalid`] if the frame exceeds a limit. Then nothing is appended.
 pub(crate) fn encode_head(frame: &Frame, out: &mut BytesMut) -> Result<usize, FrameError> {
+    let start = out.len();
+    out.put_bytes(0, HEADER_BYTES);
+    put_before_payloads(out, frame)
+        .and_then(|()| seal(out, start, frame.payloads()))
+        .inspect_err(|_| out.truncate(start))
+}
+
+/// Appends the kind of a frame, its fields, and the lengths of its payloads.
+fn put_before_payloads(out: &mut BytesMut, frame: &Frame) -> Result<(), FrameError> {
     let payloads = frame.payloads();
     let expected = frame.payloads_expected().unwrap_or(payloads.len() as u64);
     assert_eq!(
@@ -103,18 +116,12 @@ pub(crate) fn encode_head(frame: &Frame, out: &mut BytesMut) -> Result<usize, Fr
     if payloads.len() > COUNT_MAX {
         return Err(FrameError::Invalid { what: "payload count", offset: 0, value: payloads.len() as u64 });
     }
-    let start = out.len();
-    out.put_bytes(0, HEADER_BYTES);
     put_fields(out, frame);
     put_varint(out, payloads.len() as u64);
     for payload in payloads {
         put_varint(out, payload.len() as u64);
     }
-    let sealed = seal(out, start, payloads);
-    if sealed.is_err() {
-        out.truncate(start);
-    }
-    sealed
+    Ok(())
 }
 
 /// Appends a ping, or the pong that answers it.
@@ -140,6 +147,7 @@ pub(crate) fn decode_packet(bytes: Bytes) -> Result<Packet, FrameError> {
     let packet = match reader.byte("kind")? {
         kind::PING => Packet::Ping(reader.fixed("ping")?),
         kind::PONG => Packet::Pong(reader.fixed("pong")?),
+        kind::BATCH => Packet::Batch(batch::read(&mut reader)?),
         kind => Packet::Frame(read_frame(&mut reader, kind)?),
     };
     reader.finish()?;
@@ -157,6 +165,7 @@ pub(crate) mod kind {
     pub(crate) const REPAIR: u8 = 0x07;
     pub(crate) const REPAIRED: u8 = 0x08;
     pub(crate) const REFUSED: u8 = 0x09;
+    pub(crate) const BATCH: u8 = 0x0a;
     pub(crate) const PING: u8 = 0xf0;
     pub(crate) const PONG: u8 = 0xf1;
 }

@@ -85,21 +85,27 @@ impl Link {
     /// Queues frames, and writes them at once if they are small. Without a connection they are dropped, because they
     /// would be outdated when there is one again.
     pub(crate) fn send<'a>(&self, frames: impl Iterator<Item = &'a Frame>, counters: &Counters) {
+        self.send_runs(frames.map(std::slice::from_ref), counters);
+    }
+
+    /// The same for [runs](crate::codec::batch::runs) of frames.
+    pub(crate) fn send_runs<'a>(&self, runs: impl Iterator<Item = &'a [Frame]>, counters: &Counters) {
         let mut guard = lock(&self.queue);
         let queue = &mut *guard;
         let was_empty = queue.pending.is_empty();
         let (mut sent, mut dropped) = (0, 0);
-        for frame in frames {
+        for run in runs {
+            let count = run.len() as u64;
             if queue.connection.is_none() {
-                dropped += 1;
+                dropped += count;
                 continue;
             }
-            match queue.pending.push(frame) {
-                Ok(()) => sent += 1,
-                Err(NotTaken::Full) => dropped += 1,
+            match queue.pending.push_run(run) {
+                Ok(()) => sent += count,
+                Err(NotTaken::Full) => dropped += count,
                 Err(NotTaken::Oversize(error)) => {
-                    tracing::error!(group = %frame.group(), %error, "a frame was dropped because it is too large");
-                    dropped += 1;
+                    tracing::error!(group = %run[0].group(), %error, "a frame was dropped because it is too large");
+                    dropped += count;
                 }
             }
         }

@@ -14,6 +14,7 @@ use kontiki_raft::NodeId;
 use tokio::sync::oneshot;
 use tokio::task::{AbortHandle, JoinHandle};
 
+use crate::codec::batch::runs;
 use crate::frame::{Class, Frame};
 use crate::handshake::Hello;
 use crate::link::Link;
@@ -135,6 +136,15 @@ impl Peer {
         for class in Class::ALL {
             if frames.iter().any(|frame| frame.class() == class) {
                 self.link(class).send(frames.iter().filter(|frame| frame.class() == class), &self.counters);
+            }
+        }
+    }
+
+    /// The same, with small frames in batches.
+    pub(crate) fn send_batched(&self, frames: &[Frame]) {
+        for class in Class::ALL {
+            if frames.iter().any(|frame| frame.class() == class) {
+                self.link(class).send_runs(runs(frames).filter(|run| run[0].class() == class), &self.counters);
             }
         }
     }

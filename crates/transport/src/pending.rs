@@ -58,13 +58,30 @@ impl Pending {
 
     /// Appends a complete frame or nothing. An empty queue accepts a frame of any size.
     pub(crate) fn push(&mut self, frame: &Frame) -> Result<(), NotTaken> {
+        self.push_with(frame.payloads(), |tail| codec::encode_head(frame, tail))
+    }
+
+    /// The same for a [run](codec::batch::runs) of frames.
+    pub(crate) fn push_run(&mut self, frames: &[Frame]) -> Result<(), NotTaken> {
+        match frames {
+            [frame] => self.push(frame),
+            frames => self.push_with(&[], |tail| codec::batch::encode(frames, tail)),
+        }
+    }
+
+    /// `encode` appends everything before the payloads, and returns the length with them.
+    fn push_with(
+        &mut self,
+        payloads: &[Bytes],
+        encode: impl FnOnce(&mut BytesMut) -> Result<usize, FrameError>,
+    ) -> Result<(), NotTaken> {
         let start = self.tail.len();
-        let size = codec::encode_head(frame, &mut self.tail).map_err(NotTaken::Oversize)?;
+        let size = encode(&mut self.tail).map_err(NotTaken::Oversize)?;
         if self.bytes > 0 && self.bytes + size > self.bytes_max {
             self.tail.truncate(start);
             return Err(NotTaken::Full);
         }
-        for payload in frame.payloads() {
+        for payload in payloads {
             if payload.len() > COPY_BYTES_MAX {
                 self.close_tail();
                 self.pieces.push_back(payload.clone());

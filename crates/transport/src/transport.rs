@@ -117,6 +117,14 @@ impl Transport {
         }
     }
 
+    /// Like [`Transport::send`], but small frames that follow each other become one, such as the votes of a thousand groups.
+    /// The receiver delivers them as if they had come one by one. Members of version 0.1.0 cannot read this.
+    pub fn send_batched(&self, to: NodeId, frames: &[Frame]) {
+        if let Some(peer) = self.shared.peer(to) {
+            peer.send_batched(frames);
+        }
+    }
+
     /// Replaces the set of peers. The connections of removed peers are closed. New addresses of the others are used
     /// from the next dial on.
     pub fn set_peers(&self, peers: Vec<(NodeId, Vec<String>)>) {

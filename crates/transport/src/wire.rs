@@ -107,6 +107,9 @@ impl Reader {
     /// frame's memory.
     pub(crate) fn payloads(&mut self) -> Result<Vec<Bytes>, FrameError> {
         let count = self.count("payload count", 1)?;
+        if count == 0 {
+            return Ok(Vec::new());
+        }
         let mut lengths = Reader::new(self.frame.clone(), self.at);
         for _ in 0..count {
             self.varint("payload length")?;
