@@ -46,8 +46,9 @@ pub struct Settings {
     /// How long a call waits for its result. It must be longer than the election timeout, so that calls can outlast a
     /// change of leader. 10 s by default.
     pub request_timeout: Duration,
-    /// On a node with more than one group, a group in which nothing has happened for this time sleeps: it costs no
-    /// processor time and no messages until something happens in it. 100 ms by default. [`Duration::MAX`] turns this off.
+    /// On a node with more than one group, a group sleeps while nothing is under way in it: it costs no processor time and no
+    /// messages. After an election its members must agree on that, and one that has not answered is asked again after this
+    /// time. 100 ms by default. With [`Duration::MAX`] no group sleeps, and each has its own timers and heartbeats.
     pub sleep_after: Duration,
 }
 

@@ -103,7 +103,9 @@ impl<S: StateMachine> Engine<S> {
             stall: Stall::default(),
             room: Room::default(),
             transfers: Arc::default(),
+            lets_groups_sleep: false,
             away: BTreeSet::new(),
+            crowded: false,
             configurations: Configurations::default(),
         };
         Engine {
@@ -197,7 +199,8 @@ impl<S: StateMachine> Engine<S> {
     pub fn next_tick(&self) -> Duration {
         let next = self.last_tick + self.shared.settings.tick;
         // While all groups sleep, only beats are due. The ticks in between are counted in the next turn.
-        let idle = self.sleep.as_ref().filter(|_| self.mending.is_empty() && self.pinning.is_empty());
+        let idle =
+            self.sleep.as_ref().filter(|_| self.awake() == 0 && self.mending.is_empty() && self.pinning.is_empty());
         idle.and_then(|sleep| sleep.idle_until()).map_or(next, |until| until.max(next))
     }
 
@@ -238,8 +241,11 @@ impl<S: StateMachine> Engine<S> {
             if let Some(job) = slot.group.begin_checkpoint(&mut self.shared) {
                 outbox.checkpoint(id, job);
             }
-            self.settle(*place);
             self.release_parent_if_safe(id);
+            self.settle(*place);
+        }
+        if let Some(sleep) = &mut self.sleep {
+            sleep.send_news(&mut self.shared);
         }
         self.scrub(outbox);
         self.dispatch(outbox);
@@ -383,6 +389,15 @@ impl<S: StateMachine> Engine<S> {
             tracing::debug!(group = id.0, "dropped input for an unknown group");
             return Ok(());
         };
+        self.with_place(place, call)
+    }
+
+    /// The same for a group whose place is known.
+    fn with_place(
+        &mut self,
+        place: Place,
+        call: impl FnOnce(&mut Group<S>, &mut Shared) -> Result<(), EngineError>,
+    ) -> Result<(), EngineError> {
         self.touch(place);
         self.call_at(place, call).map(|_| ())
     }
@@ -444,7 +459,8 @@ impl<S: StateMachine> Engine<S> {
         call: impl FnOnce(&mut Group<S>, &mut Shared) -> Result<T, EngineError>,
     ) -> Result<Option<T>, EngineError> {
         let Some(slot) = self.groups.at(place) else { return Ok(None) };
-        match slot.catch_up(&mut self.shared, self.ticks).and_then(|()| call(&mut slot.group, &mut self.shared)) {
+        let caught_up = if self.sleep.is_some() { slot.catch_up(&mut self.shared, self.ticks) } else { Ok(()) };
+        match caught_up.and_then(|()| call(&mut slot.group, &mut self.shared)) {
             Ok(done) => Ok(Some(done)),
             Err(error) => {
                 let (id, damage) = (slot.group.id(), error.damage().ok_or(error)?);

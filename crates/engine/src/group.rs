@@ -34,13 +34,12 @@ use crate::replica::sending::Sending;
 use crate::requests::calls::Calls;
 use crate::requests::reads::Reads;
 use crate::shared::Shared;
-use crate::sleep::Reliance;
+use crate::sleep::{Agreement, Reliance};
 use crate::transfer::{Incoming, Wanted};
 
 pub(crate) use self::checkpoints::Release;
 pub(crate) use self::damage::Retired;
 pub(crate) use self::packed::Packed;
-pub(crate) use self::resting::Need;
 
 /// One replica with its core.
 pub(crate) struct Group<S: StateMachine> {
@@ -69,6 +68,10 @@ pub(crate) struct Group<S: StateMachine> {
     unsaved: Option<Unsaved>,
     /// Whether it relies on the leader's process, or others on this one.
     reliance: Reliance,
+    /// On a leader: whether its followers rely on it.
+    agreement: Agreement,
+    /// This follower has waited half an election timeout for its leader, which may sleep.
+    misses_leader: bool,
     /// The core has returned effects since [`Group::has_stirred`] was called.
     stirred: bool,
     /// Neither term nor leader has changed since the core started.
@@ -99,6 +102,8 @@ impl<S: StateMachine> Group<S> {
             checkpoint_now: false,
             unsaved: None,
             reliance: Reliance::None,
+            agreement: Agreement::Open,
+            misses_leader: false,
             stirred: true,
             just_started: true,
             in_use: false,
@@ -145,8 +150,11 @@ impl<S: StateMachine> Group<S> {
         self.reads.retry();
         self.replica.parked.forget_older(shared.now.saturating_sub(shared.settings.parked_patience));
         // A member cannot be elected while its disk hangs, so it does not stand for election.
-        if self.node.role() == RoleKind::Leader || !shared.stall.hangs() {
+        if shared.crowded && self.seeks_leader() {
+            self.node.await_election();
+        } else if self.node.role() == RoleKind::Leader || !shared.stall.hangs() {
             self.step(shared, Input::Tick, NO_PAYLOADS)?;
+            self.notice_silence(shared);
         }
         // Proposals of the state machine would now be dropped, or could not be applied. The state machine returns them
         // again later.
@@ -201,7 +209,7 @@ impl<S: StateMachine> Group<S> {
         &mut self,
         shared: &mut Shared,
         from: NodeId,
-        message: Message,
+        mut message: Message,
         payloads: &[Bytes],
     ) -> Result<(), EngineError> {
         if self.suspected == Some(from) {
@@ -220,7 +228,24 @@ impl<S: StateMachine> Group<S> {
         if unfit && matches!(message.body, Body::TimeoutNow) {
             return Ok(()); // a member that is not fit to lead does not accept the leadership
         }
-        self.step(shared, Input::Receive { from, message }, payloads)
+        let (mut voter, mut lacks_leader) = (None, false);
+        match &message.body {
+            Body::RequestVote(_) => lacks_leader = true,
+            Body::RequestVoteReply(reply) if !reply.pre_vote => voter = message.incarnation,
+            Body::Heartbeat(_) => self.in_use = true,
+            _ => {}
+        }
+        if let Body::AppendEntries(append) = &mut message.body
+            && !append.entries.configurations.is_empty()
+        {
+            let received = std::mem::take(&mut append.entries.configurations).into_iter();
+            append.entries.configurations = received.map(|(at, new)| (at, shared.configurations.share(&new))).collect();
+        }
+        self.step(shared, Input::Receive { from, message }, payloads)?;
+        if let Some(incarnation) = voter.filter(|_| self.may_sleep(shared)) {
+            self.node.learn_incarnation(from, incarnation);
+        }
+        if lacks_leader { self.greet_if_relied_on(shared, from) } else { Ok(()) }
     }
 
     /// Everything up to this ticket is durable.
@@ -230,12 +255,18 @@ impl<S: StateMachine> Group<S> {
 
     /// The connection to a member broke.
     pub fn suspect(&mut self, shared: &mut Shared, peer: NodeId) -> Result<(), EngineError> {
-        if self.node.leader() == Some(peer) {
+        let follows = self.node.leader() == Some(peer);
+        if follows {
             self.suspected = Some(peer);
         }
         self.sending.disconnected(peer);
         if self.node.role() != RoleKind::Leader && shared.stall.hangs() {
+            self.rely_no_more(peer);
             return Ok(()); // as in `tick`
+        }
+        if follows && shared.crowded && self.may_campaign() {
+            self.node.suspect_leader();
+            return Ok(());
         }
         self.step(shared, Input::Suspect(peer), NO_PAYLOADS)
     }
@@ -292,6 +323,16 @@ impl<S: StateMachine> Group<S> {
         }
         let mut effects = std::mem::take(&mut shared.effects);
         self.node.flush(&Sizes { log: &shared.log, group: self.replica.id }, &mut effects);
+        self.carry_out(shared, effects, NO_PAYLOADS)
+    }
+
+    /// Starts an election.
+    pub fn campaign(&mut self, shared: &mut Shared) -> Result<(), EngineError> {
+        if !self.just_started {
+            return self.step(shared, Input::Campaign, NO_PAYLOADS);
+        }
+        let mut effects = std::mem::take(&mut shared.effects);
+        self.node.campaign_after_start(&mut effects);
         self.carry_out(shared, effects, NO_PAYLOADS)
     }
 

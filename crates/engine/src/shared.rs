@@ -33,8 +33,12 @@ pub(crate) struct Shared {
     pub room: Room,
     /// Each snapshot that is being sent holds a copy.
     pub transfers: Arc<()>,
+    /// True if groups may sleep.
+    pub lets_groups_sleep: bool,
     /// The processes that are silent, if groups may sleep. The clock of a sleeping core stands still, so it cannot tell.
     pub away: BTreeSet<NodeId>,
+    /// True while so many groups are awake that those without a leader wait for their turn to elect one.
+    pub crowded: bool,
     /// Configurations that many groups have.
     pub configurations: Configurations,
 }

@@ -13,6 +13,13 @@ pub(crate) struct Place {
     generation: u32,
 }
 
+impl Place {
+    /// A small number that no other group in the table has.
+    pub fn row(self) -> usize {
+        self.row as usize
+    }
+}
+
 #[derive(Debug)]
 struct Row<T> {
     /// Number of groups that were removed from this row.

@@ -4,9 +4,12 @@ use std::time::Duration;
 
 use crate::support::Cluster;
 use kontiki_engine::{Event, Settings};
-use kontiki_raft::{GroupId, NodeId};
+use kontiki_raft::{GroupId, Node, NodeId, Term};
+use kontiki_transport::Received;
 
 const GROUPS: u64 = 20;
+/// With so many, groups wait for their turn to elect a leader.
+const MANY: u64 = 1_500;
 const SECOND: Duration = Duration::from_secs(1);
 
 fn groups() -> impl Iterator<Item = GroupId> {
@@ -17,12 +20,34 @@ fn awake(cluster: &Cluster) -> Vec<usize> {
     cluster.ids().into_iter().filter_map(|id| cluster.engine(id)).map(kontiki_engine::Engine::awake).collect()
 }
 
+fn node(cluster: &Cluster, id: NodeId, group: GroupId) -> &Node {
+    cluster.engine(id).unwrap().node(group).unwrap()
+}
+
+fn followers(cluster: &Cluster, group: GroupId) -> [NodeId; 2] {
+    let mut others = cluster.ids().into_iter().filter(|id| Some(*id) != cluster.leader(group));
+    [others.next().unwrap(), others.next().unwrap()]
+}
+
+/// The terms of the first groups at a member.
+fn terms(cluster: &Cluster, id: NodeId, groups: u64) -> Vec<Term> {
+    (1..=groups).map(|group| node(cluster, id, GroupId(group)).term()).collect()
+}
+
 /// Three members whose groups all sleep.
 fn sleeping(seed: u64, settings: Settings) -> Cluster {
     let mut cluster = Cluster::new(seed, 3, GROUPS, settings);
     cluster.let_groups_sleep();
     cluster.run(10 * SECOND);
     assert_eq!(awake(&cluster), [0, 0, 0]);
+    cluster
+}
+
+/// Three members that have just started many groups. Their logs need one segment, so that no checkpoint wakes a group.
+fn many(seed: u64) -> Cluster {
+    let mut cluster = Cluster::new(seed, 3, MANY, Settings::default());
+    cluster.segment_bytes = 4 << 20;
+    cluster.let_groups_sleep();
     cluster
 }
 
@@ -69,6 +94,80 @@ fn a_write_wakes_its_group_alone() {
     cluster.run(5 * SECOND);
     assert_eq!(awake(&cluster), [0, 0, 0]);
     cluster.converge();
+}
+
+#[test]
+fn after_a_write_its_group_sleeps_again_without_a_message() {
+    let (mut cluster, group) = (sleeping(8, Settings::default()), GroupId(3));
+    let (leader, before) = (cluster.leader(group).unwrap(), cluster.frames.1);
+    for _ in 0..100 {
+        let command = cluster.propose(leader, group);
+        cluster.run(SECOND / 20);
+        assert!(cluster.applied_commands(group).contains(&command));
+        assert_eq!(awake(&cluster), [0, 0, 0]);
+    }
+    let frames = cluster.frames.1 - before;
+    assert!((600..=610).contains(&frames), "{frames}: the entry, its acknowledgement and the commit index, twice");
+}
+
+#[test]
+fn followers_that_miss_a_commit_wake_their_leader_instead_of_replacing_it() {
+    let (mut cluster, group) = (sleeping(9, Settings::default()), GroupId(3));
+    let (leader, others) = (cluster.leader(group).unwrap(), followers(&cluster, group));
+    let (term, last) = (node(&cluster, leader, group).term(), node(&cluster, leader, group).last_index().next());
+    cluster.propose(leader, group);
+    while cluster.cut.len() < 2 {
+        cluster.run(Duration::from_micros(20));
+        let have_it = others.into_iter().filter(|id| node(&cluster, *id, group).last_index() == last);
+        let links: Vec<_> = have_it.map(|id| (leader, id)).collect();
+        cluster.cut.extend(links);
+    }
+    cluster.run(SECOND / 20);
+    assert!(cluster.engine(leader).unwrap().sleeps(group));
+    assert!(others.iter().all(|id| node(&cluster, *id, group).applied() < last));
+    cluster.cut.clear();
+    cluster.run(SECOND * 4 / 5);
+    assert!(others.iter().all(|id| node(&cluster, *id, group).applied() == last));
+    assert_eq!((node(&cluster, others[0], group).term(), awake(&cluster)), (term, vec![0, 0, 0]));
+}
+
+#[test]
+fn a_follower_that_cannot_reach_its_leader_does_not_talk_the_other_one_into_an_election() {
+    let (mut cluster, group) = (sleeping(10, Settings::default()), GroupId(3));
+    let (leader, [lonely, other]) = (cluster.leader(group).unwrap(), followers(&cluster, group));
+    let before = terms(&cluster, other, GROUPS);
+    cluster.cut.extend([(leader, lonely), (lonely, leader)]);
+    cluster.run(300 * SECOND);
+    assert_eq!(terms(&cluster, other, GROUPS), before);
+    cluster.cut.clear();
+    cluster.run(5 * SECOND);
+    assert_eq!((node(&cluster, lonely, group).leader(), awake(&cluster)), (cluster.leader(group), vec![0, 0, 0]));
+}
+
+#[test]
+fn groups_sleep_although_a_member_has_never_been_heard() {
+    let mut cluster = Cluster::new(11, 3, GROUPS, Settings::default());
+    cluster.crash(NodeId(3));
+    cluster.let_groups_sleep();
+    cluster.run(10 * SECOND);
+    assert!(groups().all(|group| cluster.leader(group).is_some()));
+    assert_eq!(awake(&cluster), [0, 0]);
+    cluster.converge();
+}
+
+#[test]
+fn thousands_of_followers_return_to_a_leader_that_they_have_suspected_in_vain() {
+    let mut cluster = many(12);
+    cluster.run(2 * SECOND);
+    for group in (1..=MANY).map(GroupId) {
+        cluster.bring(cluster.leader(group).unwrap(), Event::Transfer(group, Some(NodeId(1))));
+    }
+    cluster.run(SECOND / 2);
+    let before = terms(&cluster, NodeId(1), MANY);
+    cluster.bring(NodeId(2), Event::Received(vec![Received::Suspect(NodeId(1))]));
+    cluster.run(3 * SECOND);
+    assert_eq!(awake(&cluster), [0, 0, 0]);
+    assert_eq!(terms(&cluster, NodeId(1), MANY), before);
 }
 
 #[test]
@@ -146,14 +245,13 @@ fn no_group_oversleeps_whatever_happens() {
 
 #[test]
 fn more_than_a_thousand_groups_take_turns_to_elect() {
-    const MANY: u64 = 1_500;
     let led =
         |cluster: &Cluster, id| (1..=MANY).filter(|group| cluster.leader(GroupId(*group)) == Some(NodeId(id))).count();
-    let mut cluster = Cluster::new(5, 3, MANY, Settings::default());
-    cluster.let_groups_sleep();
+    let mut cluster = many(5);
     cluster.run(5 * SECOND);
     assert_eq!(awake(&cluster), [0, 0, 0]);
     assert!((1..=3).all(|id| (490..=510).contains(&led(&cluster, id))), "each member leads its share");
+    assert!(cluster.frames.1 < 19 * MANY, "{} messages: no pre-votes, and one entry for all disks", cluster.frames.1);
     cluster.crash(NodeId(1));
     cluster.run(2 * SECOND);
     assert_eq!(led(&cluster, 2) + led(&cluster, 3), MANY as usize);

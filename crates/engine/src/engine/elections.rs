@@ -1,10 +1,9 @@
 //! Starts the elections of many groups, in the order of [`crate::sleep::elections`].
 
-use kontiki_raft::Input;
-
 use crate::engine::Engine;
 use crate::engine::groups::Slot;
 use crate::error::EngineError;
+use crate::group::Group;
 use crate::machine::StateMachine;
 use crate::sleep::FEW_GROUPS;
 use crate::sleep::elections::{Urgency, Vacancy};
@@ -16,16 +15,17 @@ const PATIENCE: u32 = 2;
 const LOOKED_AT_MAX: usize = 4_000;
 
 impl<S: StateMachine> Engine<S> {
-    /// A core has started. If there are many, it has nothing to do until a message arrives or its election is due, so it
+    /// If there are many groups, a core that has just started has nothing to do until a message arrives or its election is due, so it
     /// sleeps. Returns true if it does.
     pub(super) fn sleeps_until_election(&mut self, place: Place) -> bool {
         if self.sleep.is_none() || self.groups.len() <= FEW_GROUPS {
             return false;
         }
-        let slot = self.groups.at(place).filter(|slot| slot.group.seeks_leader() && slot.group.can_pack());
-        let Some(slot) = slot else { return false };
+        let waits = |group: &Group<S>| group.has_just_started() && group.seeks_leader() && group.can_pack();
+        let Some(slot) = self.groups.at(place).filter(|slot| waits(&slot.group)) else { return false };
         slot.group.report_progress(&self.shared);
         self.await_election(place);
+        self.groups.round.rest(place);
         self.groups.pack(&mut self.shared, place);
         true
     }
@@ -39,7 +39,7 @@ impl<S: StateMachine> Engine<S> {
         }
         let urgency = match group.knows_no_candidate() {
             true if is_awaited => Urgency::First,
-            true if group.cares(|id| sleep.is_silent(id)) => Urgency::Soon,
+            true if group.cares(|id| self.shared.away.contains(&id)) => Urgency::Soon,
             true | false => Urgency::After(self.shared.now + self.shared.election_timeout() * PATIENCE),
         };
         let others = group.members().voters.iter().copied().filter(|id| *id != self.shared.id);
@@ -53,7 +53,7 @@ impl<S: StateMachine> Engine<S> {
         let now = self.shared.now;
         sleep
             .elections
-            .make_room(now, |place| self.groups.unpacked(place).is_some_and(|slot| slot.group.is_candidate()));
+            .make_room(now, |place| self.groups.unpacked(place).is_some_and(|slot| slot.group.is_taking_office()));
         for _ in 0..LOOKED_AT_MAX {
             let Some(sleep) = &mut self.sleep else { break };
             let Some(Vacancy { place, term }) = sleep.elections.next(now) else { break };
@@ -64,8 +64,7 @@ impl<S: StateMachine> Engine<S> {
             slot.rest.vacant = None;
             if slot.group.seeks_leader() {
                 sleep.elections.begun(place, now + self.shared.election_timeout() / 2);
-                self.call_at(place, |group, shared| group.input(shared, Input::Campaign))?;
-                self.touch(place);
+                self.with_place(place, Group::campaign)?;
             }
         }
         Ok(())

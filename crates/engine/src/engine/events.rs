@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kontiki_log::WriteDone;
-use kontiki_raft::{Body, GroupId, Input, Message, NodeId};
+use kontiki_raft::{GroupId, Input, NodeId};
 use kontiki_transport::{Frame, Received};
 
 use crate::engine::Engine;
@@ -97,9 +97,7 @@ impl<S: StateMachine> Engine<S> {
     fn receive(&mut self, news: Received, proposals: &mut BTreeMap<GroupId, Proposals>) -> Result<(), EngineError> {
         match news {
             Received::Frame { from, frame } => self.receive_frame(from, frame, proposals),
-            Received::Suspect(peer) => {
-                self.call_all(|packed| packed.leader() == Some(peer), |group, shared| group.suspect(shared, peer))
-            }
+            Received::Suspect(peer) => self.suspect(peer),
             Received::Connected(peer) => {
                 self.mending.values_mut().for_each(|mending| mending.connected(&self.shared, peer));
                 if let Some(sleep) = &mut self.sleep {
@@ -126,15 +124,13 @@ impl<S: StateMachine> Engine<S> {
             return self.receive_mending(from, frame);
         }
         match frame {
-            Frame::Raft { group, message, .. } if self.groups.place(group).is_none() => {
-                self.receive_early(group, from, message);
-                Ok(())
-            }
-            // The answer to a leader's last heartbeat would wake it, and then it would send the next one.
-            Frame::Raft { group, message, .. } if confirms_heartbeat(&message) && self.sleeps(group) => Ok(()),
-            Frame::Raft { group, message, payloads } => {
-                self.with(group, |group, shared| group.receive(shared, from, message, &payloads))
-            }
+            Frame::Raft { group, message, payloads } => match self.groups.place(group) {
+                Some(place) => self.with_place(place, |group, shared| group.receive(shared, from, message, &payloads)),
+                None => {
+                    self.receive_early(group, from, message);
+                    Ok(())
+                }
+            },
             Frame::Forward { group, payloads } => self.receive_forwarded(from, group, payloads, proposals),
             Frame::Refused { group, reason, payloads } => self.with(group, |group, _| {
                 group.refused(reason, payloads);
@@ -189,9 +185,4 @@ impl<S: StateMachine> Engine<S> {
             group.propose(shared, passed_on, Some(from))
         })
     }
-}
-
-/// A reply with the round 0 confirms nothing, but reports a newer term.
-fn confirms_heartbeat(message: &Message) -> bool {
-    matches!(message.body, Body::HeartbeatReply(reply) if reply.round > 0)
 }

@@ -11,7 +11,7 @@ use crate::group::{Group, Packed};
 use crate::held::Held;
 use crate::machine::StateMachine;
 use crate::shared::Shared;
-use crate::sleep::Rest;
+use crate::sleep::{Rest, Round};
 use crate::table::{Place, Table};
 
 /// Limit for the groups that are packed in a tick, so that it does not take long.
@@ -33,9 +33,10 @@ impl<S: StateMachine> Slot<S> {
     }
 
     /// While many groups are awake, they do not get every tick. A lease would then last too long, so a group that has one
-    /// gets all ticks up to the present one before anything else happens in it.
+    /// gets all ticks up to the present one before anything else happens in it. Such a group never sleeps.
     pub fn catch_up(&mut self, shared: &mut Shared, tick: u32) -> Result<(), EngineError> {
-        if !self.rest.awake || self.rest.ticked == tick || self.group.members().lease.is_none() {
+        if self.group.members().lease.is_none() {
+            self.rest.ticked = tick;
             return Ok(());
         }
         let missed = tick.wrapping_sub(std::mem::replace(&mut self.rest.ticked, tick));
@@ -67,6 +68,8 @@ impl<S: StateMachine> Form<S> {
 /// All groups with a core.
 pub(crate) struct Groups<S: StateMachine> {
     table: Table<Form<S>>,
+    /// Those that need ticks, if groups may sleep.
+    pub round: Round,
     /// Groups that sleep and are not packed, with the tick at which this was noted.
     idle: VecDeque<(Place, u32)>,
     tick: u32,
@@ -74,7 +77,7 @@ pub(crate) struct Groups<S: StateMachine> {
 
 impl<S: StateMachine> Default for Groups<S> {
     fn default() -> Groups<S> {
-        Groups { table: Table::default(), idle: VecDeque::new(), tick: 0 }
+        Groups { table: Table::default(), round: Round::default(), idle: VecDeque::new(), tick: 0 }
     }
 }
 
@@ -89,10 +92,13 @@ impl<S: StateMachine> Groups<S> {
 
     /// Adds a group that is not there yet.
     pub fn insert(&mut self, group: Group<S>) -> Place {
-        self.table.insert(group.id(), Form::Unpacked(Slot::new(group)))
+        let (id, mut slot) = (group.id(), Slot::new(group));
+        slot.rest.ticked = self.tick;
+        self.table.insert(id, Form::Unpacked(slot))
     }
 
     pub fn remove(&mut self, id: GroupId) -> Option<Group<S>> {
+        self.round.remove(self.place(id)?);
         self.table.remove(id).map(|form| form.unpack().group)
     }
 
@@ -168,7 +174,8 @@ impl<S: StateMachine> Groups<S> {
 
     /// Packs a group if it sleeps and nothing waits in it.
     pub fn pack(&mut self, shared: &mut Shared, place: Place) {
-        if self.unpacked(place).is_some_and(|slot| !slot.rest.awake && !slot.touched && slot.group.can_pack()) {
+        let sleeps = !self.round.is_awake(place);
+        if sleeps && self.unpacked(place).is_some_and(|slot| !slot.touched && slot.group.can_pack()) {
             self.table.convert(place, |form| Form::Packed(Box::new(form.unpack().group.pack(shared))));
         }
     }
@@ -202,7 +209,7 @@ impl<S: StateMachine> Groups<S> {
     }
 
     pub fn sleeps(&self, id: GroupId) -> bool {
-        self.view(id, |slot| !slot.rest.awake, |_| true).unwrap_or(false)
+        self.place(id).is_some_and(|place| !self.round.is_awake(place))
     }
 
     pub fn awaits_followers(&self, id: GroupId) -> bool {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use kontiki_log::Write;
-use kontiki_raft::{Body, GroupId, HardState, Input, LogPosition, Message, NodeId, Term, Ticket};
+use kontiki_raft::{Body, GroupId, HardState, LogPosition, Message, NodeId, Term, Ticket};
 
 use crate::engine::Engine;
 use crate::error::{EngineError, MachineError};
@@ -166,9 +166,7 @@ impl<S: StateMachine> Engine<S> {
         let early = self.lifecycle.early.remove(&id);
         self.with(id, |group, shared| match early {
             Some((from, request)) => group.receive(shared, from, request, &[]),
-            None if group.seeks_leader() && group.cares(|id| shared.away.contains(&id)) => {
-                group.input(shared, Input::Campaign)
-            }
+            None if group.seeks_leader() && group.cares(|id| shared.away.contains(&id)) => group.campaign(shared),
             None => Ok(()),
         })
     }

@@ -8,34 +8,32 @@ use kontiki_raft::{GroupId, Input, NodeId, RoleKind};
 use crate::engine::Engine;
 use crate::engine::groups::Slot;
 use crate::error::EngineError;
-use crate::group::{Group, Need, Packed};
+use crate::group::{Group, Packed};
 use crate::machine::StateMachine;
 use crate::shared::Shared;
-use crate::sleep::{Change, FEW_GROUPS, Rest, Settling, Sleep};
+use crate::sleep::{Change, FEW_GROUPS, Reign, Sleep};
 use crate::table::Place;
 
-/// Limit for the groups that get a tick at the same time. If more are awake, each gets one when its turn comes, so its
-/// timeouts are longer while the load is high. Only groups with a lease always get all ticks, because a lease must not
-/// last longer.
-const TICKING_MAX: usize = 2_000;
-
 impl<S: StateMachine> Engine<S> {
-    /// Lets groups sleep in which nothing has happened for `quiet`. They then cost no processor time and no messages.
-    /// This is useful with many groups; all members should do it. Call this before the first turn, and best before groups
-    /// are added. `boot` identifies this run of the process, so it should be a random number.
+    /// Lets groups sleep while nothing is under way in them. They then cost no processor time and no messages. This is useful
+    /// with many groups; all members should do it. Call this before the first turn, and best before groups are added.
+    ///
+    /// The members of a group agree on this once in each term. If one does not answer, it is asked again after `patience`.
+    /// `boot` identifies this run of the process, so it should be a random number.
     ///
     /// Only groups whose state machine agrees ([`StateMachine::may_sleep`]) and that have no read lease can sleep. The
     /// processes talk to each other in the name of the group with the number 2^64 − 1, so there must be no such group.
-    pub fn let_groups_sleep(&mut self, quiet: Duration, boot: u64) {
-        let sleep = self.sleep.insert(Box::new(Sleep::new(boot.max(1), quiet, self.last_tick)));
+    pub fn let_groups_sleep(&mut self, patience: Duration, boot: u64) {
+        let sleep = self.sleep.insert(Box::new(Sleep::new(boot.max(1), patience, self.last_tick)));
         sleep.elections.await_connections(self.last_tick + self.shared.election_timeout());
+        self.shared.lets_groups_sleep = true;
         self.groups.places(|_| false).into_iter().for_each(|place| self.wake(place));
     }
 
     /// Number of groups that need ticks. All of them, unless they may sleep.
     #[must_use]
     pub fn awake(&self) -> usize {
-        self.sleep.as_ref().map_or(self.groups.len(), |sleep| sleep.awake())
+        if self.sleep.is_some() { self.groups.round.awake() } else { self.groups.len() }
     }
 
     /// True if this replica gets no ticks now.
@@ -46,7 +44,7 @@ impl<S: StateMachine> Engine<S> {
 
     /// True if so many groups are awake that they cannot get all ticks.
     fn are_many_awake(&self) -> bool {
-        self.sleep.as_ref().is_some_and(|sleep| sleep.awake() > FEW_GROUPS)
+        self.sleep.is_some() && self.awake() > FEW_GROUPS
     }
 
     /// Takes note of a tick that comes late, if the next one is due as well. Returns true if it must not be counted: the
@@ -60,128 +58,130 @@ impl<S: StateMachine> Engine<S> {
     /// Gives a tick to the groups that need one.
     pub(super) fn tick_groups(&mut self) -> Result<(), EngineError> {
         self.ticks = self.ticks.wrapping_add(1);
+        self.shared.crowded = self.are_many_awake();
         let Some(sleep) = &mut self.sleep else { return self.call_unpacked(Group::tick) };
-        let (awake, lost) = (sleep.awake(), sleep.pass_time(&mut self.shared));
-        let others = sleep.round.len().min(TICKING_MAX);
-        // Candidates first: their elections end only by a tick if a message was lost.
-        let candidates = std::mem::take(&mut sleep.candidates);
-        for place in candidates {
-            self.visit(place, awake > FEW_GROUPS)?;
-        }
-        for _ in 0..others {
-            let Some(place) = self.sleep.as_mut().and_then(|sleep| sleep.round.pop_front()) else { break };
-            self.visit(place, awake > FEW_GROUPS)?;
+        let lost = sleep.pass_time(&mut self.shared);
+        for place in self.groups.round.take_due() {
+            self.visit(place)?;
         }
         self.groups.pack_idle(&mut self.shared, self.ticks);
         lost.into_iter().try_for_each(|change| self.process_changed(change))
     }
 
     /// It is the turn of a group that is awake: it falls asleep if it can, and otherwise gets its tick.
-    fn visit(&mut self, place: Place, many: bool) -> Result<(), EngineError> {
-        let Some(sleep) = &mut self.sleep else { return Ok(()) };
-        let Some(Slot { group, rest, .. }) = self.groups.at(place) else { return Ok(()) };
+    fn visit(&mut self, place: Place) -> Result<(), EngineError> {
+        let (Some(sleep), Some(Slot { group, rest, .. })) = (&mut self.sleep, self.groups.at(place)) else {
+            return Ok(());
+        };
+        if group.node().role() != RoleKind::Leader {
+            (rest.greets, rest.hand_to) = (None, None);
+        }
+        // A member that was down from the start has never been heard, so nothing else would notice its silence.
+        group.node().peers().for_each(|peer| sleep.watch(peer.id));
         // After a lost connection, a leader finds out at once what the member has.
-        let greeting = rest.greets.take().filter(|_| group.node().role() == RoleKind::Leader).map(Input::Suspect);
+        let greeting = rest.greets.take().map(Input::Suspect);
         let hand_over = || rest.hand_to.take_if(|to| group.keeps_up(*to)).map(|to| Input::TransferLeadership(Some(to)));
-        if let Some(input) = greeting.or_else(hand_over) {
-            self.call_at(place, |group, shared| group.input(shared, input))?;
-            self.touch(place);
-            self.requeue(place);
+        let input = greeting.or_else(hand_over);
+        if input.is_none() && (self.rest_if_possible(place) || self.sleeps_until_election(place)) {
             return Ok(());
         }
-        let is_busy = self.shared.now.saturating_sub(rest.stirred) < self.shared.settings.tick;
-        if !is_busy && falls_asleep(sleep, group, rest, self.shared.now) {
-            (rest.awake, rest.settling) = (false, None);
-            if !group.is_in_use() {
-                self.groups.pack(&mut self.shared, place);
-            }
-            self.groups.pack_later(place);
-            return Ok(());
-        }
-        let missed = self.ticks.wrapping_sub(std::mem::replace(&mut rest.ticked, self.ticks)).saturating_sub(1);
-        if many && group.seeks_leader() {
-            self.await_election(place);
-        } else {
-            self.tick(place, missed)?;
-        }
-        self.requeue(place);
-        Ok(())
-    }
-
-    /// A group that is awake gets another tick later.
-    fn requeue(&mut self, place: Place) {
-        if let (Some(sleep), Some(slot)) = (&mut self.sleep, self.groups.at(place)) {
-            let is_preferred = slot.group.is_candidate() && sleep.candidates.len() < TICKING_MAX;
-            let round = if is_preferred { &mut sleep.candidates } else { &mut sleep.round };
-            round.push_back(place);
-        }
-    }
-
-    /// Gives a tick to a group that did not get the last ones.
-    fn tick(&mut self, place: Place, missed: u32) -> Result<(), EngineError> {
         let stirred = self.call_at(place, |group, shared| {
-            let missed = if group.node().configuration().lease.is_some() { missed } else { 0 };
-            (0..=missed).try_for_each(|_| group.tick(shared))?;
-            Ok(group.has_stirred())
+            match input {
+                Some(input) => group.input(shared, input).map(|()| true),
+                None if group.members().lease.is_some() => Ok(group.has_stirred()), // `Slot::catch_up` gave it the tick
+                None => group.tick(shared).map(|()| group.has_stirred()),
+            }
         })?;
         if stirred != Some(false) {
             self.touch(place);
         }
+        self.await_election_if(place, Group::seeks_leader);
+        self.wake(place);
         Ok(())
     }
 
-    /// Something happens in a group, so it needs ticks.
+    /// A group needs ticks.
     pub(super) fn wake(&mut self, place: Place) {
-        if let (Some(sleep), Some(slot)) = (&mut self.sleep, self.groups.at(place)) {
-            sleep.wake(place, &mut slot.rest, self.ticks);
+        if let Some(is_candidate) = self.groups.at(place).map(|slot| slot.group.is_candidate()) {
+            self.groups.round.wake(place, is_candidate);
         }
     }
 
     /// Ends a turn for a group in which something has happened.
     pub(super) fn settle(&mut self, place: Place) {
-        let Some(sleep) = &mut self.sleep else { return };
-        let Some(Slot { group, rest, .. }) = self.groups.at(place) else { return };
-        sleep.wake(place, rest, self.ticks);
-        rest.stirred = self.shared.now;
-        if let Some((reign, continues)) = group.outdated_reliance() {
-            let members = group.node().configuration().members();
-            let excluded = sleep.others(&members).into_iter();
-            sleep.give_up(reign, excluded.chain(members.into_iter().filter(|_| !continues)));
+        if self.sleep.is_some() && !self.rest_if_possible(place) {
+            self.await_election_if(place, |group| group.seeks_leader() && group.knows_no_candidate());
+            self.wake(place);
         }
     }
 
-    /// A replica loses its core. If it leads, nobody may rely on it any more.
+    /// While many groups are awake, their own timers start no elections.
+    fn await_election_if(&mut self, place: Place, is_due: impl Fn(&Group<S>) -> bool) {
+        if self.shared.crowded && self.groups.unpacked(place).is_some_and(|slot| is_due(&slot.group)) {
+            self.await_election(place);
+        }
+    }
+
+    /// Lets a group sleep unless it needs ticks. True if it sleeps.
+    fn rest_if_possible(&mut self, place: Place) -> bool {
+        let (Some(sleep), Some(Slot { group, rest, .. })) = (&mut self.sleep, self.groups.at(place)) else {
+            return false;
+        };
+        group.review_reliance(sleep);
+        if rest.greets.is_some() || rest.hand_to.is_some() || !group.falls_asleep(sleep, &self.shared) {
+            return false;
+        }
+        let is_in_use = group.is_in_use();
+        self.groups.round.rest(place);
+        if !is_in_use {
+            self.groups.pack(&mut self.shared, place);
+        }
+        self.groups.pack_later(place);
+        true
+    }
+
+    /// A replica loses its core.
     pub(super) fn forget_reliance(&mut self, group: &mut Group<S>) {
-        let Some(sleep) = &mut self.sleep else { return };
-        if let Some(reign) = group.end_reliance() {
-            sleep.give_up(reign, group.others());
+        if let Some(sleep) = &mut self.sleep {
+            group.end_reliance(sleep);
         }
     }
 
     /// Handles a note from another process.
     pub(super) fn receive_note(&mut self, from: NodeId, body: &Bytes) -> Result<(), EngineError> {
-        let Some(sleep) = &mut self.sleep else { return Ok(()) };
-        let Some((changes, note)) = sleep.receive(from, body) else { return Ok(()) };
+        let Some((changes, note)) = self.sleep.as_mut().and_then(|sleep| sleep.receive(from, body)) else {
+            return Ok(());
+        };
         changes.into_iter().try_for_each(|change| self.process_changed(change))?;
-        for reign in note.given_up {
-            let Some(place) = self.groups.place(reign.group) else { continue };
-            if self.groups.at(place).is_some_and(|slot| slot.group.given_up(reign)) {
+        for offer in note.offers {
+            let Some(place) = self.groups.place(offer.reign.group) else { continue };
+            if let (Some(sleep), Some(slot)) = (&mut self.sleep, self.groups.at(place))
+                && slot.group.accept(from, offer)
+            {
+                sleep.agree(from, offer);
                 self.touch(place);
             }
         }
         for offer in note.agreed {
-            let slot = self.groups.place(offer.reign.group).and_then(|place| self.groups.unpacked(place));
-            if let Some(settling) = slot.and_then(|slot| slot.rest.settling.as_mut()) {
-                settling.agree(from, offer.last);
+            let Some(place) = self.groups.place(offer.reign.group) else { continue };
+            if self.groups.unpacked(place).is_some_and(|slot| slot.group.accepted(from, offer)) {
+                self.touch(place);
             }
         }
-        let Some(sleep) = &mut self.sleep else { return Ok(()) };
-        for offer in note.offers {
-            if self.groups.get_mut(offer.reign.group).is_some_and(|group| group.accept(from, offer)) {
-                sleep.agree(from, offer);
-            }
-        }
-        Ok(())
+        // These come last, because they may end what the same note offers.
+        let given_up = |reign: Reign| self.with(reign.group, |group, shared| group.given_up(shared, from, reign));
+        note.given_up.into_iter().try_for_each(given_up)
+    }
+
+    /// The connection to another process broke, so it has probably ended.
+    pub(super) fn suspect(&mut self, peer: NodeId) -> Result<(), EngineError> {
+        self.expect_elections();
+        self.call_all(|packed| packed.leader() == Some(peer), |group, shared| group.suspect(shared, peer))
+    }
+
+    /// Many groups may lose their leader now. The next tick shows how many.
+    fn expect_elections(&mut self) {
+        self.shared.crowded = self.sleep.is_some() && self.groups.len() > FEW_GROUPS;
     }
 
     /// Wakes the groups for which it matters that another process was lost or is back.
@@ -191,22 +191,23 @@ impl<S: StateMachine> Engine<S> {
             Change::Lost(process) => self.shared.away.insert(process),
             Change::Back(process) => self.shared.away.remove(&process),
         };
+        self.expect_elections();
         for place in self.groups.places(|packed| matters(packed, change, &self.shared)) {
             let Some(Slot { group, rest, .. }) = self.groups.at(place) else { continue };
-            match change {
-                Change::Lost(process) if group.rely_no_more(process) => {
-                    self.call_at(place, |group, shared| group.suspect(shared, process))?;
-                    self.touch(place);
+            let (Change::Lost(process) | Change::Back(process)) = change;
+            let (leader, is_back) = (group.node().leader(), change == Change::Back(process));
+            if leader == Some(process) && !is_back {
+                self.call_at(place, |group, shared| group.suspect(shared, process))?;
+                self.touch(place);
+            } else if leader == Some(self.shared.id) && group.members().is_member(process) {
+                if is_back {
+                    group.reopen_agreement(); // the process was not asked, or has forgotten that it agreed
+                    rest.greets = Some(process);
+                    rest.hand_to = rest.greets.filter(|_| group.natural_leader(|_| false) == Some(process));
+                } else {
+                    rest.hand_to.take_if(|to| *to == process);
                 }
-                Change::Lost(process) | Change::Back(process) => {
-                    let leads = group.node().leader() == Some(self.shared.id);
-                    if leads && group.node().configuration().is_member(process) {
-                        rest.greets = matches!(change, Change::Back(_)).then_some(process);
-                        rest.hand_to = rest.greets.filter(|_| group.natural_leader(|_| false) == Some(process));
-                        rest.settling = None; // the process has forgotten that it agreed
-                        self.wake(place);
-                    }
-                }
+                self.wake(place);
             }
         }
         Ok(())
@@ -222,29 +223,5 @@ fn matters<S: StateMachine>(group: &Packed<S>, change: Change, shared: &Shared) 
         }
         Change::Lost(process) => group.leader() == Some(process),
         Change::Back(process) => leads && members.is_member(process),
-    }
-}
-
-/// True if a group needs no more ticks. If that depends on the other members, they are asked.
-fn falls_asleep<S: StateMachine>(sleep: &mut Sleep, group: &mut Group<S>, rest: &mut Rest, now: Duration) -> bool {
-    let is_away = |id| sleep.is_silent(id);
-    match group.need(is_away) {
-        Need::Ticks => {
-            rest.settling = None;
-            false
-        }
-        Need::Nothing => true,
-        Need::Agreement(last) => {
-            let present: Vec<NodeId> = group.others().filter(|id| !is_away(*id)).collect();
-            let settling = Settling::note(&mut rest.settling, last, rest.stirred);
-            if settling.is_over(sleep.quiet, &present, now) {
-                return true;
-            }
-            if settling.is_question_due(sleep.quiet, now) {
-                let others: Vec<NodeId> = group.others().collect();
-                sleep.ask(settling, group.offer(), &others, now);
-            }
-            false
-        }
     }
 }

@@ -10,7 +10,7 @@ use crate::group::Group;
 use crate::machine::StateMachine;
 use crate::replica::{Origin, Replica};
 use crate::shared::Shared;
-use crate::sleep::Reliance;
+use crate::sleep::{Agreement, Reliance};
 
 /// A replica in as little memory as possible.
 pub(crate) struct Packed<S> {
@@ -70,7 +70,9 @@ impl<S: StateMachine> Packed<S> {
         let applied = LogPosition { term, index: node.applied() };
         let replica = Replica { applied, replay_bytes: replay_bytes.into(), ..Replica::new(id, origin, machine) };
         let reliance = if relies { Reliance::of(&node) } else { Reliance::None };
-        Group { reliance, stirred: false, just_started: leader.is_none(), ..Group::new(replica, node) }
+        // A leader sleeps only after that.
+        let agreement = if matches!(reliance, Reliance::Given { .. }) { Agreement::Reached } else { Agreement::Open };
+        Group { reliance, agreement, stirred: false, just_started: leader.is_none(), ..Group::new(replica, node) }
     }
 
     pub fn leader(&self) -> Option<NodeId> {

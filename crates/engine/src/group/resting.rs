@@ -1,61 +1,92 @@
 //! What a replica needs ticks for, and on whom it relies when it has none ([`crate::sleep`]).
 
-use kontiki_raft::{Index, NodeId, PaceKind, RoleKind};
+use kontiki_raft::{Input, NodeId, PaceKind, RoleKind};
 
+use crate::error::EngineError;
 use crate::group::Group;
 use crate::machine::StateMachine;
 use crate::shared::Shared;
-use crate::sleep::{Offer, Reign, Reliance};
-
-/// What a replica needs after a turn.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Need {
-    /// Ticks, because something is under way.
-    Ticks,
-    /// Nothing is under way in a group that this replica leads. If the others agree, it needs no ticks.
-    Agreement(Index),
-    /// Nothing until something happens: its leader's process is alive.
-    Nothing,
-}
+use crate::sleep::{Agreement, Offer, Reign, Reliance, Sleep};
 
 impl<S: StateMachine> Group<S> {
-    /// Whether this replica needs ticks. Processes for which `is_away` is true are silent.
-    pub fn need(&self, is_away: impl Fn(NodeId) -> bool) -> Need {
-        if self.has_waiting_work() {
-            return Need::Ticks;
-        }
+    /// True if this replica needs no ticks now. If that depends on the other members, they are asked.
+    pub fn falls_asleep(&mut self, sleep: &mut Sleep, shared: &Shared) -> bool {
         if self.node.leader().is_none() && self.node.configuration().voters.is_empty() {
-            return Need::Nothing; // it knows no member, so it can only wait until it is added
+            return !self.has_waiting_work(); // it knows no member, so it can only wait until it is added
         }
-        if !self.node.is_quiet(is_away) {
-            return Need::Ticks;
+        if !self.node.is_quiet(|id| shared.away.contains(&id)) || self.has_waiting_work() {
+            return false;
         }
-        match self.reliance {
-            _ if self.node.role() == RoleKind::Leader => Need::Agreement(self.node.last_index()),
-            Reliance::Taken(term) if term == self.node.term() => Need::Nothing,
-            Reliance::None | Reliance::Given { .. } | Reliance::Taken(_) => Need::Ticks,
+        match self.node.role() {
+            RoleKind::Leader => self.is_relied_on(sleep, shared),
+            RoleKind::Follower | RoleKind::PreCandidate | RoleKind::Candidate => self.reliance != Reliance::None,
         }
     }
 
-    /// True if this replica has no leader that works, and could start an election. Those with a lease are left to their
-    /// own timers, because they must count every tick.
-    pub fn seeks_leader(&self) -> bool {
+    pub(super) fn may_sleep(&self, shared: &Shared) -> bool {
+        shared.lets_groups_sleep && self.replica.machine.may_sleep()
+    }
+
+    /// True if all members that can be heard rely on this leader. Otherwise they are asked, if that is due.
+    fn is_relied_on(&mut self, sleep: &mut Sleep, shared: &Shared) -> bool {
+        let (mut question, is_due) = match std::mem::replace(&mut self.agreement, Agreement::Reached) {
+            Agreement::Reached => return true,
+            Agreement::Open => (Box::new(sleep.question(shared.now)), true),
+            Agreement::Asked(question) => {
+                let is_due = shared.now.saturating_sub(question.sent) >= sleep.patience;
+                (question, is_due)
+            }
+        };
+        self.reliance = Reliance::of(&self.node);
+        let is_missing = |id: &NodeId| !question.agreed.contains(id) && !shared.away.contains(id);
+        let mut missing = self.node.peers().map(|peer| peer.id).filter(is_missing).peekable();
+        if missing.peek().is_none() {
+            return true;
+        }
+        if is_due {
+            let reign = Reign { group: self.replica.id, term: self.node.term() };
+            missing.for_each(|id| sleep.ask(id, Offer { reign, number: question.number }));
+            question.sent = shared.now;
+        }
+        self.agreement = Agreement::Asked(question);
+        false
+    }
+
+    /// True if the engine may decide when this replica stands for election. Those with a lease are left to their own timers,
+    /// because they must count every tick.
+    pub(super) fn may_campaign(&self) -> bool {
         let (members, id) = (self.node.configuration(), self.node.id());
+        members.is_voter(id) && members.attributes(id).priority > 0 && members.lease.is_none()
+    }
+
+    /// True if this replica has no leader that works, and could start an election.
+    pub fn seeks_leader(&self) -> bool {
         self.node.role() == RoleKind::Follower
             && (self.node.leader().is_none() || self.node.suspects_leader())
-            && members.is_voter(id)
-            && members.attributes(id).priority > 0
-            && members.lease.is_none()
+            && self.may_campaign()
+    }
+
+    /// True if neither term nor leader has changed since the core started.
+    pub fn has_just_started(&self) -> bool {
+        self.just_started
     }
 
     /// True if this replica knows of no election of another member: it has just started, or lost its leader.
     pub fn knows_no_candidate(&self) -> bool {
-        self.just_started || self.node.suspects_leader()
+        let is_undecided = self.node.leader().is_none() && self.node.last_position().term < self.node.term();
+        let has_voted = is_undecided && self.node.voted_for().is_some_and(|id| id != self.node.id());
+        self.just_started || self.node.suspects_leader() && !has_voted
     }
 
     /// True if this replica has started an election that is not decided.
     pub fn is_candidate(&self) -> bool {
         matches!(self.node.role(), RoleKind::PreCandidate | RoleKind::Candidate)
+    }
+
+    /// True if this replica is a candidate, or has won and has not committed its first entries.
+    pub fn is_taking_office(&self) -> bool {
+        let is_new = self.node.role() == RoleKind::Leader && !self.in_use;
+        self.is_candidate() || is_new && !matches!(self.agreement, Agreement::Reached)
     }
 
     /// True if this member should stand for election before all others. Every voter that is not silent cares for an
@@ -88,7 +119,7 @@ impl<S: StateMachine> Group<S> {
     /// True if the core has done anything since the last call, or something waits, so that the turn must continue with
     /// this replica.
     pub fn has_stirred(&mut self) -> bool {
-        std::mem::take(&mut self.stirred) || self.has_waiting_work()
+        std::mem::take(&mut self.stirred) || self.misses_leader || self.has_waiting_work()
     }
 
     /// True if something waits that is given up or tried again as time passes.
@@ -110,71 +141,107 @@ impl<S: StateMachine> Group<S> {
         self.in_use
     }
 
-    /// The other members.
-    pub fn others(&self) -> impl Iterator<Item = NodeId> + use<S> {
-        let id = self.node.id();
-        self.node.configuration().members().into_iter().filter(move |member| *member != id)
-    }
-
     /// Whether this leader sends new entries to another member as they come, because it has all earlier ones.
     pub fn keeps_up(&self, id: NodeId) -> bool {
         self.node.peers().any(|peer| peer.id == id && peer.active && peer.pace == PaceKind::Replicate)
     }
 
-    /// The question to the other members whether they rely on this leader. From now on they may.
-    pub fn offer(&mut self) -> Offer {
-        self.reliance = Reliance::of(&self.node);
-        Offer { reign: Reign { group: self.replica.id, term: self.node.term() }, last: self.node.last_index() }
-    }
-
-    /// Relies on the process of the leader `from`, if this replica agrees that it leads and has committed everything.
+    /// Relies on the process of the leader `from`, if this replica agrees that it leads.
     pub fn accept(&mut self, from: NodeId, offer: Offer) -> bool {
-        let follows = self.node.leader() == Some(from) && self.node.term() == offer.reign.term;
-        let agrees = follows
-            && self.node.commit_index() == offer.last
-            && self.node.last_index() == offer.last
-            && self.replica.machine.may_sleep();
+        let offered = Reliance::Taken { term: offer.reign.term, leader: from };
+        let agrees = Reliance::of(&self.node) == offered && self.replica.machine.may_sleep();
         if agrees {
-            self.reliance = Reliance::Taken(offer.reign.term);
+            self.reliance = offered;
         }
         agrees
     }
 
-    /// A process can no longer be relied on. True if this replica's leader is there.
-    pub fn rely_no_more(&mut self, on: NodeId) -> bool {
-        let follows = self.node.leader() == Some(on);
-        if follows {
-            self.reliance = Reliance::None;
-        }
-        follows
+    /// A follower has accepted an offer. True if that is news.
+    pub fn accepted(&mut self, from: NodeId, offer: Offer) -> bool {
+        self.agreement.note(from, offer.number)
     }
 
-    /// The leader of this term has given up the leadership. True if this replica relied on it.
-    pub fn given_up(&mut self, reign: Reign) -> bool {
-        let relied = self.reliance == Reliance::Taken(reign.term);
-        if relied {
-            self.reliance = Reliance::None;
-        }
-        relied
+    /// The followers must be asked again before this leader sleeps.
+    pub fn reopen_agreement(&mut self) {
+        self.agreement = Agreement::Open;
     }
 
-    /// The replica loses its core. Returns its leadership if others may rely on it.
-    pub fn end_reliance(&mut self) -> Option<Reign> {
+    /// A member does not hear this replica. If that is a leader which would fall asleep again without sending a heartbeat, it
+    /// repeats its last message to the member, and asks it anew.
+    pub(super) fn greet_if_relied_on(&mut self, shared: &mut Shared, member: NodeId) -> Result<(), EngineError> {
+        let was_asked = !matches!(self.agreement, Agreement::Open);
+        if !was_asked || self.node.role() != RoleKind::Leader || !self.members().is_member(member) {
+            return Ok(());
+        }
+        self.reopen_agreement();
+        self.input(shared, Input::Suspect(member))
+    }
+
+    /// A process can no longer be relied on.
+    pub(super) fn rely_no_more(&mut self, on: NodeId) {
+        if matches!(self.reliance, Reliance::Taken { leader, .. } if leader == on) {
+            self.reliance = Reliance::None;
+        }
+    }
+
+    /// After a tick. A follower gets ticks only while it waits for something, and its leader may not know of that.
+    pub(super) fn notice_silence(&mut self, shared: &Shared) {
+        let half = shared.raft.election_timeout_ticks / 2;
+        self.misses_leader |= self.node.election_timer().is_some_and(|(elapsed, _)| elapsed == half)
+            && self.node.leader().is_some()
+            && self.may_sleep(shared);
+    }
+
+    /// The process `from` no longer leads in this term, or no longer relies on this leader.
+    pub fn given_up(&mut self, shared: &mut Shared, from: NodeId, reign: Reign) -> Result<(), EngineError> {
+        if reign.term != self.node.term() {
+            return Ok(());
+        }
+        self.rely_no_more(from);
+        self.greet_if_relied_on(shared, from)
+    }
+
+    /// The replica loses its core, so what was agreed ends.
+    pub fn end_reliance(&mut self, sleep: &mut Sleep) {
+        let group = self.replica.id;
         match std::mem::take(&mut self.reliance) {
-            Reliance::Given { term, .. } => Some(Reign { group: self.replica.id, term }),
-            Reliance::None | Reliance::Taken(_) => None,
+            Reliance::Given { term, .. } => {
+                let others = self.members().members().into_iter().filter(|id| *id != self.node.id());
+                others.for_each(|id| sleep.give_up(Reign { group, term }, id));
+            }
+            Reliance::Taken { term, leader } => sleep.give_up(Reign { group, term }, leader),
+            Reliance::None => {}
         }
     }
 
-    /// If others may rely on a leadership that has ended, or from which they are now excluded: that leadership, and whether
-    /// it continues for the present members.
-    pub fn outdated_reliance(&mut self) -> Option<(Reign, bool)> {
-        let Reliance::Given { term, members } = self.reliance else { return None };
-        let leads = self.node.role() == RoleKind::Leader && self.node.term() == term;
-        if leads && members == self.node.configuration_index() {
-            return None;
+    /// Ends an agreement that the last turn has made untrue, and tells those who would not notice.
+    pub fn review_reliance(&mut self, sleep: &mut Sleep) {
+        let (group, present) = (self.replica.id, Reliance::of(&self.node));
+        if std::mem::take(&mut self.misses_leader)
+            && let Reliance::Taken { term, leader } = present
+        {
+            self.reliance = Reliance::None;
+            sleep.give_up(Reign { group, term }, leader);
         }
-        self.reliance = if leads { Reliance::of(&self.node) } else { Reliance::None };
-        Some((Reign { group: self.replica.id, term }, leads))
+        if self.reliance == present {
+            return;
+        }
+        match std::mem::take(&mut self.reliance) {
+            Reliance::None => {}
+            // The others will ask for votes. The leader's process may be dead, and could not take that many reports.
+            Reliance::Taken { term, .. } if term != self.node.term() || self.may_campaign() => {}
+            Reliance::Taken { term, leader } => sleep.give_up(Reign { group, term }, leader),
+            Reliance::Given { term, .. } => {
+                self.reopen_agreement();
+                let continues = matches!(present, Reliance::Given { term: now, .. } if now == term);
+                if continues {
+                    self.reliance = present;
+                }
+                let mut members = self.members().members();
+                let excluded = sleep.others(&members);
+                members.retain(|id| !continues && *id != self.node.id());
+                excluded.into_iter().chain(members).for_each(|id| sleep.give_up(Reign { group, term }, id));
+            }
+        }
     }
 }

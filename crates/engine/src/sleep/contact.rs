@@ -25,12 +25,15 @@ pub(super) struct Contact {
     pub agreed: Vec<Offer>,
     /// How often the other process had to be told that everything is new, although this one has not started again.
     renewals: u64,
-    /// Leaderships that this process has given up and on which the other one may still rely. The first one has the
-    /// number `acknowledged + 1`.
+    /// Leaderships about which nothing is agreed any more, although the other process may believe so. The first one has
+    /// the number `acknowledged + 1`.
     given_up: VecDeque<Reign>,
     acknowledged: u64,
     /// Number of the last leadership that the other process has given up, as far as it was heard here.
     received: u64,
+    /// Number of notes that were written for the other process, and the highest number that was read from it.
+    written: u64,
+    read: u64,
 }
 
 impl Contact {
@@ -45,11 +48,9 @@ impl Contact {
             given_up: VecDeque::new(),
             acknowledged: 0,
             received: 0,
+            written: 0,
+            read: 0,
         }
-    }
-
-    pub fn is_away(&self) -> bool {
-        self.away
     }
 
     /// True if offers or answers wait for a process that is listening.
@@ -57,7 +58,7 @@ impl Contact {
         !(self.away || self.offers.is_empty() && self.agreed.is_empty())
     }
 
-    /// This process has given up a leadership on which the other one may rely.
+    /// This process has given up a leadership on which the other one may rely, or no longer relies on one of the other.
     pub fn give_up(&mut self, reign: Reign) {
         if planted(bug::GIVEN_UP_NOT_TOLD) {
             return;
@@ -77,14 +78,21 @@ impl Contact {
         is_silent && !std::mem::replace(&mut self.away, true)
     }
 
-    /// The next note for the process.
-    pub fn write(&mut self, boot: u64) -> Note {
+    /// The next beat for the process.
+    pub fn beat(&mut self, boot: u64) -> Note {
+        Note { given_up: self.given_up.iter().copied().collect(), ..self.news(boot) }
+    }
+
+    /// A note between two beats. It leaves out what every beat repeats.
+    pub fn news(&mut self, boot: u64) -> Note {
+        self.written += 1;
         Note {
+            number: self.written,
             boot: boot.wrapping_add(self.renewals),
             known: self.boot.unwrap_or(0),
             received: self.received,
             sent: self.acknowledged,
-            given_up: self.given_up.iter().copied().collect(),
+            given_up: Vec::new(),
             offers: std::mem::take(&mut self.offers),
             agreed: std::mem::take(&mut self.agreed),
         }
@@ -95,13 +103,17 @@ impl Contact {
         let mut changes = Vec::new();
         if self.boot.is_some_and(|known| known != note.boot) && !planted(bug::NEW_RUN_NOT_NOTICED) {
             // It has forgotten on whom it relied, and counts from the beginning.
-            (self.away, self.received) = (true, 0);
+            (self.away, self.received, self.read) = (true, 0, 0);
             changes.push(Change::Lost(id));
         }
         if self.away {
             changes.push(Change::Back(id));
         }
         (self.boot, self.heard, self.away) = (Some(note.boot), now, false);
+        if note.number < self.read {
+            note.offers.clear(); // a later note may have given these leaderships up
+        }
+        self.read = self.read.max(note.number);
         if note.known == boot.wrapping_add(self.renewals) {
             let news = note.received.saturating_sub(self.acknowledged).min(self.given_up.len() as u64);
             self.given_up.drain(..news as usize);

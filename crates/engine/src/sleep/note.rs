@@ -1,28 +1,30 @@
 //! What processes tell each other about groups. Each beat is a note; most of them have empty lists.
 //!
-//! All numbers are little-endian `u64`s: first [`VERSION`] and the four single values, then each list as its length and
+//! All numbers are little-endian `u64`s: first [`VERSION`] and the five single values, then each list as its length and
 //! its elements.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use kontiki_raft::{GroupId, Index, Term};
+use kontiki_raft::{GroupId, Term};
 
 use crate::sleep::{Offer, Reign};
 
 /// Other versions are ignored. Their groups then do not sleep.
-const VERSION: u64 = 1;
+const VERSION: u64 = 2;
 
 /// A note from one process to another.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Note {
     /// Identifies this run of the sender.
     pub boot: u64,
+    /// Counts the notes of this run for the receiver.
+    pub number: u64,
     /// The run of the receiver that the sender has heard, or zero.
     pub known: u64,
     /// How many leaderships the receiver has given up, as far as the sender knows.
     pub received: u64,
     /// How many leaderships the sender has given up before those in the list.
     pub sent: u64,
-    /// The sender no longer leads these groups.
+    /// The sender no longer leads these groups, or no longer relies on the receiver in them.
     pub given_up: Vec<Reign>,
     /// The sender leads these groups, and asks the receiver to rely on it.
     pub offers: Vec<Offer>,
@@ -33,8 +35,8 @@ pub(crate) struct Note {
 impl Note {
     pub fn encode(&self) -> Bytes {
         let elements = 2 * self.given_up.len() + 3 * (self.offers.len() + self.agreed.len());
-        let mut out = BytesMut::with_capacity(8 * (8 + elements));
-        for value in [VERSION, self.boot, self.known, self.received, self.sent] {
+        let mut out = BytesMut::with_capacity(8 * (9 + elements));
+        for value in [VERSION, self.boot, self.number, self.known, self.received, self.sent] {
             out.put_u64_le(value);
         }
         let reign = |out: &mut BytesMut, reign: &Reign| {
@@ -47,7 +49,7 @@ impl Note {
             out.put_u64_le(offers.len() as u64);
             for offer in offers {
                 reign(&mut out, &offer.reign);
-                out.put_u64_le(offer.last.0);
+                out.put_u64_le(offer.number);
             }
         }
         out.freeze()
@@ -60,14 +62,14 @@ impl Note {
         if next()? != VERSION {
             return None;
         }
-        let (boot, known, received, sent) = (next()?, next()?, next()?, next()?);
+        let (boot, number, known, received, sent) = (next()?, next()?, next()?, next()?, next()?);
         let reign =
             |next: &mut dyn FnMut() -> Option<u64>| Some(Reign { group: GroupId(next()?), term: Term(next()?) });
-        let offer = |next: &mut dyn FnMut() -> Option<u64>| Some(Offer { reign: reign(next)?, last: Index(next()?) });
+        let offer = |next: &mut dyn FnMut() -> Option<u64>| Some(Offer { reign: reign(next)?, number: next()? });
         let given_up = (0..next()?).map(|_| reign(&mut next)).collect::<Option<_>>()?;
         let offers = (0..next()?).map(|_| offer(&mut next)).collect::<Option<_>>()?;
         let agreed = (0..next()?).map(|_| offer(&mut next)).collect::<Option<_>>()?;
-        Some(Note { boot, known, received, sent, given_up, offers, agreed })
+        Some(Note { boot, number, known, received, sent, given_up, offers, agreed })
     }
 }
 
@@ -78,9 +80,10 @@ mod tests {
     #[test]
     fn a_note_arrives_as_it_was_written() {
         let reign = |number| Reign { group: GroupId(number), term: Term(number + 1) };
-        let offer = |number| Offer { reign: reign(number), last: Index(number + 2) };
+        let offer = |number| Offer { reign: reign(number), number: number + 2 };
         let note = Note {
             boot: 1,
+            number: 11,
             known: 2,
             received: 3,
             sent: 4,
@@ -93,7 +96,7 @@ mod tests {
         assert!((0..bytes.len()).all(|end| Note::decode(&bytes.slice(..end)).is_none()), "a part is no note");
         assert_eq!(Note::decode(&Note::default().encode()), Some(Note::default()));
         assert_eq!(Note::decode(&Bytes::from_static(&[9; 64])), None, "another version");
-        let endless = [&[1, 0, 0, 0, 0, 0, 0, 0][..], &[0; 32], &[255; 16]].concat();
+        let endless = [&VERSION.to_le_bytes()[..], &[0; 40], &[255; 16]].concat();
         assert_eq!(Note::decode(&endless.into()), None, "a length without elements");
     }
 }

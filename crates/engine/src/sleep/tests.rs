@@ -2,10 +2,9 @@ use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
 const G: GroupId = GroupId(1);
-const OTHERS: [NodeId; 2] = [NodeId(2), NodeId(3)];
 
-fn offer(last: u64) -> Offer {
-    Offer { reign: Reign { group: G, term: Term(1) }, last: Index(last) }
+fn offer(number: u64) -> Offer {
+    Offer { reign: Reign { group: G, term: Term(1) }, number }
 }
 
 /// A note of another process that has heard nothing yet.
@@ -15,25 +14,29 @@ fn hear(sleep: &mut Sleep, from: NodeId, boot: u64) -> Vec<Change> {
 }
 
 #[test]
-fn a_group_sleeps_when_it_is_quiet_and_all_have_agreed() {
-    let (mut sleep, mut group) = (Sleep::new(7, SECOND, Duration::ZERO), None);
-    let settling = Settling::note(&mut group, Index(5), SECOND);
-    assert!(
-        !settling.is_question_due(SECOND, SECOND) && settling.is_question_due(SECOND, 2 * SECOND),
-        "after a second"
-    );
-    sleep.ask(settling, offer(5), &OTHERS, 2 * SECOND);
-    assert!(!settling.is_question_due(SECOND, 2 * SECOND), "they were just asked");
-    assert!(settling.is_question_due(SECOND, 3 * SECOND), "an answer was lost");
-    settling.agree(NodeId(2), Index(5));
-    settling.agree(NodeId(3), Index(4));
-    assert!(!settling.is_over(SECOND, &OTHERS, 2 * SECOND), "one agreed to an earlier question");
-    assert!(settling.is_over(SECOND, &OTHERS[..1], 2 * SECOND), "the other one is away");
-    assert!(!settling.is_over(2 * SECOND, &OTHERS[..1], 2 * SECOND), "not quiet for long enough");
-    let settling = Settling::note(&mut group, Index(5), 3 * SECOND);
-    assert!(settling.is_over(SECOND, &OTHERS[..1], 3 * SECOND), "nothing has changed");
-    let settling = Settling::note(&mut group, Index(6), 3 * SECOND);
-    assert!(!settling.is_over(SECOND, &OTHERS[..1], 9 * SECOND), "everybody is asked again after each change");
+fn only_the_first_answer_to_the_present_question_counts() {
+    let mut sleep = Sleep::new(7, SECOND, Duration::ZERO);
+    let (earlier, present) = (sleep.question(SECOND), sleep.question(SECOND));
+    let number = present.number;
+    assert!(!Agreement::Open.note(NodeId(2), number), "nothing was asked");
+    let mut agreement = Agreement::Asked(Box::new(present));
+    assert!(!agreement.note(NodeId(2), earlier.number));
+    assert!(agreement.note(NodeId(2), number) && !agreement.note(NodeId(2), number));
+    assert!(agreement.note(NodeId(3), number));
+}
+
+#[test]
+fn an_offer_that_a_later_note_has_overtaken_does_not_count() {
+    let (mut one, mut two) = (Contact::new(SECOND), Contact::new(SECOND));
+    let mut notes = [1, 2].map(|number| {
+        one.offers.push(offer(number));
+        one.news(10)
+    });
+    notes.iter_mut().rev().for_each(|note| drop(two.hear(NodeId(1), 20, note, SECOND)));
+    assert_eq!(notes.map(|note| note.offers), [vec![], vec![offer(2)]]);
+    let mut again = Note { boot: 11, number: 1, offers: vec![offer(3)], ..Note::default() };
+    two.hear(NodeId(1), 20, &mut again, SECOND);
+    assert_eq!(again.offers, [offer(3)], "a new run counts from the beginning");
 }
 
 #[test]
@@ -46,9 +49,8 @@ fn another_process_is_lost_when_it_is_silent_or_new() {
     assert!(!contact.pass_time(SECOND / 2, SECOND));
     assert!(contact.pass_time(SECOND, SECOND));
     assert!(!contact.pass_time(SECOND, SECOND), "this is news only once");
-    assert!(sleep.is_silent(peer));
     assert_eq!(hear(&mut sleep, peer, 2), [Change::Back(peer)]);
-    assert!(!sleep.is_silent(peer));
+    assert_eq!(hear(&mut sleep, peer, 2), []);
 }
 
 #[test]
@@ -76,26 +78,27 @@ fn what_was_given_up_is_told_until_it_is_acknowledged() {
     };
     one.give_up(reigns[0]);
     one.give_up(reigns[1]);
-    assert_eq!(hears(&mut two, one.write(10)), reigns[..2]);
-    assert_eq!(hears(&mut two, one.write(10)), [], "known");
+    assert_eq!(hears(&mut two, one.news(10)), [], "only beats repeat the list");
+    assert_eq!(hears(&mut two, one.beat(10)), reigns[..2]);
+    assert_eq!(hears(&mut two, one.beat(10)), [], "known");
     one.give_up(reigns[2]);
-    one.hear(NodeId(2), 10, &mut two.write(20), SECOND);
-    let note = one.write(10);
+    one.hear(NodeId(2), 10, &mut two.beat(20), SECOND);
+    let note = one.beat(10);
     assert_eq!(note.given_up, reigns[2..], "the others are acknowledged");
     assert_eq!(hears(&mut two, note), reigns[2..]);
 
     // The second process starts again, and has forgotten everything.
     let mut two = Contact::new(SECOND);
-    assert_eq!(hears(&mut two, one.write(10)), reigns[2..]);
-    one.hear(NodeId(2), 10, &mut two.write(21), SECOND);
-    assert_eq!(one.write(10).given_up, []);
+    assert_eq!(hears(&mut two, one.beat(10)), reigns[2..]);
+    one.hear(NodeId(2), 10, &mut two.beat(21), SECOND);
+    assert_eq!(one.beat(10).given_up, []);
 
     for _ in 0..=contact::GIVEN_UP_MAX {
         one.give_up(reigns[0]);
     }
-    let note = one.write(10);
+    let note = one.beat(10);
     assert!(note.boot != 10 && note.given_up.is_empty(), "too many: the other process relies on nothing");
-    one.hear(NodeId(2), 10, &mut two.write(21), SECOND);
+    one.hear(NodeId(2), 10, &mut two.beat(21), SECOND);
     one.give_up(reigns[1]);
-    assert_eq!(hears(&mut two, one.write(10)), reigns[1..2]);
+    assert_eq!(hears(&mut two, one.beat(10)), reigns[1..2]);
 }

@@ -1,4 +1,4 @@
-//! Groups without clients and faults: they cost nothing, and do not disturb each other.
+//! Groups without clients: they cost nothing, even while a member is down, and do not disturb each other.
 
 use std::fmt::Write as _;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,11 +9,12 @@ use kontiki_raft::{GroupId, LogPosition, MemberChange, NodeId, Term};
 
 use super::clients::of;
 use super::subject::Groups;
-use super::{Run, violation};
+use super::{LAST_WORK, Run, violation};
 use crate::cluster::Cluster;
 use crate::observation::{Checker, CoreView, Observation, Violation};
 use crate::order::Report;
 use crate::quality::Quality;
+use crate::script::{Action, Target};
 use crate::swarm::Plan;
 
 /// The group whose trace is compared.
@@ -72,6 +73,27 @@ impl Run<'_> {
     fn quiet_hour(&mut self, cluster: &mut Cluster<Groups>, diary: &Diary) -> Result<(), Violation> {
         work(cluster, diary)?;
         self.fall_asleep(cluster)?;
+        let members = cluster.plan().founders;
+        self.cost_nothing(cluster, members * (members - 1))?;
+        if members < 3 {
+            return Ok(()); // the others would be no quorum
+        }
+        // The others elect new leaders, and then the missing member keeps no group awake.
+        cluster.act(&Action::Kill(Target::Member(1)))?;
+        let others: Vec<NodeId> = (2..=members).map(NodeId).collect();
+        self.agree(cluster, |_, _| others.clone(), "all but one member")?;
+        let all_sleep = |cluster: &Cluster<Groups>, group| {
+            others.iter().all(|id| cluster.engine(*id).is_some_and(|engine| engine.sleeps(group)))
+        };
+        if let Some(group) = self.wait(cluster, self.recovery, all_sleep)? {
+            return Err(violation("idle groups sleep", cluster, format!("{group} does not sleep while n1 is down")));
+        }
+        cluster.run_for(LAST_WORK)?;
+        self.cost_nothing(cluster, (members - 1) * (members - 1))
+    }
+
+    /// For an hour, nothing may happen but the notes on so many links between processes.
+    fn cost_nothing(&mut self, cluster: &mut Cluster<Groups>, links: u64) -> Result<(), Violation> {
         let written = |cluster: &Cluster<Groups>| -> u64 {
             cluster.ids().into_iter().filter_map(|id| cluster.disk(id)).map(|disk| disk.bytes_written()).sum()
         };
@@ -87,8 +109,7 @@ impl Run<'_> {
         let (notes, frames) = (after.0 - notes, after.1 - frames);
         let plan = cluster.plan();
         let timeout = plan.settings.tick * plan.settings.raft.election_timeout_ticks;
-        let pairs = plan.founders * (plan.founders - 1);
-        let expected = pairs * (HOUR.as_nanos() / (timeout / NOTES).as_nanos()) as u64;
+        let expected = links * (HOUR.as_nanos() / (timeout / NOTES).as_nanos()) as u64;
         let bytes = written(cluster) - before;
         if frames > 0 || bytes > 0 || notes > expected * 101 / 100 {
             let what = format!("{notes} notes ({expected} expected), {frames} other frames, {bytes} bytes written");

@@ -36,6 +36,10 @@ const POLL: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_secs(8);
 /// At the end all groups must sleep for this long.
 const SILENCE: Duration = Duration::from_secs(120);
+/// A replica needs no ticks while its last checkpoint is written. It is done when it has done nothing for this long.
+const LAST_WORK: Duration = Duration::from_secs(3);
+/// Groups that keep old segments of the log write their checkpoints one after the other. Each may take this long.
+const CHECKPOINT: Duration = Duration::from_millis(100);
 /// Number of groups without faults.
 const IDLE_GROUPS: u64 = 10_000;
 
@@ -157,9 +161,10 @@ impl Run<'_> {
     fn wait(
         &mut self,
         cluster: &mut Cluster<Groups>,
+        patience: Duration,
         mut is_true: impl FnMut(&Cluster<Groups>, GroupId) -> bool,
     ) -> Result<Option<GroupId>, Violation> {
-        let until = cluster.now() + self.recovery;
+        let until = cluster.now() + patience;
         let mut left = cluster.subject().groups();
         loop {
             // What is true of a group may change again, so all of them are looked at once more at the end.
@@ -184,7 +189,8 @@ impl Run<'_> {
         whose: &str,
     ) -> Result<(), Violation> {
         let begun = cluster.now();
-        let stuck = self.wait(cluster, |cluster, group| cluster.agrees(group, &members(cluster, group)))?;
+        let stuck =
+            self.wait(cluster, self.recovery, |cluster, group| cluster.agrees(group, &members(cluster, group)))?;
         let Some(group) = stuck else { return Ok(()) };
         let took = cluster.now() - begun;
         let members = members(cluster, group);
@@ -203,7 +209,7 @@ impl Run<'_> {
     ) -> Result<(), Violation> {
         let mut asked: BTreeMap<GroupId, (usize, Duration)> = BTreeMap::new();
         let mut random = Random::new(self.random.next_u64());
-        let stuck = self.wait(cluster, |cluster, group| {
+        let stuck = self.wait(cluster, self.recovery, |cluster, group| {
             let mut clients = of(&cluster.subject().clients);
             let now = cluster.now();
             if let Some((id, since)) = asked.get(&group) {
@@ -230,9 +236,11 @@ impl Run<'_> {
     /// All groups without clients must go to sleep.
     fn fall_asleep(&mut self, cluster: &mut Cluster<Groups>) -> Result<(), Violation> {
         let sleepers = self.sleepers.clone();
-        let stuck = self.wait(cluster, |cluster, group| {
+        let patience = self.recovery + CHECKPOINT * cluster.subject().count as u32;
+        let stuck = self.wait(cluster, patience, |cluster, group| {
             let sleepers = sleepers.lock();
-            replicas(cluster, group).into_iter().all(|id| sleepers.sleeps(cluster.now(), id, group))
+            let has_rested = |id| sleepers.stirred(id, group).is_none_or(|at| at + LAST_WORK <= cluster.now());
+            replicas(cluster, group).into_iter().all(has_rested)
         })?;
         let Some(group) = stuck else { return Ok(()) };
         let what = format!("{group} does not sleep, although nothing happens in it: {}", state(cluster, group));

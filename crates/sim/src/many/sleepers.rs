@@ -79,11 +79,6 @@ impl Sleepers {
         }
     }
 
-    /// True if a replica sleeps.
-    pub fn sleeps(&self, now: Duration, member: NodeId, group: GroupId) -> bool {
-        self.seats.get(&(member, group)).is_some_and(|seat| now - seat.ticked > self.patience)
-    }
-
     /// When a replica last did anything.
     pub fn stirred(&self, member: NodeId, group: GroupId) -> Option<Duration> {
         self.seats.get(&(member, group)).map(|seat| seat.stirred)

@@ -1,0 +1,140 @@
+//! The groups that are awake, in the order in which they get their ticks.
+//!
+//! A group wakes and falls asleep with every write. So both only change a flag in a small table. A group that has fallen
+//! asleep leaves its queue when its turn comes.
+
+use std::collections::VecDeque;
+
+use crate::table::Place;
+
+/// Limit for the groups in each queue that get a tick at the same time. If more are awake, each gets one when its turn
+/// comes, so its timeouts are longer while the load is high.
+const TICKING_MAX: usize = 2_000;
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Flags {
+    awake: bool,
+    queued: bool,
+}
+
+/// The groups that need ticks.
+#[derive(Debug, Default)]
+pub(crate) struct Round {
+    /// For each row of the table of groups.
+    flags: Vec<Flags>,
+    /// Those that stand for election. They get every tick, because only a tick ends an election whose messages were lost.
+    candidates: VecDeque<Place>,
+    others: VecDeque<Place>,
+    awake: usize,
+}
+
+impl Round {
+    /// Number of groups that are awake.
+    pub fn awake(&self) -> usize {
+        self.awake
+    }
+
+    pub fn is_awake(&self, place: Place) -> bool {
+        self.flags.get(place.row()).is_some_and(|flags| flags.awake)
+    }
+
+    /// A group needs ticks. True if it slept.
+    pub fn wake(&mut self, place: Place, is_candidate: bool) -> bool {
+        if self.flags.len() <= place.row() {
+            self.flags.resize(place.row() + 1, Flags::default());
+        }
+        let before = std::mem::replace(&mut self.flags[place.row()], Flags { awake: true, queued: true });
+        if !before.queued {
+            let is_preferred = is_candidate && self.candidates.len() < TICKING_MAX;
+            if is_preferred { &mut self.candidates } else { &mut self.others }.push_back(place);
+        }
+        self.awake += usize::from(!before.awake);
+        !before.awake
+    }
+
+    /// A group needs no more ticks.
+    pub fn rest(&mut self, place: Place) {
+        if let Some(flags) = self.flags.get_mut(place.row()) {
+            self.awake -= usize::from(std::mem::take(&mut flags.awake));
+        }
+    }
+
+    /// A group is gone, and another one may get its row.
+    pub fn remove(&mut self, place: Place) {
+        self.rest(place);
+        if self.flags.get_mut(place.row()).is_some_and(|flags| std::mem::take(&mut flags.queued)) {
+            self.candidates.retain(|queued| *queued != place);
+            self.others.retain(|queued| *queued != place);
+        }
+    }
+
+    /// Takes the groups out of the queues that get the next tick. [`Round::wake`] queues them again.
+    pub fn take_due(&mut self) -> Vec<Place> {
+        let mut due = Vec::new();
+        for queue in [&mut self.candidates, &mut self.others] {
+            let end = due.len() + TICKING_MAX;
+            while due.len() < end
+                && let Some(place) = queue.pop_front()
+            {
+                let flags = &mut self.flags[place.row()];
+                flags.queued = false;
+                due.extend(flags.awake.then_some(place));
+            }
+            if queue.is_empty() {
+                queue.shrink_to(TICKING_MAX);
+            }
+        }
+        due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kontiki_raft::GroupId;
+
+    use super::*;
+    use crate::table::Table;
+
+    fn places(count: usize) -> Vec<Place> {
+        let mut table = Table::default();
+        (0..count as u64).map(|id| table.insert(GroupId(id), ())).collect()
+    }
+
+    #[test]
+    fn a_group_gets_one_tick_however_often_it_wakes() {
+        let (mut round, places) = (Round::default(), places(3));
+        assert!(round.wake(places[2], false) && !round.wake(places[2], false));
+        round.rest(places[2]);
+        assert!(!round.is_awake(places[2]) && round.wake(places[2], false));
+        round.wake(places[0], false);
+        round.rest(places[0]);
+        round.rest(places[0]);
+        round.wake(places[1], true);
+        assert_eq!((round.awake(), round.take_due()), (2, vec![places[1], places[2]]), "the candidate comes first");
+        assert!(round.is_awake(places[2]) && round.take_due().is_empty());
+    }
+
+    #[test]
+    fn a_removed_group_leaves_nothing_to_the_next_one_in_its_row() {
+        let (mut round, mut table) = (Round::default(), Table::default());
+        let old = table.insert(GroupId(1), ());
+        round.wake(old, false);
+        round.remove(old);
+        table.remove(GroupId(1));
+        let new = table.insert(GroupId(2), ());
+        assert!(round.awake() == 0 && round.wake(new, false));
+        assert_eq!(round.take_due(), [new]);
+    }
+
+    #[test]
+    fn many_groups_take_turns_but_candidates_get_every_tick() {
+        let (mut round, places) = (Round::default(), places(TICKING_MAX + 2));
+        let wake =
+            |round: &mut Round, all: &[Place]| all.iter().filter(|at| round.wake(**at, **at == places[0])).count();
+        assert_eq!(wake(&mut round, &places), places.len());
+        let first = round.take_due();
+        assert_eq!(first, places[..=TICKING_MAX]);
+        assert_eq!(wake(&mut round, &first), 0);
+        assert_eq!(round.take_due()[..3], [places[0], places[TICKING_MAX + 1], places[1]]);
+    }
+}
