@@ -241,7 +241,8 @@ impl<M: StateMachine> Node<M> {
     /// Removes a group and its data from this node, for good: it cannot be created or joined here again.
     ///
     /// To end a group, call this on all its members. To leave a group that goes on, call [`Group::remove`] at its leader
-    /// first; otherwise the others count this node as a member that is down.
+    /// first; otherwise the others count this node as a member that is down. If a split of the group is under way, this waits
+    /// until a majority has the new group, but not longer than five election timeouts.
     ///
     /// # Errors
     /// [`Error::UnknownGroup`] if the node does not have the group.

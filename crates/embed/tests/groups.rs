@@ -85,6 +85,24 @@ async fn a_replica_moves_to_another_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_group_that_was_split_off_survives_the_removal_of_its_parent() {
+    let network = Network::new(ALL);
+    let nodes = three(&network, quick()).await;
+    let node = &nodes[leader(&nodes).await];
+    let mut group = node.group(GROUP);
+    add(&group, 1 << 20).await.unwrap();
+    for halved in 1..=10 {
+        let (parent, child) = (group.id(), group.split("").await.unwrap());
+        let removed =
+            tokio::join!(nodes[0].remove_group(parent), nodes[1].remove_group(parent), nodes[2].remove_group(parent));
+        assert_eq!(removed, (Ok(()), Ok(()), Ok(())));
+        assert_eq!(sum(&child).await, Ok(1 << (20 - halved)));
+        until("all have the new group", || nodes.iter().all(|node| node.groups() == [child.id()])).await;
+        group = child;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_was_away_learns_of_splits_from_snapshots() {
     let network = Network::new(ALL);
     network.disconnect(NodeId(3));

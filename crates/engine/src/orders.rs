@@ -64,6 +64,9 @@ impl<S> Orders<S> {
     /// Removes a replica for good, if it exists. When that is durable, its state machine receives
     /// [`StateMachine::removed`](crate::StateMachine::removed). The other members see a member that is down, so remove it
     /// from the membership first, unless the whole group ends.
+    ///
+    /// A voter first applies what it has in its log, and waits until a quorum has the groups that were split off from it,
+    /// but not longer than five election timeouts.
     pub fn remove(&self, group: GroupId) {
         self.lock().push(Order::Remove(group));
     }

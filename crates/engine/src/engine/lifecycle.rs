@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use kontiki_log::Write;
-use kontiki_raft::{Body, GroupId, HardState, LogPosition, Message, NodeId, Term, Ticket};
+use kontiki_raft::{Body, GroupId, HardState, LogPosition, Message, Node, NodeId, Term, Ticket};
 
 use crate::engine::Engine;
 use crate::error::{EngineError, MachineError};
@@ -24,6 +24,8 @@ const TOMBSTONE: Term = Term(u64::MAX);
 const RECORDED: Ticket = Ticket(u64::MAX);
 /// Limit for the groups whose requests for votes are kept.
 const EARLY_MAX: usize = 50_000;
+/// Election timeouts after which a quorum should have a group that was split off.
+const SPLIT_TIMEOUTS: u32 = 5;
 
 /// The replicas that are being created or removed.
 pub(super) struct Lifecycle<S: StateMachine> {
@@ -32,6 +34,10 @@ pub(super) struct Lifecycle<S: StateMachine> {
     arriving: BTreeMap<GroupId, Replica<S>>,
     /// Groups that were split off and are not safe yet, each with the group from which it came.
     parents: BTreeMap<GroupId, GroupId>,
+    /// The same groups, with the time at which they should be safe.
+    children_due: VecDeque<(Duration, GroupId)>,
+    /// Removals that wait for a split, and the time at which they stop waiting.
+    postponed: BTreeMap<GroupId, Duration>,
     leaving: BTreeMap<GroupId, S>,
     /// Their work for the disk.
     pub jobs: Vec<(GroupId, CheckpointJob<S::CheckpointDone>)>,
@@ -47,6 +53,8 @@ impl<S: StateMachine> Default for Lifecycle<S> {
             orders: None,
             arriving: BTreeMap::new(),
             parents: BTreeMap::new(),
+            children_due: VecDeque::new(),
+            postponed: BTreeMap::new(),
             leaving: BTreeMap::new(),
             jobs: Vec::new(),
             early: BTreeMap::new(),
@@ -73,13 +81,34 @@ impl<S: StateMachine> Engine<S> {
             early.remove(group);
             early_until.pop_front();
         }
-        for order in orders.as_ref().map(Orders::take).unwrap_or_default() {
+        let orders = orders.as_ref().map(Orders::take).unwrap_or_default();
+        self.warn_of_late_children();
+        for order in orders {
             match order {
                 Order::Create(new) => self.create(new, None)?,
                 Order::Remove(group) => self.remove(group)?,
             }
         }
         Ok(())
+    }
+
+    fn split_patience(&self) -> Duration {
+        self.shared.election_timeout() * SPLIT_TIMEOUTS
+    }
+
+    fn warn_of_late_children(&mut self) {
+        let Lifecycle { parents, children_due, .. } = &mut self.lifecycle;
+        while let Some(&(_, child)) = children_due.front().filter(|(due, _)| *due <= self.shared.now) {
+            children_due.pop_front();
+            if let Some(parent) = parents.get(&child) {
+                tracing::warn!(
+                    group = child.0,
+                    parent = parent.0,
+                    "a group that was split off has no quorum yet, so its parent makes no checkpoints and the log grows: \
+                     start the other members, or remove the new group"
+                );
+            }
+        }
     }
 
     /// Begins to create a replica.
@@ -93,6 +122,7 @@ impl<S: StateMachine> Engine<S> {
         {
             replica.unsaved_children += 1;
             self.lifecycle.parents.insert(group, parent);
+            self.lifecycle.children_due.push_back((self.shared.now + self.split_patience(), group));
         }
         if let Some(why) = self.why_not_create(group) {
             self.release_parent_if_safe(group);
@@ -198,16 +228,28 @@ impl<S: StateMachine> Engine<S> {
         }
     }
 
+    /// True if a replica must not be removed yet. Other members need it to learn of its last splits, and may need this one
+    /// to carry out a split that is still in its log. If the group has no quorum, that ends after some time.
+    fn awaits_split(&mut self, id: GroupId) -> bool {
+        let mut children = self.lifecycle.parents.iter().filter(|(_, parent)| **parent == id).peekable();
+        let is_behind = |node: &Node| node.applied() < node.last_index() && node.configuration().is_voter(node.id());
+        if children.peek().is_none() && !self.groups.node(id).is_some_and(is_behind) {
+            return false;
+        }
+        let is_writing = children.any(|(child, _)| self.is_arriving(*child));
+        let (now, patience) = (self.shared.now, self.split_patience());
+        is_writing || now < *self.lifecycle.postponed.entry(id).or_insert(now + patience)
+    }
+
     fn remove(&mut self, id: GroupId) -> Result<(), EngineError> {
         for child in self.machine_mut(id).map(StateMachine::split_off).unwrap_or_default() {
             self.create(child, Some(id))?;
         }
-        let awaits_child =
-            self.lifecycle.parents.iter().any(|(child, parent)| *parent == id && self.is_arriving(*child));
-        if self.is_arriving(id) || awaits_child {
+        if self.is_arriving(id) || self.awaits_split(id) {
             self.orders().remove(id); // a later turn
             return Ok(());
         }
+        self.lifecycle.postponed.remove(&id);
         let replica = match (self.groups.remove(id), self.mending.remove(&id)) {
             (Some(mut group), _) => {
                 self.forget_reliance(&mut group);
