@@ -174,7 +174,7 @@ fn many_groups_find_leaders_and_rest() {
     assert!(led.iter().sum::<i64>() == 1_200 && led.iter().all(|led| *led > 200), "{report}");
     let messages = report["idle"]["messages_per_second"].as_f64().unwrap();
     assert!(messages < 100.0, "idle groups send nothing: {report}");
-    assert!(number(&report, "/writes/operations") > 0, "{report}");
+    assert!(number(&report, "/writes/operations") > 0 && report["first_writes"]["all"].is_f64(), "{report}");
 
     let (status, _, err) = run(directory.path(), &["bench", "groups", "--groups", "0"]);
     assert!(!status.success() && err.contains("--groups and --clients must be at least 1"), "{err}");
@@ -184,8 +184,7 @@ fn many_groups_find_leaders_and_rest() {
 #[test]
 fn groups_survive_a_member_that_fails() {
     let directory = tempfile::tempdir().unwrap();
-    let line =
-        "bench groups --groups 30 --idle 200ms --seconds 0.5 --active 1,10 --transfers --fault kill,disk -w json";
+    let line = "bench groups --groups 30 --idle 200ms --seconds 0.5 --active 1,10 --transfers --fault kill,disk --away 400ms -w json";
     let (status, out, err) = run(directory.path(), &line.split(' ').collect::<Vec<_>>());
     assert!(status.success(), "{err}");
     let report: Value = serde_json::from_str(&out).unwrap();
@@ -197,6 +196,7 @@ fn groups_survive_a_member_that_fails() {
     for (place, fault) in ["kill", "disk"].into_iter().enumerate() {
         let outage = &report["outages"][place];
         assert!(outage["fault"] == fault && number(outage, "/led") >= 10, "{report}");
+        assert!(outage["away"]["seconds"].as_f64().unwrap() >= 0.4, "{report}");
         for times in ["undisturbed", "writable", "back"] {
             assert!(outage[times]["all"].is_f64(), "{fault}, {times}: {report}");
         }

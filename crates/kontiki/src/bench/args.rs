@@ -97,9 +97,12 @@ pub struct BenchArgs {
     #[arg(long, value_name = "NUMBER")]
     pub splits: Option<u64>,
     /// For groups: let a member fail that leads a third of them, and measure how long its groups take no writes. It
-    /// returns after --idle. Separate several faults with commas
+    /// returns after --away. Separate several faults with commas
     #[arg(long, value_enum, value_delimiter = ',', value_name = "FAULT")]
     pub fault: Vec<Fault>,
+    /// With --fault: how long the member stays away while nobody uses the groups [default: the same as --idle]
+    #[arg(long, value_name = "DURATION", value_parser = goflags::duration, requires = "fault")]
+    pub away: Option<Duration>,
     /// With --fault: the member leads all groups when it fails
     #[arg(long, requires = "fault")]
     pub one_leader: bool,

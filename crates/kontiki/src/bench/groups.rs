@@ -16,7 +16,7 @@ mod usage;
 
 use std::time::{Duration, Instant};
 
-use kontiki_embed::NodeId;
+use kontiki_embed::{GroupId, NodeId};
 
 use super::args::BenchArgs;
 use super::environment::Environment;
@@ -33,6 +33,8 @@ use usage::Sample;
 
 /// The member that hands over its groups, and fails.
 const CHOSEN: NodeId = NodeId(1);
+/// Number of groups in which clients write as soon as the members have started.
+const FIRST_WRITES: u64 = 100;
 
 /// Runs the benchmark and prints the report.
 pub async fn run(args: &BenchArgs) -> Result<(), Failure> {
@@ -55,8 +57,12 @@ async fn measure(args: &BenchArgs) -> Result<Report, Failure> {
     let (environment, load) = (Environment::look(), load(args)?);
     let (begin, before) = (Instant::now(), Sample::take());
     let mut cluster = Cluster::start(args.groups).await?;
-    cluster.elect().await?;
-    let seconds_to_elect = begin.elapsed().as_secs_f64();
+    // Without clients, the groups with the highest numbers would be the last to elect their leaders.
+    let last: Vec<GroupId> = cluster.ids().skip(args.groups.saturating_sub(FIRST_WRITES) as usize).collect();
+    let members: Vec<_> = cluster.nodes.iter().collect();
+    let elect = async { cluster.elect().await.map(|()| begin.elapsed().as_secs_f64()) };
+    let (first_writes, seconds_to_elect) = tokio::join!(reach::measure(&members, &last, None, begin), elect);
+    let seconds_to_elect = seconds_to_elect?;
     let led = cluster.nodes.iter().map(|node| cluster.led_by(node.id()).len()).collect();
 
     quiet::settle(args.idle).await;
@@ -71,9 +77,9 @@ async fn measure(args: &BenchArgs) -> Result<Report, Failure> {
     let writes = active[numbers.len() - 1].writes.clone();
     let seconds_to_restart = if args.restart { Some(cluster.restart_all().await?) } else { None };
     let transfers = if args.transfers { Some(transfers::measure(&cluster, CHOSEN).await) } else { None };
-    let mut outages = Vec::new();
+    let (mut outages, away) = (Vec::new(), args.away.unwrap_or(args.idle));
     for fault in &args.fault {
-        outages.push(outage::measure(&mut cluster, CHOSEN, *fault, args.one_leader, args.idle).await?);
+        outages.push(outage::measure(&mut cluster, CHOSEN, *fault, args.one_leader, args.idle, away).await?);
     }
     let splits = match args.splits {
         Some(number) => Some(splits::measure(&cluster, number).await?),
@@ -85,6 +91,7 @@ async fn measure(args: &BenchArgs) -> Result<Report, Failure> {
         groups: args.groups,
         members: MEMBERS,
         seconds_to_elect,
+        first_writes,
         led,
         idle,
         writes,

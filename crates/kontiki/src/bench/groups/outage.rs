@@ -43,13 +43,14 @@ pub struct Outage {
     pub leads_again: usize,
 }
 
-/// Lets a member fail, and ends the fault after `idle`.
+/// Lets a member fail, and ends the fault when nobody has used the groups for the time `away`.
 pub async fn measure(
     cluster: &mut Cluster,
     member: NodeId,
     fault: Fault,
     leads_all: bool,
     idle: Duration,
+    away: Duration,
 ) -> Result<Outage, Failure> {
     let disk = FaultyDisk::new(Arc::new(RealDisk), 0);
     if fault == Fault::Disk {
@@ -73,7 +74,7 @@ pub async fn measure(
     };
     let writable = reach::measure(&others(cluster, member), &led, Some(member), begin).await;
     quiet::settle(idle).await;
-    let away = quiet::measure(cluster, idle).await;
+    let away = quiet::measure(cluster, away).await;
 
     let begin = Instant::now();
     drop(hanging);

@@ -26,7 +26,9 @@ pub struct Report {
     pub members: u64,
     /// From the start of the members until every group had a leader.
     pub seconds_to_elect: f64,
-    /// How many groups each member led then.
+    /// From the start of the members until a hundred groups had executed a command that did not wait for that.
+    pub first_writes: Reached,
+    /// How many groups each member led when all had a leader.
     pub led: Vec<usize>,
     pub idle: Idle,
     /// Commands in all groups.
@@ -69,6 +71,7 @@ impl Report {
         let led: Vec<String> = self.led.iter().map(ToString::to_string).collect();
         let seconds = self.seconds_to_elect;
         writeln!(text, "elections   all groups had a leader after {seconds:.2} s; led: {}", led.join(", "))?;
+        writeln!(text, "  meanwhile the first writes were done after {}", times(&self.first_writes))?;
         writeln!(text, "idle        {}", quiet(&idle.quiet))?;
         let memory = idle.memory_bytes_per_replica.map(|bytes| bytes / 1024.0);
         writeln!(text, "memory      {} KiB for each replica", figure(memory, 2))?;
