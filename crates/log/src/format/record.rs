@@ -245,9 +245,21 @@ impl Body {
         offset: u64,
         sequence: u64,
     ) -> Result<&'a [u8], Damage> {
+        self.check_in_part(batch, 0, seal, offset, sequence)
+    }
+
+    /// The same for a part of the batch, which begins at `start`, not after the payloads.
+    pub(crate) fn check_in_part<'a>(
+        &self,
+        part: &'a [u8],
+        start: usize,
+        seal: Seal,
+        offset: u64,
+        sequence: u64,
+    ) -> Result<&'a [u8], Damage> {
         let expected = self.checksum;
-        let Some(body) = batch.get(self.range.clone()) else {
-            let (expected, found) = (offset + self.range.end as u64, offset + batch.len() as u64);
+        let Some(body) = part.get(self.range.start - start..self.range.end - start) else {
+            let (expected, found) = (offset + self.range.end as u64, offset + (start + part.len()) as u64);
             return Err(Damage::Shortened { expected, found });
         };
         let found = self.checksum_of(seal, offset, body);

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kontiki_raft::{GroupId, Index, Term};
 
 use crate::error::{Damage, LogError};
-use crate::format::record::Record;
+use crate::format::record::{Record, owners};
 use crate::gaps::Gap;
 use crate::group::GroupLog;
 use crate::group::extent::Extent;
@@ -82,8 +82,7 @@ impl Log {
         Ok(())
     }
 
-    /// Reads batches from disk, unless they were read lately for another group. The payloads are slices of the data that
-    /// was read; returns its length.
+    /// Reads batches from disk. The payloads are slices of the data that was read; returns its length.
     fn read_batches(
         &self,
         group: GroupId,
@@ -92,11 +91,8 @@ impl Log {
         wanted: &mut Wanted,
     ) -> Result<usize, LogError> {
         let extent = log.extents()[from];
-        if let Some(batch) = self.recent.find(extent.sequence) {
-            let (segment, place) = self.place_of(&extent);
-            let pieces = Pieces { segment, place, extent, group, unreadable: &[], read_bytes: batch.bytes.len() };
-            self.take_from(log, &pieces, &batch.bytes, batch.records(group), wanted)?;
-            return Ok(batch.bytes.len());
+        if let Some(records) = self.recent.find(extent.sequence, group) {
+            return self.read_own(group, log, extent, &records, wanted);
         }
         let (segment, places) = self.span(log, from, wanted);
         let start = u64::from(places[0].1.offset);
@@ -108,17 +104,40 @@ impl Log {
         for (extent, place) in places {
             let at = (u64::from(place.offset) - start) as usize;
             let batch = buffer.slice(at..at + place.length as usize);
-            let pieces = Pieces { segment, place, extent, group, unreadable: &unreadable, read_bytes: buffer.len() };
+            let pieces =
+                Pieces { segment, place, extent, group, unreadable: &unreadable, start: 0, read_bytes: buffer.len() };
             let records = pieces.records(&batch)?;
             let more = self.take_from(log, &pieces, &batch, &records, wanted)?;
             if unreadable.is_empty() {
-                self.recent.keep(extent.sequence, &batch, records);
+                self.recent.keep(extent.sequence, records);
             }
             if !more {
                 break;
             }
         }
         Ok(buffer.len())
+    }
+
+    /// The same for a batch whose directory is known, so that only the payloads of these records must be read.
+    fn read_own(
+        &self,
+        group: GroupId,
+        log: &GroupLog,
+        extent: Extent,
+        records: &[Record],
+        wanted: &mut Wanted,
+    ) -> Result<usize, LogError> {
+        let (segment, place) = self.place_of(&extent);
+        let bodies = owners(records, group);
+        let start = bodies.iter().map(|(_, body)| body.range.start).min().unwrap_or(0);
+        let end = bodies.iter().map(|(_, body)| body.range.end).max().unwrap_or(0);
+        let mut buffer = vec![0; end - start];
+        let file = segment.files.log.as_ref().expect("what a lost file held is in a gap");
+        let unreadable =
+            read_lenient(file.as_ref(), &segment.path, &mut buffer, u64::from(place.offset) + start as u64);
+        let pieces = Pieces { segment, place, extent, group, unreadable: &unreadable, start, read_bytes: end - start };
+        self.take_from(log, &pieces, &buffer.into(), records, wanted)?;
+        Ok(end - start)
     }
 
     /// Takes the wanted entries from a batch, and keeps those that follow them. Returns whether to continue with the next

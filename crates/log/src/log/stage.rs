@@ -4,6 +4,7 @@ use kontiki_raft::{GroupId, LogPosition, Ticket};
 
 use crate::group::GroupLog;
 use crate::log::Log;
+use crate::read::recent::Recent;
 use crate::types::Write;
 
 impl Log {
@@ -70,6 +71,11 @@ impl Log {
             log.relax(&mut self.shared.cache);
             self.shared.cache.relax();
         }
+    }
+
+    /// Frees memory that helps when many groups read their entries, because none does now.
+    pub fn relax_reading(&mut self) {
+        self.recent = Recent::default();
     }
 
     /// Adds the group to the batch that is being filled. `None` after a failed write.

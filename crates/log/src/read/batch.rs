@@ -20,6 +20,8 @@ pub(crate) struct Pieces<'a> {
     pub(crate) extent: Extent,
     pub(crate) group: GroupId,
     pub(crate) unreadable: &'a [Finding],
+    /// Where in the batch the bytes begin that were read.
+    pub(crate) start: usize,
     /// Length of everything that was read together.
     pub(crate) read_bytes: usize,
 }
@@ -47,9 +49,10 @@ impl Pieces<'_> {
             if part.first != next {
                 break;
             }
-            body.check(batch, seal, offset, sequence).map_err(|damage| self.lost(part, damage))?;
+            let checked = body.check_in_part(batch, self.start, seal, offset, sequence);
+            let payloads = batch.slice_ref(checked.map_err(|damage| self.lost(part, damage))?);
             let mut more = true;
-            let read = body.entries(&batch.slice(body.range.clone()), |entry| {
+            let read = body.entries(&payloads, |entry| {
                 if more && entry.index >= part.first && entry.index <= part.last {
                     more = each(&entry);
                 }

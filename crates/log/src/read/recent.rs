@@ -1,65 +1,58 @@
-//! Batches that many groups share, and that were read lately. After a start each group reads a few entries, one group
-//! after the other, and their entries are in the same batches. Without this, each of them would read the whole batch.
+//! The directories of batches that many groups share, and that were read lately. After a start each group reads a few
+//! entries, one group after the other, and their entries are in the same batches. With the directory in memory, a group
+//! reads only its own payloads, and not the whole batch.
 
 use std::cell::RefCell;
-use std::collections::{HashMap, VecDeque};
-use std::sync::Arc;
+use std::collections::{BTreeMap, VecDeque};
 
-use bytes::Bytes;
 use kontiki_raft::GroupId;
-use kontiki_world::NumberHashing;
 
-use crate::format::record::Record;
+use crate::format::record::{Body, Record};
 
-/// A batch with valid header and directory.
-#[derive(Debug)]
-pub(crate) struct SharedBatch {
-    sequence: u64,
-    pub(crate) bytes: Bytes,
-    /// The records about entries.
-    records: HashMap<GroupId, Vec<Record>, NumberHashing>,
-}
-
-impl SharedBatch {
-    /// The records about a group's entries.
-    pub(crate) fn records(&self, group: GroupId) -> &[Record] {
-        self.records.get(&group).map_or(&[], Vec::as_slice)
-    }
-}
-
-/// The batches that were used last, newest first.
+/// Valid directories.
 #[derive(Debug, Default)]
-pub(crate) struct Recent(RefCell<VecDeque<Arc<SharedBatch>>>);
+pub(crate) struct Recent(RefCell<Directories>);
+
+#[derive(Debug, Default)]
+struct Directories {
+    /// For each batch the records about entries: sorted by group, and otherwise in their order.
+    bodies: BTreeMap<u64, Vec<Body>>,
+    /// The same batches, in the order in which they were read.
+    order: VecDeque<u64>,
+    count: usize,
+}
 
 impl Recent {
-    pub(crate) fn find(&self, sequence: u64) -> Option<Arc<SharedBatch>> {
-        let mut kept = self.0.borrow_mut();
-        let at = kept.iter().position(|batch| batch.sequence == sequence)?;
-        let found = kept.remove(at)?;
-        kept.push_front(Arc::clone(&found));
-        Some(found)
+    /// The records about a group's entries in a batch, if its directory is here.
+    pub(crate) fn find(&self, sequence: u64, group: GroupId) -> Option<Vec<Record>> {
+        let kept = self.0.borrow();
+        let all = kept.bodies.get(&sequence)?;
+        let from = &all[all.partition_point(|body| body.group < group)..];
+        Some(from.iter().take_while(|body| body.group == group).cloned().map(Record::Entries).collect())
     }
 
-    /// Keeps a batch if it has entries of many groups.
-    pub(crate) fn keep(&self, sequence: u64, bytes: &Bytes, records: Vec<Record>) {
-        let mut by_group: HashMap<GroupId, Vec<Record>, NumberHashing> = HashMap::default();
-        if records.len() < RECORDS_MIN {
+    /// Keeps the directory of a batch if it is long.
+    pub(crate) fn keep(&self, sequence: u64, records: Vec<Record>) {
+        let kept = &mut *self.0.borrow_mut();
+        if records.len() < RECORDS_MIN || kept.bodies.contains_key(&sequence) {
             return;
         }
-        for record in records {
-            if let Record::Entries(body) = &record {
-                by_group.entry(body.group).or_default().push(record);
-            }
+        let of_entries = |record| if let Record::Entries(body) = record { Some(body) } else { None };
+        let mut bodies: Vec<Body> = records.into_iter().filter_map(of_entries).collect();
+        bodies.sort_by_key(|body| body.group);
+        bodies.shrink_to_fit();
+        kept.count += bodies.len();
+        while kept.count > KEPT_MAX
+            && let Some(oldest) = kept.order.pop_front()
+        {
+            kept.count -= kept.bodies.remove(&oldest).map_or(0, |bodies| bodies.len());
         }
-        let mut kept = self.0.borrow_mut();
-        kept.push_front(Arc::new(SharedBatch { sequence, bytes: Bytes::copy_from_slice(bytes), records: by_group }));
-        while kept.iter().map(|batch| batch.bytes.len()).sum::<usize>() > BYTES_MAX && kept.len() > 1 {
-            kept.pop_back();
-        }
+        kept.bodies.insert(sequence, bodies);
+        kept.order.push_back(sequence);
     }
 }
 
 /// A batch with fewer records is read again.
 const RECORDS_MIN: usize = 64;
-/// Limit for all batches together.
-const BYTES_MAX: usize = 8 << 20;
+/// Limit for the records of all batches together. They take 32 MiB.
+const KEPT_MAX: usize = 1 << 19;

@@ -185,3 +185,30 @@ fn a_group_without_a_log_has_no_entries() {
     assert_eq!(log.entries(G1, Index(1), Index(9), 100).unwrap(), []);
     assert!(log.gaps(G1).is_empty() && log.recovered(G1).is_none() && log.place(G1, Index(1)).is_none());
 }
+
+#[test]
+fn in_a_batch_of_many_groups_each_but_the_first_reads_only_its_own_payloads() {
+    const SIZE: usize = 5_000;
+    let disk = FragileDisk::new(SimDisk::new(1));
+    let options = Options { segment_bytes: 1 << 20, cache_bytes: 0, ..small() };
+    let opened = || Log::open(Arc::new(disk.clone()), &dir(), IDENTITY, options).unwrap().0;
+    let mut log = opened();
+    for group in (1..=70).rev() {
+        log.save(append(GroupId(group), entries(1, 1, group, SIZE)));
+    }
+    // The second record of a group replaces a part of its first one.
+    log.save(append(G1, entries(2, 3, 1, 10)));
+    log.save(append(G1, entries(3, 3, 2, 10)));
+    flush(&mut log);
+    drop(log);
+    let log = opened();
+    assert_eq!(all(&log, G2), entries(1, 1, 2, SIZE));
+    // The directory, and the payloads of the groups that were saved first.
+    disk.fail_reads(&segment_name(1), 0..3 * SIZE as u64);
+    for group in 3..=60 {
+        assert_eq!(all(&log, GroupId(group)), entries(1, 1, group, SIZE));
+    }
+    assert_eq!(all(&log, G1), [entries(1, 1, 1, SIZE), entries(2, 2, 1, 10), entries(3, 3, 2, 10)].concat());
+    let lost = log.entries(GroupId(70), Index(1), Index(1), u64::MAX).unwrap_err();
+    assert!(matches!(lost, LogError::Lost { damage: Damage::Unreadable(_), .. }), "{lost}");
+}
