@@ -258,6 +258,19 @@ fn more_than_a_thousand_groups_take_turns_to_elect() {
 }
 
 #[test]
+fn at_the_start_a_group_with_a_client_elects_before_the_others() {
+    let (mut cluster, last) = (many(13), GroupId(MANY));
+    let command = cluster.propose(NodeId(1), last);
+    for id in cluster.ids() {
+        cluster.bring(id, Event::Received(cluster.ids().into_iter().map(Received::Connected).collect()));
+    }
+    while !cluster.applied_commands(last).contains(&command) {
+        assert!(cluster.leader(GroupId(MANY - 1)).is_none());
+        cluster.run(SECOND / 1_000);
+    }
+}
+
+#[test]
 fn a_member_hands_its_groups_to_all_others() {
     let mut cluster = sleeping(6, Settings::default());
     for to in [Some(NodeId(1)), None] {

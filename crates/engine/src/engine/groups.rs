@@ -151,6 +151,11 @@ impl<S: StateMachine> Groups<S> {
         }
     }
 
+    /// True if no group that sleeps waits to be packed.
+    pub fn are_all_packed(&self) -> bool {
+        self.idle.is_empty()
+    }
+
     /// Packs groups that have slept for an election timeout. `tick` is the number of the present tick.
     pub fn pack_idle(&mut self, shared: &mut Shared, tick: u32) {
         self.tick = tick;

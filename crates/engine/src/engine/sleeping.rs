@@ -61,6 +61,10 @@ impl<S: StateMachine> Engine<S> {
         self.shared.crowded = self.are_many_awake();
         let Some(sleep) = &mut self.sleep else { return self.call_unpacked(Group::tick) };
         let lost = sleep.pass_time(&mut self.shared);
+        let is_idle = self.groups.round.awake() == 0 && sleep.elections.is_empty() && self.pinning.is_empty();
+        if is_idle && self.groups.are_all_packed() {
+            self.shared.log.relax_reading();
+        }
         for place in self.groups.round.take_due() {
             self.visit(place)?;
         }
@@ -115,9 +119,11 @@ impl<S: StateMachine> Engine<S> {
         }
     }
 
-    /// While many groups are awake, their own timers start no elections.
+    /// While many groups are awake or starting, their elections wait in a queue.
     fn await_election_if(&mut self, place: Place, is_due: impl Fn(&Group<S>) -> bool) {
-        if self.shared.crowded && self.groups.unpacked(place).is_some_and(|slot| is_due(&slot.group)) {
+        let (is_crowded, are_many) = (self.shared.crowded, self.groups.len() > FEW_GROUPS);
+        let waits = |group: &Group<S>| (is_crowded || are_many && group.has_just_started()) && is_due(group);
+        if self.groups.unpacked(place).is_some_and(|slot| waits(&slot.group)) {
             self.await_election(place);
         }
     }
