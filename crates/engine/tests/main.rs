@@ -5,6 +5,7 @@
 mod checkpoints;
 mod disks;
 mod full_disks;
+mod lockstep;
 mod many_groups;
 mod membership;
 mod membership_faults;
