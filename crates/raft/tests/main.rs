@@ -5,6 +5,7 @@
 mod cluster;
 mod exploration;
 mod hostile_messages;
+mod limits;
 mod random_runs;
 mod stories;
 mod walk;
