@@ -9,6 +9,7 @@ mod decode;
 mod fault;
 mod golden;
 mod headers;
+mod idle;
 mod loss;
 mod model;
 mod points;
