@@ -122,3 +122,9 @@ fn a_large_deletion_needs_little_memory_and_has_the_same_digest() {
         assert_eq!(state.digest, whole);
     }
 }
+
+#[test]
+fn a_pair_counts_with_its_key_its_value_and_its_own_size() {
+    let pair = KeyValue { key: bytes("key"), value: bytes("a value"), ..KeyValue::default() };
+    assert_eq!(pair.held_bytes(), size_of::<KeyValue>() + 10);
+}

@@ -181,3 +181,16 @@ fn a_sort_with_a_limit_returns_the_start_of_the_full_sort() {
         }
     }
 }
+
+#[test]
+fn a_page_shows_leases_unless_only_keys_are_wanted() {
+    let mut machine = Machine::new();
+    machine.must(&Command::LeaseGrant { id: 7, ttl: 10 });
+    machine.must(&put_leased("a", 7));
+    for (keys_only, lease) in [(false, 7), (true, 0)] {
+        let mut pages = machine.kv.reader().pages(RangeRequest { keys_only, ..get("a", "z") }).unwrap();
+        let mut leases = Vec::new();
+        while pages.page(10, 100, |found| leases.push(found.lease)).unwrap() {}
+        assert_eq!(leases, [lease]);
+    }
+}

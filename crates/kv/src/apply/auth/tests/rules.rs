@@ -223,3 +223,30 @@ fn commands_and_users_show_no_hashes() {
         assert!(!shown.contains("secret") && !shown.contains("42, 42"), "{shown}");
     }
 }
+
+#[test]
+fn switching_to_what_is_already_so_changes_nothing() {
+    let mut off = Machine::new();
+    let before = off.kv.reader().auth_status();
+    off.must(&auth(AuthCommand::Disable));
+    assert_eq!(off.kv.reader().auth_status(), before);
+    let mut on = enabled();
+    let before = on.kv.reader().auth_status();
+    on.must(&auth(AuthCommand::Enable));
+    assert_eq!(on.kv.reader().auth_status(), before);
+}
+
+#[test]
+fn a_token_that_is_issued_again_has_only_its_new_user_and_age() {
+    let mut machine = enabled();
+    machine.must(&user_add("alice"));
+    let issue = |machine: &mut Machine, user: &str, number: u8| {
+        let since = machine.kv.reader().user(user).unwrap().since;
+        machine.must(&auth(AuthCommand::IssueToken { user: user.into(), since, digest: [number; 32] }));
+    };
+    issue(&mut machine, "alice", 1);
+    (2..=8).chain([1, 9]).for_each(|number| issue(&mut machine, "root", number));
+    machine.must(&auth(AuthCommand::UserDelete { name: "alice".into() }));
+    let known: Vec<u8> = (1..=9).filter(|number| machine.kv.reader().token(&[*number; 32]).is_some()).collect();
+    assert_eq!(known, [1, 3, 4, 5, 6, 7, 8, 9]);
+}
