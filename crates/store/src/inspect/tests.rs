@@ -197,3 +197,23 @@ fn records_are_dumped_in_order_and_filtered() {
     .unwrap();
     assert_eq!(keys, [DumpValue::Bytes("key/2".into()), DumpValue::Bytes("key/3".into())]);
 }
+
+#[test]
+fn keys_are_listed_by_prefix_and_revision_as_long_as_they_are_wanted() {
+    let made = Made::of(25, 1, 25);
+    let listed = |prefix: &[u8], revisions, wanted: usize| {
+        let (filter, mut count) = (KeyFilter { prefix: Bytes::copy_from_slice(prefix), revisions }, 0);
+        let mut each = |_| {
+            count += 1;
+            count < wanted
+        };
+        dump_keys(made.dir(), &filter, &mut each).unwrap();
+        count
+    };
+    assert_eq!([listed(b"", 0..=99, 99), listed(b"", 5..=7, 99), listed(b"", 0..=99, 4)], [25, 3, 4]);
+    let keys: Vec<Bytes> =
+        (1..=25).map(|index| if let Command::Put(put) = put(index) { put.key } else { panic!() }).collect();
+    for prefix in [&keys[1][..], &keys[20], b"\0", b"~"] {
+        assert_eq!(listed(prefix, 0..=99, 99), keys.iter().filter(|key| key.starts_with(prefix)).count());
+    }
+}

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kontiki_engine::{CheckpointJob, Event, Inbox, Outbox, PartJob, Scrub};
 use kontiki_kv::{Command, PutRequest};
 use kontiki_log::{ReserveJob, WriteJob};
-use kontiki_raft::{Configuration, GroupId, NodeId};
+use kontiki_raft::{Body, Configuration, GroupId, NodeId};
 use kontiki_transport::{Frame, PeerStatistics, Received};
 use kontiki_world::{Clock, SeededEntropy, SimDisk, Sleep};
 
@@ -93,6 +93,8 @@ pub struct Life {
     pub peers: Arc<TestPeers>,
     /// True while none of its messages arrive, and no others reach it.
     pub cut: bool,
+    /// True while it receives nothing of Raft but the confirmations of its reads.
+    pub lags: bool,
 }
 
 pub struct Cluster {
@@ -201,7 +203,7 @@ impl Cluster {
             life.parts.inbox.post(Event::Received(vec![Received::Connected(NodeId(id))]));
             parts.inbox.post(Event::Received(vec![Received::Connected(NodeId(*other))]));
         }
-        self.lives.insert(id, Life { parts, peers, cut: false });
+        self.lives.insert(id, Life { parts, peers, cut: false, lags: false });
         Ok(())
     }
 
@@ -258,7 +260,8 @@ impl Cluster {
             }
             for (from, to, frames) in frames {
                 if let Some(life) = self.lives.get(&to.0).filter(|life| !life.cut) {
-                    let received = frames.into_iter().map(|frame| Received::Frame { from, frame });
+                    let frames = frames.into_iter().filter(|frame| !(life.lags && is_consensus(frame)));
+                    let received = frames.map(|frame| Received::Frame { from, frame });
                     life.parts.inbox.post(Event::Received(received.collect()));
                 }
             }
@@ -304,6 +307,10 @@ impl Cluster {
         }
         panic!("waited in vain: {what}");
     }
+}
+
+fn is_consensus(frame: &Frame) -> bool {
+    matches!(frame, Frame::Raft { message, .. } if !matches!(message.body, Body::ReadIndexReply { .. }))
 }
 
 /// Does the engine's work at once.

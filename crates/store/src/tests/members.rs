@@ -5,7 +5,7 @@ use std::time::Duration;
 use kontiki_kv::{Command, MemberCommand, OperationError};
 use kontiki_raft::NodeId;
 
-use super::cluster::{Cluster, options, put};
+use super::cluster::{Cluster, options, poll, put};
 use crate::{MemberChanged, MembershipOptions, Options, StopReason, Store, StoreError};
 
 fn lax() -> MembershipOptions {
@@ -217,4 +217,40 @@ async fn a_learner_is_not_promoted_while_too_many_voters_have_never_started() {
     }
     cluster.until("both are members", |_| store.members().len() == 4).await;
     assert_eq!(cluster.run(store.member_promote(learner)).await, Err(StoreError::NotEnoughStarted));
+}
+
+#[tokio::test]
+async fn a_member_that_lags_responds_only_when_it_sees_the_change_itself() {
+    for promotes in [false, true] {
+        let mut cluster = cluster(3, lax()).await;
+        let through = cluster.follower();
+        let store = cluster.store(through);
+        let learner = cluster.run(store.member_add(urls("learner"), true)).await.unwrap().member.unwrap().id;
+        join(&mut cluster, learner, lax());
+        cluster.pass(Duration::from_secs(3)).await;
+        cluster.lives.get_mut(&through).unwrap().lags = true;
+        let mut change = Box::pin(async {
+            if promotes { store.member_promote(learner).await } else { store.member_remove(learner).await }
+        });
+        for _ in 0..50 {
+            assert!(poll(&mut change).is_pending());
+            cluster.turn().await;
+        }
+        let has_learner = |members: &[kontiki_kv::Member]| members.iter().any(|member| member.is_learner);
+        assert!(has_learner(&store.members()) && !has_learner(&cluster.store(cluster.leader()).members()));
+        cluster.lives.get_mut(&through).unwrap().lags = false;
+        let changed = cluster.run(change).await.unwrap();
+        assert_eq!((has_learner(&changed.members), changed.members.len()), (false, 3 + usize::from(promotes)));
+    }
+}
+
+#[tokio::test]
+async fn a_change_that_never_becomes_visible_ends_with_the_reason() {
+    let mut cluster = cluster(3, lax()).await;
+    let (leader, through) = (cluster.leader(), cluster.follower());
+    let store = cluster.store(through);
+    cluster.lives.get_mut(&through).unwrap().lags = true;
+    let (removed, time) = cluster.timed(store.member_remove(6 - leader - through)).await;
+    assert_eq!(removed, Err(StoreError::NoLeader));
+    assert!((Duration::from_secs(7)..Duration::from_secs(10)).contains(&time), "{time:?}");
 }
