@@ -15,26 +15,31 @@ mod copy;
 mod harmless;
 mod judge;
 mod places;
+mod process;
+mod summary;
+mod trials;
 mod weave;
 
 use copy::Copy;
 use harmless::Harmless;
-use judge::Judge;
+use judge::{Judge, Verdict};
 use places::Change;
 
 /// How it is called.
 pub const USAGE: &str =
     "usage: cargo xtask mutants [CRATE …] [--sample N] [--seed S] [--simulate SECONDS] [--all-tests]
-                           [--jobs N] [--only TEXT] [--again]
+                           [--whole-program] [--limit SECONDS] [--jobs N] [--only TEXT] [--again]
 
 Changes these crates (default: all six that a write passes) in small ways and lists the changes that nothing notices.
 
   --sample N           try N changes, drawn at random
   --seed S             draw others (default 1)
-  --simulate SECONDS   let the simulator look for what the tests do not notice (default 0)
-  --all-tests          then let the tests of the other crates look, which takes minutes for each change
+  --simulate SECONDS   let the runs that the simulator makes in this processor time look, too (default 0)
+  --all-tests          also ask the tests of the other five crates, of embed and of sim
+  --whole-program      and those of server and kontiki, which take minutes for each change
+  --limit SECONDS      leave out the trials that do not fit into this time for each change
   --jobs N             try N changes at the same time (default: the number of cores)
-  --only TEXT          try the changes whose line in the report contains this
+  --only TEXT          try the changes whose line in the report contains this; may be repeated
   --again              try those that nothing noticed the last time
 ";
 
@@ -71,8 +76,10 @@ struct Options {
     seed: u64,
     simulate: Duration,
     all_tests: bool,
+    whole_program: bool,
+    limit: Duration,
     jobs: usize,
-    only: String,
+    only: Vec<String>,
     again: bool,
 }
 
@@ -85,8 +92,10 @@ impl Options {
             seed: 1,
             simulate: Duration::ZERO,
             all_tests: false,
+            whole_program: false,
+            limit: Duration::MAX,
             jobs,
-            only: String::new(),
+            only: Vec::new(),
             again: false,
         };
         let mut words = words.iter();
@@ -99,7 +108,9 @@ impl Options {
                 "--simulate" => options.simulate = Duration::from_secs(number(value()?)?),
                 "--jobs" => options.jobs = (number(value()?)? as usize).max(1),
                 "--all-tests" => options.all_tests = true,
-                "--only" => (*value()?).clone_into(&mut options.only),
+                "--whole-program" => (options.all_tests, options.whole_program) = (true, true),
+                "--limit" => options.limit = Duration::from_secs(number(value()?)?),
+                "--only" => options.only.push((*value()?).to_owned()),
                 "--again" => options.again = true,
                 name if CRATES.contains(&name) => options.crates.push(name.to_owned()),
                 other => return Err(format!("{other:?} is neither a flag nor one of {}\n{USAGE}", CRATES.join(", "))),
@@ -109,6 +120,15 @@ impl Options {
             options.crates = CRATES.map(str::to_owned).to_vec();
         }
         Ok(options)
+    }
+
+    /// The folders of the crates whose tests are built.
+    fn tested(&self) -> Vec<&str> {
+        if !self.all_tests {
+            return self.crates.iter().map(String::as_str).collect();
+        }
+        let program = ["server", "kontiki"].into_iter().filter(|_| self.whole_program);
+        CRATES.into_iter().chain(["embed", "sim"]).chain(program).collect()
     }
 }
 
@@ -125,7 +145,6 @@ pub fn run(workspace: &Path, words: &[&str]) -> Result<(), String> {
     for change in harmless.stale(&options.crates, &identities) {
         println!("harmless.txt names a change that no longer exists: {change}");
     }
-    let packages: BTreeSet<String> = mutants.iter().map(|mutant| mutant.package.clone()).collect();
     let copy = Copy::make(workspace, &mut mutants)?;
     println!("{found} changes, of which {} compile", mutants.len());
     let last = copy.target.join("unnoticed.txt");
@@ -134,42 +153,50 @@ pub fn run(workspace: &Path, words: &[&str]) -> Result<(), String> {
         let unnoticed: BTreeSet<&str> = text.lines().collect();
         mutants.retain(|mutant| unnoticed.contains(mutant.identity().as_str()));
     }
-    mutants.retain(|mutant| mutant.to_string().contains(&options.only));
+    if !options.only.is_empty() {
+        mutants.retain(|mutant| options.only.iter().any(|text| mutant.to_string().contains(text)));
+    }
     let all = mutants.clone();
     shuffle(&mut mutants, options.seed);
     mutants.truncate(options.sample);
-    let judge = Judge::build(&copy, &packages, &options)?;
+    let judge = Judge::build(&copy, &options)?;
     let unreached = all.iter().filter(|mutant| judge.is_unreached(mutant));
     let unreached: Vec<String> = unreached.map(|mutant| format!("{mutant}\n")).collect();
     let list = copy.target.join("unreached.txt");
     std::fs::write(&list, unreached.concat()).map_err(|error| format!("{}: {error}", list.display()))?;
     println!("nothing runs the code of {} changes: {}", unreached.len(), list.display());
-    let unnoticed = try_all(&judge, &mutants, &harmless, options.jobs)?;
+    let verdicts = try_all(&judge, &mutants, &harmless, options.jobs)?;
+    let unnoticed = verdicts.iter().filter(|(_, verdict)| matches!(verdict, Verdict::Unnoticed { .. }));
+    let unnoticed: Vec<&Mutant> = unnoticed.map(|(mutant, _)| *mutant).collect();
     let lines: String = unnoticed.iter().map(|mutant| format!("{}\n", mutant.identity())).collect();
     std::fs::write(&last, lines).map_err(|error| format!("{}: {error}", last.display()))?;
-    println!("{} of {} changes were noticed or are harmless", mutants.len() - unnoticed.len(), mutants.len());
+    println!("{}", summary::summary(verdicts.iter().map(|(mutant, verdict)| (mutant.folder.as_str(), verdict))));
     match unnoticed.len() {
         0 => Ok(()),
         left => Err(format!("nothing notices {left} changes; add tests, or reasons to xtask/src/mutants/harmless.txt")),
     }
 }
 
-/// Tries one change after the other, and returns those that nothing noticed.
-fn try_all(judge: &Judge, mutants: &[Mutant], harmless: &Harmless, jobs: usize) -> Result<Vec<Mutant>, String> {
-    let (next, unnoticed, problem) = (AtomicUsize::new(0), Mutex::new(Vec::new()), Mutex::new(None));
+/// Tries one change after the other.
+fn try_all<'m>(
+    judge: &Judge,
+    mutants: &'m [Mutant],
+    harmless: &Harmless,
+    jobs: usize,
+) -> Result<Vec<(&'m Mutant, Verdict)>, String> {
+    let (next, verdicts, problem) = (AtomicUsize::new(0), Mutex::new(Vec::new()), Mutex::new(None));
     std::thread::scope(|scope| {
         for _ in 0..jobs {
             scope.spawn(|| {
                 while let Some(mutant) = mutants.get(next.fetch_add(1, Ordering::Relaxed)) {
                     let verdict = match harmless.reason(&mutant.identity()) {
-                        Some(reason) => Ok(Some(format!("nobody, and harmless: {reason}"))),
-                        None => judge.noticed_by(mutant),
+                        Some(reason) => Ok(Verdict::Harmless(reason)),
+                        None => judge.verdict(mutant),
                     };
                     match verdict {
-                        Ok(Some(who)) => println!("{mutant}\n    noticed by {who}"),
-                        Ok(None) => {
-                            println!("{mutant}\n    NOT NOTICED");
-                            lock(&unnoticed).push(mutant.clone());
+                        Ok(verdict) => {
+                            println!("{mutant}\n    {verdict}");
+                            lock(&verdicts).push((mutant, verdict));
                         }
                         Err(error) => {
                             next.store(mutants.len(), Ordering::Relaxed);
@@ -181,7 +208,7 @@ fn try_all(judge: &Judge, mutants: &[Mutant], harmless: &Harmless, jobs: usize) 
         }
     });
     let problem = lock(&problem).take();
-    problem.map_or_else(|| Ok(std::mem::take(&mut *lock(&unnoticed))), Err)
+    problem.map_or_else(|| Ok(std::mem::take(&mut *lock(&verdicts))), Err)
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {

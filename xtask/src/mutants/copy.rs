@@ -13,11 +13,25 @@ use super::weave::weave;
 /// The profile of all builds: quick programs with assertions.
 pub const PROFILE: &str = "sim";
 
-/// The package with the function that switches changes on.
-const SWITCH_FILES: [(&str, &str); 2] = [
+/// The folder of the package that runs the simulator.
+pub const SIMULATOR: &str = "mutant-sim";
+
+/// Two packages that only the copy has: the function that switches changes on, and the simulator as a program. Without a
+/// harness, the latter is built together with the tests.
+const ADDED_FILES: [(&str, &str); 4] = [
     ("crates/mutant/Cargo.toml", "[package]\nname = \"kontiki-mutant\"\nversion = \"0.0.0\"\nedition = \"2024\"\n"),
     ("crates/mutant/src/lib.rs", include_str!("switch.rs")),
+    (
+        "crates/mutant-sim/Cargo.toml",
+        "[package]\nname = \"kontiki-mutant-sim\"\nversion = \"0.0.0\"\nedition = \"2024\"\n\
+         [[bin]]\nname = \"simulator\"\npath = \"src/main.rs\"\nharness = false\n\
+         [dependencies]\nkontiki-sim = { workspace = true, features = [\"etcd\"] }\nmimalloc.workspace = true\n",
+    ),
+    ("crates/mutant-sim/src/main.rs", include_str!("simulator.rs")),
 ];
+
+/// The unit tests of the simulator are about its checkers, and take long to build.
+const NO_UNIT_TESTS: &str = "\n[lib]\ntest = false\n";
 
 /// What the compiler knows to be wrong is what the tests should notice.
 const LINTS: &str = "[workspace.lints.rust]\n";
@@ -69,17 +83,19 @@ impl Copy {
         let output = git.output().map_err(|error| format!("git cannot be run: {error}"))?;
         let names = String::from_utf8(output.stdout).map_err(|error| format!("the names of the files: {error}"))?;
         let names: BTreeSet<PathBuf> = names.split('\0').filter(|name| !name.is_empty()).map(PathBuf::from).collect();
-        let kept = names.iter().map(PathBuf::as_path).chain([SWITCH_FILES[0].0.as_ref(), SWITCH_FILES[1].0.as_ref()]);
+        let kept = names.iter().map(PathBuf::as_path).chain(ADDED_FILES.map(|(name, _)| Path::new(name)));
         self.drop_others(Path::new("crates"), &kept.collect())?;
         for name in names.difference(changed) {
             let Ok(mut content) = std::fs::read(workspace.join(name)) else { continue }; // deleted, but not yet in git
             if name == Path::new("Cargo.toml") {
                 let text = String::from_utf8_lossy(&content).replace(LINTS, &format!("{LINTS}{ALLOWED}"));
                 content = text.into_bytes();
+            } else if name == Path::new("crates/sim/Cargo.toml") {
+                content.extend(NO_UNIT_TESTS.bytes());
             }
             self.write(name, &content)?;
         }
-        SWITCH_FILES.iter().try_for_each(|(name, text)| self.write(Path::new(name), text.as_bytes()))
+        ADDED_FILES.iter().try_for_each(|(name, text)| self.write(Path::new(name), text.as_bytes()))
     }
 
     /// Deletes files of an earlier copy that the workspace no longer has.
@@ -130,7 +146,7 @@ impl Copy {
     /// A cargo command in the copy.
     pub fn cargo(&self, subcommand: &str) -> Command {
         let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-        cargo.current_dir(&self.folder).env("CARGO_TARGET_DIR", &self.target).env("CARGO_INCREMENTAL", "0");
+        cargo.current_dir(&self.folder).env("CARGO_TARGET_DIR", &self.target).env("CARGO_INCREMENTAL", "1");
         cargo.args([subcommand, "--profile", PROFILE, "--message-format=json"]).stderr(Stdio::null());
         cargo
     }
@@ -138,7 +154,7 @@ impl Copy {
     /// Finds the changes that the compiler refuses. If it refuses something else, returns its message.
     fn errors(&self, packages: &BTreeSet<String>, own: &Own) -> Result<(BTreeSet<u32>, Option<String>), String> {
         let mut cargo = self.cargo("check");
-        cargo.env("CARGO_INCREMENTAL", "1").args(["--keep-going", "--lib"]);
+        cargo.args(["--keep-going", "--lib"]);
         cargo.args(packages.iter().flat_map(|package| ["--package", package.as_str()]));
         let (mut faulty, mut problem) = (BTreeSet::new(), None);
         for message in messages(&mut cargo)? {

@@ -1,250 +1,162 @@
-//! Runs the tests and the simulator with one change switched on, and finds out whether they notice.
+//! Runs the tests and the simulated clusters that reach a change with this change switched on, and finds out whether
+//! they notice.
 
-use std::collections::BTreeSet;
-use std::fs::File;
-use std::os::unix::process::CommandExt as _;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::fmt;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process_group};
-
-use super::copy::{Copy, build};
+use super::copy::Copy;
+use super::process::{Ending, Outcome};
+use super::trials::{self, Trial};
 use super::{Mutant, Options};
 
-/// A program with a change may take so many times longer for each one that runs at the same time, plus `PATIENCE`.
+/// A trial hangs if it takes so many times longer than without a change, plus `PATIENCE`.
 const SLOWER: u32 = 5;
-const PATIENCE: Duration = Duration::from_secs(10);
-/// A program that takes longer without any change hangs.
-const BASELINE_PATIENCE: Duration = Duration::from_secs(600);
-/// Tests that take longer are run after the simulator.
+const PATIENCE: Duration = Duration::from_secs(4);
+/// Time for a trial without a change, in addition to the above. The machine may be busy.
+const CONTROL_PATIENCE: Duration = Duration::from_secs(60);
+/// Trials that take longer come after all others.
 const QUICK: Duration = Duration::from_secs(10);
-/// Time between two looks at a program.
-const LOOK: Duration = Duration::from_millis(5);
-/// Seeds that show which changes the simulator reaches.
-const SEEDS: u32 = 100;
 
-/// Packages whose tests run the whole program.
-const OTHERS: [&str; 2] = ["kontiki", "kontiki-server"];
-
-/// A built test program.
-struct Program {
-    package: String,
-    name: String,
-    path: PathBuf,
-    /// Where cargo runs it.
-    folder: PathBuf,
-    baseline: Baseline,
+/// Who can notice a change, in the order in which they are asked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Witness {
+    OwnTests,
+    OtherTests,
+    Simulator,
 }
 
-/// A run without any change.
-#[derive(Default)]
-struct Baseline {
-    time: Duration,
-    /// The changes that it reaches.
-    reached: BTreeSet<u32>,
+/// What became of a change.
+pub enum Verdict {
+    Noticed {
+        by: Witness,
+        how: String,
+    },
+    /// It is in the list with this reason, and was not tried.
+    Harmless(&'static str),
+    /// So many trials passed, and for so many there was no time.
+    Unnoticed {
+        passed: usize,
+        left: usize,
+    },
 }
 
-/// The simulator, and how long it may look for one change.
-struct Simulator {
-    path: PathBuf,
-    patience: Duration,
-    reached: BTreeSet<u32>,
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Verdict::Noticed { how, .. } => write!(f, "noticed by {how}"),
+            Verdict::Harmless(reason) => write!(f, "harmless: {reason}"),
+            Verdict::Unnoticed { passed: 0, left: 0 } => write!(f, "NOT NOTICED: nothing reaches it"),
+            Verdict::Unnoticed { passed, left: 0 } => write!(f, "NOT NOTICED by {passed} trials"),
+            Verdict::Unnoticed { passed, left } => write!(f, "NOT NOTICED by {passed} trials; no time for {left} more"),
+        }
+    }
 }
 
 /// Everything that could notice a change, the quickest first.
 pub struct Judge {
-    programs: Vec<Program>,
-    simulator: Option<Simulator>,
-    /// Whether the tests of other packages count.
+    trials: Vec<Trial>,
+    /// Whether the tests of other crates count.
     asks_others: bool,
-    /// A program that takes so many times longer than without a change hangs, apart from `PATIENCE`.
-    slower: u32,
+    /// The time for one change. Trials that would not end within it are left out.
+    limit: Duration,
+    /// The folder for the output of the trials that noticed something.
     reports: PathBuf,
 }
 
-/// How a program ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ending {
-    Success,
-    Failure,
-    Hang,
-}
-
 impl Judge {
-    /// Builds the tests of these packages, and the simulator if it may take some time for each change. Runs them once
-    /// without a change.
-    pub fn build(copy: &Copy, packages: &BTreeSet<String>, options: &Options) -> Result<Judge, String> {
+    /// Builds the tests and the simulator, and runs each trial once without a change.
+    pub fn build(copy: &Copy, options: &Options) -> Result<Judge, String> {
         let reports = copy.target.join("output");
         std::fs::create_dir_all(&reports).map_err(|error| format!("{}: {error}", reports.display()))?;
-        let mut cargo = copy.cargo("test");
-        cargo.arg("--no-run");
-        cargo.args(packages.iter().flat_map(|package| ["--package", package.as_str()]));
-        if options.all_tests {
-            cargo.args(OTHERS.iter().flat_map(|package| ["--package", package]));
-        }
-        let mut judge = Judge {
-            programs: Vec::new(),
-            simulator: None,
-            asks_others: options.all_tests,
-            slower: SLOWER * options.jobs as u32,
-            reports,
-        };
-        for message in build(&mut cargo)? {
-            let (Some(path), Some(manifest)) = (message["executable"].as_str(), message["manifest_path"].as_str())
-            else {
-                continue;
-            };
-            if message["profile"]["test"] != true {
-                continue; // an example
-            }
-            let folder = Path::new(manifest).parent().unwrap_or(Path::new("/")).to_path_buf();
-            let package = format!("kontiki-{}", folder.file_name().unwrap_or_default().to_string_lossy());
-            let name = message["target"]["name"].as_str().unwrap_or_default().to_owned();
-            let mut program = Program { package, name, path: path.into(), folder, baseline: Baseline::default() };
-            program.baseline = judge.baseline(&program.path, program.command())?;
-            println!("{:>6.1} s  {} {}", program.baseline.time.as_secs_f64(), program.package, program.name);
-            judge.programs.push(program);
-        }
-        judge.programs.sort_by_key(|program| program.baseline.time);
-        if !options.simulate.is_zero() {
-            let mut cargo = copy.cargo("build");
-            cargo.args(["--package", "kontiki", "--bin", "kontiki"]);
-            let messages = build(&mut cargo)?;
-            let path = messages.iter().find_map(|message| message["executable"].as_str());
-            let path = PathBuf::from(path.ok_or("the simulator cannot be built")?);
-            let mut command = Command::new(&path);
-            command.args(["sim", "--seeds", &format!("0..{SEEDS}")]);
-            let reached = judge.baseline(&path, command)?.reached;
-            judge.simulator = Some(Simulator { path, patience: options.simulate, reached });
-        }
-        Ok(judge)
+        let mut trials = trials::find(copy, options)?;
+        trials.sort_by_key(|trial| trial.baseline.time);
+        Ok(Judge { trials, asks_others: options.all_tests, limit: options.limit, reports })
     }
 
-    /// Runs a program that must succeed. The same program need not run again the next time.
-    fn baseline(&self, program: &Path, mut command: Command) -> Result<Baseline, String> {
-        let name = program.file_name().unwrap_or_default().to_string_lossy();
-        let (list, output) =
-            (self.reports.join(format!("{name}.reached")), self.reports.join(format!("{name}.output")));
-        let changed = |path: &Path| std::fs::metadata(path).and_then(|metadata| metadata.modified()).ok();
-        if changed(&list) <= changed(program) {
-            let begin = Instant::now();
-            let _ = std::fs::remove_file(&list); // it is missing the first time
-            command.env("KONTIKI_MUTANTS_REACHED", &list);
-            match ending(&mut command, &output, BASELINE_PATIENCE)? {
-                Ending::Success => {}
-                other => return Err(format!("{name} ends with {other:?} without any change: {}", output.display())),
-            }
-            let time = format!("{}\n", begin.elapsed().as_millis());
-            let text = std::fs::read_to_string(&list).unwrap_or_default(); // missing if nothing was reached
-            std::fs::write(&list, time + &text).map_err(|error| format!("{}: {error}", list.display()))?;
-        }
-        let text = super::read(&list)?;
-        let mut numbers = text.lines().filter_map(|line| line.parse::<u32>().ok());
-        let time = Duration::from_millis(numbers.next().unwrap_or_default().into());
-        Ok(Baseline { time, reached: numbers.collect() })
+    /// The trials that run the changed code. The others would do the same as without the change.
+    fn reaching(&self, mutant: &Mutant) -> impl Iterator<Item = (Witness, &Trial)> {
+        let reaching = self.trials.iter().filter(|trial| trial.baseline.reached.binary_search(&mutant.number).is_ok());
+        reaching.filter_map(|trial| match &trial.folder {
+            Some(folder) if *folder == mutant.folder => Some((Witness::OwnTests, trial)),
+            Some(_) => self.asks_others.then_some((Witness::OtherTests, trial)),
+            None => Some((Witness::Simulator, trial)),
+        })
     }
 
-    /// True if no test of its package and no simulated cluster runs the code that is changed.
+    /// True if no trial runs the code that is changed.
     pub fn is_unreached(&self, mutant: &Mutant) -> bool {
-        let own = self.programs.iter().filter(|program| program.package == mutant.package || self.asks_others);
-        let simulated = self.simulator.iter().map(|simulator| &simulator.reached);
-        !own.map(|program| &program.baseline.reached).chain(simulated).any(|reached| reached.contains(&mutant.number))
+        self.reaching(mutant).next().is_none()
     }
 
-    /// Who notices this change: the quick tests of its package, the simulator, or the slow tests.
-    pub fn noticed_by(&self, mutant: &Mutant) -> Result<Option<String>, String> {
-        let own =
-            |program: &&Program| program.package == mutant.package && program.baseline.reached.contains(&mutant.number);
-        let (quick, slow): (Vec<_>, Vec<_>) =
-            self.programs.iter().filter(own).partition(|program| program.baseline.time < QUICK);
-        if let Some(who) = self.tests_notice(&quick, mutant)? {
-            return Ok(Some(who));
-        }
-        if let Some(who) = self.simulator_notices(mutant)? {
-            return Ok(Some(who));
-        }
-        let others = self.programs.iter().filter(|program| program.package != mutant.package);
-        let others = others.filter(|program| self.asks_others && program.baseline.reached.contains(&mutant.number));
-        self.tests_notice(&slow.into_iter().chain(others).collect::<Vec<_>>(), mutant)
-    }
-
-    fn tests_notice(&self, programs: &[&Program], mutant: &Mutant) -> Result<Option<String>, String> {
-        for program in programs {
-            let patience = program.baseline.time * self.slower + PATIENCE;
-            if self.fails(program.command(), mutant, patience)? {
-                return Ok(Some(format!("{} {}", program.package, program.name)));
+    /// Asks one trial after the other until one notices the change.
+    pub fn verdict(&self, mutant: &Mutant) -> Result<Verdict, String> {
+        let mut trials: Vec<_> = self.reaching(mutant).collect();
+        trials.sort_by_key(|(witness, trial)| (trial.baseline.time > QUICK, *witness));
+        let (begin, mut left) = (Instant::now(), 0);
+        for (by, trial) in &trials {
+            if begin.elapsed() + trial.baseline.time > self.limit {
+                left += 1;
+                continue;
             }
+            let patience = trial.baseline.time * SLOWER + PATIENCE;
+            let run = |on: bool, patience| {
+                let number = if on { mutant.number } else { 0 };
+                trial.call.run(("KONTIKI_MUTANT", number.to_string().as_ref()), patience)
+            };
+            let Some(outcome) = confirmed_failure(run, patience)? else { continue };
+            let report = self.reports.join(mutant.number.to_string());
+            std::fs::write(&report, outcome.output).map_err(|error| format!("{}: {error}", report.display()))?;
+            let who = trial.folder.as_deref().unwrap_or("the simulator");
+            let hangs = if outcome.ending == Ending::Hang { ", which hangs" } else { "" };
+            return Ok(Verdict::Noticed { by: *by, how: format!("{who}: {}{hangs}", trial.name) });
         }
-        Ok(None)
-    }
-
-    fn simulator_notices(&self, mutant: &Mutant) -> Result<Option<String>, String> {
-        let reaches = |simulator: &&Simulator| simulator.reached.contains(&mutant.number);
-        let Some(simulator) = self.simulator.as_ref().filter(reaches) else { return Ok(None) };
-        let mut command = Command::new(&simulator.path);
-        let minutes = (simulator.patience.as_secs_f64() / 60.0).to_string();
-        command.args(["sim", "--jobs", "1", "--from", "0", "--minutes", &minutes]);
-        let begin = Instant::now();
-        let failed = self.fails(command, mutant, simulator.patience + 6 * PATIENCE)?;
-        Ok(failed.then(|| format!("the simulator after {} s", begin.elapsed().as_secs())))
-    }
-
-    /// True if the program fails or hangs with this change. Its output then remains.
-    fn fails(&self, mut command: Command, mutant: &Mutant, patience: Duration) -> Result<bool, String> {
-        let output = self.reports.join(mutant.number.to_string());
-        command.env("KONTIKI_MUTANT", mutant.number.to_string());
-        let failed = ending(&mut command, &output, patience)? != Ending::Success;
-        if !failed {
-            let _ = std::fs::remove_file(&output);
-        }
-        Ok(failed)
+        Ok(Verdict::Unnoticed { passed: trials.len() - left, left })
     }
 }
 
-impl Program {
-    fn command(&self) -> Command {
-        let mut command = Command::new(&self.path);
-        command.current_dir(&self.folder).env("CARGO_MANIFEST_DIR", &self.folder);
-        command.args(["--skip", "floor_plan"]); // it looks at the source, which the copy has changed
-        command
+/// A test may also fail by chance, or because the machine is busy. So it must fail with the change, then pass without
+/// it, and then fail with it again. `run` is told whether the change is on, and how long to wait.
+fn confirmed_failure(
+    mut run: impl FnMut(bool, Duration) -> Result<Outcome, String>,
+    patience: Duration,
+) -> Result<Option<Outcome>, String> {
+    if run(true, patience)?.ending == Ending::Success {
+        return Ok(None);
     }
-}
-
-/// Runs a program until it ends, until it reports a seed that fails, or until it has taken too long. Its output goes into
-/// a file.
-fn ending(command: &mut Command, output: &Path, patience: Duration) -> Result<Ending, String> {
-    let failed = |error: std::io::Error| format!("{}: {error}", output.display());
-    let file = File::create(output).map_err(failed)?;
-    command.stdin(Stdio::null()).stdout(file.try_clone().map_err(failed)?).stderr(file).process_group(0);
-    let mut child = command.spawn().map_err(|error| format!("{}: {error}", command.get_program().display()))?;
-    let deadline = Instant::now() + patience;
-    let mut looks = 0_u32;
-    let ending = loop {
-        if let Some(status) = child.try_wait().map_err(failed)? {
-            break if status.success() { Ending::Success } else { Ending::Failure };
-        }
-        if Instant::now() > deadline {
-            break Ending::Hang;
-        }
-        looks += 1;
-        if looks.is_multiple_of(100) && std::fs::read(output).is_ok_and(|text| contains(&text, b"FAILED")) {
-            break Ending::Failure;
-        }
-        std::thread::sleep(LOOK);
-    };
-    end(&mut child);
-    Ok(ending)
-}
-
-fn contains(text: &[u8], part: &[u8]) -> bool {
-    text.windows(part.len()).any(|window| window == part)
-}
-
-/// Ends a program with everything that it has started.
-fn end(child: &mut Child) {
-    if let Some(group) = i32::try_from(child.id()).ok().and_then(Pid::from_raw) {
-        let _ = kill_process_group(group, Signal::KILL); // an error means that all have ended
+    let control = run(false, patience + CONTROL_PATIENCE)?;
+    if control.ending != Ending::Success {
+        return Ok(None);
     }
-    let _ = child.wait();
+    let again = run(true, patience.max(control.time * SLOWER + PATIENCE))?;
+    Ok(Some(again).filter(|again| again.ending != Ending::Success))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Ending::{Failure, Hang, Success};
+    use super::*;
+
+    /// Whether these endings count as noticed, and how each run was asked for. Every run takes ten seconds.
+    fn judged(endings: &[Ending]) -> (bool, Vec<(bool, u64)>) {
+        let (time, mut asked) = (Duration::from_secs(10), Vec::new());
+        let run = |on, patience: Duration| {
+            asked.push((on, patience.as_secs()));
+            Ok(Outcome { ending: endings[asked.len() - 1], time, processor_time: time, output: String::new() })
+        };
+        (confirmed_failure(run, Duration::from_secs(5)).unwrap().is_some(), asked)
+    }
+
+    #[test]
+    fn only_a_failure_that_comes_and_goes_with_the_change_counts() {
+        assert!(judged(&[Failure, Success, Failure]).0);
+        assert!(!judged(&[Success]).0);
+        assert!(!judged(&[Failure, Failure]).0, "it fails anyway");
+        assert!(!judged(&[Hang, Success, Success]).0, "it failed by chance");
+    }
+
+    #[test]
+    fn a_trial_gets_more_time_when_the_machine_is_busy() {
+        assert_eq!(judged(&[Hang, Success, Hang]), (true, vec![(true, 5), (false, 65), (true, 54)]));
+    }
 }

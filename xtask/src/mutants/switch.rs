@@ -3,10 +3,10 @@
 use std::fs::File;
 use std::io::Write as _;
 use std::sync::LazyLock;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 /// All numbers are below this one.
-const LIMIT: usize = 1 << 24;
+const LIMIT: u32 = 1 << 24;
 
 enum Mode {
     /// This change is on. None has the number 0.
@@ -23,19 +23,34 @@ static MODE: LazyLock<Mode> = LazyLock::new(|| {
     let number = std::env::var("KONTIKI_MUTANT").ok();
     Mode::One(number.map_or(0, |number| number.parse().expect("KONTIKI_MUTANT is a number")))
 });
-static REACHED: [AtomicBool; LIMIT] = [const { AtomicBool::new(false) }; LIMIT];
+/// The change that is on, or `LIMIT` if `MODE` must be asked.
+static ONE: AtomicU32 = AtomicU32::new(LIMIT);
+static REACHED: [AtomicBool; LIMIT as usize] = [const { AtomicBool::new(false) }; LIMIT as usize];
 
 /// True if the change with this number is switched on.
 #[inline]
 pub fn on(number: u32) -> bool {
+    match ONE.load(Ordering::Relaxed) {
+        LIMIT => !REACHED[number as usize].load(Ordering::Relaxed) && ask(number),
+        one => one == number,
+    }
+}
+
+#[cold]
+#[inline(never)]
+fn ask(number: u32) -> bool {
     match &*MODE {
-        Mode::One(one) => *one == number,
+        Mode::One(one) => {
+            ONE.store(*one, Ordering::Relaxed);
+            *one == number
+        }
         Mode::Record(file) => {
-            if !REACHED[number as usize].swap(true, Ordering::Relaxed) {
-                let line = format!("{number}\n");
-                let mut file = file;
-                file.write_all(line.as_bytes()).expect("the list of reached changes can be written");
-            }
+            REACHED[number as usize].store(true, Ordering::Relaxed);
+            // Without an allocation, because some tests count them.
+            let mut line = [0; 9];
+            writeln!(&mut line[..], "{number:08}").expect("a number has eight digits");
+            let mut file = file;
+            file.write_all(&line).expect("the list of reached changes can be written");
             false
         }
     }
