@@ -1,6 +1,8 @@
 //! One replica that a test feeds by hand, for the exact tick or index at which something changes, and for what a driver
 //! can ask between two steps.
 
+mod many_groups;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -27,7 +29,11 @@ fn three() -> Configuration {
 
 /// Member 1 in term 1, with three entries of which none is known to be committed.
 fn replica(configuration: Configuration) -> Node {
-    Node::new(Start {
+    Node::new(start(configuration))
+}
+
+fn start(configuration: Configuration) -> Start {
+    Start {
         id: NodeId(1),
         incarnation: None,
         hard_state: HardState { term: Term(1), voted_for: None },
@@ -39,7 +45,7 @@ fn replica(configuration: Configuration) -> Node {
         applied: Index(0),
         seed: 1,
         settings: Arc::default(),
-    })
+    }
 }
 
 /// One input, with a disk and a state machine that take no time.

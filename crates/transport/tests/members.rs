@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use common::{LIMIT, Member, ack, call, chunk, cluster, identity, listener, listener_at, until};
-use kontiki_raft::NodeId;
+use kontiki_raft::{GroupId, NodeId};
 use kontiki_transport::{Frame, Identity, Options, Received, Transport};
 use tokio::time::timeout;
 
@@ -51,6 +51,22 @@ async fn three_members_exchange_frames_in_order() {
     assert!(statistics.frames_received >= FRAMES && statistics.frames_sent >= FRAMES, "{statistics:?}");
     assert_eq!((statistics.frames_dropped, statistics.bytes_pending), (0, 0));
     until("a round trip is measured", || members[0].statistics(2).rtt_us.is_some()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn frames_in_batches_arrive_like_single_ones_and_take_fewer_bytes() {
+    let (mut members, _) = cluster(2).await;
+    let small = |group: u64| Frame::Forward { group: GroupId(group % 100), payloads: Vec::new() };
+    let mut frames: Vec<Frame> = (0..5_000).map(small).collect();
+    frames.insert(700, call(1, 10));
+    members[0].transport.send_batched(NodeId(2), &frames);
+    for frame in &frames {
+        assert_eq!(&members[1].frame().await.1, frame);
+    }
+    members[0].transport.send_batched(NodeId(2), &[ack(7)]);
+    assert_eq!(members[1].frame().await.1, ack(7), "the other class");
+    let sent = members[0].statistics(2);
+    assert!(sent.frames_sent >= 5_002 && sent.bytes_sent < 5_000 * 4, "alone each has 11 bytes: {sent:?}");
 }
 
 /// Both survivors notice a dead process at once, and only once. When it has restarted, they connect to it by
