@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::support::Cluster;
-use kontiki_engine::{Event, Settings};
-use kontiki_raft::{GroupId, Node, NodeId, Term};
+use kontiki_engine::{ChangeOutcome, Event, Settings};
+use kontiki_raft::{ChangeRefusal, GroupId, MemberChange, Node, NodeId, Term};
 use kontiki_transport::Received;
 
 const GROUPS: u64 = 20;
@@ -142,6 +142,21 @@ fn a_follower_that_cannot_reach_its_leader_does_not_talk_the_other_one_into_an_e
     cluster.cut.clear();
     cluster.run(5 * SECOND);
     assert_eq!((node(&cluster, lonely, group).leader(), awake(&cluster)), (cluster.leader(group), vec![0, 0, 0]));
+}
+
+#[test]
+fn a_learner_that_has_died_while_its_group_slept_gets_no_vote() {
+    let (mut cluster, group) = (sleeping(14, Settings::default()), GroupId(3));
+    let (leader, [learner, _]) = (cluster.leader(group).unwrap(), followers(&cluster, group));
+    cluster.change(leader, group, 1, vec![MemberChange::Demote(learner)]);
+    cluster.run(SECOND);
+    cluster.crash(learner);
+    cluster.run(5 * SECOND);
+    cluster.change(leader, group, 2, vec![MemberChange::Promote(learner)]);
+    cluster.run(SECOND);
+    let outcomes = &cluster.engine(leader).unwrap().machine(group).unwrap().changes;
+    assert_eq!(outcomes[&1], ChangeOutcome::Done);
+    assert!(matches!(outcomes[&2], ChangeOutcome::Refused(ChangeRefusal::Behind { .. })), "{outcomes:?}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kontiki_raft::{Configuration, Exclusion, Index, Input, MemberChange};
+use kontiki_raft::{ChangeRefusal, Configuration, Exclusion, Index, Input, MemberChange};
 
 use crate::error::EngineError;
 use crate::group::Group;
@@ -27,7 +27,10 @@ impl<S: StateMachine> Group<S> {
         id: u64,
         changes: Vec<MemberChange>,
     ) -> Result<(), EngineError> {
-        self.step(shared, Input::ChangeMembership(changes), NO_PAYLOADS)?;
+        self.change_refusal = changes.iter().find_map(|change| self.refuse_silent_learner(shared, change));
+        if self.change_refusal.is_none() {
+            self.step(shared, Input::ChangeMembership(changes), NO_PAYLOADS)?;
+        }
         if let Some(refusal) = self.change_refusal.take() {
             self.replica.machine.membership_answered(id, ChangeOutcome::Refused(refusal));
             return Ok(());
@@ -36,6 +39,14 @@ impl<S: StateMachine> Group<S> {
         self.end_change(ChangeOutcome::Done);
         self.change = Some(Change { id, at: self.node.last_index() });
         Ok(())
+    }
+
+    /// The clock of a core stands still while it sleeps, so it may not know that a learner has long been silent (§4.2.1).
+    fn refuse_silent_learner(&self, shared: &Shared, change: &MemberChange) -> Option<ChangeRefusal> {
+        let MemberChange::Promote(learner) = *change else { return None };
+        let is_silent = shared.away.contains(&learner) && self.members().is_learner(learner);
+        let peer = self.node.peers().find(|peer| is_silent && peer.id == learner)?;
+        Some(ChangeRefusal::Behind { learner, matched: peer.match_index, last: self.node.last_index() })
     }
 
     /// A configuration was applied. The present change ends with the first configuration that contains it and is not
