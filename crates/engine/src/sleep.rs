@@ -62,6 +62,8 @@ pub(crate) struct Rest {
     pub greets: Option<NodeId>,
     /// The term for which it waits in [`Elections`], and whether clients wait, too.
     pub vacant: Option<(Term, bool)>,
+    /// The term in which it last had its turn there.
+    pub campaigned: Option<Term>,
 }
 
 /// What happened to another process.

@@ -186,6 +186,24 @@ fn thousands_of_followers_return_to_a_leader_that_they_have_suspected_in_vain() 
 }
 
 #[test]
+fn followers_that_are_refused_do_not_ask_again_at_once() {
+    let mut cluster = Cluster::new(15, 5, 1_100, Settings::default());
+    cluster.segment_bytes = 4 << 20;
+    cluster.let_groups_sleep();
+    cluster.run(SECOND * 3 / 2);
+    for group in (1..=1_100).map(GroupId) {
+        cluster.bring(cluster.leader(group).unwrap(), Event::Transfer(group, Some(NodeId(1))));
+    }
+    cluster.run(SECOND / 4);
+    cluster.cut.extend([(NodeId(1), NodeId(2)), (NodeId(2), NodeId(1))]);
+    cluster.bring(NodeId(2), Event::Received(vec![Received::Suspect(NodeId(1))]));
+    let before = cluster.frames.1;
+    cluster.run(SECOND / 2);
+    let frames = cluster.frames.1 - before;
+    assert!(frames < 1_100 * 7, "{frames} messages: each group has four requests and three answers, once at most");
+}
+
+#[test]
 fn groups_of_a_member_that_ends_get_other_leaders() {
     for seed in 0..3 {
         let mut cluster = sleeping(seed, Settings::default());

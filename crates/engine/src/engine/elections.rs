@@ -37,7 +37,8 @@ impl<S: StateMachine> Engine<S> {
         if rest.vacant.replace((term, is_awaited)) == Some((term, is_awaited)) {
             return;
         }
-        let urgency = match group.knows_no_candidate() {
+        // If the others have just refused, they still hear their leader.
+        let urgency = match group.knows_no_candidate() && rest.campaigned != Some(term) {
             true if is_awaited => Urgency::First,
             true if group.cares(|id| self.shared.away.contains(&id)) => Urgency::Soon,
             true | false => Urgency::After(self.shared.now + self.shared.election_timeout() * PATIENCE),
@@ -63,6 +64,7 @@ impl<S: StateMachine> Engine<S> {
             let Some(slot) = self.groups.at(place).filter(|slot| slot.group.node().term() == term) else { continue };
             slot.rest.vacant = None;
             if slot.group.seeks_leader() {
+                slot.rest.campaigned = Some(term);
                 sleep.elections.begun(place, now + self.shared.election_timeout() / 2);
                 self.with_place(place, Group::campaign)?;
             }

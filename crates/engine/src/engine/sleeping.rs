@@ -21,6 +21,9 @@ impl<S: StateMachine> Engine<S> {
     /// The members of a group agree on this once in each term. If one does not answer, it is asked again after `patience`.
     /// `boot` identifies this run of the process, so it should be a random number.
     ///
+    /// Leave [`tell_commit_at_once`](kontiki_raft::Settings::tell_commit_at_once) on. A leader that sleeps sends no heartbeats,
+    /// so without it the followers apply a command half an election timeout late.
+    ///
     /// Only groups whose state machine agrees ([`StateMachine::may_sleep`]) and that have no read lease can sleep. The
     /// processes talk to each other in the name of the group with the number 2^64 − 1, so there must be no such group.
     pub fn let_groups_sleep(&mut self, patience: Duration, boot: u64) {
@@ -80,6 +83,7 @@ impl<S: StateMachine> Engine<S> {
         if group.node().role() != RoleKind::Leader {
             (rest.greets, rest.hand_to) = (None, None);
         }
+        rest.hand_to.take_if(|to| !group.members().is_voter(*to));
         // A member that was down from the start has never been heard, so nothing else would notice its silence.
         group.node().peers().for_each(|peer| sleep.watch(peer.id));
         // After a lost connection, a leader finds out at once what the member has.
@@ -138,6 +142,7 @@ impl<S: StateMachine> Engine<S> {
             return false;
         }
         let is_in_use = group.is_in_use();
+        rest.campaigned = None;
         self.groups.round.rest(place);
         if !is_in_use {
             self.groups.pack(&mut self.shared, place);

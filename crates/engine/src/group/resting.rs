@@ -19,7 +19,9 @@ impl<S: StateMachine> Group<S> {
         }
         match self.node.role() {
             RoleKind::Leader => self.is_relied_on(sleep, shared),
-            RoleKind::Follower | RoleKind::PreCandidate | RoleKind::Candidate => self.reliance != Reliance::None,
+            RoleKind::Follower | RoleKind::PreCandidate | RoleKind::Candidate => {
+                matches!(self.reliance, Reliance::Taken { .. })
+            }
         }
     }
 
@@ -210,7 +212,7 @@ impl<S: StateMachine> Group<S> {
                 others.for_each(|id| sleep.give_up(Reign { group, term }, id));
             }
             Reliance::Taken { term, leader } => sleep.give_up(Reign { group, term }, leader),
-            Reliance::None => {}
+            Reliance::None | Reliance::Doubted(_) => {}
         }
     }
 
@@ -228,8 +230,16 @@ impl<S: StateMachine> Group<S> {
         }
         match std::mem::take(&mut self.reliance) {
             Reliance::None => {}
-            // The others will ask for votes. The leader's process may be dead, and could not take that many reports.
-            Reliance::Taken { term, .. } if term != self.node.term() || self.may_campaign() => {}
+            Reliance::Taken { term, .. } | Reliance::Doubted(term) if term != self.node.term() => {}
+            // The leader's process is probably dead, and reports would pile up. If it is not, a request for votes tells it.
+            Reliance::Taken { term, .. } if self.may_campaign() => self.reliance = Reliance::Doubted(term),
+            Reliance::Doubted(term) => match present {
+                // The leader was heard before such a request was sent.
+                Reliance::Taken { leader, .. } => sleep.give_up(Reign { group, term }, leader),
+                Reliance::None | Reliance::Given { .. } | Reliance::Doubted(_) => {
+                    self.reliance = Reliance::Doubted(term)
+                }
+            },
             Reliance::Taken { term, leader } => sleep.give_up(Reign { group, term }, leader),
             Reliance::Given { term, .. } => {
                 self.reopen_agreement();

@@ -34,6 +34,8 @@ pub(crate) enum Reliance {
     },
     /// This replica follows, and relies on the leader of this term.
     Taken { term: Term, leader: NodeId },
+    /// This replica has stopped doing so, and the leader of this term may not know it.
+    Doubted(Term),
 }
 
 impl Reliance {

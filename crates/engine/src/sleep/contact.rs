@@ -120,7 +120,7 @@ impl Contact {
             self.acknowledged += news;
         }
         let known = self.received.saturating_sub(note.sent).min(note.given_up.len() as u64);
-        self.received = self.received.max(note.sent + note.given_up.len() as u64);
+        self.received = self.received.max(note.sent.saturating_add(note.given_up.len() as u64));
         note.given_up.drain(..known as usize);
         changes
     }

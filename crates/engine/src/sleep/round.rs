@@ -22,7 +22,7 @@ struct Flags {
 pub(crate) struct Round {
     /// For each row of the table of groups.
     flags: Vec<Flags>,
-    /// Those that stand for election. They get every tick, because only a tick ends an election whose messages were lost.
+    /// Those that stand for election. They need not wait for the others, because only a tick ends an election whose messages were lost.
     candidates: VecDeque<Place>,
     others: VecDeque<Place>,
     awake: usize,
@@ -38,8 +38,8 @@ impl Round {
         self.flags.get(place.row()).is_some_and(|flags| flags.awake)
     }
 
-    /// A group needs ticks. True if it slept.
-    pub fn wake(&mut self, place: Place, is_candidate: bool) -> bool {
+    /// A group needs ticks.
+    pub fn wake(&mut self, place: Place, is_candidate: bool) {
         if self.flags.len() <= place.row() {
             self.flags.resize(place.row() + 1, Flags::default());
         }
@@ -49,7 +49,6 @@ impl Round {
             if is_preferred { &mut self.candidates } else { &mut self.others }.push_back(place);
         }
         self.awake += usize::from(!before.awake);
-        !before.awake
     }
 
     /// A group needs no more ticks.
@@ -103,9 +102,11 @@ mod tests {
     #[test]
     fn a_group_gets_one_tick_however_often_it_wakes() {
         let (mut round, places) = (Round::default(), places(3));
-        assert!(round.wake(places[2], false) && !round.wake(places[2], false));
+        round.wake(places[2], false);
+        round.wake(places[2], false);
         round.rest(places[2]);
-        assert!(!round.is_awake(places[2]) && round.wake(places[2], false));
+        assert!(!round.is_awake(places[2]));
+        round.wake(places[2], false);
         round.wake(places[0], false);
         round.rest(places[0]);
         round.rest(places[0]);
@@ -122,19 +123,18 @@ mod tests {
         round.remove(old);
         table.remove(GroupId(1));
         let new = table.insert(GroupId(2), ());
-        assert!(round.awake() == 0 && round.wake(new, false));
-        assert_eq!(round.take_due(), [new]);
+        round.wake(new, false);
+        assert_eq!((round.awake(), round.take_due()), (1, vec![new]));
     }
 
     #[test]
     fn many_groups_take_turns_but_candidates_get_every_tick() {
         let (mut round, places) = (Round::default(), places(TICKING_MAX + 2));
-        let wake =
-            |round: &mut Round, all: &[Place]| all.iter().filter(|at| round.wake(**at, **at == places[0])).count();
-        assert_eq!(wake(&mut round, &places), places.len());
+        let wake = |round: &mut Round, all: &[Place]| all.iter().for_each(|at| round.wake(*at, *at == places[0]));
+        wake(&mut round, &places);
         let first = round.take_due();
         assert_eq!(first, places[..=TICKING_MAX]);
-        assert_eq!(wake(&mut round, &first), 0);
+        wake(&mut round, &first);
         assert_eq!(round.take_due()[..3], [places[0], places[TICKING_MAX + 1], places[1]]);
     }
 }

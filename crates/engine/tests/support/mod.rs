@@ -79,7 +79,7 @@ pub struct Cluster {
     pub mends: u64,
     /// Entries that a member's log reports as lost at its next start.
     losses: BTreeMap<NodeId, Vec<(GroupId, u64, u64)>>,
-    /// Groups sleep after this time without events.
+    /// If groups may sleep: when followers that have not agreed are asked again.
     sleep: Option<Duration>,
     /// Frames that were sent, and those of them that belong to a group.
     pub frames: (u64, u64),
@@ -207,7 +207,7 @@ impl Cluster {
         cluster
     }
 
-    /// From now on, groups in which nothing has happened for a second sleep.
+    /// From now on, groups sleep while nothing is under way in them.
     pub fn let_groups_sleep(&mut self) {
         self.sleep = Some(Duration::from_secs(1));
         for id in self.ids() {
