@@ -314,3 +314,42 @@ fn exactly_the_entries_that_a_log_can_have_are_well_formed() {
         }
     }
 }
+
+/// A follower that has received and applied a fourth entry, which its disk has not taken yet.
+fn ahead_of_its_disk() -> (Node, Ticket) {
+    let (mut node, mut effects) = (follower(3), Vec::new());
+    let runs = vec![TermRun { first: Index(4), term: Term(1) }].into();
+    let entries = Entries { prev: at(3, 1), last: Index(4), runs, configurations: Default::default() };
+    let body = Body::AppendEntries(AppendEntries { entries, leader_commit: Index(4), session: Index(0) });
+    let message = Message { term: Term(1), incarnation: None, body };
+    node.step(Input::Receive { from: NodeId(2), message }, &mut effects);
+    node.flush(&OneByteEach, &mut effects);
+    turn(&mut node, Input::Applied(Index(4)));
+    let ticket = |effect: &Effect| if let Effect::Persist(persist) = effect { Some(persist.ticket) } else { None };
+    (node, effects.iter().find_map(ticket).unwrap())
+}
+
+#[test]
+fn a_follower_is_not_quiet_before_its_entries_are_durable() {
+    let (mut node, ticket) = ahead_of_its_disk();
+    assert!(!node.is_quiet(|_| false));
+    turn(&mut node, Input::Persisted(ticket));
+    assert!(node.is_quiet(|_| false));
+}
+
+#[test]
+fn a_packed_replica_remembers_the_writes_that_it_waits_for() {
+    let (node, ticket) = ahead_of_its_disk();
+    let mut unpacked = node.pack().unpack();
+    turn(&mut unpacked, Input::Persisted(ticket));
+    assert_eq!(unpacked.durable_index(), Index(4));
+}
+
+#[test]
+fn a_leader_yields_to_a_higher_priority_three_election_timeouts_after_its_election() {
+    let mut node = leader(three().changed(&[MemberChange::SetPriority(NodeId(2), 200)]).unwrap());
+    lead_for(&mut node, 3 * TIMEOUT - 1);
+    assert_eq!(node.status().handing_over_to, None);
+    lead_for(&mut node, 1);
+    assert_eq!(node.status().handing_over_to, Some(NodeId(2)));
+}
