@@ -374,3 +374,11 @@ fn it_works_on_real_files() -> io::Result<()> {
     assert!(log.findings().is_empty());
     Ok(())
 }
+
+#[test]
+#[should_panic(expected = "the log ends at 3")]
+fn compacting_beyond_the_end_is_the_programs_fault() {
+    let (_, mut log) = fresh(small());
+    log.save(append(G1, entries(1, 3, 1, 10)));
+    log.compact(G1, position(4, 1));
+}

@@ -192,3 +192,24 @@ fn numbers_of_a_record_are_not_believed() {
     assert_eq!(last(8), [true, true, false], "a log does not end before it begins");
     assert_eq!(last(u64::MAX), [false, false, false], "nothing follows it");
 }
+
+#[test]
+fn a_row_has_at_least_one_entry_with_valid_indexes_and_room_for_the_lengths() {
+    use crate::format::record::{LENGTH_BYTES, put_entries, set_extent};
+    let two = 2 * LENGTH_BYTES as u32;
+    for (first, count, bytes, valid) in [
+        (1, 2, two, true),
+        (1, 0, two, false),
+        (0, 2, two, false),
+        (1, 2, two - 1, false),
+        (u64::MAX - 3, 2, two, true),
+        (u64::MAX - 2, 2, two, false),
+    ] {
+        let mut row = Vec::new();
+        let at = put_entries(&mut row, G1, &entry(first, 1, ""), false);
+        set_extent(&mut row, at, count, bytes);
+        let length = 32 + row.len() as u32 + bytes;
+        let header = BatchHeader { sequence: 1, length, directory: row.len() as u32, records: 1 };
+        assert_eq!(directory(&header, &sealed(&row, length, 1)).is_ok(), valid, "{count} from {first} in {bytes}");
+    }
+}

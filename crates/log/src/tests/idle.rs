@@ -98,3 +98,12 @@ fn only_entries_that_are_durable_and_whole_have_a_place() {
     let placed: Vec<u64> = (1..=8).filter(|index| log.place(G1, Index(*index)).is_some()).collect();
     assert_eq!(placed, [2, 5, 6]);
 }
+
+#[test]
+fn the_entries_of_other_groups_can_still_be_evicted_when_one_relaxes() {
+    let mut cache = group::cache::Cache::new(0);
+    cache.add(&entry(1, 1, "payload"));
+    cache.allow_eviction(group::cache::Evictable { group: G1, last: Index(1) });
+    cache.relax();
+    assert_eq!(cache.next_evictable().map(|evictable| evictable.group), Some(G1));
+}
