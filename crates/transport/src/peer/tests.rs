@@ -252,3 +252,11 @@ async fn frames_leave_on_the_connection_of_their_class() {
     assert_eq!((found.frames_sent, found.frames_dropped), (2, 2));
     assert_eq!((found.rtt_us, found.rtt_sum_us, found.rtt_counts[2]), (Some(250), 250, 1));
 }
+
+#[tokio::test]
+async fn a_read_without_a_whole_frame_wakes_nobody() {
+    let reporter = Arc::new(Reporter::new(Arc::new(|batch: Vec<Received>| assert!(!batch.is_empty()))));
+    let rig = Rig { peer: Peer::new(PEER, Vec::new(), &Options::default(), reporter), news: Arc::default() };
+    let (number, _task) = rig.accept(Class::Consensus, 1, 1).unwrap();
+    assert!(rig.peer.deliver(Class::Consensus, number, Vec::new()));
+}
