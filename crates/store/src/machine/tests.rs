@@ -526,3 +526,30 @@ fn a_deposed_leader_revokes_nothing() {
     // The next leader may have renewed the lease meanwhile.
     assert!(machine.tick(machines.now + Duration::from_secs(60), false).is_empty());
 }
+
+#[test]
+fn an_installed_snapshot_brings_its_members() {
+    let mut sender = member(1).machine;
+    sender.apply(vec![entry(1, &put("a", "b"))]).unwrap();
+    let position = LogPosition { term: Term(1), index: Index(1) };
+    let configuration = Arc::new(Configuration::of([1, 2, 4].map(NodeId)));
+    let job = sender.begin_checkpoint(position, &configuration, &|_| None).unwrap();
+    sender.finish_checkpoint(job().unwrap()).unwrap();
+    let (meta, mut source) = sender.snapshot().unwrap();
+    let mut receiver = member(2);
+    assert!(receiver.machine.receive_begin(&meta).unwrap());
+    while let Some(rows) = source.next_rows(100).unwrap() {
+        assert!(receiver.machine.receive_rows(&rows).unwrap());
+    }
+    assert!(receiver.machine.receive_end().unwrap());
+    receiver.machine.install(&meta).unwrap();
+    assert_eq!(*receiver.machine.link.configuration.borrow(), configuration);
+}
+
+#[test]
+fn an_error_of_a_lost_state_does_not_stop_the_next_one() {
+    let mut member = member(1);
+    member.machine.unreadable = Some(KvError::Open { source: Box::new(redb::Error::DatabaseAlreadyOpen) });
+    member.machine.lose_state().unwrap();
+    member.machine.apply(vec![entry(1, &put("a", "b"))]).unwrap();
+}

@@ -71,3 +71,17 @@ async fn a_new_leader_is_found_when_the_old_one_is_gone_and_is_told_once() {
     assert!(now.term > before && now.leader.is_some_and(|now| now != leader), "{now:?}");
     assert_eq!(now.is_leader, now.leader == Some(follower));
 }
+
+#[tokio::test]
+async fn a_damaged_member_shows_no_leader_until_it_hears_one_again() {
+    let mut cluster = Cluster::of(3).await;
+    let follower = cluster.follower();
+    let leadership = cluster.store(follower).leadership();
+    let life = cluster.lives.get_mut(&follower).unwrap();
+    life.cut = true;
+    life.parts.inbox.post(kontiki_engine::Event::Damaged(crate::GROUP));
+    cluster.turn().await;
+    assert_eq!(leadership.borrow().leader, None);
+    cluster.lives.get_mut(&follower).unwrap().cut = false;
+    cluster.until("it follows again", |cluster| leadership.borrow().leader == Some(cluster.leader())).await;
+}
