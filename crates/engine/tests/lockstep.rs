@@ -4,6 +4,7 @@
 mod calls;
 mod checkpoints;
 mod disks;
+mod groups;
 mod mending;
 mod proposals;
 mod scrub;
@@ -163,6 +164,21 @@ impl Rig {
         engine.add_group(start, recovered, Ledger::open(shared, Path::new("/state")))?;
         self.members.insert(id, Member { engine, disk, desk: Desk::default() });
         Ok(())
+    }
+
+    /// Adds another group to a member that is alone.
+    fn add_group(&mut self, number: u64) {
+        let Member { engine, disk, .. } = self.member(1);
+        let configuration = Arc::new(Configuration::of([NodeId(1)]));
+        let start = GroupStart {
+            group: GroupId(number),
+            configuration,
+            incarnation: None,
+            seed: number,
+            force_new_cluster: false,
+        };
+        let machine = Ledger::open(Arc::new(disk.clone()), &Path::new("/states").join(number.to_string()));
+        engine.add_group(start, None, machine).unwrap();
     }
 
     /// Ends a member's process, and returns its disk.

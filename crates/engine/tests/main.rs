@@ -2,6 +2,7 @@
 //! generic code again.
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
+mod background;
 mod checkpoints;
 mod disks;
 mod full_disks;

@@ -117,3 +117,14 @@ fn a_change_is_done_when_it_is_applied_and_the_removed_member_is_told() {
         assert_eq!(rig.engine(2).membership(GROUP).unwrap().voters.len(), 2);
     }
 }
+
+#[test]
+fn a_leader_that_has_removed_itself_reports_it_even_if_it_cannot_apply_now() {
+    let mut rig = Rig::new(3, |settings| (settings.checkpoint_bytes, settings.unsaved_bytes_max) = (1, 1));
+    rig.hold(1, &[Work::Checkpoint]);
+    rig.write(2);
+    remove(&mut rig, 7, 1);
+    rig.until(|rig| rig.ledger(1).excluded.is_some());
+    assert!(rig.applied(1) < rig.last(1));
+    assert_eq!(rig.ledger(1).changes[&7], ChangeOutcome::Done);
+}

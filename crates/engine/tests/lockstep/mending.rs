@@ -282,3 +282,16 @@ fn a_damaged_replica_asks_the_members_of_its_newest_readable_configuration() {
         assert_eq!((asked(&rig, 4).len(), asked(&rig, 5).len()), (members - 3, 0));
     }
 }
+
+#[test]
+fn a_damaged_replica_without_a_configuration_in_its_log_asks_the_members_of_its_checkpoint() {
+    let mut rig = Rig::new(4, |settings| (settings.checkpoint_quiet, settings.trailing_entries) = (ms(50), 0));
+    rig.post(1, Event::ChangeMembership { group: GROUP, id: 1, changes: vec![MemberChange::Remove(NodeId(4))] });
+    rig.pass(ms(50));
+    rig.write(1);
+    assert_eq!(rig.kept(3), 1);
+    rig.isolate(3);
+    let last = rig.last(3);
+    lose(&mut rig, 3, last, last);
+    assert_eq!([1, 2, 4].map(|to| asked(&rig, to).len()), [1, 1, 0]);
+}

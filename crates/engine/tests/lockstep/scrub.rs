@@ -68,3 +68,14 @@ fn damage_in_the_state_is_repaired_and_other_errors_stop_the_engine() {
         assert!(stopped.to_string().contains("no luck"), "{stopped}");
     }
 }
+
+#[test]
+fn the_log_keeps_its_own_pace_among_many_states() {
+    let mut rig = Rig::with_segments(1, 16 << 10, |settings| {
+        (settings.scrub_cpu_permille, settings.scrub_round) = (100, ms(20_000));
+    });
+    (2..=20).for_each(|number| rig.add_group(number));
+    rig.write(60);
+    rig.until(|rig| rig.begun(1, Work::ScrubOfLog).len() == 2);
+    assert!(rig.begun(1, Work::ScrubOfState).len() >= 2, "{:?}", parts(&rig));
+}

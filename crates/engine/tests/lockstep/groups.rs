@@ -1,0 +1,31 @@
+//! What groups that have slept for a while free, and what they must not forget.
+
+use kontiki_engine::StateMachine;
+
+use super::*;
+
+fn sleepy(change: impl FnOnce(&mut Settings)) -> Rig {
+    let mut rig = Rig::new(1, change);
+    rig.member(1).engine.let_groups_sleep(ms(100), 1);
+    rig
+}
+
+#[test]
+fn groups_that_have_slept_for_a_while_share_one_copy_of_their_members() {
+    let mut rig = sleepy(|_| ());
+    (2..=3).for_each(|number| rig.add_group(number));
+    let members = |rig: &Rig, number| Arc::as_ptr(rig.engine(1).membership(GroupId(number)).unwrap());
+    assert_ne!(members(&rig, 2), members(&rig, 3));
+    rig.until(|rig| members(rig, 2) == members(rig, 3));
+    assert!(rig.engine(1).sleeps(GroupId(2)) && rig.engine(1).sleeps(GroupId(3)));
+}
+
+#[test]
+fn a_checkpoint_counts_however_long_its_group_has_been_idle_meanwhile() {
+    let mut rig = sleepy(|settings| (settings.checkpoint_bytes, settings.trailing_entries) = (1, 0));
+    rig.hold(1, &[Work::Checkpoint]);
+    rig.write(1);
+    rig.pass(ms(5_000));
+    rig.hold(1, &[]);
+    assert_eq!((rig.ledger(1).checkpointed().position.index.0, rig.kept(1)), (rig.applied(1), 0));
+}
