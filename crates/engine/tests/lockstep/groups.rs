@@ -12,12 +12,19 @@ fn sleepy(change: impl FnOnce(&mut Settings)) -> Rig {
 
 #[test]
 fn groups_that_have_slept_for_a_while_share_one_copy_of_their_members() {
-    let mut rig = sleepy(|_| ());
-    (2..=3).for_each(|number| rig.add_group(number));
-    let members = |rig: &Rig, number| Arc::as_ptr(rig.engine(1).membership(GroupId(number)).unwrap());
-    assert_ne!(members(&rig, 2), members(&rig, 3));
-    rig.until(|rig| members(rig, 2) == members(rig, 3));
-    assert!(rig.engine(1).sleeps(GroupId(2)) && rig.engine(1).sleeps(GroupId(3)));
+    for were_used in [false, true] {
+        let mut rig = sleepy(|_| ());
+        for number in 2..=3 {
+            rig.add_group(number);
+            if were_used {
+                rig.post(1, Event::Propose { group: GroupId(number), payload: payload(1, 50) });
+            }
+        }
+        let members = |rig: &Rig, number| Arc::as_ptr(rig.engine(1).membership(GroupId(number)).unwrap());
+        assert_ne!(members(&rig, 2), members(&rig, 3));
+        rig.until(|rig| members(rig, 2) == members(rig, 3));
+        assert!(rig.engine(1).sleeps(GroupId(2)) && rig.engine(1).sleeps(GroupId(3)));
+    }
 }
 
 #[test]
