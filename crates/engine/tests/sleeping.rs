@@ -293,14 +293,17 @@ fn more_than_a_thousand_groups_take_turns_to_elect() {
 #[test]
 fn at_the_start_a_group_with_a_client_elects_before_the_others() {
     let (mut cluster, last) = (many(13), GroupId(MANY));
+    cluster.run(SECOND / 10); // elections wait for the connections
     let command = cluster.propose(NodeId(1), last);
+    cluster.run(SECOND / 100);
     for id in cluster.ids() {
         cluster.bring(id, Event::Received(cluster.ids().into_iter().map(Received::Connected).collect()));
     }
-    while !cluster.applied_commands(last).contains(&command) {
-        assert!(cluster.leader(GroupId(MANY - 1)).is_none());
-        cluster.run(SECOND / 1_000);
-    }
+    cluster.await_leader(last, SECOND / 10, |id| id == NodeId(1));
+    let led = (1..=MANY).filter(|group| cluster.leader(GroupId(*group)).is_some()).count();
+    assert!(led <= 3 * 256, "{led} groups have a leader, but it was among the first elections of its member");
+    cluster.run(SECOND / 10);
+    assert!(cluster.applied_commands(last).contains(&command));
 }
 
 #[test]
