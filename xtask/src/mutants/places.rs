@@ -172,9 +172,10 @@ impl<'ast> Visit<'ast> for Finder {
     fn visit_expr(&mut self, expression: &'ast Expr) {
         match expression {
             // What follows from a planted bug is no part of the product.
-            Expr::If(branch) if is_planted(&branch.cond) => {
+            Expr::If(branch) if needs_planted(&branch.cond) => {
                 return branch.else_branch.iter().for_each(|(_, other)| self.visit_expr(other));
             }
+            Expr::If(branch) if is_planted(&branch.cond) => return self.visit_block(&branch.then_branch),
             _ if is_planted(expression) => return,
             Expr::Binary(binary) => {
                 if let BinOp::And(_) | BinOp::Or(_) = binary.op {
@@ -248,10 +249,20 @@ fn only_for_tests(attributes: &[Attribute]) -> bool {
     })
 }
 
-/// True for `planted(…)` and `!planted(…)`, which ask whether a bug is switched on.
+/// True for conditions that only ask whether a bug is switched on, or whether it is not.
 fn is_planted(condition: &Expr) -> bool {
     match condition {
         Expr::Unary(unary) => is_planted(&unary.expr),
+        other => needs_planted(other),
+    }
+}
+
+/// True for `planted(…)` and `planted(…) && …`, which are false unless a bug is switched on.
+fn needs_planted(condition: &Expr) -> bool {
+    match condition {
+        Expr::Binary(both) if matches!(both.op, BinOp::And(_)) => {
+            needs_planted(&both.left) || needs_planted(&both.right)
+        }
         Expr::Call(call) => call.func.to_token_stream().to_string().ends_with("planted"),
         _ => false,
     }
@@ -415,6 +426,13 @@ mod tests {
         assert_eq!(texts("fn f() -> A { if planted(X) { g(); } if !planted(Y) && a {} }"), ["`a` becomes `true`"]);
         assert!(texts("fn f() -> io::Result<()> { Ok(()) }").is_empty(), "it does nothing else");
         assert!(texts("fn f() -> &'static str { match x { 1 | 2 => \"\" } }").is_empty());
+    }
+
+    #[test]
+    fn only_code_that_runs_without_planted_bugs_is_changed() {
+        assert!(texts("fn f() -> A { if planted(X) && a < b { g(); } }").is_empty());
+        assert_eq!(texts("fn f() -> A { if !planted(X) { g(); } else { h(); } }"), ["without `g()`"]);
+        assert_eq!(texts("fn f() -> A { a || b && planted(X) }"), ["`a` becomes `false`"]);
     }
 
     #[test]
