@@ -15,8 +15,8 @@ const PATIENCE: u32 = 2;
 const LOOKED_AT_MAX: usize = 4_000;
 
 impl<S: StateMachine> Engine<S> {
-    /// If there are many groups, a core that has just started has nothing to do until a message arrives or its election is due, so it
-    /// sleeps. Returns true if it does.
+    /// If there are many groups, a core that has just started has nothing to do until a message arrives or its
+    /// election is due, so it sleeps. Returns true if it does.
     pub(super) fn sleeps_until_election(&mut self, place: Place) -> bool {
         if self.sleep.is_none() || self.groups.len() <= FEW_GROUPS {
             return false;

@@ -85,9 +85,9 @@ impl<S: StateMachine> Group<S> {
         matches!(self.node.role(), RoleKind::PreCandidate | RoleKind::Candidate)
     }
 
-    /// True if this replica is a candidate, or has won and has not committed its first entries.
+    /// True if this replica is a candidate, or has won and has only its own work to finish before it sleeps.
     pub fn is_taking_office(&self) -> bool {
-        let is_new = self.node.role() == RoleKind::Leader && !self.in_use;
+        let is_new = self.node.role() == RoleKind::Leader && !self.in_use && self.replica.machine.may_sleep();
         self.is_candidate() || is_new && !matches!(self.agreement, Agreement::Reached)
     }
 
