@@ -77,6 +77,7 @@ pub use apply::recorder::{ANSWER_BYTES_MAX, PREVIOUS_BYTES_MAX};
 pub use damage::{BlockDamage, DamageKind};
 pub use error::{Failure, KvError, OperationError};
 pub use file::checkpoint::{Checkpoint, CheckpointDone, Retired};
+pub use file::sealed::seal_blocks;
 pub use file::value_log::{KeptSegments, LogPart, ValueLog};
 pub use kv::{Batch, Kv, Options};
 pub use read::events::EventPage;

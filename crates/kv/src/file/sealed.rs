@@ -38,6 +38,7 @@ use write_buffer::WriteBuffer;
 
 pub(crate) use copies::FORMAT;
 pub(crate) use handle::Handle;
+pub use handle::seal as seal_blocks;
 
 /// The state file as redb's storage.
 pub(crate) struct Sealed {
