@@ -1,0 +1,75 @@
+//! The rules of all requests.
+
+mod acquire;
+mod finish;
+mod garbage;
+mod prewrite;
+mod read;
+mod status;
+
+pub use garbage::find_garbage;
+pub use read::read;
+
+use crate::batch::{Batch, Stop};
+use crate::reply::Reply;
+use crate::request::{Bounds, Write};
+use crate::snapshot::{Change, Fault, Snapshot};
+use crate::versions::Entry;
+
+/// The result of a write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outcome {
+    /// The reply, which may be sent once the changes are durable.
+    pub reply: Reply,
+    /// The changes, at most one for each row. They must take effect all at once.
+    pub changes: Vec<Change>,
+}
+
+/// Decides what a request changes, and what its reply is.
+///
+/// No other write may use its [keys](Write::keys) from the moment of the snapshot until the changes are applied.
+///
+/// # Errors
+/// If rows cannot be read or are damaged. A request that breaks a rule is not an error: its reply is
+/// [`Reply::Refused`].
+pub fn write(rows: &dyn Snapshot, write: &Write, bounds: Bounds) -> Result<Outcome, Fault> {
+    let mut batch = Batch::default();
+    match decide(rows, &mut batch, write, bounds) {
+        Ok(reply) => Ok(Outcome { reply, changes: batch.into_changes() }),
+        Err(Stop::Refused(errors)) => Ok(Outcome { reply: Reply::Refused(errors), changes: Vec::new() }),
+        Err(Stop::Fault(fault)) => Err(fault),
+    }
+}
+
+fn decide(rows: &dyn Snapshot, batch: &mut Batch, write: &Write, bounds: Bounds) -> Result<Reply, Stop> {
+    let entry = |key| Entry::new(rows, key);
+    let done = match write {
+        Write::Prewrite(request) => return prewrite::prewrite(rows, batch, request, bounds),
+        Write::Acquire(request) => return acquire::acquire(rows, batch, request, bounds.safe_point),
+        Write::Heartbeat { primary, start, ttl } => return status::heartbeat(batch, &entry(primary), *start, *ttl),
+        Write::CheckStatus(request) => {
+            return status::check(batch, &entry(&request.primary), request).map(Reply::Status);
+        }
+        Write::CheckSecondaries { keys, start } => {
+            return Ok(Reply::Secondaries(status::check_secondaries(rows, batch, keys, *start)?));
+        }
+        Write::Commit { keys, start, commit } => {
+            keys.iter().try_for_each(|key| finish::commit(batch, &entry(key), *start, *commit, bounds.safe_point))
+        }
+        Write::Rollback { keys, start } => {
+            keys.iter().try_for_each(|key| finish::roll_back(batch, &entry(key), *start))
+        }
+        Write::Cleanup { key, start, now } => finish::clean_up(batch, &entry(key), *start, *now),
+        Write::Release { keys, start, for_update } => {
+            keys.iter().try_for_each(|key| acquire::release(batch, &entry(key), *start, *for_update))
+        }
+        Write::Resolve { keys, fates } => {
+            let fates = fates.iter().copied().collect();
+            keys.iter().try_for_each(|key| finish::resolve(batch, &entry(key), &fates))
+        }
+        Write::CollectGarbage { keys } => {
+            keys.iter().try_for_each(|key| Ok(garbage::collect(batch, &entry(key), bounds.safe_point)?))
+        }
+    };
+    done.map(|()| Reply::Done)
+}

@@ -1,0 +1,9 @@
+//! The rules, seen through the crate's three functions.
+#![allow(clippy::unwrap_used)]
+
+mod commits;
+mod format;
+mod locks;
+mod model;
+mod range;
+mod reads;
