@@ -309,6 +309,24 @@ pub trait StateMachine: Send + 'static {
         Vec::new()
     }
 
+    /// True if this state machine came in a [`NewGroup`], and can get its first state back after a crash without a
+    /// checkpoint, for example from the log of the group from which it was split off. It then starts without one, and must
+    /// report [`FIRST_STATE`](crate::FIRST_STATE) as [checkpointed](StateMachine::checkpointed).
+    fn recovers_first_state(&self) -> bool {
+        false
+    }
+
+    /// Whether this replica of a [`NewGroup`] starts the first election. If it has no opinion, the members take equal
+    /// shares of the groups.
+    fn starts_first_election(&self) -> Option<bool> {
+        None
+    }
+
+    /// False while the replica must not be [removed](crate::Orders::remove), because the state machine still needs its log.
+    fn may_be_removed(&self) -> bool {
+        true
+    }
+
     /// This state machine came in a [`NewGroup`]. Now its replica is durable and runs, or it is dropped.
     fn created(&mut self, _result: Result<(), NotCreated>) {}
 

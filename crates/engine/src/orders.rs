@@ -2,7 +2,9 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use kontiki_raft::{Configuration, GroupId, Incarnation, Index, LogPosition, Term};
+use kontiki_raft::{Configuration, GroupId, Incarnation, Index, LogPosition, NodeId, Term};
+
+use crate::error::MachineError;
 
 /// Position of the first checkpoint of a group that was created while its engine ran. No log has this entry, so a member
 /// that lacks the first state receives it as a snapshot.
@@ -41,7 +43,11 @@ pub enum NotCreated {
 
 pub(crate) enum Order<S> {
     Create(NewGroup<S>),
-    Remove(GroupId),
+    CreateAgain(NewGroup<S>),
+    /// The replica stays if its log has a configuration after this index.
+    Remove(GroupId, Index),
+    HandOver(GroupId, NodeId),
+    Run(Box<dyn FnOnce() -> Result<(), MachineError> + Send>),
 }
 
 /// Creates and removes replicas of a running engine. Made by [`Engine::orders`](crate::Engine::orders).
@@ -61,14 +67,43 @@ impl<S> Orders<S> {
         self.lock().push(Order::Create(new));
     }
 
-    /// Removes a replica for good, if it exists. When that is durable, its state machine receives
+    /// Like [`Orders::create`], but also for a group that was removed from this member. The replica has forgotten its votes
+    /// and entries, so it must be a new member to the others: it must be empty, and have an incarnation that this member
+    /// has never had in this group. The caller must use the same one after every restart.
+    ///
+    /// # Panics
+    /// If the replica has members, or no incarnation.
+    pub fn create_again(&self, new: NewGroup<S>) {
+        assert!(new.configuration.voters.is_empty() && new.incarnation.is_some(), "it must return as a new member");
+        self.lock().push(Order::CreateAgain(new));
+    }
+
+    /// Removes a replica, if it exists. When that is durable, its state machine receives
     /// [`StateMachine::removed`](crate::StateMachine::removed). The other members see a member that is down, so remove it
     /// from the membership first, unless the whole group ends.
     ///
     /// A voter first applies what it has in its log, and waits until a quorum has the groups that were split off from it,
     /// but not longer than five election timeouts.
     pub fn remove(&self, group: GroupId) {
-        self.lock().push(Order::Remove(group));
+        self.remove_unless_changed(group, Index(u64::MAX));
+    }
+
+    /// Like [`Orders::remove`], for a caller that knows that the configuration at `since` does not contain this member. If the
+    /// replica has a later one by which it may have been added again, it stays.
+    pub fn remove_unless_changed(&self, group: GroupId, since: Index) {
+        self.lock().push(Order::Remove(group, since));
+    }
+
+    /// Hands over the leadership of a group, but only if the other member keeps up with the log. So unlike
+    /// [`Event::Transfer`](crate::Event::Transfer), this never makes proposals wait for a member that is far behind.
+    pub fn hand_over(&self, group: GroupId, to: NodeId) {
+        self.lock().push(Order::HandOver(group, to));
+    }
+
+    /// Runs a job on the thread that writes checkpoints, in order with them. This is for work of state machines that share
+    /// their storage. An error stops the engine.
+    pub fn run(&self, job: impl FnOnce() -> Result<(), MachineError> + Send + 'static) {
+        self.lock().push(Order::Run(Box::new(job)));
     }
 
     pub(crate) fn take(&self) -> Vec<Order<S>> {

@@ -69,6 +69,7 @@ impl<S: StateMachine> Engine<S> {
                 self.with(group, |group, shared| group.change_membership(shared, id, changes))?;
             }
             Event::LogWritten(done) => self.log_written(done?)?,
+            Event::PartWritten(PROCESS, done) if self.machine(PROCESS).is_none() => done.check()?,
             Event::PartWritten(group, done) => self.part_written(group, done)?,
             Event::LogReserved(done) => self.shared.log.finish_reserve(done),
             Event::CheckpointDone(group, done) if self.is_arriving(group) => self.first_state_saved(group, done?)?,

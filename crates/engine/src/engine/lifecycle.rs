@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use kontiki_log::Write;
-use kontiki_raft::{Body, GroupId, HardState, LogPosition, Message, Node, NodeId, Term, Ticket};
+use kontiki_raft::{Body, GroupId, HardState, Index, Input, LogPosition, Message, Node, NodeId, Term, Ticket};
 
 use crate::engine::Engine;
 use crate::error::{EngineError, MachineError};
@@ -17,6 +17,7 @@ use crate::machine::{CheckpointJob, StateMachine};
 use crate::orders::{FIRST_STATE, NewGroup, NotCreated, Order, Orders};
 use crate::replica::{Origin, Replica};
 use crate::sleep::PROCESS;
+use crate::transfer::PartJob;
 
 /// The term of a removed replica.
 const TOMBSTONE: Term = Term(u64::MAX);
@@ -86,7 +87,14 @@ impl<S: StateMachine> Engine<S> {
         for order in orders {
             match order {
                 Order::Create(new) => self.create(new, None)?,
-                Order::Remove(group) => self.remove(group)?,
+                Order::CreateAgain(new) if self.may_return(new.group) => self.begin_arrival(new)?,
+                Order::CreateAgain(new) => self.create(new, None)?,
+                Order::Remove(group, since) => self.remove(group, since)?,
+                Order::HandOver(group, to) => self.with(group, |group, shared| {
+                    let is_ready = group.keeps_up(to) && !group.node().hands_over() && !shared.away.contains(&to);
+                    if is_ready { group.input(shared, Input::TransferLeadership(Some(to))) } else { Ok(()) }
+                })?,
+                Order::Run(job) => self.shared.parts.push((PROCESS, PartJob::alone(job))),
             }
         }
         Ok(())
@@ -112,10 +120,10 @@ impl<S: StateMachine> Engine<S> {
     }
 
     /// Begins to create a replica.
-    pub(super) fn create(&mut self, new: NewGroup<S>, parent: Option<GroupId>) -> Result<(), EngineError> {
-        let NewGroup { group, configuration, incarnation, seed, mut machine } = new;
+    pub(super) fn create(&mut self, mut new: NewGroup<S>, parent: Option<GroupId>) -> Result<(), EngineError> {
+        let group = new.group;
         if let Some(parent) = parent
-            && !configuration.voters.is_empty()
+            && !new.configuration.voters.is_empty()
             && !self.was_removed(group)
             && !self.lifecycle.parents.contains_key(&group)
             && let Some(replica) = self.replica_mut(parent)
@@ -126,13 +134,25 @@ impl<S: StateMachine> Engine<S> {
         }
         if let Some(why) = self.why_not_create(group) {
             self.release_parent_if_safe(group);
-            machine.created(Err(why));
+            new.machine.created(Err(why));
             return Ok(());
         }
+        self.begin_arrival(new)
+    }
+
+    /// True if the group was removed, and that has ended.
+    fn may_return(&self, group: GroupId) -> bool {
+        self.was_removed(group) && !self.lifecycle.leaving.contains_key(&group)
+    }
+
+    fn begin_arrival(&mut self, new: NewGroup<S>) -> Result<(), EngineError> {
+        let NewGroup { group, configuration, incarnation, seed, machine } = new;
         let configuration = self.shared.configurations.share(&configuration);
         let mut replica = Replica::new(group, Origin { configuration, incarnation, seed }, machine);
         if replica.origin.configuration.voters.is_empty() {
             self.record(group, FIRST_STATE.term, LogPosition::START);
+        } else if replica.machine.recovers_first_state() {
+            self.record(group, FIRST_STATE.term, FIRST_STATE);
         } else {
             let job = replica.machine.begin_checkpoint(FIRST_STATE, &replica.origin.configuration, &|_| None);
             let reason = "the state machine of a new group returns no checkpoint";
@@ -160,7 +180,9 @@ impl<S: StateMachine> Engine<S> {
 
     /// The first checkpoint of a new replica is durable.
     pub(super) fn first_state_saved(&mut self, group: GroupId, done: S::CheckpointDone) -> Result<(), EngineError> {
-        if let Some(arriving) = self.lifecycle.arriving.get_mut(&group) {
+        // An empty replica saves nothing. The checkpoint is then one of the replica that was here before.
+        let saves = |arriving: &&mut Replica<S>| !arriving.origin.configuration.voters.is_empty();
+        if let Some(arriving) = self.lifecycle.arriving.get_mut(&group).filter(saves) {
             arriving.machine.finish_checkpoint(done)?;
             self.record(group, FIRST_STATE.term, FIRST_STATE);
         }
@@ -191,12 +213,15 @@ impl<S: StateMachine> Engine<S> {
     /// A new replica is durable, and takes part in its group. One member starts an election at once.
     fn arrive(&mut self, mut replica: Replica<S>) -> Result<(), EngineError> {
         let id = replica.id;
+        let chosen = replica.machine.starts_first_election();
         replica.machine.created(Ok(()));
         self.start_core(replica)?; // it has no entries that could be damaged
         let early = self.lifecycle.early.remove(&id);
         self.with(id, |group, shared| match early {
             Some((from, request)) => group.receive(shared, from, request, &[]),
-            None if group.seeks_leader() && group.cares(|id| shared.away.contains(&id)) => group.campaign(shared),
+            None if group.seeks_leader() && chosen.unwrap_or_else(|| group.cares(|id| shared.away.contains(&id))) => {
+                group.campaign(shared)
+            }
             None => Ok(()),
         })
     }
@@ -241,12 +266,21 @@ impl<S: StateMachine> Engine<S> {
         is_writing || now < *self.lifecycle.postponed.entry(id).or_insert(now + patience)
     }
 
-    fn remove(&mut self, id: GroupId) -> Result<(), EngineError> {
+    fn remove(&mut self, id: GroupId, since: Index) -> Result<(), EngineError> {
+        let may_be_member = |node: &Node| {
+            let changed = node.configuration_index();
+            changed > since && (changed > node.commit_index() || node.configuration().is_member(node.id()))
+        };
+        if self.groups.node(id).is_some_and(may_be_member) {
+            self.lifecycle.postponed.remove(&id);
+            return Ok(());
+        }
         for child in self.machine_mut(id).map(StateMachine::split_off).unwrap_or_default() {
             self.create(child, Some(id))?;
         }
-        if self.is_arriving(id) || self.awaits_split(id) {
-            self.orders().remove(id); // a later turn
+        let is_needed = self.machine(id).is_some_and(|machine| !machine.may_be_removed());
+        if self.is_arriving(id) || self.awaits_split(id) || is_needed {
+            self.orders().remove_unless_changed(id, since); // a later turn
             return Ok(());
         }
         self.lifecycle.postponed.remove(&id);

@@ -86,7 +86,19 @@ pub struct PartDone {
     pub(super) result: Result<bool, MachineError>,
 }
 
+impl PartDone {
+    /// The error of a job that belongs to no transfer.
+    pub(crate) fn check(self) -> Result<(), MachineError> {
+        self.result.map(|_| ())
+    }
+}
+
 impl PartJob {
+    /// A job that belongs to no transfer, but runs on the same thread.
+    pub(crate) fn alone(job: impl FnOnce() -> Result<(), MachineError> + Send + 'static) -> PartJob {
+        PartJob { token: Arc::default(), last: true, job: Box::new(move || job().map(|()| true)) }
+    }
+
     /// Writes the part.
     #[must_use]
     pub fn run(self) -> PartDone {
