@@ -1,5 +1,6 @@
 //! Writes `crates/api/src/generated` from `crates/api/proto`: messages (prost), services and client stubs (tonic) and the
-//! JSON mapping (pbjson). The result is checked in, so that a build of the product needs neither generators nor `protoc`.
+//! JSON mapping (pbjson). For `crates/tikv-api` it writes only messages. The result is checked in, so that a build of the
+//! product needs neither generators nor `protoc`.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -20,15 +21,35 @@ const PACKAGES: [(&str, &str); 6] = [
     ("grpc.health.v1", "grpc_health_v1"),
 ];
 
+/// The packages of TiKV and PD. Each becomes a file of the same name.
+const TIKV_PACKAGES: [&str; 7] = ["deadlock", "errorpb", "keyspacepb", "kvrpcpb", "metapb", "pdpb", "tikvpb"];
+
+/// File name → formatted text.
+type Files = BTreeMap<String, String>;
+
+/// Makes the files of a crate from its descriptors. The first path is the crate, the second an empty folder.
+type Generator = fn(&FileDescriptorSet, &Path, &Path) -> Result<Files, String>;
+
+/// The crates with generated files.
+const CRATES: [(&str, Generator); 2] = [("crates/api", etcd_files), ("crates/tikv-api", tikv_files)];
+
 /// The generators see a plural acronym (`peerURLs`) as three words. Repaired in the Rust names only: on the wire and in
 /// JSON the names stay as they are.
 const NAME_REPAIRS: [(&str, &str); 2] = [("peer_ur_ls", "peer_urls"), ("client_ur_ls", "client_urls")];
 
-/// Writes the generated files.
-pub fn write(api: &Path) -> Result<(), String> {
+/// Writes the generated files of all crates, or with `only_check` compares them.
+pub fn run(workspace: &Path, only_check: bool) -> Result<(), String> {
+    CRATES.into_iter().try_for_each(|(name, generator)| {
+        let api = workspace.join(name);
+        let files = generate(&api, generator)?;
+        if only_check { check(&api, &files) } else { write(&api, &files) }
+    })
+}
+
+fn write(api: &Path, files: &Files) -> Result<(), String> {
     let folder = api.join("src/generated");
     fs::create_dir_all(&folder).map_err(|error| cannot("create", &folder, &error))?;
-    for (name, text) in generate(api)? {
+    for (name, text) in files {
         let path = folder.join(name);
         fs::write(&path, text).map_err(|error| cannot("write", &path, &error))?;
     }
@@ -36,11 +57,10 @@ pub fn write(api: &Path) -> Result<(), String> {
 }
 
 /// Fails when the files on disk are not those that `write` would leave.
-pub fn check(api: &Path) -> Result<(), String> {
+fn check(api: &Path, expected: &Files) -> Result<(), String> {
     let folder = api.join("src/generated");
-    let expected = generate(api)?;
     let mut stale: Vec<String> = Vec::new();
-    for (name, text) in &expected {
+    for (name, text) in expected {
         if fs::read_to_string(folder.join(name)).ok().as_ref() != Some(text) {
             stale.push(format!("{name} differs"));
         }
@@ -61,26 +81,51 @@ pub fn check(api: &Path) -> Result<(), String> {
     ))
 }
 
-/// File name → formatted text, without touching the source tree.
-fn generate(api: &Path) -> Result<BTreeMap<String, String>, String> {
+/// Makes the files of a crate without touching the source tree.
+fn generate(api: &Path, generator: Generator) -> Result<Files, String> {
     let descriptors = compile(&api.join("proto"))?;
     let scratch = std::env::temp_dir().join(format!("kontiki-codegen-{}", std::process::id()));
     fs::create_dir_all(&scratch).map_err(|error| cannot("create", &scratch, &error))?;
-    let outcome = services(&descriptors, &scratch).and_then(|()| mapping(&descriptors, &scratch)).and_then(|()| {
-        let mut files = BTreeMap::new();
-        for (package, file) in PACKAGES {
-            for (suffix, kind) in [("", "Messages and services"), (".serde", "JSON mapping")] {
-                let raw = scratch.join(format!("{package}{suffix}.rs"));
-                let text = fs::read_to_string(&raw).map_err(|error| cannot("read", &raw, &error))?;
-                let head = format!("// {kind} of `{package}`, written by `cargo xtask codegen`. Do not edit.\n");
-                files.insert(format!("{file}{suffix}.rs"), format(&(head + &repair(&text)), api)?);
-            }
-        }
-        Ok(files)
-    });
+    let outcome = generator(&descriptors, api, &scratch);
     // A folder left behind in the temporary directory harms nobody; the outcome above is what counts.
     drop(fs::remove_dir_all(&scratch));
     outcome
+}
+
+fn etcd_files(descriptors: &FileDescriptorSet, api: &Path, scratch: &Path) -> Result<Files, String> {
+    services(descriptors, scratch)?;
+    mapping(descriptors, scratch)?;
+    let mut files = Files::new();
+    for (package, file) in PACKAGES {
+        for (suffix, kind) in [("", "Messages and services"), (".serde", "JSON mapping")] {
+            let text = finish(&scratch.join(format!("{package}{suffix}.rs")), kind, package, api)?;
+            files.insert(format!("{file}{suffix}.rs"), text);
+        }
+    }
+    Ok(files)
+}
+
+fn tikv_files(descriptors: &FileDescriptorSet, api: &Path, scratch: &Path) -> Result<Files, String> {
+    tonic_prost_build::configure()
+        .emit_rerun_if_changed(false)
+        .bytes(".")
+        .btree_map(".")
+        .boxed(".kvrpcpb.KvPair.error") // It is rare, and ten times as large as the rest of a pair.
+        .out_dir(scratch)
+        .compile_fds(descriptors.clone())
+        .map_err(|error| format!("cannot write the messages: {error}"))?;
+    let file = |package| {
+        let name = format!("{package}.rs");
+        finish(&scratch.join(&name), "Messages", package, api).map(|text| (name, text))
+    };
+    TIKV_PACKAGES.into_iter().map(file).collect()
+}
+
+/// The text that a generator has written, as it is checked in.
+fn finish(raw: &Path, kind: &str, package: &str, api: &Path) -> Result<String, String> {
+    let text = fs::read_to_string(raw).map_err(|error| cannot("read", raw, &error))?;
+    let head = format!("// {kind} of `{package}`, written by `cargo xtask codegen`. Do not edit.\n");
+    format(&(head + &repair(&text)), api)
 }
 
 /// Parses every .proto file below `root`.

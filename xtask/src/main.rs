@@ -15,7 +15,7 @@ mod mutants;
 const USAGE: &str = "usage: cargo xtask <task>
 
 tasks:
-  codegen [--check]   write crates/api/src/generated from crates/api/proto; --check only compares
+  codegen [--check]   write src/generated of crates/api and crates/tikv-api from their .proto files; --check only compares
   compatibility [--check]
                       write docs/compatibility.md from the code's tables and crates/kontiki/src/compatibility/;
                       --check only compares
@@ -64,8 +64,7 @@ fn faults(_: &[&str]) -> ExitCode {
 
 #[cfg(feature = "codegen")]
 fn codegen(check: bool) -> Result<(), String> {
-    let api = workspace().join("crates/api");
-    if check { codegen::check(&api) } else { codegen::write(&api) }
+    codegen::run(&workspace(), check)
 }
 
 #[cfg(not(feature = "codegen"))]
