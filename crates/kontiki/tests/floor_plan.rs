@@ -13,8 +13,10 @@ const FLOORS: &[(&str, u8)] = &[
     ("playground", 5),
     ("embed", 5),
     ("server", 4),
+    ("tikv", 4),
     ("sim", 4),
     ("store", 3),
+    ("shards", 3),
     ("engine", 2),
     ("log", 1),
     ("transport", 1),
@@ -24,6 +26,8 @@ const FLOORS: &[(&str, u8)] = &[
     ("lincheck", 0),
     ("tls", 0),
     ("api", 0),
+    ("txn", 0),
+    ("tikv-api", 0),
     ("pages", 0),
 ];
 

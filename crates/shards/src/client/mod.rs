@@ -1,0 +1,21 @@
+//! The interface for Rust programs: finds the range of a key, repeats what is safe to repeat, and runs transactions.
+//!
+//! It starts no tasks and takes time only from its clock, so it also runs in the simulator.
+
+mod backoff;
+mod batches;
+mod cache;
+mod commit;
+mod cursor;
+mod error;
+mod heartbeat;
+mod raw;
+mod reads;
+mod resolve;
+mod router;
+mod transaction;
+
+pub use error::TxnError;
+pub use raw::RawClient;
+pub use router::Client;
+pub use transaction::{Transaction, TxnOptions};

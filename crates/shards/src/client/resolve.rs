@@ -1,0 +1,225 @@
+//! Finishes the transactions of other clients, whose locks are in the way.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kontiki_txn::{CheckStatus, KeyError, Kind, LockInfo, Read, Reply, Secondaries, Status, Timestamp, Write};
+
+use super::cursor::Cursor;
+use super::error::{TxnError, refusal, reply_of, unexpected};
+use super::router::{Client, Delivery};
+use crate::api::{Error, Operation, Placement, Request, Response, Span};
+
+/// What the owner of some locks does.
+enum Verdict {
+    /// It has committed at this timestamp, or it never will.
+    Ended(Option<Timestamp>),
+    /// It lives. True if it will commit after the reader.
+    Lives(bool),
+}
+
+/// What remains after an attempt to resolve locks.
+#[derive(Default)]
+pub(super) struct Remains {
+    /// Living transactions that will commit after the reader.
+    pub passable: Vec<Timestamp>,
+    /// A lock of the youngest other living transaction.
+    pub blocking: Option<LockInfo>,
+}
+
+impl Client {
+    /// The first `limit` locks in a span of transactional keys.
+    ///
+    /// # Errors
+    /// If a range cannot be reached.
+    pub async fn locks(&self, span: Span, limit: u32) -> Result<Vec<LockInfo>, Error> {
+        let (mut cursor, mut locks) = (Cursor::new(span, true), Vec::new());
+        while locks.len() < limit as usize
+            && let Some(page) = self.next_locks(&mut cursor, Timestamp::MAX, limit as usize - locks.len()).await?
+        {
+            locks.extend(page);
+        }
+        Ok(locks)
+    }
+
+    /// Finishes the transactions of these locks if they are decided or have expired, and with `force` also if they live.
+    /// Returns true if all these locks are gone. A transaction that has committed is never rolled back.
+    ///
+    /// # Errors
+    /// If a range cannot be reached.
+    pub async fn resolve(&self, locks: &[LockInfo], force: bool) -> Result<bool, TxnError> {
+        Ok(self.resolve_for(Timestamp::ZERO, locks, force).await?.blocking.is_none())
+    }
+
+    /// Ends all transactions that began before this timestamp, and then lets the stores remove the versions that were
+    /// replaced before it. Returns the safe point, which may have been later already.
+    ///
+    /// # Errors
+    /// If the timestamp is in the future, or a range cannot be reached.
+    pub async fn collect_garbage(&self, safe_point: Timestamp) -> Result<Timestamp, TxnError> {
+        let now = self.timestamp().await?;
+        if safe_point > now {
+            let reason = format!("the safe point {safe_point} is in the future: the present timestamp is {now}");
+            return Err(Error::Invalid(reason).into());
+        }
+        // A lock that remained could lose the version of its primary key, which shows that it has committed.
+        let (mut cursor, until) = (Cursor::new(Span::default(), true), Timestamp(safe_point.0.saturating_sub(1)));
+        while let Some(locks) = self.next_locks(&mut cursor, until, usize::MAX).await? {
+            if let Some(lock) = self.resolve_for(Timestamp::ZERO, &locks, true).await?.blocking {
+                return Err(KeyError::Locked(lock).into());
+            }
+        }
+        match self.call(Request::Placement(Placement::RaiseSafePoint(safe_point))).await? {
+            Response::Timestamp(safe_point) => Ok(safe_point),
+            _ => Err(unexpected().into()),
+        }
+    }
+
+    async fn next_locks(
+        &self,
+        cursor: &mut Cursor,
+        until: Timestamp,
+        wanted: usize,
+    ) -> Result<Option<Vec<LockInfo>>, Error> {
+        let Some(position) = cursor.position() else { return Ok(None) };
+        let (Span { start, end }, limit) = (cursor.rest.clone(), Cursor::page(wanted));
+        let read = Operation::Read(Read::Locks { start, end, until, limit });
+        let (range, response) = self.send(&position, &mut Delivery::default(), &|_, _| read.clone()).await?;
+        let Reply::Locks(locks) = reply_of(response)? else { return Err(unexpected()) };
+        cursor.advance(&range, locks.last().map(|lock| &lock.key), locks.len() >= limit as usize);
+        Ok(Some(locks))
+    }
+
+    /// Resolves locks for a reader at this timestamp, or for a writer if it is zero.
+    pub(super) async fn resolve_for(
+        &self,
+        reader: Timestamp,
+        locks: &[LockInfo],
+        force: bool,
+    ) -> Result<Remains, TxnError> {
+        // A pessimistic lock can name a key that is no longer the primary one, so what is found there says nothing about
+        // the prewritten locks.
+        let mut groups: BTreeMap<(Timestamp, &Bytes, bool), (&LockInfo, Vec<Bytes>)> = BTreeMap::new();
+        for lock in locks {
+            let group = (lock.start, &lock.primary, lock.kind == Kind::Pessimistic);
+            groups.entry(group).or_insert((lock, Vec::new())).1.push(lock.key.clone());
+        }
+        let now = if force || locks.is_empty() { Timestamp::MAX } else { self.timestamp().await? };
+        let mut remains = Remains::default();
+        for ((start, _, pessimistic), (lock, mut keys)) in groups {
+            keys.sort();
+            keys.dedup();
+            match self.judge(lock, reader, now).await? {
+                Verdict::Lives(true) => remains.passable.push(start),
+                Verdict::Lives(false) => remains.blocking = Some(lock.clone()),
+                Verdict::Ended(_) if pessimistic => self.release(&keys, start).await?,
+                Verdict::Ended(commit) => self.apply_fate(&keys, start, commit).await?,
+            }
+        }
+        Ok(remains)
+    }
+
+    pub(super) async fn release(&self, keys: &[Bytes], start: Timestamp) -> Result<(), TxnError> {
+        self.finish_all(keys, &|keys| Write::Release { keys, start, for_update: Timestamp::MAX }).await
+    }
+
+    pub(super) async fn apply_fate(
+        &self,
+        keys: &[Bytes],
+        start: Timestamp,
+        commit: Option<Timestamp>,
+    ) -> Result<(), TxnError> {
+        self.finish_all(keys, &|keys| Write::Resolve { keys, fates: vec![(start, commit)] }).await
+    }
+
+    /// Asks the primary key about the owner of a lock.
+    async fn judge(&self, lock: &LockInfo, reader: Timestamp, now: Timestamp) -> Result<Verdict, TxnError> {
+        let (start, pessimistic) = (lock.start, lock.kind == Kind::Pessimistic);
+        let mut check = CheckStatus {
+            primary: lock.primary.clone(),
+            start,
+            reader,
+            now,
+            // The prewrite of the primary key may still be on its way.
+            rollback_if_missing: start.has_expired(lock.ttl, now),
+            force_two_phases: false,
+            // Without a rollback, a transaction that was ended by force could still commit.
+            met_pessimistic: pessimistic && now != Timestamp::MAX,
+            verify_primary: true,
+        };
+        loop {
+            let status = match self.write_at(&lock.primary, Write::CheckStatus(check.clone())).await? {
+                Reply::Status(status) => status,
+                Reply::Refused(errors) => {
+                    return match errors.first() {
+                        Some(KeyError::NotFound { .. }) => Ok(Verdict::Lives(false)),
+                        Some(KeyError::NotPrimary(_)) if pessimistic => Ok(Verdict::Ended(None)),
+                        _ => Err(refusal(Reply::Refused(errors))),
+                    };
+                }
+                other => return Err(refusal(other)),
+            };
+            let (primary, pushed) = match status {
+                Status::Locked { lock, pushed } => (lock, pushed),
+                Status::Committed(commit) => return Ok(Verdict::Ended(Some(commit))),
+                Status::RolledBack
+                | Status::Expired
+                | Status::ExpiredPessimistic
+                | Status::Missing
+                | Status::MissingPessimistic => return Ok(Verdict::Ended(None)),
+            };
+            if primary.secondaries.is_none() || check.force_two_phases || !start.has_expired(primary.ttl, now) {
+                return Ok(Verdict::Lives(pushed));
+            }
+            match self.finish_asynchronous(primary).await? {
+                Some(verdict) => return Ok(verdict),
+                None => check.force_two_phases = true,
+            }
+        }
+    }
+
+    /// Finishes an asynchronous commit, which has happened exactly if all its keys were locked. Returns `None` if a range
+    /// has made it one with two phases.
+    async fn finish_asynchronous(&self, primary: LockInfo) -> Result<Option<Verdict>, TxnError> {
+        let (start, mut keys) = (primary.start, primary.secondaries.unwrap_or_default());
+        keys.sort();
+        let commit = match self.check_keys(&keys, start).await? {
+            Secondaries::Committed(commit) => Some(commit),
+            Secondaries::RolledBack => None,
+            Secondaries::Locked(locks) if locks.iter().any(|lock| lock.secondaries.is_none()) => return Ok(None),
+            Secondaries::Locked(locks) => locks.iter().map(|lock| lock.min_commit).chain([primary.min_commit]).max(),
+        };
+        keys.insert(keys.partition_point(|key| *key < primary.key), primary.key);
+        self.apply_fate(&keys, start, commit).await?;
+        Ok(Some(Verdict::Ended(commit)))
+    }
+
+    /// Finds out whether a transaction has prewritten all these keys. If not, it never will.
+    pub(super) async fn check_keys(&self, keys: &[Bytes], start: Timestamp) -> Result<Secondaries, TxnError> {
+        let (mut locks, mut rolled_back) = (Vec::new(), false);
+        for reply in self.write_all(keys, &|keys| Write::CheckSecondaries { keys, start }).await? {
+            match reply {
+                Reply::Secondaries(Secondaries::Committed(commit)) => return Ok(Secondaries::Committed(commit)),
+                Reply::Secondaries(Secondaries::RolledBack) => rolled_back = true,
+                Reply::Secondaries(Secondaries::Locked(more)) => locks.extend(more),
+                other => return Err(refusal(other)),
+            }
+        }
+        Ok(if rolled_back { Secondaries::RolledBack } else { Secondaries::Locked(locks) })
+    }
+}
+
+/// The locks that a write has met. Any other reply is an error.
+pub(super) fn locks_in(reply: Reply) -> Result<Vec<LockInfo>, TxnError> {
+    match reply {
+        Reply::Refused(errors) if !errors.is_empty() => errors.into_iter().map(lock_in).collect(),
+        other => Err(refusal(other)),
+    }
+}
+
+pub(super) fn lock_in(error: KeyError) -> Result<LockInfo, TxnError> {
+    match error {
+        KeyError::Locked(lock) => Ok(lock),
+        other => Err(other.into()),
+    }
+}

@@ -1,0 +1,32 @@
+//! Values as bytes, and locks that survive a panic.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use kontiki_txn::Fault;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+/// The bytes of a value, after `head`.
+pub fn encode_after(head: Vec<u8>, value: &impl Serialize) -> Bytes {
+    postcard::to_extend(value, head).expect("the types of this crate can always be written").into()
+}
+
+/// The bytes of a value.
+pub fn encode(value: &impl Serialize) -> Bytes {
+    encode_after(Vec::new(), value)
+}
+
+/// Reads a value. `what` names it in the error.
+pub fn decode<T: DeserializeOwned>(bytes: &[u8], what: &str) -> Result<T, Fault> {
+    match postcard::take_from_bytes(bytes) {
+        Ok((value, [])) => Ok(value),
+        Ok(_) => Err(Fault(format!("{what} has bytes after its end, so a newer version may have written it"))),
+        Err(error) => Err(Fault(format!("{what} cannot be read, so a newer version may have written it: {error}"))),
+    }
+}
+
+/// Locks a mutex. A panic of the engine stops the store, so others only need the lock to end their work.
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

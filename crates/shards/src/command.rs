@@ -1,0 +1,147 @@
+//! The entries in the logs of ranges and of placement (`docs/formats/shards.md`).
+//!
+//! The leader works out what a request changes, and the entry has only the rows. It counts only if it is appended in the
+//! term for which it was made, and only if the bounds of the range are still the same. So a proposer knows that an entry will
+//! never count as soon as it has applied one of a later term.
+
+use bytes::{Buf, Bytes};
+use kontiki_engine::COMMAND;
+use kontiki_txn::{Fault, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use crate::api::{Column, Keyspace, Plan, RangeId, RangeInfo, Row, Span, StoreId, StoreInfo, StoreState};
+use crate::codec::{decode, encode_after};
+use crate::record::{Bounds, Usage};
+
+const FORMAT: u8 = 1;
+
+/// Who waits for an entry, and the state for which it was made.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Head {
+    pub store: StoreId,
+    pub token: u64,
+    pub term: u64,
+    pub version: u64,
+}
+
+/// A row to write, or without a value to delete.
+pub type Change = (Column, Bytes, Option<Bytes>);
+
+/// What an entry does. New kinds are added at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Command {
+    /// Changes rows.
+    Write(Vec<Change>),
+    /// Changes rows that are before this safe point.
+    Collect(Vec<Change>, Timestamp),
+    /// Writes a raw row if it has the expected value in the second `now`.
+    Swap { row: Row, expected: Option<Bytes>, now: u64 },
+    /// Deletes those of these raw rows that have expired in the second `now`.
+    Expire { keys: Vec<(Column, Bytes)>, now: u64 },
+    /// Deletes a span of some columns.
+    Clear(Vec<Column>, Span),
+    /// The range had so many bytes when [`Usage::written`] was `at`, and no value expired before this second.
+    Measured { bytes: u64, at: u64, expires: Option<u64> },
+    /// New ranges begin at these keys, in order.
+    Split(Vec<(Bytes, RangeId)>),
+    /// The range stops for good, if it has at most so many bytes.
+    Freeze(u64),
+    /// Takes over the next range, which is frozen.
+    Absorb { range: RangeId, bounds: Bounds, usage: Usage, rows: Vec<Row> },
+    /// Changes what placement knows.
+    Placement(Update),
+}
+
+/// A change of what placement knows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Update {
+    /// Adds a store. With the ID zero it gets the next one.
+    Join(StoreInfo),
+    /// A store has other addresses.
+    Addresses(StoreInfo),
+    State(StoreId, StoreState),
+    /// Replicas describe their ranges.
+    Report(Vec<RangeInfo>),
+    /// Sets the plans of ranges whose members are still those at this index.
+    Plans(Vec<(RangeId, u64, Plan)>),
+    /// Reserves so many IDs.
+    Allocate(u64),
+    /// Timestamps below this one may be handed out.
+    TimestampLimit(Timestamp),
+    SafePoint(Timestamp),
+    Balance(bool),
+    Replicas(u64),
+    CreateKeyspace(String),
+    Restore {
+        timestamp: Timestamp,
+        safe_point: Timestamp,
+        keyspaces: Vec<Keyspace>,
+    },
+    PutSetting(Bytes, Bytes),
+    DeleteSettings(Span),
+}
+
+impl Command {
+    /// About how many bytes it writes.
+    pub fn bytes(&self) -> usize {
+        let row = |row: &Row| row.key.len() + row.value.len();
+        match self {
+            Command::Write(changes) | Command::Collect(changes, _) => {
+                changes.iter().map(|(_, key, value)| key.len() + value.as_ref().map_or(0, Bytes::len) + 8).sum()
+            }
+            Command::Swap { row: new, expected, .. } => row(new) + expected.as_ref().map_or(0, Bytes::len),
+            Command::Absorb { rows, .. } => rows.iter().map(row).sum(),
+            Command::Split(keys) => keys.iter().map(|(key, _)| key.len() + 8).sum(),
+            Command::Expire { .. }
+            | Command::Clear(..)
+            | Command::Measured { .. }
+            | Command::Freeze(_)
+            | Command::Placement(_) => 0,
+        }
+    }
+
+    /// The entry, with the engine's tag.
+    pub fn encode(&self, head: Head) -> Bytes {
+        let mut entry = Vec::with_capacity(self.bytes() + 64);
+        entry.extend([COMMAND, FORMAT]);
+        [head.store.0, head.token, head.term, head.version]
+            .iter()
+            .for_each(|number| entry.extend(number.to_le_bytes()));
+        encode_after(entry, self)
+    }
+
+    /// Reads an entry without the engine's tag.
+    pub fn decode(entry: &[u8]) -> Result<(Head, Command), Fault> {
+        let unknown =
+            || Fault("an entry of the log has another format, so a newer version may have written it".to_owned());
+        let (store, token, mut rest) = proposer(entry).ok_or_else(unknown)?;
+        let mut number = || rest.try_get_u64_le().map_err(|_| unknown());
+        let head = Head { store, token, term: number()?, version: number()? };
+        Ok((head, decode(rest, "an entry of the log")?))
+    }
+}
+
+/// The store and the token in the first bytes of an entry without the engine's tag, and the bytes after them.
+pub fn proposer(entry: &[u8]) -> Option<(StoreId, u64, &[u8])> {
+    let mut rest = entry.strip_prefix(&[FORMAT])?;
+    Some((StoreId(rest.try_get_u64_le().ok()?), rest.try_get_u64_le().ok()?, rest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_has_the_documented_bytes() {
+        let head = Head { store: StoreId(1), token: 2, term: 3, version: 4 };
+        let command =
+            Command::Write(vec![(Column::Lock, "k".into(), Some("v".into())), (Column::Plain, "j".into(), None)]);
+        let entry = command.encode(head);
+        let numbers = [1_u64, 2, 3, 4].map(u64::to_le_bytes).concat();
+        assert_eq!(entry, [&[COMMAND, 1], &numbers[..], b"\x00\x02\x02\x01k\x01\x01v\x00\x01j\x00"].concat());
+        assert_eq!(Command::decode(&entry[1..]), Ok((head, command)));
+        assert!((1..entry.len()).all(|cut| Command::decode(&entry[1..cut]).is_err()));
+        let refused = proposer(&entry[1..kontiki_transport::REFUSED_HEAD_BYTES]);
+        assert_eq!(refused.map(|(store, token, _)| (store, token)), Some((head.store, head.token)));
+    }
+}

@@ -1,0 +1,44 @@
+//! A store whose keys are divided into ranges, each a Raft group.
+//!
+//! [`Node`] runs a store, and [`Store::call`] carries out a [`Request`]. [`Client`] finds the right store for a key, and has
+//! raw keys and transactions. The README has an example.
+//!
+//! Only [`Node`] uses threads and sockets. Everything else gets disk, clock and random numbers from its [`Setup`], so the
+//! simulator runs whole clusters of it from one seed.
+
+mod api;
+mod bug;
+mod client;
+mod codec;
+mod command;
+mod machine;
+#[cfg(unix)]
+mod node;
+mod placement;
+mod question;
+mod raw_value;
+mod record;
+mod replica;
+mod serve;
+mod service;
+mod settings;
+mod shared;
+mod storage;
+mod store;
+mod upkeep;
+
+pub use api::*;
+pub use client::{Client, RawClient, Transaction, TxnError, TxnOptions};
+pub use machine::Machine;
+#[cfg(unix)]
+pub use node::{LocalCluster, LocalService, Node, NodeError, NodeOptions, PeerTls};
+pub use service::Service;
+pub use settings::Settings;
+pub use storage::Unusable as OpenError;
+pub use store::{Opened, ReplicaStatus, Setup, Store};
+pub use upkeep::Task;
+
+/// Runs the example in the README as a test.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -1,0 +1,383 @@
+//! The state machine of a replica: what the engine calls.
+
+pub mod apply;
+mod reshape;
+pub mod snapshot;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_engine::{
+    ChangeOutcome, CheckpointJob, Committed, EngineError, FIRST_STATE, InLog, MachineError, Mend, NewGroup, NotCreated,
+    NotTaken, Progress, ReceiveJob, SnapshotSource, StateMachine,
+};
+use kontiki_raft::{Configuration, Exclusion, GroupId, Leadership, LogPosition, NodeId, ReadId, SnapshotMeta, Term};
+use kontiki_txn::Fault;
+use tokio::sync::oneshot;
+
+use self::apply::Applying;
+use self::snapshot::{Source, Staging};
+use crate::api::{Column, Error, RangeId, StoreId};
+use crate::bug::{self, planted};
+use crate::codec::{decode, encode};
+use crate::command::{self, Command};
+use crate::placement::Table;
+use crate::placement::leader::Leader;
+use crate::question::{Answer, Question};
+use crate::record::Record;
+use crate::replica::Replica;
+use crate::shared::Shared;
+use crate::storage::Generation;
+use crate::storage::meta::Kind;
+
+/// A replica of a range or of placement, as the engine sees it.
+pub struct Machine {
+    shared: Arc<Shared>,
+    replica: Arc<Replica>,
+    /// The state is in the file at least up to here, or can be recovered from the log of the range that it was split from.
+    saved: SnapshotMeta,
+    /// The generation of the storage that has the last change.
+    generation: Generation,
+    /// Batches of reads that are being confirmed.
+    batches: Vec<(ReadId, Vec<oneshot::Sender<()>>)>,
+    /// Replicas that were split off, and that the engine has not taken yet.
+    born: Vec<Arc<Replica>>,
+    staging: Option<Arc<Staging>>,
+    /// Set while this replica leads placement.
+    leader: Option<Box<Leader>>,
+}
+
+impl std::fmt::Debug for Machine {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Machine").field("range", &self.replica.id).finish_non_exhaustive()
+    }
+}
+
+/// Stops the engine. The file has all replicas, so it makes no sense to repair only one of them.
+pub(crate) fn stop(range: RangeId) -> impl Fn(Fault) -> MachineError {
+    move |Fault(reason)| MachineError { group: range.0, reason, damaged: false }
+}
+
+fn no_state() -> SnapshotMeta {
+    SnapshotMeta { position: LogPosition::START, configuration: Arc::default() }
+}
+
+impl Machine {
+    /// The state machine of a replica whose record counts as saved.
+    pub(crate) fn new(shared: &Arc<Shared>, replica: Arc<Replica>) -> Machine {
+        let saved = replica.state().record.as_ref().map_or_else(no_state, Record::meta);
+        let shared = Arc::clone(shared);
+        Machine {
+            shared,
+            replica,
+            saved,
+            generation: 0,
+            batches: Vec::new(),
+            born: Vec::new(),
+            staging: None,
+            leader: None,
+        }
+    }
+
+    /// A replica for the engine to create: with its first state, or empty.
+    pub(crate) fn new_group(shared: &Arc<Shared>, replica: Arc<Replica>) -> NewGroup<Machine> {
+        let (group, incarnation) = (GroupId(replica.id.0), Some(replica.incarnation));
+        let machine = Machine::new(shared, replica);
+        let configuration = Arc::clone(&machine.saved.configuration);
+        NewGroup { group, configuration, incarnation, seed: shared.entropy.draw(), machine }
+    }
+
+    /// Lets the store know a record that was not reached by applying entries.
+    pub(crate) fn announce(shared: &Shared, id: RangeId, record: &Record) -> Result<(), Fault> {
+        if id == RangeId::PLACEMENT {
+            let mut table = Table::load(&record.rows(shared.storage.view()).page(None, usize::MAX)?)?;
+            let mut present = shared.table();
+            table.changed.extend(present.ranges.all().map(|range| range.descriptor.id));
+            *present = table;
+            drop(present);
+            shared.publish_table();
+        } else if record.bounds.frozen {
+            shared.frozen.add([id]);
+        }
+        Ok(())
+    }
+
+    fn set_leadership(&mut self, term: Term, leader: Option<NodeId>) {
+        let (mut state, leader) = (self.replica.state(), leader.map(|id| StoreId(id.0)));
+        if (state.term, state.leader) != (term.0, leader) {
+            (state.term, state.leader) = (term.0, leader);
+            state.is_heir &= leader.is_none_or(|leader| leader == self.shared.id());
+            state.interrupt();
+            drop(state);
+            self.batches.clear();
+            self.leader = None;
+            self.replica.changed.notify_waiters();
+        }
+    }
+
+    /// Deletes the state.
+    fn discard(&mut self) {
+        self.staging = None;
+        let mut state = self.replica.state();
+        if let Some(record) = state.record.take() {
+            record.discard(self.replica.id, &mut self.shared.storage.writer());
+        }
+        self.saved = no_state();
+    }
+
+    fn take_batch(&mut self, id: ReadId) -> Vec<oneshot::Sender<()>> {
+        let place = self.batches.iter().position(|(batch, _)| *batch == id);
+        place.map(|place| self.batches.swap_remove(place).1).unwrap_or_default()
+    }
+
+    fn answer(&mut self, now: Duration, question: Question) -> Option<Answer> {
+        let Question::Read(at, spans) = question else {
+            let wall_ms = self.shared.clock.time_of_day_ms();
+            return Some(self.leader.as_mut()?.answer(question, &self.shared.table(), now, wall_ms));
+        };
+        let mut state = self.replica.state();
+        let version = state.record.as_ref()?.bounds.epoch.version;
+        if !planted(bug::COMMIT_BELOW_READ) {
+            state.newest_read = state.newest_read.max(at);
+        }
+        let clear = !spans.iter().any(|span| state.latches.may_commit_before(span, at));
+        Some(Answer::Read { term: state.term, version, clear })
+    }
+}
+
+impl StateMachine for Machine {
+    type CheckpointDone = SnapshotMeta;
+
+    fn checkpointed(&self) -> SnapshotMeta {
+        self.saved.clone()
+    }
+
+    fn apply(&mut self, entries: Vec<Committed>) -> Result<(), MachineError> {
+        let applied =
+            Applying::all(&self.shared, &self.replica, entries, &mut self.leader).map_err(stop(self.replica.id))?;
+        self.generation = applied.generation;
+        self.born.extend(applied.born);
+        if self.staging.take_if(|staging| staging.position().index <= applied.last).is_some() {
+            self.replica.state().is_receiving = false;
+        }
+        Ok(())
+    }
+
+    fn unsaved_bytes(&self) -> u64 {
+        self.shared.storage.unsaved_bytes()
+    }
+
+    fn shares_checkpoints(&self) -> bool {
+        true
+    }
+
+    fn begin_checkpoint(
+        &mut self,
+        at: LogPosition,
+        configuration: &Arc<Configuration>,
+        _log: InLog<'_>,
+    ) -> Option<CheckpointJob<SnapshotMeta>> {
+        if at == self.saved.position {
+            return None;
+        }
+        let (shared, id, generation) = (Arc::clone(&self.shared), self.replica.id, self.generation);
+        let meta = SnapshotMeta { position: at, configuration: Arc::clone(configuration) };
+        Some(Box::new(move || shared.storage.save(generation).map(|()| meta).map_err(stop(id))))
+    }
+
+    fn finish_checkpoint(&mut self, done: SnapshotMeta) -> Result<(), MachineError> {
+        self.saved = done;
+        Ok(())
+    }
+
+    /// Sends the present state. It is committed, and at least as new as the checkpoint.
+    fn snapshot(&mut self) -> Result<(SnapshotMeta, Box<dyn SnapshotSource>), MachineError> {
+        let (state, id) = (self.replica.state(), self.replica.id);
+        let record =
+            state.record.as_ref().ok_or_else(|| stop(id)(Fault("an empty replica has no snapshot".to_owned())))?;
+        Ok((record.meta(), Box::new(Source::new(id, record, self.shared.storage.view()))))
+    }
+
+    fn state_lost(&self) -> bool {
+        false
+    }
+
+    fn lose_state(&mut self) -> Result<(), MachineError> {
+        self.discard();
+        self.replica.state().lose_track("the replica is damaged");
+        Ok(())
+    }
+
+    fn mended(&mut self, mend: Mend) {
+        tracing::info!(range = self.replica.id.0, %mend, "a damaged replica is repaired");
+    }
+
+    fn stopped(&mut self, reason: &EngineError) {
+        tracing::error!(range = self.replica.id.0, %reason, "a replica has stopped");
+    }
+
+    fn receive_begin(&mut self, meta: &SnapshotMeta) -> Result<bool, MachineError> {
+        let staging = Staging::new(&self.shared, &self.replica, meta.clone()).map_err(stop(self.replica.id))?;
+        self.staging = Some(Arc::new(staging));
+        self.replica.state().is_receiving = true;
+        Ok(true)
+    }
+
+    fn receive_rows(&mut self, rows: &Bytes) -> Result<bool, MachineError> {
+        self.receive_job(rows, false).map_or(Ok(false), |job| job())
+    }
+
+    fn receive_end(&mut self) -> Result<bool, MachineError> {
+        self.receive_job(&Bytes::new(), true).map_or(Ok(false), |job| job())
+    }
+
+    fn receive_job(&mut self, rows: &Bytes, last: bool) -> Option<ReceiveJob> {
+        let (staging, part, id) = (Arc::clone(self.staging.as_ref()?), rows.clone(), self.replica.id);
+        Some(Box::new(move || if last { staging.finish() } else { staging.take(&part) }.map_err(stop(id))))
+    }
+
+    fn install(&mut self, meta: &SnapshotMeta) -> Result<(), MachineError> {
+        let (shared, id) = (&self.shared, self.replica.id);
+        let incomplete = || stop(id)(Fault(format!("the snapshot at {} was not received completely", meta.position)));
+        let staging =
+            self.staging.take().filter(|staging| staging.position() == meta.position).ok_or_else(incomplete)?;
+        let mut state = self.replica.state();
+        let record = staging.install(state.record.as_ref()).ok_or_else(incomplete)?;
+        Machine::announce(shared, id, &record).map_err(stop(id))?;
+        (state.record, state.is_receiving, state.reshaped) = (Some(record), false, shared.now());
+        state.lose_track("the replica was replaced by a snapshot");
+        drop(state);
+        self.saved = meta.clone();
+        shared.counts.snapshots.fetch_add(1, Relaxed);
+        self.replica.changed.notify_waiters();
+        Ok(())
+    }
+
+    fn leadership(&mut self, _now: Duration, leadership: Leadership) -> Result<(), MachineError> {
+        self.set_leadership(leadership.term, leadership.leader);
+        Ok(())
+    }
+
+    fn reads_begin(&mut self, id: ReadId) -> bool {
+        let mut reads = std::mem::take(&mut self.replica.state().reads);
+        reads.retain(|read| !read.is_closed());
+        let any = !reads.is_empty();
+        if any {
+            self.batches.push((id, reads));
+        }
+        any
+    }
+
+    fn reads_ready(&mut self, id: ReadId) {
+        for read in self.take_batch(id) {
+            let _ = read.send(()); // the reader may have gone
+        }
+    }
+
+    fn reads_again(&mut self, id: ReadId) {
+        let reads = self.take_batch(id);
+        self.replica.state().reads.extend(reads);
+    }
+
+    fn refused(&mut self, payload: Bytes, why: NotTaken) {
+        let Some((_, token, _)) = payload.get(1..).and_then(command::proposer).filter(|own| own.0 == self.shared.id())
+        else {
+            return;
+        };
+        let mut state = self.replica.state();
+        let error = match why {
+            NotTaken::TooMuch => Error::Busy,
+            NotTaken::NoSpace => Error::Full { store: state.leader.unwrap_or(self.shared.id()) },
+        };
+        state.finish(token, Err(error));
+        drop(state);
+        self.replica.changed.notify_waiters();
+    }
+
+    fn accepts(&self, command: &Bytes) -> bool {
+        Command::decode(command).is_ok()
+    }
+
+    /// Deletions and the ends of transactions are let through, because they lead to free space.
+    fn takes_space(&self, command: &Bytes) -> bool {
+        match Command::decode(command) {
+            Ok((_, Command::Write(changes))) => {
+                changes.iter().any(|(column, _, value)| value.is_some() && *column != Column::Write)
+            }
+            Ok((_, command)) => matches!(command, Command::Swap { .. }),
+            Err(_) => false,
+        }
+    }
+
+    fn call(&mut self, now: Duration, body: &Bytes) -> Bytes {
+        let answer = decode(body, "a question").ok().and_then(|question| self.answer(now, question));
+        answer.as_ref().map(encode).unwrap_or_default()
+    }
+
+    fn answered(&mut self, id: u64, body: Option<Bytes>) {
+        if let Some(asker) = self.replica.state().questions.remove(&id) {
+            let _ = asker.send(body.and_then(|body| decode(&body, "an answer").ok())); // the asker may have gone
+        }
+    }
+
+    /// The leader looks at the members that it has applied, and tries again.
+    fn membership_answered(&mut self, _id: u64, _outcome: ChangeOutcome) {}
+
+    /// The replica is removed when placement knows this.
+    fn excluded(&mut self, exclusion: Exclusion) {
+        tracing::debug!(range = self.replica.id.0, %exclusion, "this store is not a member of a range");
+    }
+
+    fn tick(&mut self, _now: Duration, _leading: bool) -> Vec<Bytes> {
+        Vec::new()
+    }
+
+    fn may_sleep(&self) -> bool {
+        self.replica.id != RangeId::PLACEMENT
+    }
+
+    fn split_off(&mut self) -> Vec<NewGroup<Machine>> {
+        self.born.drain(..).map(|replica| Machine::new_group(&self.shared, replica)).collect()
+    }
+
+    fn recovers_first_state(&self) -> bool {
+        self.saved.position == FIRST_STATE
+    }
+
+    /// Clients look for a new range at the leader of the old one.
+    fn starts_first_election(&self) -> Option<bool> {
+        let state = self.replica.state();
+        state.leader.map(|_| state.is_heir)
+    }
+
+    /// Until a checkpoint has the last split, only this replica's log has the first state of the new ranges.
+    fn may_be_removed(&self) -> bool {
+        self.shared.storage.is_durable(self.replica.state().last_split)
+    }
+
+    fn created(&mut self, result: Result<(), NotCreated>) {
+        if let Err(why) = result {
+            self.shared.fail(Fault(format!("the replica of range {} cannot be created: {why}", self.replica.id)));
+        }
+    }
+
+    fn removed(&mut self) -> Option<CheckpointJob<SnapshotMeta>> {
+        let id = self.replica.id;
+        self.discard();
+        self.shared.storage.writer().set(Kind::Incarnation.of(id), None);
+        let mut registry = self.shared.registry();
+        registry.replicas.remove(&id);
+        registry.removed.insert(id);
+        drop(registry);
+        self.replica.close("the replica was removed from this store");
+        self.shared.counts.removals.fetch_add(1, Relaxed);
+        self.shared.replanned.add([id]);
+        None
+    }
+
+    fn observe(&mut self, progress: Progress) {
+        self.set_leadership(progress.term, progress.leader);
+    }
+}

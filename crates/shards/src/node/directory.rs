@@ -1,0 +1,216 @@
+//! The data directory of a store: what may be in it, its permissions, its lock, and its identity file.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use kontiki_world::{DirectoryLock, Disk, OpenMode, Place, RealDisk, Tightened, make_private};
+
+use super::error::{NodeError, REPLACE, io};
+use super::identity::{Identity, Unreadable};
+
+const IDENTITY: &str = "store-identity";
+/// The next version of that file, while it is written.
+const NEW_IDENTITY: &str = "store-identity.new";
+/// What the store itself keeps in the directory.
+const DATA: [&str; 2] = ["log", "state"];
+/// A longer file is not an identity.
+const IDENTITY_BYTES_MAX: u64 = 16 << 20;
+
+/// A data directory that this process has locked.
+#[derive(Debug)]
+pub struct Directory {
+    path: PathBuf,
+    _lock: DirectoryLock,
+}
+
+impl Directory {
+    /// Checks and locks a directory, and creates it if necessary. Also returns its identity, unless it is new.
+    pub fn open(path: &Path) -> Result<(Directory, Option<Identity>), NodeError> {
+        // Nothing is changed in a directory that belongs to somebody else.
+        let names = names(path)?;
+        if !names.iter().any(|name| name == IDENTITY) {
+            refuse_content(path, &names)?;
+        }
+        let log = path.join("log");
+        for Tightened { path, .. } in make_private(&[path, &log].map(|dir| Place { dir, with_files: true }))? {
+            tracing::warn!(path = %path.display(), "others could read this; their permission was removed");
+        }
+        RealDisk.create_dir_all(path).map_err(io("create", path))?;
+        let lock = RealDisk.lock(path).map_err(|error| match error.kind() {
+            ErrorKind::WouldBlock => NodeError::Locked { dir: path.to_owned(), holder: DirectoryLock::holder(path) },
+            _ => io("lock", path)(error),
+        })?;
+        let identity = read_identity(path)?;
+        if let Some(identity) = &identity {
+            check_data(path, identity)?;
+        }
+        Ok((Directory { path: path.to_owned(), _lock: lock }, identity))
+    }
+
+    /// True if no store has got its ID in this directory yet.
+    pub fn is_new(path: &Path) -> bool {
+        read_identity(path).is_ok_and(|identity| identity.is_none_or(|identity| identity.store.is_none()))
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Replaces the identity, atomically and durably.
+    pub fn save(&self, identity: &Identity) -> Result<(), NodeError> {
+        replace(&RealDisk, &self.path, &identity.encode()).map_err(io("write", &self.path.join(IDENTITY)))
+    }
+}
+
+fn replace(disk: &dyn Disk, dir: &Path, bytes: &[u8]) -> io::Result<()> {
+    let new = dir.join(NEW_IDENTITY);
+    let file = disk.open(&new, OpenMode::ExistingOrNew)?;
+    file.write_all_at(bytes, 0)?;
+    file.set_len(bytes.len() as u64)?;
+    file.sync_data()?;
+    // The identity may say that the log and the state file exist, so their names must be durable before it is.
+    disk.sync_dir(dir)?;
+    disk.rename(&new, &dir.join(IDENTITY))?;
+    disk.sync_dir(dir)
+}
+
+/// The names in a directory, sorted, without those that file systems and desktops create everywhere.
+fn names(dir: &Path) -> Result<Vec<String>, NodeError> {
+    let listed = match fs::read_dir(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(error) if error.kind() == ErrorKind::NotADirectory => {
+            return Err(NodeError::Directory(format!("{} is not a directory: choose another path", dir.display())));
+        }
+        listed => listed.map_err(io("read", dir))?,
+    };
+    let names = listed.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+    let mut names = names.collect::<io::Result<Vec<String>>>().map_err(io("read", dir))?;
+    names.retain(|name| name != "lost+found" && !name.starts_with('.'));
+    names.sort_unstable();
+    Ok(names)
+}
+
+/// Refuses a directory without an identity, unless it is empty. A new store in it would look as if all data was lost.
+fn refuse_content(path: &Path, names: &[String]) -> Result<(), NodeError> {
+    let has = |wanted: &str| names.iter().any(|name| name == wanted);
+    let Some(first) = names.iter().find(|name| !["LOCK", NEW_IDENTITY].contains(&name.as_str())) else { return Ok(()) };
+    let problem = if has("member") || has("wal") {
+        "has the data of `kontiki server` or of etcd, which a store cannot read: start `kontiki server` on it, or \
+         choose another directory"
+            .to_owned()
+    } else if DATA.into_iter().any(has) && !has("identity") {
+        format!(
+            "has data, but the file {IDENTITY}, which says whose it is, is missing: put that file back. If it is \
+             lost, so is this store: {REPLACE}"
+        )
+    } else {
+        format!("is not empty (it has {first:?}), and belongs to no store: choose an empty or a new directory")
+    };
+    Err(NodeError::Directory(format!("data directory {} {problem}", path.display())))
+}
+
+fn read_identity(dir: &Path) -> Result<Option<Identity>, NodeError> {
+    let path = dir.join(IDENTITY);
+    let decoded = match fs::metadata(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        Ok(file) if !file.is_file() || file.len() > IDENTITY_BYTES_MAX => Err(Unreadable::Damaged),
+        _ => Identity::decode(&fs::read(&path).map_err(io("read", &path))?),
+    };
+    decoded.map(Some).map_err(|problem| match problem {
+        Unreadable::Damaged => {
+            NodeError::Damaged { dir: dir.to_owned(), reason: format!("the file {IDENTITY} fails its check") }
+        }
+        Unreadable::Version(version) => NodeError::Directory(format!(
+            "{} has version {version}, which a later release of Kontiki has written: start that release",
+            path.display()
+        )),
+    })
+}
+
+/// Refuses a store that was removed, or that has lost a part of its data.
+fn check_data(dir: &Path, identity: &Identity) -> Result<(), NodeError> {
+    if let Some(store) = identity.store.filter(|_| identity.removed) {
+        return Err(NodeError::Removed { store, dir: dir.to_owned() });
+    }
+    let is_missing = |name: &&str| match fs::metadata(dir.join(name)) {
+        Ok(found) if found.is_dir() => names(&dir.join(name)).is_ok_and(|names| names.is_empty()),
+        Ok(found) => found.len() == 0,
+        Err(error) => error.kind() == ErrorKind::NotFound,
+    };
+    match DATA.into_iter().find(is_missing).filter(|_| identity.has_data) {
+        Some(name) => Err(NodeError::Damaged { dir: dir.to_owned(), reason: format!("`{name}` is missing or empty") }),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use kontiki_world::SimDisk;
+
+    use super::*;
+    use crate::api::StoreId;
+
+    fn refusal(dir: &Path) -> String {
+        Directory::open(dir).unwrap_err().to_string()
+    }
+
+    #[test]
+    fn a_directory_is_private_and_has_one_user() {
+        let place = tempfile::tempdir().unwrap();
+        let dir = place.path().join("a/b");
+        let (directory, identity) = Directory::open(&dir).unwrap();
+        assert_eq!((identity, fs::metadata(&dir).unwrap().permissions().mode() & 0o777), (None, 0o700));
+        assert!(refusal(&dir).contains(&format!("in use by process {}", std::process::id())));
+        let identity = Identity { cluster: 3, store: Some(StoreId(1)), ..Identity::default() };
+        assert!(Directory::is_new(&dir));
+        directory.save(&identity).unwrap();
+        drop(directory);
+        assert!(!Directory::is_new(&dir));
+        assert_eq!(Directory::open(&dir).unwrap().1, Some(identity));
+    }
+
+    #[test]
+    fn the_files_of_others_are_refused_and_left_alone() {
+        for (name, words) in [("member", "kontiki server"), ("log", "is missing"), ("notes", "is not empty")] {
+            let dir = tempfile::tempdir().unwrap();
+            fs::create_dir(dir.path().join(name)).unwrap();
+            assert!(refusal(dir.path()).contains(words), "{name}");
+            assert_eq!(names(dir.path()).unwrap(), [name]);
+        }
+        assert!(refusal(tempfile::NamedTempFile::new().unwrap().path()).contains("is not a directory"));
+    }
+
+    #[test]
+    fn a_store_that_was_removed_or_has_lost_data_does_not_start() {
+        let store = Identity { store: Some(StoreId(4)), ..Identity::default() };
+        for (bytes, words) in [
+            (Identity { removed: true, ..store.clone() }.encode(), "store 4 was removed"),
+            (Identity { has_data: true, ..store }.encode(), "`log` is missing"),
+            (b"something else".to_vec(), "fails its check"),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            replace(&RealDisk, dir.path(), &bytes).unwrap();
+            assert!(refusal(dir.path()).contains(words), "{words}");
+        }
+    }
+
+    #[test]
+    fn a_power_failure_leaves_the_old_identity_or_the_new_one() {
+        let dir = Path::new("/data");
+        for seed in 0..200 {
+            let disk = SimDisk::new(seed);
+            disk.create_dir_all(dir).unwrap();
+            replace(&disk, dir, b"the old one").unwrap();
+            disk.lose_power_after(seed % 10);
+            let saved = replace(&disk, dir, b"new").is_ok();
+            disk.crash();
+            let file = disk.open(&dir.join(IDENTITY), OpenMode::Existing).unwrap();
+            let mut bytes = vec![0; file.len().unwrap() as usize];
+            file.read_exact_at(&mut bytes, 0).unwrap();
+            assert!(bytes == b"new" || (!saved && bytes == b"the old one"), "seed {seed}");
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! Why a store does not start, or why it stops by itself.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use kontiki_world::{Unsafe, remedy};
+
+use crate::api::StoreId;
+
+/// What to do about a store whose data is lost.
+pub(super) const REPLACE: &str = "run `kontiki ranges drain` for it, and start a new store with an empty data directory \
+                                  and --join. Do not put back an older copy of the directory";
+
+/// Why a store does not start, or why it stops by itself. The text says what is wrong, where, and what to do.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum NodeError {
+    /// The data directory has something other than the complete data of a store.
+    #[error("{0}")]
+    Directory(String),
+    /// Other users could change the data.
+    #[error(transparent)]
+    Unsafe(#[from] Unsafe),
+    /// Another process uses the data directory.
+    #[error(
+        "data directory {} is in use{}: stop that store, or give each store its own directory",
+        .dir.display(),
+        .holder.map(|process| format!(" by process {process}")).unwrap_or_default()
+    )]
+    Locked {
+        /// The directory.
+        dir: PathBuf,
+        /// The number of that process, if it is known.
+        holder: Option<u32>,
+    },
+    /// The operating system has refused something.
+    #[error("cannot {action} {}: {source}; {}", .path.display(), remedy(.source))]
+    Io {
+        /// What was tried.
+        action: &'static str,
+        /// The file or directory.
+        path: PathBuf,
+        /// The error of the system.
+        source: io::Error,
+    },
+    /// The store cannot become part of the cluster.
+    #[error("cannot join the cluster: {0}")]
+    Join(String),
+    /// An operator has removed the store.
+    #[error(
+        "store {store} was removed from its cluster, and cannot return: delete {}. With an empty directory and --join, \
+         this machine joins as a new store",
+        .dir.display()
+    )]
+    Removed {
+        /// The store.
+        store: StoreId,
+        /// Its data directory.
+        dir: PathBuf,
+    },
+    /// The log or the state file cannot be used.
+    #[error("{0}")]
+    Storage(String),
+    /// The identity is damaged, or files that it names are missing.
+    #[error("the data in {} is damaged: {reason}. To replace this store, {REPLACE}", .dir.display())]
+    Damaged {
+        /// The data directory.
+        dir: PathBuf,
+        /// What was found.
+        reason: String,
+    },
+    /// The store cannot go on, for example because its disk has reported an error.
+    #[error(
+        "the store in {} cannot go on: {reason}. Start it again when the cause is removed. If the error returns, \
+         {REPLACE}",
+        .dir.display()
+    )]
+    Failed {
+        /// The data directory.
+        dir: PathBuf,
+        /// What has happened.
+        reason: String,
+    },
+}
+
+/// Adds to an error of the system what was tried, and where.
+pub(super) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> NodeError {
+    let path = path.to_owned();
+    move |source| NodeError::Io { action, path, source }
+}

@@ -1,0 +1,250 @@
+//! How a new store gets its ID from a cluster.
+//!
+//! A store that has joined is given replicas, and they are lost if it never runs. So everything that can be checked is
+//! checked before: the addresses, and a connection to another store with the TLS settings of this one.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use kontiki_tls::Connector;
+use kontiki_transport::{AskError, ask};
+use kontiki_world::entropy;
+
+use super::directory::Directory;
+use super::error::{NodeError, io};
+use super::identity::Identity;
+use crate::api::{Error, Placement, Request, Response, Steer, StoreId, StoreInfo, StoreState};
+use crate::service::Service;
+
+/// The pause after the first attempt. It doubles up to the second value.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
+/// Time between two lines in the log that say why the store waits.
+const REMINDER: Duration = Duration::from_secs(10);
+/// Longest wait for the greeting of a store.
+const GREETING_PATIENCE: Duration = Duration::from_secs(2);
+
+/// A store that wants to join.
+pub struct Applicant<'a> {
+    pub directory: &'a Arc<Directory>,
+    pub client_url: &'a str,
+    pub peer_url: &'a str,
+    pub connector: Option<&'a Connector>,
+}
+
+/// Why an attempt has failed.
+enum Setback {
+    /// The next one may succeed.
+    Wait(String),
+    /// An operator must change something.
+    Final(NodeError),
+}
+
+fn refused(reason: String) -> Setback {
+    Setback::Final(NodeError::Join(reason))
+}
+
+impl From<Error> for Setback {
+    fn from(error: Error) -> Setback {
+        match error {
+            Error::Invalid(reason) => refused(reason),
+            other => Setback::Wait(other.to_string()),
+        }
+    }
+}
+
+/// What a store answers on its peer port to one that wants to join.
+pub fn greeting(cluster: u64, store: StoreId) -> Bytes {
+    format!("store {store} of cluster {cluster}").into()
+}
+
+impl Applicant<'_> {
+    /// Tries until the cluster has given this store an ID, or has refused it. `begun` is what an earlier start has saved.
+    pub async fn join(&self, service: &dyn Service, mut begun: Option<Identity>) -> Result<Identity, NodeError> {
+        let (mut pause, mut reminded) = (PAUSE.0, None::<Instant>);
+        loop {
+            match self.attempt(service, &mut begun).await {
+                Ok(identity) => return Ok(identity),
+                Err(Setback::Final(error)) => return Err(error),
+                Err(Setback::Wait(reason)) if reminded.is_none_or(|at| at.elapsed() >= REMINDER) => {
+                    tracing::warn!(
+                        reason,
+                        "waiting for the cluster to join. The first store of a cluster is started without --join"
+                    );
+                    reminded = Some(Instant::now());
+                }
+                Err(Setback::Wait(_)) => {}
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(PAUSE.1);
+        }
+    }
+
+    async fn attempt(&self, service: &dyn Service, begun: &mut Option<Identity>) -> Result<Identity, Setback> {
+        let unexpected = || refused("its response is not that of a store of this release".to_owned());
+        let Response::Cluster(status) = service.call(None, Request::Placement(Placement::Cluster)).await? else {
+            return Err(unexpected());
+        };
+        let cluster = status.cluster;
+        // The same token gets the same ID, so a crash after the request leaves no store behind that never runs.
+        let token = begun.as_ref().filter(|begun| begun.cluster == cluster).map_or_else(entropy, |begun| begun.token);
+        let stores = status.stores.into_iter().map(|store| store.info);
+        let others: Vec<StoreInfo> =
+            stores.filter(|store| store.state != StoreState::Removed && store.token != token).collect();
+        others.iter().try_for_each(|other| self.check_addresses(other)).map_err(refused)?;
+        self.check_rivals(cluster, &others).await?;
+        self.reach_any(cluster, &others).await?;
+
+        let peers = others.into_iter().map(|store| (store.id, store.peer_url)).collect();
+        let identity = Identity { cluster, token, peers, ..Identity::default() };
+        if begun.as_ref() != Some(&identity) {
+            *begun = Some(save(self.directory, identity.clone()).await.map_err(Setback::Final)?);
+        }
+        let (client_url, peer_url) = (self.client_url.to_owned(), self.peer_url.to_owned());
+        match service.call(None, Request::Steer(Steer::Join { token, id: None, client_url, peer_url })).await? {
+            Response::Number(store) if store != 0 => Ok(Identity { store: Some(StoreId(store)), ..identity }),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Checks that this store and another one can reach each other and the same clients, as far as their URLs show it.
+    fn check_addresses(&self, other: &StoreInfo) -> Result<(), String> {
+        let store = other.id;
+        for (own, theirs, whom, prefix) in [
+            (self.peer_url, &other.peer_url, "other stores", "peer-"),
+            (self.client_url, &other.client_url, "clients", ""),
+        ] {
+            if is_secure(theirs) && !is_secure(own) {
+                return Err(format!(
+                    "store {store} uses TLS for {whom} ({theirs}), and this store does not: give --{prefix}cert-file, \
+                     --{prefix}key-file and --{prefix}trusted-ca-file"
+                ));
+            }
+            if is_secure(own) && !is_secure(theirs) {
+                return Err(format!(
+                    "this store uses TLS for {whom}, and store {store} does not ({theirs}): give --{prefix}cert-file \
+                     and --{prefix}key-file to all stores, or to none"
+                ));
+            }
+            if is_loopback(own) && !is_loopback(theirs) {
+                return Err(format!(
+                    "store {store} is at {theirs}, but this store would tell {whom} to use {own}, which works only on \
+                     this machine: set --{prefix}listen or --{prefix}advertise to an address that other machines reach"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses an address that a running store has. Placement allows that of a draining one, which may have lost its disk.
+    async fn check_rivals(&self, cluster: u64, others: &[StoreInfo]) -> Result<(), Setback> {
+        for other in others {
+            let (url, flag) = if other.peer_url == self.peer_url {
+                (self.peer_url, "--peer-advertise")
+            } else if other.client_url == self.client_url {
+                (self.client_url, "--advertise")
+            } else {
+                continue;
+            };
+            if self.reach(cluster, other).await.is_ok() {
+                let store = other.id;
+                return Err(refused(format!("store {store} runs at {url}: give each store its own {flag}")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that at least one store accepts a connection from this one.
+    async fn reach_any(&self, cluster: u64, others: &[StoreInfo]) -> Result<(), Setback> {
+        let others = others.iter().filter(|other| other.peer_url != self.peer_url);
+        let mut attempts: FuturesUnordered<_> = others.map(|other| self.reach(cluster, other)).collect();
+        let (mut refusal, mut wait) = (None, None);
+        while let Some(attempt) = attempts.next().await {
+            match attempt {
+                Ok(()) => return Ok(()),
+                Err(setback @ Setback::Final(_)) => refusal = Some(setback),
+                Err(setback @ Setback::Wait(_)) => wait = Some(setback),
+            }
+        }
+        Err(refusal.or(wait).unwrap_or_else(|| Setback::Wait("no other store is known yet".to_owned())))
+    }
+
+    async fn reach(&self, cluster: u64, other: &StoreInfo) -> Result<(), Setback> {
+        let StoreInfo { id, peer_url, .. } = other;
+        let problem = match ask(peer_url, self.connector, GREETING_PATIENCE).await {
+            Ok(answer) if answer == greeting(cluster, *id) => return Ok(()),
+            Ok(_) => "another store or program answers there".to_owned(),
+            Err(error) if is_about_certificates(&error) => {
+                return Err(refused(format!(
+                    "no TLS connection to store {id} at {peer_url}: {error}. Check --peer-cert-file and \
+                     --peer-trusted-ca-file on both stores"
+                )));
+            }
+            Err(error) => error.to_string(),
+        };
+        if is_loopback(peer_url) && !is_loopback(self.peer_url) {
+            return Err(refused(format!(
+                "store {id} tells other stores to use {peer_url}, which works only on its own machine: start it again \
+                 with --peer-listen or --peer-advertise set to an address that this machine reaches"
+            )));
+        }
+        Err(Setback::Wait(format!("store {id} cannot be reached at {peer_url}: {problem}")))
+    }
+}
+
+/// True if one side does not accept the certificate of the other. With TLS 1.3, the side that dials learns only after
+/// the handshake that its own was refused.
+fn is_about_certificates(error: &AskError) -> bool {
+    match error {
+        AskError::Tls(kontiki_tls::HandshakeError::Failed(_)) => true,
+        AskError::Handshake(reason) => reason.contains("certificate") || reason.contains("alert"),
+        _ => false,
+    }
+}
+
+/// Saves an identity without blocking the threads that run tasks, and returns it.
+pub async fn save(directory: &Arc<Directory>, identity: Identity) -> Result<Identity, NodeError> {
+    let writer = Arc::clone(directory);
+    let saved = tokio::task::spawn_blocking(move || writer.save(&identity).map(|()| identity)).await;
+    saved.map_err(|error| io("write to", directory.path())(error.into()))?
+}
+
+fn is_secure(url: &str) -> bool {
+    url.starts_with("https://")
+}
+
+fn is_loopback(url: &str) -> bool {
+    let address = url.split_once("://").map_or(url, |(_, address)| address);
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.to_canonical().is_loopback())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_that_cannot_work_together_are_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let directory = Arc::new(Directory::open(dir.path()).unwrap().0);
+        let check = |own: [&str; 2], theirs: [&str; 2]| {
+            let applicant = Applicant { directory: &directory, client_url: own[0], peer_url: own[1], connector: None };
+            let [client_url, peer_url] = theirs.map(str::to_owned);
+            applicant.check_addresses(&StoreInfo { client_url, peer_url, ..StoreInfo::default() })
+        };
+        let (far, near) = (["http://a:1", "http://a:2"], ["http://127.0.0.1:1", "http://[::1]:2"]);
+        assert_eq!((check(far, far), check(near, near), check(far, near)), (Ok(()), Ok(()), Ok(())));
+        for (own, theirs, words) in [
+            (near, far, "--peer-advertise"),
+            (["http://localhost:1", far[1]], far, "--advertise"),
+            (far, [far[0], "https://a:2"], "give --peer-cert-file"),
+            (["https://a:1", far[1]], far, "--key-file to all stores"),
+        ] {
+            let error = check(own, theirs).unwrap_err();
+            assert!(error.contains(words), "{error}");
+        }
+    }
+}

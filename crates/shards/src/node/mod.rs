@@ -1,0 +1,23 @@
+//! A store that runs with real threads, sockets and files.
+//!
+//! 1. [`directory`] checks and locks the data directory, and reads its [`identity`].
+//! 2. A new store founds a cluster, or asks one for an ID ([`join`]).
+//! 3. [`running`] opens the data and starts the engine. [`peers`] keeps the connections in line with placement.
+//!
+//! [`local`] starts a whole cluster in one process.
+
+mod directory;
+mod error;
+mod identity;
+mod join;
+mod local;
+mod options;
+mod peers;
+mod running;
+#[cfg(test)]
+mod tests;
+
+pub use error::NodeError;
+pub use local::{LocalCluster, LocalService};
+pub use options::{NodeOptions, PeerTls};
+pub use running::Node;

@@ -1,0 +1,131 @@
+//! The connections of a store to the other stores.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::TcpListener;
+use std::sync::Arc;
+
+use kontiki_engine::{Event, Inbox};
+use kontiki_raft::NodeId;
+use kontiki_transport::{Identity as PeerIdentity, Listener, Options, Received, Tend, Transport};
+use kontiki_world::entropy;
+use tokio::sync::Notify;
+
+use super::directory::Directory;
+use super::identity::Identity;
+use super::join::{greeting, save};
+use super::options::PeerTls;
+use crate::api::{StoreId, StoreInfo, StoreState};
+use crate::{Machine, Store};
+
+/// The port for other stores.
+pub struct PeerPort {
+    pub listener: TcpListener,
+    pub url: String,
+    pub tls: Option<PeerTls>,
+}
+
+/// The connections, and what is needed to keep them in line with placement.
+pub struct Peers {
+    pub transport: Arc<Transport>,
+    store: Store,
+    identity: Identity,
+    /// Another store has said that this one was removed.
+    expelled: Arc<Notify>,
+}
+
+impl Peers {
+    /// Begins to accept connections, and dials the stores that the identity names.
+    pub fn connect(port: PeerPort, identity: Identity, store: Store, inbox: &Arc<Inbox<Machine>>) -> io::Result<Peers> {
+        let expelled = Arc::new(Notify::new());
+        let (events, told) = (Arc::clone(inbox), Arc::clone(&expelled));
+        let deliver = Arc::new(move |received: Vec<Received>| {
+            if received.iter().all(|news| matches!(news, Received::Frame { .. })) {
+                events.add(Event::Received(received)); // the task that has read them runs the engine next
+                return;
+            }
+            if received.iter().any(|news| matches!(news, Received::Refused { removed: true, .. })) {
+                told.notify_one();
+            }
+            events.post(Event::Received(received));
+        });
+        let own = PeerIdentity { cluster_id: identity.cluster, member_id: NodeId(store.id().0), boot: entropy() };
+        let (tls, connector) = port.tls.map(|tls| (tls.acceptor, tls.connector)).unzip();
+        let listeners = vec![Listener { socket: port.listener, tls }];
+        // The others are dialed only when this store knows its own address, which the first message contains.
+        let known = identity.peers.keys().map(|peer| (NodeId(peer.0), Vec::new())).collect();
+        let transport = Transport::start(own, listeners, known, connector, deliver, Options::default())?;
+        let (tended, busy) = (Arc::clone(inbox), store.clone());
+        transport.tend_with(Tend { turn: Box::new(move || tended.turn()), gathers: Box::new(move || busy.is_busy()) });
+        let answer = greeting(identity.cluster, store.id());
+        transport.answer_with(Arc::new(move || answer.clone()));
+        transport.set_own_addresses(vec![port.url]);
+        transport.set_peers(addresses(&identity.peers));
+        Ok(Peers { transport: Arc::new(transport), store, identity, expelled })
+    }
+
+    /// Follows the stores that placement has recorded. Returns when this store has been removed.
+    pub async fn follow(mut self, directory: Arc<Directory>) {
+        let (mut stores, mut saved) = (self.store.stores(), self.identity.clone());
+        loop {
+            let removed = learn(&mut self.identity, &stores.borrow_and_update());
+            self.transport.set_removed(removed);
+            self.transport.set_peers(addresses(&self.identity.peers));
+            if saved != self.identity {
+                match save(&directory, self.identity.clone()).await {
+                    Ok(identity) => saved = identity,
+                    // Placement's state has the same facts, so a full disk need not stop the store here.
+                    Err(error) => tracing::warn!(%error, "cannot save the addresses of the other stores"),
+                }
+            }
+            if self.identity.removed {
+                return;
+            }
+            tokio::select! {
+                Ok(()) = stores.changed() => {}
+                () = self.expelled.notified() => self.identity.removed = true,
+            }
+        }
+    }
+}
+
+/// Takes over what placement has recorded, and returns the stores that were removed. Stores that the record lacks are
+/// kept, because this store's copy of it may be older than what it heard when it joined.
+fn learn(identity: &mut Identity, stores: &[StoreInfo]) -> BTreeSet<NodeId> {
+    let mut removed = BTreeSet::new();
+    for store in stores {
+        let is_removed = store.state == StoreState::Removed;
+        if Some(store.id) == identity.store {
+            identity.removed |= is_removed;
+        } else if is_removed {
+            identity.peers.remove(&store.id);
+            removed.insert(NodeId(store.id.0));
+        } else {
+            identity.peers.insert(store.id, store.peer_url.clone());
+        }
+    }
+    removed
+}
+
+fn addresses(peers: &BTreeMap<StoreId, String>) -> Vec<(NodeId, Vec<String>)> {
+    peers.iter().map(|(store, url)| (NodeId(store.0), vec![url.clone()])).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_record_changes_and_removes_peers_but_an_old_one_loses_none() {
+        let info =
+            |id, url: &str, state| StoreInfo { id: StoreId(id), peer_url: url.into(), state, ..Default::default() };
+        let peers = [1, 2, 3].map(|id| (StoreId(id), "old".to_owned())).into();
+        let mut identity = Identity { store: Some(StoreId(4)), peers, ..Identity::default() };
+        let removed = learn(&mut identity, &[info(1, "new", StoreState::Draining), info(2, "", StoreState::Removed)]);
+        assert_eq!(removed, [NodeId(2)].into());
+        assert_eq!(identity.peers, [(StoreId(1), "new".to_owned()), (StoreId(3), "old".to_owned())].into());
+        assert!(!identity.removed);
+        learn(&mut identity, &[info(4, "own", StoreState::Removed)]);
+        assert!(identity.removed && identity.peers.len() == 2);
+    }
+}

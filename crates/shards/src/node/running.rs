@@ -1,0 +1,240 @@
+//! A running store, and how it starts and stops.
+
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_engine::{EngineError, Runtime};
+use kontiki_raft::NodeId;
+use kontiki_transport::{Frame, Transport};
+use kontiki_world::{Clock, RealClock, RealDisk, RealEntropy, entropy};
+use tokio::sync::{oneshot, watch};
+use tokio::task::JoinSet;
+
+use super::directory::Directory;
+use super::error::{NodeError, io};
+use super::identity::Identity;
+use super::join::Applicant;
+use super::options::NodeOptions;
+use super::peers::{PeerPort, Peers};
+use crate::api::{Placement, Request, StoreId, StoreInfo, StoreState};
+use crate::{Machine, Opened, Setup, Store};
+
+/// Time between two looks whether the cluster answers.
+const LOOK_AGAIN: Duration = Duration::from_millis(20);
+
+/// A running store: its threads, its connections to the other stores, and its locked data directory. It serves no
+/// clients by itself; give [`Node::store`] to a server.
+///
+/// Stop it with [`Node::stop`]. Dropping it also stops it, but blocks the thread for a moment, and the other stores have
+/// to elect new leaders. Nothing that was acknowledged is lost in either case.
+pub struct Node {
+    store: Store,
+    ending: watch::Sender<Option<Ending>>,
+    tasks: JoinSet<()>,
+    /// `None` only during [`Node::stop`].
+    parts: Option<(Runtime<Machine>, Arc<Transport>)>,
+    /// It is last, so that its lock is released last.
+    directory: Arc<Directory>,
+}
+
+/// Why a store has stopped by itself.
+#[derive(Clone, Debug)]
+enum Ending {
+    Removed,
+    Failed(String),
+}
+
+/// Keeps the first reason.
+fn end(ending: &watch::Sender<Option<Ending>>, reason: Ending) {
+    ending.send_modify(|first| *first = first.take().or(Some(reason)));
+}
+
+impl Node {
+    /// Opens the data and starts the store. In a new directory it first founds a cluster, or joins one; for that it
+    /// waits as long as it takes. Must be called in a tokio runtime. The future may be dropped at any time.
+    ///
+    /// # Errors
+    /// If the directory, the cluster or the operating system do not allow it.
+    pub async fn start(options: NodeOptions) -> Result<Node, NodeError> {
+        let dir = options.dir.clone();
+        let (directory, found) = on_thread(&options.dir, move || Directory::open(&dir)).await?;
+        let directory = Arc::new(directory);
+        let (id, mut identity) = identify(&options, &directory, found).await?;
+        let NodeOptions { dir, client_url, peer_listener, peer_url, peer_tls, settings, log, join: _ } = options;
+        let clock: Arc<dyn Clock> = Arc::new(RealClock::default());
+        let state = StoreState::Serving;
+        let setup = Setup {
+            cluster: identity.cluster,
+            store: StoreInfo { id, client_url, peer_url: peer_url.clone(), state, token: identity.token },
+            founder: identity.founder,
+            disk: Arc::new(RealDisk),
+            dir: dir.clone(),
+            log,
+            clock: Arc::clone(&clock),
+            entropy: Arc::new(RealEntropy),
+            settings,
+        };
+        let locked = Arc::clone(&directory);
+        let opening = move || Ok((open(&locked, &mut identity, setup)?, identity));
+        let (Opened { store, engine, inbox, tasks }, identity) = on_thread(&dir, opening).await?;
+
+        let port = PeerPort { listener: peer_listener, url: peer_url, tls: peer_tls };
+        let peers = Peers::connect(port, identity, store.clone(), &inbox).map_err(io("open the port of", &dir))?;
+        let (transport, sender) = (Arc::clone(&peers.transport), Arc::clone(&peers.transport));
+        let ending = watch::channel(None).0;
+        let (failure, removal) = (ending.clone(), ending.clone());
+        let failed = move |error: EngineError| end(&failure, Ending::Failed(error.to_string()));
+        let send = move |to: NodeId, frames: Vec<Frame>| sender.send_batched(to, &frames);
+        let threads = Runtime::start_with(engine, inbox, send, clock, Arc::default(), failed);
+        let threads = threads.map_err(io("start the threads of", &dir))?;
+        let mut tasks: JoinSet<()> = tasks.into_iter().collect();
+        let following = peers.follow(Arc::clone(&directory));
+        tasks.spawn(async move {
+            following.await;
+            end(&removal, Ending::Removed);
+        });
+        Ok(Node { store, ending, tasks, parts: Some((threads, transport)), directory })
+    }
+
+    /// True if a start in this directory would found or join a cluster.
+    #[must_use]
+    pub fn is_new(dir: &Path) -> bool {
+        Directory::is_new(dir)
+    }
+
+    /// The store, which takes all requests.
+    #[must_use]
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// Waits until this store is known to placement, and placement answers. That needs a majority of its voters.
+    pub async fn until_ready(&self) {
+        let is_known = || self.store.stores().borrow().iter().any(|store| store.id == self.store.id());
+        while !is_known() || self.store.call(Request::Placement(Placement::Locate(Bytes::new()))).await.is_err() {
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
+    }
+
+    /// Waits until the store cannot go on, and returns the reason: it was removed from its cluster, its disk has failed,
+    /// or its data is damaged. The process should then end.
+    pub async fn failed(&self) -> NodeError {
+        let dir = self.directory.path().to_owned();
+        tokio::select! {
+            reason = first(self.store.failure()) => NodeError::Storage(reason),
+            ending = first(self.ending.subscribe()) => match ending {
+                Ending::Removed => NodeError::Removed { store: self.store.id(), dir },
+                Ending::Failed(reason) => NodeError::Failed { dir, reason },
+            },
+        }
+    }
+
+    /// Hands over the ranges that this store leads, and stops it. When this returns, the data directory and the port for
+    /// other stores can be used again.
+    pub async fn stop(mut self) {
+        if self.ending.borrow().is_none() {
+            self.store.hand_over().await;
+        }
+        self.store.stop();
+        self.tasks.shutdown().await;
+        let Some((threads, transport)) = self.parts.take() else { return };
+        transport.shutdown();
+        // Waiting for threads blocks.
+        if let Err(error) = tokio::task::spawn_blocking(move || drop(threads)).await {
+            tracing::error!(%error, "a thread of the store has panicked");
+        }
+        // The identity may still be being written.
+        while Arc::strong_count(&self.directory) > 1 {
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        self.store.stop();
+        if let Some((_, transport)) = &self.parts {
+            transport.shutdown();
+        }
+    }
+}
+
+impl fmt::Debug for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Node")
+            .field("id", &self.store.id())
+            .field("dir", &self.directory.path())
+            .finish_non_exhaustive()
+    }
+}
+
+/// Finds out which store this is. A new one founds or joins a cluster.
+async fn identify(
+    options: &NodeOptions,
+    directory: &Arc<Directory>,
+    found: Option<Identity>,
+) -> Result<(StoreId, Identity), NodeError> {
+    let identity = match (found, &options.join) {
+        (Some(identity), _) if identity.store.is_some() => identity,
+        (begun, Some(service)) => {
+            let connector = options.peer_tls.as_ref().map(|tls| &*tls.connector);
+            let (client_url, peer_url) = (&options.client_url, &options.peer_url);
+            let identity = Applicant { directory, client_url, peer_url, connector }.join(&**service, begun).await?;
+            tracing::info!(cluster = identity.cluster, "joined the cluster");
+            identity
+        }
+        (Some(begun), None) => {
+            return Err(NodeError::Directory(format!(
+                "the store in {} had begun to join cluster {}: start it with --join again. To found a new cluster \
+                 instead, delete the directory",
+                directory.path().display(),
+                begun.cluster
+            )));
+        }
+        (None, None) => {
+            // Some clients keep the ID in a signed number, and all take zero for none.
+            let cluster = (entropy() >> 1).max(1);
+            tracing::info!(cluster, "founding a new cluster, because the directory is empty and there is no --join");
+            Identity { cluster, store: Some(StoreId(1)), token: entropy(), founder: true, ..Identity::default() }
+        }
+    };
+    Ok((identity.store.expect("a store that has founded or joined has an ID"), identity))
+}
+
+/// Opens the data. The identity is saved before there is any, and again before the store sends its first message.
+fn open(directory: &Directory, identity: &mut Identity, setup: Setup) -> Result<Opened, NodeError> {
+    if !identity.has_data {
+        directory.save(identity)?;
+    }
+    let opened = Store::open(setup).map_err(|error| NodeError::Storage(error.reason))?;
+    if !identity.has_data {
+        identity.has_data = true;
+        directory.save(identity)?;
+    }
+    Ok(opened)
+}
+
+/// Runs work that reads files. It has a thread of its own, because what others free of a thread's memory is often not
+/// used again while that thread idles in a pool.
+async fn on_thread<T: Send + 'static>(
+    dir: &Path,
+    work: impl FnOnce() -> Result<T, NodeError> + Send + 'static,
+) -> Result<T, NodeError> {
+    let (sender, outcome) = oneshot::channel();
+    let thread = std::thread::Builder::new().name("kontiki-open".to_owned());
+    thread.spawn(move || drop(sender.send(work()))).map_err(io("start a thread for", dir))?;
+    let panicked = |_| NodeError::Failed { dir: dir.to_owned(), reason: "a panic while it was opened".to_owned() };
+    outcome.await.map_err(panicked)?
+}
+
+/// Waits until there is a value. Never returns if there will be none.
+async fn first<T: Clone>(mut values: watch::Receiver<Option<T>>) -> T {
+    let value = values.wait_for(Option::is_some).await.ok().and_then(|value| value.clone());
+    match value {
+        Some(value) => value,
+        None => std::future::pending().await,
+    }
+}

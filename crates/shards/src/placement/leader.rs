@@ -1,0 +1,58 @@
+//! What only the leader of placement knows, and forgets with its term.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use kontiki_txn::Timestamp;
+
+use crate::api::{StoreId, StoreLoad};
+use crate::bug::{self, planted};
+use crate::placement::deadlocks::Waits;
+use crate::placement::oracle::Oracle;
+use crate::placement::table::Table;
+use crate::question::{Answer, Heard, Question};
+
+/// The leader of placement in one term.
+pub struct Leader {
+    term: u64,
+    began: Duration,
+    oracle: Oracle,
+    waits: Waits,
+    heard: BTreeMap<StoreId, (Duration, StoreLoad)>,
+}
+
+impl Leader {
+    /// Begins a term. The table must have everything from earlier terms.
+    pub fn new(term: u64, table: &Table, now: Duration) -> Leader {
+        let limit = if planted(bug::TIMESTAMPS_GO_BACK) { Timestamp::ZERO } else { table.globals.timestamp_limit };
+        Leader { term, began: now, oracle: Oracle::new(limit, now), waits: Waits::default(), heard: BTreeMap::new() }
+    }
+
+    pub fn answer(&mut self, question: Question, table: &Table, now: Duration, wall_ms: u64) -> Answer {
+        match question {
+            Question::Timestamps(count) => {
+                let window = (table.globals.timestamp_floor, table.globals.timestamp_limit);
+                let (last, limit) = self.oracle.take(count, (now, wall_ms), window);
+                Answer::Timestamps { term: self.term, last, limit }
+            }
+            Question::Heartbeat(store, load) => {
+                self.heard.insert(store, (now, load));
+                self.waits.expire(now);
+                let heard = |store: &StoreId| {
+                    let (at, load) = self.heard.get(store).copied().unwrap_or((self.began, StoreLoad::default()));
+                    Heard { store: *store, silent_ms: now.saturating_sub(at).as_millis() as u64, load }
+                };
+                Answer::Heard(table.stores.keys().map(heard).collect())
+            }
+            Question::Wait(wait, millis) => {
+                let added = self.waits.add(wait, now, now.saturating_add(Duration::from_millis(millis)));
+                added.map_or_else(Answer::Deadlock, |()| Answer::Done)
+            }
+            Question::WaitEnded(wait) => {
+                self.waits.remove(&wait);
+                Answer::Done
+            }
+            Question::Read(..) => Answer::Done, // only ranges are read
+        }
+    }
+}

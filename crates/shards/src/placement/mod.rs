@@ -1,0 +1,14 @@
+//! What placement knows and decides. All of it is deterministic, and without I/O.
+//!
+//! Every store has a replica of the [`Table`]. Stores give each other no orders: placement writes down a plan, and each store
+//! does what the table shows to be its part.
+
+pub mod balance;
+mod deadlocks;
+pub mod leader;
+pub mod members;
+mod oracle;
+mod ranges;
+mod table;
+
+pub use table::Table;

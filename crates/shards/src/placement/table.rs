@@ -1,0 +1,296 @@
+//! The replicated state of placement. It is kept in memory, and saved as rows like those of a range.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use kontiki_txn::{Fault, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use crate::api::{Error, Keyspace, RangeId, Response, Row, Setting, StoreId, StoreInfo, StoreState};
+use crate::codec::{decode, encode};
+use crate::command::Update;
+use crate::placement::ranges::Ranges;
+
+/// The first bytes of the rows.
+const GLOBALS: u8 = b'g';
+const KEYSPACE: u8 = b'k';
+const RANGE: u8 = b'r';
+const STORE: u8 = b's';
+const SETTING: u8 = b'v';
+
+/// The number of a keyspace has three bytes, and the one after it must have three as well.
+const KEYSPACE_MAX: u32 = (1 << 24) - 2;
+/// Limit for the keys and values of all settings, which every store has in memory.
+const SETTINGS_BYTES_MAX: usize = 8 << 20;
+
+/// What the cluster has only one of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Globals {
+    pub next_id: u64,
+    /// All timestamps that were handed out are below this one.
+    pub timestamp_limit: Timestamp,
+    /// All that are handed out from now on are above this one.
+    pub timestamp_floor: Timestamp,
+    pub safe_point: Timestamp,
+    pub replicas: u64,
+    pub balancing: bool,
+    /// The revision of the settings.
+    pub revision: u64,
+}
+
+impl Default for Globals {
+    fn default() -> Globals {
+        Globals {
+            next_id: RangeId::FIRST.0 + 1,
+            timestamp_limit: Timestamp::ZERO,
+            timestamp_floor: Timestamp::ZERO,
+            safe_point: Timestamp::ZERO,
+            replicas: 3,
+            balancing: true,
+            revision: 1,
+        }
+    }
+}
+
+/// The state of placement.
+#[derive(Default)]
+pub struct Table {
+    pub globals: Globals,
+    pub stores: BTreeMap<StoreId, StoreInfo>,
+    pub ranges: Ranges,
+    /// Without `DEFAULT`.
+    keyspaces: BTreeMap<u32, String>,
+    pub settings: BTreeMap<Bytes, Setting>,
+    /// Ranges that have changed since somebody took this set. It is not replicated.
+    pub changed: BTreeSet<RangeId>,
+}
+
+/// Rows to write, or without a value to delete.
+pub type Changes = Vec<(Vec<u8>, Option<Bytes>)>;
+
+fn row(kind: u8, number: u64, value: Option<&impl Serialize>) -> (Vec<u8>, Option<Bytes>) {
+    ([&[kind], &number.to_be_bytes()[..]].concat(), value.map(encode))
+}
+
+fn setting_row(key: &[u8], value: Option<&Setting>) -> (Vec<u8>, Option<Bytes>) {
+    ([&[SETTING], key].concat(), value.map(encode))
+}
+
+fn invalid<T>(text: String) -> Result<T, Error> {
+    Err(Error::Invalid(text))
+}
+
+impl Table {
+    /// Reads the table from its rows.
+    pub fn load(rows: &[Row]) -> Result<Table, Fault> {
+        const WHAT: &str = "a row of placement";
+        let mut table = Table::default();
+        for Row { key, value, .. } in rows {
+            match key.first() {
+                Some(&GLOBALS) => table.globals = decode(value, WHAT)?,
+                Some(&RANGE) => table.ranges.insert(decode(value, WHAT)?),
+                Some(&KEYSPACE) => table.keyspaces.extend([decode::<(u32, String)>(value, WHAT)?]),
+                Some(&STORE) => table.stores.extend([decode(value, WHAT).map(|store: StoreInfo| (store.id, store))?]),
+                Some(&SETTING) => drop(table.settings.insert(key.slice(1..), decode(value, WHAT)?)),
+                _ => return Err(Fault(format!("{WHAT} is unknown, so a newer version may have written it"))),
+            }
+        }
+        table.changed = table.ranges.all().map(|range| range.descriptor.id).collect();
+        Ok(table)
+    }
+
+    /// All keyspaces, in the order of their numbers.
+    pub fn keyspaces(&self) -> Vec<Keyspace> {
+        let others = self.keyspaces.iter().map(|(id, name)| Keyspace { id: *id, name: name.clone() });
+        [Keyspace { id: 0, name: "DEFAULT".to_owned() }].into_iter().chain(others).collect()
+    }
+
+    /// Applies an update, and adds the rows that it changes.
+    pub fn apply(&mut self, update: Update, rows: &mut Changes) -> Result<Response, Error> {
+        let before = self.globals;
+        let response = self.change(update, rows);
+        if self.globals != before {
+            rows.push(row(GLOBALS, 0, Some(&self.globals)));
+        }
+        response
+    }
+
+    fn change(&mut self, update: Update, rows: &mut Changes) -> Result<Response, Error> {
+        let globals = &mut self.globals;
+        match update {
+            Update::Join(store) => return self.join(store, rows).map(|id| Response::Number(id.0)),
+            Update::Addresses(StoreInfo { id, client_url, peer_url, .. }) => {
+                let known = self.store(id)?.clone();
+                self.set_store(StoreInfo { client_url, peer_url, ..known }, rows);
+            }
+            Update::State(id, state) => self.set_state(id, state, rows)?,
+            Update::Report(reports) => {
+                let mut changed = BTreeSet::new();
+                reports.into_iter().for_each(|report| self.ranges.report(report, &mut changed));
+                changed.into_iter().for_each(|id| self.range_changed(id, rows));
+            }
+            Update::Plans(plans) => {
+                let mut taken = 0;
+                for (id, members, plan) in plans {
+                    if plan.voters.iter().flatten().all(|id| self.store(*id).is_ok())
+                        && self.ranges.plan(id, members, plan)
+                    {
+                        self.range_changed(id, rows);
+                        taken += 1;
+                    }
+                }
+                return Ok(Response::Number(taken));
+            }
+            Update::Allocate(count) => {
+                let first = globals.next_id;
+                globals.next_id = first.saturating_add(count);
+                return Ok(Response::Number(first));
+            }
+            Update::TimestampLimit(limit) => globals.timestamp_limit = globals.timestamp_limit.max(limit),
+            Update::SafePoint(safe_point) => {
+                globals.safe_point = globals.safe_point.max(safe_point);
+                return Ok(Response::Timestamp(globals.safe_point));
+            }
+            Update::Balance(on) => globals.balancing = on,
+            Update::Replicas(count) => globals.replicas = count,
+            Update::CreateKeyspace(name) => return self.create_keyspace(name, rows).map(Response::Number),
+            Update::Restore { timestamp, safe_point, keyspaces } => {
+                self.restore(timestamp, safe_point, keyspaces, rows)?
+            }
+            Update::PutSetting(key, value) => return self.put_setting(key, value, rows).map(Response::Number),
+            Update::DeleteSettings(span) => {
+                let (gone, kept) =
+                    std::mem::take(&mut self.settings).into_iter().partition(|(key, _)| span.contains(key));
+                self.settings = kept;
+                let gone: Vec<Setting> = BTreeMap::into_values(gone).collect();
+                globals.revision += u64::from(!gone.is_empty());
+                rows.extend(gone.iter().map(|setting| setting_row(&setting.key, None)));
+                return Ok(Response::Settings(globals.revision, gone));
+            }
+        }
+        Ok(Response::Done)
+    }
+
+    fn range_changed(&mut self, id: RangeId, rows: &mut Changes) {
+        rows.push(row(RANGE, id.0, self.ranges.get(id)));
+        self.changed.insert(id);
+    }
+
+    /// A store that belongs to the cluster.
+    pub fn store(&self, id: StoreId) -> Result<&StoreInfo, Error> {
+        match self.stores.get(&id) {
+            None => invalid(format!("there is no store {id}: `kontiki ranges stores` lists them")),
+            Some(store) if store.state == StoreState::Removed => invalid(format!("store {id} was removed")),
+            Some(store) => Ok(store),
+        }
+    }
+
+    fn set_store(&mut self, store: StoreInfo, rows: &mut Changes) {
+        rows.push(row(STORE, store.id.0, Some(&store)));
+        self.stores.insert(store.id, store);
+    }
+
+    fn join(&mut self, mut new: StoreInfo, rows: &mut Changes) -> Result<StoreId, Error> {
+        if let Some(known) = self.stores.values().find(|store| store.token == new.token) {
+            return Ok(known.id);
+        }
+        // A store that is being drained may be dead, and be replaced on the same machine.
+        let shares_address = |store: &&StoreInfo| {
+            store.state == StoreState::Serving && (store.client_url == new.client_url || store.peer_url == new.peer_url)
+        };
+        if let Some(StoreInfo { id, client_url, peer_url, .. }) = self.stores.values().find(shares_address) {
+            return invalid(format!(
+                "store {id} has the addresses {client_url} and {peer_url}: choose other ones, or if it has lost its data, \
+                 run `kontiki ranges drain {id}` first"
+            ));
+        }
+        if new.id.0 == 0 {
+            new.id = StoreId(self.stores.keys().next_back().map_or(1, |last| last.0.saturating_add(1)));
+        }
+        let id = new.id;
+        if self.stores.contains_key(&id) {
+            return invalid(format!("the ID {id} has been given to another store: join without asking for one"));
+        }
+        self.set_store(new, rows);
+        Ok(id)
+    }
+
+    fn set_state(&mut self, id: StoreId, state: StoreState, rows: &mut Changes) -> Result<(), Error> {
+        if self.stores.get(&id).is_some_and(|store| store.state == state) {
+            return Ok(());
+        }
+        let store = self.store(id)?.clone();
+        if state != StoreState::Serving
+            && !self.stores.values().any(|other| other.id != id && other.state == StoreState::Serving)
+        {
+            return invalid(format!("store {id} is the last one that serves: add another store first"));
+        }
+        if state == StoreState::Removed {
+            let needs = |range: &&crate::api::RangeInfo| {
+                range.descriptor.has(id) || range.plan.voters.as_ref().is_some_and(|voters| voters.contains(&id))
+            };
+            let replicas = self.ranges.all().filter(needs).count();
+            if replicas > 0 || store.state != StoreState::Draining {
+                return invalid(format!("store {id} has {replicas} replicas and is not drained: drain it first"));
+            }
+        }
+        self.set_store(StoreInfo { state, ..store }, rows);
+        Ok(())
+    }
+
+    fn add_keyspace(&mut self, id: u32, name: String, rows: &mut Changes) {
+        rows.push(row(KEYSPACE, id.into(), Some(&(id, &name))));
+        self.keyspaces.insert(id, name);
+    }
+
+    fn create_keyspace(&mut self, name: String, rows: &mut Changes) -> Result<u64, Error> {
+        if let Some(known) = self.keyspaces().into_iter().find(|keyspace| keyspace.name == name) {
+            return Ok(known.id.into());
+        }
+        let id = self.keyspaces.keys().next_back().map_or(1, |last| last.saturating_add(1));
+        if id > KEYSPACE_MAX {
+            return invalid("all numbers of keyspaces are used".to_owned());
+        }
+        self.add_keyspace(id, name, rows);
+        Ok(id.into())
+    }
+
+    fn restore(
+        &mut self,
+        timestamp: Timestamp,
+        safe_point: Timestamp,
+        keyspaces: Vec<Keyspace>,
+        rows: &mut Changes,
+    ) -> Result<(), Error> {
+        let known = self.keyspaces();
+        let clashes = |new: &&Keyspace| known.iter().any(|known| (known.id == new.id) != (known.name == new.name));
+        if let Some(Keyspace { id, name }) = keyspaces.iter().find(clashes) {
+            return invalid(format!(
+                "keyspace {name:?} has the number {id} in the backup, but not here: use a new cluster"
+            ));
+        }
+        for Keyspace { id, name } in keyspaces.into_iter().filter(|new| !known.contains(new)) {
+            self.add_keyspace(id, name, rows);
+        }
+        self.globals.timestamp_floor = self.globals.timestamp_floor.max(timestamp);
+        self.globals.safe_point = self.globals.safe_point.max(safe_point);
+        Ok(())
+    }
+
+    fn put_setting(&mut self, key: Bytes, value: Bytes, rows: &mut Changes) -> Result<u64, Error> {
+        let others = self.settings.values().filter(|setting| setting.key != key);
+        let bytes: usize = others.map(|setting| setting.key.len() + setting.value.len() + 64).sum();
+        if bytes + key.len() + value.len() > SETTINGS_BYTES_MAX {
+            return invalid(format!(
+                "placement keeps at most {SETTINGS_BYTES_MAX} bytes for etcd's API: use TiKV's API for data"
+            ));
+        }
+        self.globals.revision += 1;
+        let modified = self.globals.revision;
+        let (created, version) = self.settings.get(&key).map_or((modified, 1), |old| (old.created, old.version + 1));
+        let setting = Setting { key: key.clone(), value, created, modified, version };
+        rows.push(setting_row(&key, Some(&setting)));
+        self.settings.insert(key, setting);
+        Ok(modified)
+    }
+}

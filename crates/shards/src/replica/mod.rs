@@ -1,0 +1,126 @@
+//! What the engine and the requests share of a replica: its record, its leadership, and everybody who waits.
+
+pub mod latches;
+pub mod load;
+pub mod lock_waits;
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
+
+use kontiki_raft::Incarnation;
+use kontiki_txn::Timestamp;
+use tokio::sync::{Notify, oneshot};
+
+use self::latches::{Latches, Ticket};
+use self::load::Load;
+use self::lock_waits::LockWaits;
+use crate::api::{Error, RangeId, Response, StoreId};
+use crate::codec::lock;
+use crate::question::Answer;
+use crate::record::Record;
+use crate::storage::Generation;
+
+/// A replica of a range, or of placement.
+pub struct Replica {
+    pub id: RangeId,
+    pub incarnation: Incarnation,
+    state: Mutex<State>,
+    /// Notified when the leader, the bounds or the latches change.
+    pub changed: Notify,
+}
+
+/// The state of a replica. Its lock is taken before that of the storage, and both before those of the store's tables.
+#[derive(Default)]
+pub struct State {
+    /// `None` until a snapshot has arrived.
+    pub record: Option<Record>,
+    pub term: u64,
+    pub leader: Option<StoreId>,
+    /// True if the range was just split off from one that this store leads, so that it will probably lead this one, too.
+    pub is_heir: bool,
+    /// True if the replica was removed, or the store has stopped.
+    pub is_gone: bool,
+    /// True while a snapshot arrives.
+    pub is_receiving: bool,
+    /// When the replica was created, or its bounds last changed.
+    pub reshaped: Duration,
+    /// The generation of the storage that has the last split.
+    pub last_split: Generation,
+    pub proposals: BTreeMap<u64, Proposal>,
+    /// Reads that are in no batch yet.
+    pub reads: Vec<oneshot::Sender<()>>,
+    pub questions: BTreeMap<u64, oneshot::Sender<Option<Answer>>>,
+    pub latches: Latches,
+    pub lock_waits: LockWaits,
+    /// The latest timestamp at which the range was read.
+    pub newest_read: Timestamp,
+    /// The term and version for which `newest_read` also covers the reads at earlier leaders.
+    pub newest_read_for: (u64, u64),
+    pub load: Load,
+}
+
+/// An entry that was proposed here, and whose fate is not known yet.
+pub struct Proposal {
+    pub term: u64,
+    pub sender: oneshot::Sender<Result<Response, Error>>,
+    /// The latches of its keys, which it keeps until then.
+    pub ticket: Option<Ticket>,
+}
+
+impl Replica {
+    pub fn new(id: RangeId, incarnation: Incarnation, record: Option<Record>, now: Duration) -> Replica {
+        let state = Mutex::new(State { record, reshaped: now, ..State::default() });
+        Replica { id, incarnation, state, changed: Notify::new() }
+    }
+
+    pub fn state(&self) -> MutexGuard<'_, State> {
+        lock(&self.state)
+    }
+
+    /// Ends all waiting, for good.
+    pub fn close(&self, why: &str) {
+        let mut state = self.state();
+        state.is_gone = true;
+        state.lose_track(why);
+        drop(state);
+        self.changed.notify_waiters();
+    }
+}
+
+impl State {
+    /// The record, if this store leads and has applied everything that earlier leaders have committed.
+    pub fn led_by(&self, own: StoreId) -> Option<&Record> {
+        let leads = self.leader == Some(own) && !self.is_gone;
+        self.record.as_ref().filter(|record| leads && record.applied.term.0 == self.term)
+    }
+
+    /// Tells a proposer the fate of its entry.
+    pub fn finish(&mut self, token: u64, result: Result<Response, Error>) {
+        let Some(Proposal { sender, ticket, .. }) = self.proposals.remove(&token) else { return };
+        if let Some(ticket) = ticket {
+            self.latches.release(ticket);
+        }
+        let _ = sender.send(result); // the proposer may have gone
+    }
+
+    /// Ends the proposals that were made before a term.
+    pub fn finish_before(&mut self, term: u64, error: &Error) {
+        let earlier = self.proposals.iter().filter(|(_, proposal)| proposal.term < term);
+        let tokens: Vec<u64> = earlier.map(|(token, _)| *token).collect();
+        tokens.into_iter().for_each(|token| self.finish(token, Err(error.clone())));
+    }
+
+    /// Lets all reads, questions and waits for locks look again whether they are at the right place.
+    pub fn interrupt(&mut self) {
+        self.reads.clear();
+        self.questions.clear();
+        self.lock_waits.wake_all();
+    }
+
+    /// This replica will not see what becomes of its proposals.
+    pub fn lose_track(&mut self, why: &str) {
+        self.finish_before(u64::MAX, &Error::Unknown(why.to_owned()));
+        self.interrupt();
+    }
+}

@@ -1,0 +1,177 @@
+//! The three things that a request can ask of a Raft group: an entry, the permission to read, and an answer of the leader.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use kontiki_engine::Event;
+use kontiki_raft::GroupId;
+use kontiki_world::before;
+use tokio::sync::oneshot;
+
+use crate::api::{Error, REQUEST_BYTES_MAX, Response, StoreId};
+use crate::bug::{self, planted};
+use crate::codec::encode;
+use crate::command::{Command, Head, Update};
+use crate::question::{Answer, Question};
+use crate::replica::latches::Ticket;
+use crate::replica::{Proposal, Replica};
+use crate::serve::core::Core;
+use crate::serve::routing::Seat;
+
+/// Limit for the bytes of all proposals that are under way.
+const PROPOSED_BYTES_MAX: u64 = 256 << 20;
+/// Limit for an entry. It is higher than that for requests, because rows are longer than keys and values.
+const ENTRY_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX + (4 << 20);
+
+/// The latches of a write. They are released when this is dropped, unless a proposal has taken them over.
+pub struct Latched<'r> {
+    pub replica: &'r Replica,
+    pub ticket: Option<Ticket>,
+}
+
+impl Drop for Latched<'_> {
+    fn drop(&mut self) {
+        if let Some(ticket) = self.ticket {
+            self.replica.state().latches.release(ticket);
+            self.replica.changed.notify_waiters();
+        }
+    }
+}
+
+/// Forgets a proposal or a question when its caller stops waiting. A proposal with latches stays until its fate is known.
+struct Waiting<'r>(&'r Replica, Option<u64>);
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        let Some(token) = self.1 else { return };
+        let mut state = self.0.state();
+        state.questions.remove(&token);
+        if state.proposals.get(&token).is_some_and(|proposal| proposal.ticket.is_none()) {
+            state.proposals.remove(&token);
+        }
+    }
+}
+
+/// Refuses a request that writes too much.
+pub fn check_size(bytes: usize) -> Result<(), Error> {
+    let too_large = Error::TooLarge { bytes: bytes as u64, limit: REQUEST_BYTES_MAX as u64 };
+    if bytes > REQUEST_BYTES_MAX { Err(too_large) } else { Ok(()) }
+}
+
+impl Core {
+    /// Refuses to add data to a range that has a replica on a full store.
+    pub fn check_quota(&self, seat: &Seat) -> Result<(), Error> {
+        let members = std::sync::Arc::clone(&seat.check(&seat.replica.state())?.configuration);
+        self.check_room(members.voters.iter().map(|id| StoreId(id.0)))
+    }
+
+    /// Replicates and applies a command.
+    pub async fn propose(
+        &self,
+        seat: &Seat,
+        command: &Command,
+        mut latched: Option<Latched<'_>>,
+    ) -> Result<Response, Error> {
+        let (replica, token) = (&*seat.replica, self.token());
+        let payload = command.encode(Head { store: self.id(), token, term: seat.term, version: seat.version });
+        if payload.len() > ENTRY_BYTES_MAX {
+            return Err(Error::TooLarge { bytes: payload.len() as u64, limit: ENTRY_BYTES_MAX as u64 });
+        }
+        let _counted = self.proposed_bytes.enter(payload.len() as u64, PROPOSED_BYTES_MAX)?;
+        if !matches!(command, Command::Placement(_)) {
+            self.wait_for_backup().await;
+        }
+        let (sender, receiver) = oneshot::channel();
+        {
+            let mut state = replica.state();
+            seat.check(&state)?;
+            let ticket = latched.as_mut().and_then(|latched| latched.ticket.take());
+            state.proposals.insert(token, Proposal { term: seat.term, sender, ticket });
+        }
+        let mut waiting = Waiting(replica, Some(token));
+        self.post(Event::Propose { group: GroupId(replica.id.0), payload });
+        let Some(Ok(result)) = before(&*self.clock, seat.deadline, receiver).await else {
+            return Err(Error::Unknown(format!("no quorum of range {} has answered in time", replica.id)));
+        };
+        waiting.1 = None;
+        result
+    }
+
+    async fn wait_for_backup(&self) {
+        loop {
+            let until = Duration::from_micros(self.held_until.load(Relaxed));
+            if until.is_zero() || until <= self.now() {
+                return;
+            }
+            self.wait_for(&self.released, until, || (self.held_until.load(Relaxed) == 0).then_some(())).await;
+        }
+    }
+
+    /// Waits until this replica has applied everything that was committed before this call.
+    pub async fn barrier(&self, seat: &Seat) -> Result<(), Error> {
+        if planted(bug::READ_WITHOUT_QUORUM) && seat.replica.id != self.placement.id {
+            return Ok(());
+        }
+        let (replica, (sender, receiver)) = (&*seat.replica, oneshot::channel());
+        let is_first = {
+            let mut state = replica.state();
+            seat.check(&state)?;
+            state.reads.push(sender);
+            state.reads.len() == 1
+        };
+        if is_first {
+            self.post(Event::Read(GroupId(replica.id.0)));
+        }
+        match before(&*self.clock, seat.deadline, receiver).await {
+            Some(Ok(())) => seat.check(&replica.state()).map(|_| ()),
+            Some(Err(_)) => Err(Error::NotLeader { range: replica.id, leader: None }),
+            None => Err(Error::Unavailable(format!("no quorum of range {} has answered in time", replica.id))),
+        }
+    }
+
+    /// Asks the leader of a group. `None` if there is no answer within an election timeout.
+    pub async fn ask(&self, replica: &Replica, question: &Question, deadline: Duration) -> Option<Answer> {
+        let (id, (sender, receiver)) = (self.token(), oneshot::channel());
+        replica.state().questions.insert(id, sender);
+        let _waiting = Waiting(replica, Some(id));
+        self.post(Event::Call { group: GroupId(replica.id.0), id, body: encode(question) });
+        let until = deadline.min(self.now() + self.settings.election_timeout());
+        before(&*self.clock, until, receiver).await?.ok()?
+    }
+
+    /// The replica of placement, once it knows a leader. What is sent to that may get lost, so the seat ends early enough
+    /// for another attempt.
+    pub async fn placement_seat(&self, deadline: Duration) -> Result<Seat, Error> {
+        let look = || {
+            let (state, until) =
+                (self.placement.state(), deadline.min(self.now() + 2 * self.settings.election_timeout()));
+            if state.is_gone { Some(None) } else { Seat::of(&self.placement, &state, self.id(), until).map(Some) }
+        };
+        let seat = self.wait_for(&self.placement.changed, deadline, look).await.flatten();
+        seat.filter(|_| self.now() < deadline).ok_or_else(|| {
+            Error::Unavailable(format!(
+                "store {} does not reach a quorum of placement: start the stores that are down",
+                self.id()
+            ))
+        })
+    }
+
+    /// Changes what placement knows. All updates may be repeated.
+    pub async fn update(&self, update: Update, deadline: Duration) -> Result<Response, Error> {
+        let (command, mut doubt) = (Command::Placement(update), None);
+        loop {
+            let seat = self.placement_seat(deadline).await.map_err(|error| doubt.clone().unwrap_or(error))?;
+            match self.propose(&seat, &command, None).await {
+                Err(error @ Error::Unknown(_)) => doubt = Some(error),
+                Err(Error::NotLeader { .. } | Error::Busy) => self.pause(self.settings.engine.tick).await,
+                result => return result,
+            }
+        }
+    }
+
+    /// Waits until the table here has everything that was committed before this call.
+    pub async fn refresh_table(&self, deadline: Duration) -> Result<(), Error> {
+        while self.barrier(&self.placement_seat(deadline).await?).await.is_err() {}
+        Ok(())
+    }
+}

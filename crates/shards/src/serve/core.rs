@@ -1,0 +1,217 @@
+//! A store as its requests and its tasks see it.
+
+use std::collections::BTreeMap;
+use std::ops::{Deref, Range};
+use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use kontiki_engine::{Event, Inbox, Orders};
+use kontiki_world::before;
+use tokio::sync::Notify;
+
+use crate::api::{Counters, Descriptor, Error, RangeId, StoreId, StoreLoad};
+use crate::codec::lock;
+use crate::machine::{Machine, stop};
+use crate::question::Heard;
+use crate::replica::Replica;
+use crate::shared::Shared;
+use crate::storage::RangeRows;
+
+/// With more requests than this, it is faster if the engine handles them together on its own thread.
+const FEW_REQUESTS: u64 = 2;
+/// A store counts as up if it has missed fewer reports than this.
+const MISSED_REPORTS: u32 = 4;
+
+/// A store as its requests and its tasks see it.
+pub struct Core {
+    pub shared: Arc<Shared>,
+    pub inbox: Arc<Inbox<Machine>>,
+    pub orders: Orders<Machine>,
+    /// The replica of placement.
+    pub placement: Arc<Replica>,
+    pub requests: Gauge,
+    /// Bytes of the proposals for which somebody waits.
+    pub proposed_bytes: Gauge,
+    /// It begins at a random number, so that entries from before a restart find nobody.
+    tokens: AtomicU64,
+    /// IDs that placement has given to this process.
+    pub ids: Mutex<Range<u64>>,
+    /// The highest timestamp that this store has had from placement.
+    pub newest_timestamp: AtomicU64,
+    /// The last reports of all stores, and when they arrived here.
+    pub heard: Mutex<(Duration, Vec<Heard>)>,
+    pub backups: Mutex<BTreeMap<u64, Captured>>,
+    /// Until this many microseconds on the clock, a backup lets writes wait.
+    pub held_until: AtomicU64,
+    pub released: Notify,
+}
+
+/// The part of a backup that is on this store.
+pub struct Captured {
+    /// The end of the time in which writes wait. `None` once the rows are captured.
+    pub holds_until: Option<Duration>,
+    pub used: Duration,
+    pub ranges: BTreeMap<RangeId, CapturedRange>,
+}
+
+/// A range that this store led when writes began to wait.
+pub struct CapturedRange {
+    pub replica: Arc<Replica>,
+    pub term: u64,
+    pub rows: Option<(Descriptor, RangeRows)>,
+}
+
+/// Something of which there may be only so much at a time.
+#[derive(Default)]
+pub struct Gauge(AtomicU64);
+
+/// A part of a [`Gauge`], until it is dropped.
+pub struct Entered<'g>(&'g Gauge, u64);
+
+impl Gauge {
+    pub fn enter(&self, amount: u64, limit: u64) -> Result<Entered<'_>, Error> {
+        let (before, entered) = (self.0.fetch_add(amount, Relaxed), Entered(self, amount));
+        if before < limit { Ok(entered) } else { Err(Error::Busy) }
+    }
+}
+
+impl Drop for Entered<'_> {
+    fn drop(&mut self) {
+        self.0.0.fetch_sub(self.1, Relaxed);
+    }
+}
+
+impl Deref for Core {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.shared
+    }
+}
+
+impl Core {
+    pub fn new(shared: Arc<Shared>, orders: Orders<Machine>, placement: Arc<Replica>) -> Core {
+        Core {
+            inbox: Arc::default(),
+            orders,
+            placement,
+            requests: Gauge::default(),
+            proposed_bytes: Gauge::default(),
+            tokens: AtomicU64::new(shared.entropy.draw()),
+            ids: Mutex::default(),
+            newest_timestamp: AtomicU64::new(0),
+            heard: Mutex::default(),
+            backups: Mutex::default(),
+            held_until: AtomicU64::new(0),
+            released: Notify::new(),
+            shared,
+        }
+    }
+
+    pub fn token(&self) -> u64 {
+        self.tokens.fetch_add(1, Relaxed)
+    }
+
+    /// When a request that begins now must end.
+    pub fn deadline(&self) -> Duration {
+        self.now() + self.settings.request_timeout
+    }
+
+    pub fn is_busy(&self) -> bool {
+        self.requests.0.load(Relaxed) > FEW_REQUESTS
+    }
+
+    /// Gives an event to the engine, which may run on this thread. So no lock may be held.
+    pub fn post(&self, event: Event<Machine>) {
+        // If the engine has stopped, its replicas are closed, which ends all waiting.
+        let _ = if self.is_busy() { self.inbox.post(event) } else { self.inbox.post_and_turn(event) };
+    }
+
+    /// Lets the engine look at its orders.
+    pub fn wake_engine(&self) {
+        self.inbox.post(Event::Received(Vec::new()));
+    }
+
+    /// Has a checkpoint made in the background, and calls `then` when it is durable.
+    pub fn save_then(&self, then: impl FnOnce() + Send + 'static) {
+        let shared = Arc::clone(&self.shared);
+        self.orders.run(move || shared.storage.save_all().map(|()| then()).map_err(stop(RangeId::PLACEMENT)));
+        self.wake_engine();
+    }
+
+    pub async fn pause(&self, time: Duration) {
+        self.clock.sleep_until(self.now() + time).await;
+    }
+
+    /// Looks again after every notification until something is found. `None` if the time is up.
+    pub async fn wait_for<T>(
+        &self,
+        changed: &Notify,
+        until: Duration,
+        mut look: impl FnMut() -> Option<T>,
+    ) -> Option<T> {
+        if let Some(found) = look() {
+            return Some(found);
+        }
+        loop {
+            let notified = pin!(changed.notified());
+            if let Some(found) = look() {
+                return Some(found);
+            }
+            before(&*self.clock, until, notified).await?;
+        }
+    }
+
+    /// The last report of a store, with its age by now.
+    pub fn heard_of(&self, store: StoreId) -> Option<Heard> {
+        let (at, all) = &*lock(&self.heard);
+        let heard = all.iter().find(|heard| heard.store == store)?;
+        Some(Heard { silent_ms: heard.silent_ms + self.now().saturating_sub(*at).as_millis() as u64, ..*heard })
+    }
+
+    pub fn is_up(&self, store: StoreId) -> bool {
+        let patience = self.settings.report_interval * MISSED_REPORTS;
+        store == self.id()
+            || self.heard_of(store).is_some_and(|heard| Duration::from_millis(heard.silent_ms) < patience)
+    }
+
+    /// What this store reports, apart from its requests.
+    pub fn load(&self) -> StoreLoad {
+        let bytes = self.storage.saved_bytes() + self.storage.unsaved_bytes();
+        StoreLoad { bytes, quota: self.settings.quota_bytes, requests: 0 }
+    }
+
+    /// Refuses to add data to a range that has a replica on a full store.
+    pub fn check_room(&self, voters: impl Iterator<Item = StoreId>) -> Result<(), Error> {
+        let is_full = |load: StoreLoad| load.quota.is_some_and(|quota| load.bytes > quota);
+        for store in voters {
+            let load =
+                if store == self.id() { Some(self.load()) } else { self.heard_of(store).map(|heard| heard.load) };
+            if load.is_some_and(is_full) && self.is_up(store) {
+                return Err(Error::Full { store });
+            }
+        }
+        Ok(())
+    }
+
+    pub fn counters(&self) -> Counters {
+        let (ranges, counts) = (self.ranges(), &self.counts);
+        Counters {
+            replicas: ranges.len() as u64,
+            leaders: ranges.iter().filter(|replica| replica.state().led_by(self.id()).is_some()).count() as u64,
+            file_bytes: self.storage.file_bytes(),
+            memory_bytes: self.storage.unsaved_bytes(),
+            splits: counts.splits.load(Relaxed),
+            merges: counts.merges.load(Relaxed),
+            snapshots: counts.snapshots.load(Relaxed),
+            removals: counts.removals.load(Relaxed),
+            checkpoints: self.storage.checkpoints(),
+            timestamps: counts.timestamps.load(Relaxed),
+            lock_waits: counts.lock_waits.load(Relaxed),
+            deadlocks: counts.deadlocks.load(Relaxed),
+            collected: counts.collected.load(Relaxed),
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! Carries out requests. They run in the tasks of their callers, and need no runtime.
+
+mod backup;
+pub mod consensus;
+pub mod core;
+mod placement;
+mod raw;
+pub mod reshape;
+pub mod routing;
+mod steering;
+mod txn;
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use self::core::Core;
+use self::routing::Seat;
+use crate::api::{Error, Operation, Request, Response, Target};
+
+/// Limit for the requests that a store works on.
+const REQUESTS_MAX: u64 = 100_000;
+
+impl Core {
+    /// Carries out a request.
+    pub async fn call(&self, request: Request) -> Result<Response, Error> {
+        let _counted = self.requests.enter(1, REQUESTS_MAX)?;
+        let deadline = self.deadline();
+        match request {
+            Request::Range(target, operation) => {
+                self.counts.requests.fetch_add(1, Relaxed);
+                self.operate(target, &operation).await
+            }
+            Request::Placement(request) => Box::pin(self.placement(request, deadline)).await,
+            Request::Steer(order) => Box::pin(self.steer(order, deadline)).await,
+            Request::Backup(step) => Box::pin(self.backup(step, deadline)).await,
+            Request::Waits => Ok(self.lock_waits()),
+            Request::Counters => Ok(Response::Counters(Box::new(self.counters()))),
+        }
+    }
+
+    /// Carries out an operation. If leader or bounds change meanwhile, it has no effect, and is tried again or sent elsewhere.
+    async fn operate(&self, target: Target, operation: &Operation) -> Result<Response, Error> {
+        let deadline = self.deadline();
+        let may_follow = target.any_replica && is_read(operation);
+        loop {
+            let seat = self.seat(target, may_follow, deadline).await?;
+            match self.attempt(&seat, operation).await {
+                Err(Error::NotLeader { .. } | Error::EpochNotMatch { .. }) if self.now() < deadline => {}
+                result => return result,
+            }
+        }
+    }
+
+    async fn attempt(&self, seat: &Seat, operation: &Operation) -> Result<Response, Error> {
+        match operation {
+            Operation::Raw(space, request) => self.raw(seat, *space, request).await,
+            Operation::Read(read) => self.read(seat, read).await.map(Response::Txn),
+            Operation::Write(write) => self.write(seat, write).await.map(Response::Txn),
+            Operation::WriteWhenFree(write, millis) => {
+                Box::pin(self.write_when_free(seat, write, *millis)).await.map(Response::Txn)
+            }
+            Operation::ResolveAll(fates) => Box::pin(self.resolve_all(seat, fates)).await,
+            Operation::ReleaseAll { start, for_update } => Box::pin(self.release_all(seat, *start, *for_update)).await,
+            Operation::Destroy(span) => Box::pin(self.destroy(seat, span)).await,
+            Operation::Split(keys) => Box::pin(self.split_and_report(seat, keys.clone())).await,
+            Operation::Merge => Box::pin(self.merge(seat, reshape::MERGE_BYTES_MAX)).await,
+            Operation::Ingest(rows) => Box::pin(self.ingest(seat, rows)).await,
+        }
+    }
+}
+
+fn is_read(operation: &Operation) -> bool {
+    use crate::api::Raw::{Checksum, Get, Scan, Ttl};
+    matches!(operation, Operation::Read(_) | Operation::Raw(_, Get(_) | Ttl(_) | Scan { .. } | Checksum(_)))
+}

@@ -1,0 +1,146 @@
+//! Finds the replica that serves a request, or tells the client where to go. What passes within a moment is waited for: an
+//! election, a new range, the end of a merge.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::api::{Descriptor, Error, KEY_BYTES_MAX, RangeId, Span, StoreId, Target};
+use crate::record::Record;
+use crate::replica::{Replica, State};
+use crate::serve::core::Core;
+use crate::storage::RangeRows;
+
+/// An error names at most so many ranges.
+const SUCCESSORS_MAX: usize = 32;
+
+/// The replica that serves a request, in the term and with the bounds that it had at the beginning.
+pub struct Seat {
+    pub replica: Arc<Replica>,
+    pub term: u64,
+    pub version: u64,
+    pub span: Span,
+    pub leads: bool,
+    pub deadline: Duration,
+}
+
+impl Seat {
+    /// The seat of a replica that has a state and knows its leader.
+    pub fn of(replica: &Arc<Replica>, state: &State, own: StoreId, deadline: Duration) -> Option<Seat> {
+        let (bounds, leads) = (&state.record.as_ref()?.bounds, state.led_by(own).is_some());
+        let (version, span) = (bounds.epoch.version, bounds.span.clone());
+        let serves = leads || state.leader.is_some_and(|leader| leader != own) && !state.is_gone;
+        serves.then(|| Seat { replica: Arc::clone(replica), term: state.term, version, span, leads, deadline })
+    }
+
+    /// The record, if nothing that matters has changed since the request began.
+    pub fn check<'s>(&self, state: &'s State) -> Result<&'s Record, Error> {
+        let is_same = state.term == self.term && state.leader.is_some() && !state.is_gone;
+        let Some(record) = state.record.as_ref().filter(|_| is_same) else {
+            return Err(Error::NotLeader { range: self.replica.id, leader: state.leader });
+        };
+        let is_current = record.bounds.epoch.version == self.version && !record.bounds.frozen;
+        if is_current { Ok(record) } else { Err(Error::EpochNotMatch { current: Vec::new() }) }
+    }
+
+    /// Refuses a key of another range. `bound` is the key in the form of bounds.
+    pub fn check_key(&self, key: &Bytes, bound: &[u8]) -> Result<(), Error> {
+        if key.len() > KEY_BYTES_MAX {
+            return Err(Error::Invalid(format!("a key has {} bytes, and the limit is {KEY_BYTES_MAX}", key.len())));
+        }
+        if self.span.contains(bound) {
+            return Ok(());
+        }
+        let range = self.check(&self.replica.state())?.descriptor(self.replica.id);
+        Err(Error::KeyNotInRange { key: key.clone(), range: Box::new(range) })
+    }
+}
+
+/// What a look at a replica has shown.
+enum Found {
+    Seat(Seat),
+    Elsewhere(StoreId),
+    /// The client has older bounds.
+    Reshaped,
+    /// The range is being merged. It has these keys.
+    Frozen(Span),
+    Gone,
+}
+
+impl Core {
+    /// The replica for a request. Unless `may_follow` is true, it leads.
+    pub async fn seat(&self, target: Target, may_follow: bool, deadline: Duration) -> Result<Seat, Error> {
+        let (own, range) = (self.id(), target.range);
+        if let Some(asked) = target.store.filter(|asked| *asked != own) {
+            return Err(Error::StoreNotMatch { asked, actual: own });
+        }
+        let replica =
+            self.replica(range).filter(|_| range != RangeId::PLACEMENT).ok_or(Error::RangeNotFound { range })?;
+        let look = || {
+            let state = replica.state();
+            let Some(bounds) = state.record.as_ref().map(|record| &record.bounds).filter(|_| !state.is_gone) else {
+                return Some(state.leader.filter(|leader| *leader != own).map_or(Found::Gone, Found::Elsewhere));
+            };
+            if bounds.frozen {
+                return Some(Found::Frozen(bounds.span.clone()));
+            }
+            let seat = Seat::of(&replica, &state, own, deadline)?;
+            match state.leader {
+                Some(leader) if !seat.leads && (!may_follow || seat.version < target.version) => {
+                    Some(Found::Elsewhere(leader))
+                }
+                _ if seat.version != target.version => Some(Found::Reshaped),
+                _ => Some(Found::Seat(seat)),
+            }
+        };
+        let patience = deadline.min(self.now() + self.settings.election_timeout());
+        match self.wait_for(&replica.changed, patience, look).await {
+            Some(Found::Seat(seat)) => Ok(seat),
+            Some(Found::Elsewhere(leader)) => Err(Error::NotLeader { range, leader: Some(leader) }),
+            Some(Found::Reshaped) => Err(Error::EpochNotMatch { current: self.successors(&replica, target.version) }),
+            Some(Found::Frozen(span)) => Err(self.after_merge(range, &span, patience).await),
+            Some(Found::Gone) => Err(Error::RangeNotFound { range }),
+            None => Err(Error::NotLeader { range, leader: None }),
+        }
+    }
+
+    /// A range, and those after it that may have been split off since a version.
+    fn successors(&self, replica: &Arc<Replica>, since: u64) -> Vec<Descriptor> {
+        let (mut found, mut next) = (Vec::new(), Some(Arc::clone(replica)));
+        while let Some(replica) = next.take().filter(|_| found.len() < SUCCESSORS_MAX) {
+            let state = replica.state();
+            let is_new =
+                |record: &&Record| found.is_empty() || record.bounds.epoch.version > since && !record.bounds.frozen;
+            let Some(record) = state.record.as_ref().filter(is_new) else { break };
+            found.push(record.descriptor(replica.id));
+            next = record.bounds.next.and_then(|id| self.replica(id));
+        }
+        found
+    }
+
+    /// Waits until another range has the keys of a frozen one.
+    async fn after_merge(&self, range: RangeId, span: &Span, until: Duration) -> Error {
+        let look = || {
+            let table = self.table();
+            let owners = table.ranges.within(span).take(SUCCESSORS_MAX).map(|owner| owner.descriptor.clone());
+            table.ranges.get(range).is_none().then(|| owners.collect::<Vec<_>>())
+        };
+        let current = self.wait_for(&self.table_changed, until, look).await.unwrap_or_default();
+        // Without a successor, clients forget the range and ask placement after a pause.
+        if current.is_empty() { Error::RangeNotFound { range } } else { Error::EpochNotMatch { current } }
+    }
+
+    /// The seat of a range that this store leads, for work in the background.
+    pub fn own_seat(&self, replica: &Arc<Replica>) -> Option<Seat> {
+        let state = replica.state();
+        Seat::of(replica, &state, self.id(), self.deadline()).filter(|seat| seat.leads && seat.check(&state).is_ok())
+    }
+
+    /// The rows and the record of a range as they are now.
+    pub fn rows<T>(&self, seat: &Seat, of_record: impl FnOnce(&Record) -> T) -> Result<(RangeRows, T), Error> {
+        let state = seat.replica.state();
+        let record = seat.check(&state)?;
+        Ok((record.rows(self.storage.view()), of_record(record)))
+    }
+}

@@ -1,0 +1,140 @@
+//! The orders of operators: they are checked here, and recorded in placement.
+
+use std::time::Duration;
+
+use crate::api::{Error, Plan, RangeId, RangeInfo, Response, Steer, StoreId, StoreInfo, StoreState};
+use crate::command::Update;
+use crate::serve::core::Core;
+
+const REPLICAS_MAX: u64 = 9;
+const NAME_BYTES_MAX: usize = 255;
+const URL_BYTES_MAX: usize = 1_024;
+
+fn invalid<T>(text: String) -> Result<T, Error> {
+    Err(Error::Invalid(text))
+}
+
+impl Core {
+    pub(super) async fn steer(&self, order: Steer, deadline: Duration) -> Result<Response, Error> {
+        let update = match order {
+            Steer::Join { token, id, client_url, peer_url } => {
+                if let Some(url) =
+                    [&client_url, &peer_url].into_iter().find(|url| !(1..=URL_BYTES_MAX).contains(&url.len()))
+                {
+                    return invalid(format!("an address of the new store has {} bytes: give it a URL", url.len()));
+                }
+                Update::Join(StoreInfo {
+                    id: id.unwrap_or_default(),
+                    client_url,
+                    peer_url,
+                    state: StoreState::Serving,
+                    token,
+                })
+            }
+            Steer::Drain(store) => Update::State(store, StoreState::Draining),
+            Steer::Undrain(store) => Update::State(store, StoreState::Serving),
+            Steer::Remove(store) => {
+                self.wait_until_no_voter(store, deadline).await?;
+                Update::State(store, StoreState::Removed)
+            }
+            Steer::Move { range, from, to } => {
+                return self.plan(range, deadline, |range| self.moved(range, from, to)).await;
+            }
+            Steer::Lead(range, store) => return self.plan(range, deadline, |range| self.led(range, store)).await,
+            Steer::Balance(on) => Update::Balance(on),
+            Steer::Replicas(count @ 1..=REPLICAS_MAX) => Update::Replicas(count),
+            Steer::Replicas(count) => {
+                return invalid(format!("a range can have 1 to {REPLICAS_MAX} replicas, not {count}"));
+            }
+            Steer::CreateKeyspace(name) => {
+                if !(1..=NAME_BYTES_MAX).contains(&name.len()) || name.chars().any(char::is_control) {
+                    return invalid(format!(
+                        "the name of a keyspace has 1 to {NAME_BYTES_MAX} bytes, and no control characters"
+                    ));
+                }
+                Update::CreateKeyspace(name)
+            }
+            Steer::Restore { timestamp, safe_point, keyspaces } => Update::Restore { timestamp, safe_point, keyspaces },
+        };
+        self.update(update, deadline).await
+    }
+
+    /// The others refuse a removed store at once, so placement must not need its vote any more.
+    async fn wait_until_no_voter(&self, store: StoreId, deadline: Duration) -> Result<(), Error> {
+        self.refresh_table(deadline).await?;
+        let is_drained = {
+            let table = self.table();
+            table.stores.get(&store).is_some_and(|store| store.state == StoreState::Draining)
+                && !table.ranges.all().any(|range| range.descriptor.has(store))
+        };
+        let look = || {
+            let state = self.placement.state();
+            let votes = state.record.as_ref()?.configuration.is_voter(kontiki_raft::NodeId(store.0));
+            (!votes).then_some(())
+        };
+        let until = if is_drained { deadline - deadline.saturating_sub(self.now()) / 2 } else { Duration::ZERO };
+        match self.wait_for(&self.placement.changed, until, look).await {
+            Some(()) => Ok(()),
+            None => invalid(format!("store {store} still votes in placement and is not drained: drain it, and wait")),
+        }
+    }
+
+    /// Records a plan for a range as it is now.
+    async fn plan(
+        &self,
+        id: RangeId,
+        deadline: Duration,
+        make: impl Fn(&RangeInfo) -> Result<Plan, Error>,
+    ) -> Result<Response, Error> {
+        loop {
+            self.refresh_table(deadline).await?;
+            let range = self.table().ranges.get(id).cloned();
+            let Some(range) = range else {
+                return invalid(format!("there is no range {id}: `kontiki ranges` lists them"));
+            };
+            let plans = vec![(id, range.descriptor.epoch.members, make(&range)?)];
+            if self.update(Update::Plans(plans), deadline).await? == Response::Number(1) {
+                return Ok(Response::Done);
+            }
+        }
+    }
+
+    fn check_serves(&self, store: StoreId) -> Result<(), Error> {
+        let state = self.table().store(store)?.state;
+        match state {
+            StoreState::Serving if self.is_up(store) => Ok(()),
+            StoreState::Serving => invalid(format!("store {store} is down: start it, or choose another one")),
+            StoreState::Draining | StoreState::Removed => {
+                invalid(format!("store {store} is being drained: choose another one"))
+            }
+        }
+    }
+
+    fn moved(&self, range: &RangeInfo, from: StoreId, to: StoreId) -> Result<Plan, Error> {
+        let (id, present) = (range.descriptor.id, &range.descriptor.voters);
+        self.check_serves(to)?;
+        if !present.contains(&from) {
+            return invalid(format!("store {from} has no replica of range {id}"));
+        }
+        if present.contains(&to) {
+            return invalid(format!("store {to} has a replica of range {id} already"));
+        }
+        let mut voters: Vec<StoreId> = present.iter().map(|store| if *store == from { to } else { *store }).collect();
+        voters.sort_unstable();
+        if range.plan.voters.as_ref().is_some_and(|planned| *planned != voters) {
+            return invalid(format!("a replica of range {id} is moving already: try again when it has arrived"));
+        }
+        Ok(Plan { voters: Some(voters), leader: None })
+    }
+
+    fn led(&self, range: &RangeInfo, store: StoreId) -> Result<Plan, Error> {
+        self.check_serves(store)?;
+        if !range.plan.voters.as_ref().unwrap_or(&range.descriptor.voters).contains(&store) {
+            return invalid(format!(
+                "store {store} has no replica of range {}: move one there first",
+                range.descriptor.id
+            ));
+        }
+        Ok(Plan { leader: Some(store), ..range.plan.clone() })
+    }
+}

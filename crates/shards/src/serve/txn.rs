@@ -1,0 +1,274 @@
+//! Runs the rules of transactions at a range: with latches, lock queues, and the bound for commits that the range chooses.
+//!
+//! A commit in one phase, or an asynchronous one, gets a timestamp after every read of its keys. So the leader remembers the
+//! newest read. It does not know the reads at earlier leaders, or in ranges that had its keys before. But these came before
+//! any timestamp that it gets from placement now, so it asks for one after every election, split and merge.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_txn::{Bounds, KeyError, Outcome, Read, Reply, Timestamp, Wait, Write, key};
+use kontiki_world::before;
+
+use crate::api::{Column, Error, Response, Span};
+use crate::bug::{self, planted};
+use crate::command::Command;
+use crate::question::{Answer, Question};
+use crate::serve::consensus::{Latched, check_size};
+use crate::serve::core::Core;
+use crate::serve::routing::Seat;
+
+/// A client's timestamp is believed if it is at most so many milliseconds ahead of what this store knows.
+const TRUSTED_AHEAD_MS: u64 = 5_000;
+/// Longest wait for a lock.
+const LOCK_WAIT_MAX: Duration = Duration::from_secs(5);
+/// The locks of a whole range are ended in portions of so many.
+const LOCKS_AT_A_TIME: u32 = 256;
+
+/// The timestamp of a read, and its keys.
+fn read_keys(read: &Read) -> Option<(Timestamp, Vec<Span>)> {
+    let alone = |key: &Bytes| Span::new(key.clone(), [key, &[0][..]].concat());
+    match read {
+        // The latest value is not promised to stay the same.
+        Read::Get { view, .. } | Read::Scan { view, .. } if view.at == Timestamp::MAX => None,
+        Read::Get { keys, view } => Some((view.at, keys.iter().map(alone).collect())),
+        Read::Scan { start, end, view, .. } => Some((view.at, vec![Span::new(start.clone(), end.clone())])),
+        Read::Locks { start, end, until, .. } => Some((*until, vec![Span::new(start.clone(), end.clone())])),
+        Read::History(_) => None,
+    }
+}
+
+impl Core {
+    fn check_keys<'k>(&self, seat: &Seat, keys: impl IntoIterator<Item = &'k Bytes>) -> Result<(), Error> {
+        let mut keys = keys.into_iter().peekable();
+        if seat.leads {
+            seat.replica.state().load.count(|| keys.peek().map(|key| key::encode(key).into()));
+        }
+        keys.try_for_each(|key| seat.check_key(key, &key::encode(key)))
+    }
+
+    /// A client's timestamp, but not one from the future: all later commits of the range would be there, too.
+    async fn believed(&self, at: Timestamp, deadline: Duration) -> Result<Timestamp, Error> {
+        let known = Timestamp(self.newest_timestamp.load(Relaxed)).physical().max(self.clock.time_of_day_ms());
+        if at.physical() <= known + TRUSTED_AHEAD_MS {
+            return Ok(at);
+        }
+        Ok(at.min(Box::pin(self.timestamps(1, deadline)).await?))
+    }
+
+    pub(super) async fn read(&self, seat: &Seat, read: &Read) -> Result<Reply, Error> {
+        match read {
+            Read::Get { keys, .. } => self.check_keys(seat, keys)?,
+            Read::History(key) => self.check_keys(seat, [key])?,
+            Read::Scan { .. } | Read::Locks { .. } => self.check_keys(seat, [])?,
+        }
+        if let Some((at, spans)) = read_keys(read) {
+            let at = self.believed(at, seat.deadline).await?;
+            if seat.leads {
+                self.announce_read(seat, at, &spans).await?;
+            } else {
+                Box::pin(self.announce_to_leader(seat, at, spans)).await?;
+            }
+        }
+        self.barrier(seat).await?;
+        let (rows, collected) = self.rows(seat, |record| record.usage.safe_point)?;
+        kontiki_txn::read(&rows, read, collected.max(self.safe_point())).map_err(|fault| self.fail(fault))
+    }
+
+    /// Makes sure that later commits come after a read, and waits for those that may come before it.
+    async fn announce_read(&self, seat: &Seat, at: Timestamp, spans: &[Span]) -> Result<(), Error> {
+        let look = || {
+            let mut state = seat.replica.state();
+            if !planted(bug::COMMIT_BELOW_READ) {
+                state.newest_read = state.newest_read.max(at);
+            }
+            let is_clear = !spans.iter().any(|span| state.latches.may_commit_before(span, at));
+            seat.check(&state).map(|_| is_clear.then_some(())).transpose()
+        };
+        self.wait_for(&seat.replica.changed, seat.deadline, look).await.unwrap_or_else(|| Err(stuck(seat)))
+    }
+
+    /// The same for a read at a follower. The barrier after it shows whether the one that has answered still leads.
+    async fn announce_to_leader(&self, seat: &Seat, at: Timestamp, spans: Vec<Span>) -> Result<(), Error> {
+        let question = Question::Read(at, spans);
+        while self.now() < seat.deadline {
+            if let Some(Answer::Read { term, version, clear: true }) =
+                self.ask(&seat.replica, &question, seat.deadline).await
+                && (term, version) == (seat.term, seat.version)
+            {
+                return Ok(());
+            }
+            // Whatever was in the way is committed soon, and this follower should then have it.
+            self.barrier(seat).await?;
+            self.pause(Duration::from_millis(1)).await;
+        }
+        Err(stuck(seat))
+    }
+
+    pub async fn write(&self, seat: &Seat, write: &Write) -> Result<Reply, Error> {
+        let (latched, outcome) = self.evaluate(seat, write).await?;
+        self.conclude(seat, write, latched, outcome).await
+    }
+
+    /// Takes the latches of a write, and works out what it changes.
+    async fn evaluate<'s>(&self, seat: &'s Seat, write: &Write) -> Result<(Latched<'s>, Outcome), Error> {
+        let (replica, keys) = (&*seat.replica, write.keys());
+        self.check_keys(seat, keys.iter().copied())?;
+        if let Write::Prewrite(prewrite) = write {
+            check_size(prewrite.mutations.iter().map(|mutation| mutation.key.len() + mutation.value.len()).sum())?;
+            if prewrite.mutations.iter().any(|mutation| !mutation.value.is_empty()) {
+                self.check_quota(seat)?;
+            }
+        }
+        let mut newest_read = Timestamp::ZERO;
+        if let Some(at) = write.reads_at() {
+            newest_read = self.believed(at, seat.deadline).await?;
+        }
+        if write.chooses_commit() && replica.state().newest_read_for != (seat.term, seat.version) {
+            let fresh = Box::pin(self.timestamps(1, seat.deadline)).await?;
+            let mut state = replica.state();
+            seat.check(&state)?;
+            (state.newest_read, state.newest_read_for) = (state.newest_read.max(fresh), (seat.term, seat.version));
+        }
+        let (ticket, free) = replica.state().latches.claim(keys.into_iter().cloned().collect());
+        let latched = Latched { replica, ticket: Some(ticket) };
+        if let Some(free) = free {
+            before(&*self.clock, seat.deadline, free).await.ok_or_else(|| stuck(seat))?.map_err(|_| stuck(seat))?;
+        }
+        let (rows, collected) = self.rows(seat, |record| record.usage.safe_point)?;
+        {
+            let mut state = replica.state();
+            newest_read = newest_read.max(state.newest_read);
+            state.newest_read = newest_read;
+            if write.chooses_commit() {
+                state.latches.announce_commit(ticket, newest_read.next());
+            }
+        }
+        let is_early = planted(bug::GARBAGE_COLLECTED_EARLY) && matches!(write, Write::CollectGarbage { .. });
+        let safe_point = if is_early { newest_read } else { collected.max(self.safe_point()) };
+        let outcome = kontiki_txn::write(&rows, write, Bounds { newest_read, safe_point });
+        Ok((latched, outcome.map_err(|fault| self.fail(fault))?))
+    }
+
+    /// Replicates the changes of a write. If it has none, a quorum confirms that its reply is current.
+    async fn conclude(
+        &self,
+        seat: &Seat,
+        write: &Write,
+        latched: Latched<'_>,
+        outcome: Outcome,
+    ) -> Result<Reply, Error> {
+        let Outcome { reply, changes } = outcome;
+        if changes.is_empty() {
+            drop(latched);
+            return self.barrier(seat).await.map(|()| reply);
+        }
+        let changes: Vec<_> =
+            changes.into_iter().map(|change| (change.column.into(), change.key, change.value)).collect();
+        let command = if matches!(write, Write::CollectGarbage { .. }) {
+            self.counts.collected.fetch_add(changes.len() as u64, Relaxed);
+            Command::Collect(changes, self.safe_point())
+        } else {
+            Command::Write(changes)
+        };
+        self.propose(seat, &command, Some(latched)).await.map(|_| reply)
+    }
+
+    pub(super) async fn write_when_free(&self, seat: &Seat, write: &Write, millis: u64) -> Result<Reply, Error> {
+        let since = self.now();
+        let patience = Duration::from_millis(millis).min(LOCK_WAIT_MAX);
+        let until = (since + patience).min(since + seat.deadline.saturating_sub(since) / 2);
+        let waiter = match write {
+            Write::Acquire(acquire) => acquire.start,
+            Write::Prewrite(prewrite) => prewrite.start,
+            _ => return self.write(seat, write).await,
+        };
+        loop {
+            let (latched, outcome) = self.evaluate(seat, write).await?;
+            let wait = match &outcome.reply {
+                Reply::Refused(errors) if self.now() < until => match &errors[..] {
+                    [KeyError::Locked(lock), ..] => Wait { waiter, holder: lock.start, key: lock.key.clone() },
+                    _ => return self.conclude(seat, write, latched, outcome).await,
+                },
+                _ => return self.conclude(seat, write, latched, outcome).await,
+            };
+            // The lock cannot go while the latches are held, so the wake-up is not missed.
+            let mut woken = seat.replica.state().lock_waits.add(wait.clone(), since);
+            drop(latched);
+            self.counts.lock_waits.fetch_add(1, Relaxed);
+            let question = Question::Wait(wait.clone(), until.saturating_sub(self.now()).as_millis() as u64);
+            if let Some(Answer::Deadlock(chain)) = self.ask(&self.placement, &question, until).await {
+                if woken.try_recv() == Err(tokio::sync::oneshot::error::TryRecvError::Closed) {
+                    continue;
+                }
+                self.counts.deadlocks.fetch_add(1, Relaxed);
+                return Ok(Reply::Refused(vec![KeyError::Deadlock { wait, chain }]));
+            }
+            before(&*self.clock, until, woken).await;
+            // The question is sent at once, and nobody waits for the answer.
+            self.ask(&self.placement, &Question::WaitEnded(wait), Duration::ZERO).await;
+        }
+    }
+
+    pub(super) async fn resolve_all(
+        &self,
+        seat: &Seat,
+        fates: &[(Timestamp, Option<Timestamp>)],
+    ) -> Result<Response, Error> {
+        let concerns = |start| fates.iter().any(|(decided, _)| *decided == start);
+        self.end_locks(seat, concerns, |keys| Write::Resolve { keys, fates: fates.to_vec() }).await
+    }
+
+    pub(super) async fn release_all(
+        &self,
+        seat: &Seat,
+        start: Timestamp,
+        for_update: Timestamp,
+    ) -> Result<Response, Error> {
+        self.end_locks(seat, |other| other == start, |keys| Write::Release { keys, start, for_update }).await
+    }
+
+    /// Makes a write for the keys of the range that are locked by certain transactions.
+    async fn end_locks(
+        &self,
+        seat: &Seat,
+        concerns: impl Fn(Timestamp) -> bool,
+        write: impl Fn(Vec<Bytes>) -> Write,
+    ) -> Result<Response, Error> {
+        self.barrier(seat).await?;
+        let (rows, mut start) = (self.rows(seat, |_| ())?.0, Bytes::new());
+        loop {
+            let read = Read::Locks { start, end: Bytes::new(), until: Timestamp::MAX, limit: LOCKS_AT_A_TIME };
+            let reply = kontiki_txn::read(&rows, &read, Timestamp::ZERO).map_err(|fault| self.fail(fault))?;
+            let Reply::Locks(locks) = reply else { return Ok(Response::Txn(reply)) };
+            let Some(last) = locks.last() else { return Ok(Response::Txn(Reply::Done)) };
+            start = [&last.key, &[0][..]].concat().into();
+            let keys: Vec<Bytes> = locks.into_iter().filter(|lock| concerns(lock.start)).map(|lock| lock.key).collect();
+            if !keys.is_empty()
+                && let refused @ Reply::Refused(_) = self.write(seat, &write(keys)).await?
+            {
+                return Ok(Response::Txn(refused));
+            }
+        }
+    }
+
+    pub(super) async fn destroy(&self, seat: &Seat, span: &Span) -> Result<Response, Error> {
+        self.propose(seat, &Command::Clear(vec![Column::Lock, Column::Write, Column::Data], span.encoded()), None).await
+    }
+
+    pub(super) fn lock_waits(&self) -> Response {
+        let (mut waits, now) = (Vec::new(), self.now());
+        for replica in self.ranges() {
+            let state = replica.state();
+            waits.extend(
+                state.lock_waits.all().map(|(wait, since)| (wait, now.saturating_sub(since).as_millis() as u64)),
+            );
+        }
+        Response::Waits(waits)
+    }
+}
+
+fn stuck(seat: &Seat) -> Error {
+    Error::Unavailable(format!("an earlier write to range {} has not ended in time", seat.replica.id))
+}

@@ -1,0 +1,171 @@
+//! What all replicas and requests of a store share.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use kontiki_txn::{Fault, Timestamp};
+use kontiki_world::{Clock, Entropy};
+use tokio::sync::{Notify, watch};
+
+use crate::api::{Error, RangeId, StoreId, StoreInfo};
+use crate::codec::lock;
+use crate::placement::Table;
+use crate::replica::Replica;
+use crate::settings::Settings;
+use crate::storage::Storage;
+
+/// What all replicas and requests of a store share.
+pub struct Shared {
+    pub cluster: u64,
+    /// This store, with its present addresses.
+    pub own: StoreInfo,
+    pub settings: Settings,
+    pub clock: Arc<dyn Clock>,
+    pub entropy: Arc<dyn Entropy>,
+    pub storage: Storage,
+    registry: Mutex<Registry>,
+    table: Mutex<Table>,
+    /// Notified after the table has changed.
+    pub table_changed: Notify,
+    /// Copies of parts of the table.
+    pub stores: watch::Sender<Vec<StoreInfo>>,
+    safe_point: AtomicU64,
+    /// Ranges about which placement should hear soon.
+    pub unreported: Agenda,
+    /// Ranges whose entry in the table has changed.
+    pub replanned: Agenda,
+    /// Replicas that have become frozen.
+    pub frozen: Agenda,
+    /// Why the store cannot continue.
+    pub failure: watch::Sender<Option<String>>,
+    pub counts: Counts,
+}
+
+/// The replicas that a store has, and those that it has had.
+#[derive(Default)]
+pub struct Registry {
+    pub replicas: BTreeMap<RangeId, Arc<Replica>>,
+    pub removed: BTreeSet<RangeId>,
+}
+
+/// Ranges that one task in the background should look at.
+#[derive(Default)]
+pub struct Agenda {
+    ranges: Mutex<BTreeSet<RangeId>>,
+    /// Notified when there are new ones.
+    pub bell: Notify,
+}
+
+/// What a store has done since it started.
+#[derive(Default)]
+pub struct Counts {
+    pub requests: AtomicU64,
+    pub splits: AtomicU64,
+    pub merges: AtomicU64,
+    pub snapshots: AtomicU64,
+    pub removals: AtomicU64,
+    pub timestamps: AtomicU64,
+    pub lock_waits: AtomicU64,
+    pub deadlocks: AtomicU64,
+    pub collected: AtomicU64,
+}
+
+impl Agenda {
+    pub fn add(&self, ranges: impl IntoIterator<Item = RangeId>) {
+        lock(&self.ranges).extend(ranges);
+        self.bell.notify_one();
+    }
+
+    pub fn take(&self) -> BTreeSet<RangeId> {
+        std::mem::take(&mut lock(&self.ranges))
+    }
+}
+
+impl Shared {
+    pub fn new(
+        (cluster, own): (u64, StoreInfo),
+        settings: Settings,
+        clock: Arc<dyn Clock>,
+        entropy: Arc<dyn Entropy>,
+        storage: Storage,
+    ) -> Shared {
+        Shared {
+            cluster,
+            own,
+            settings,
+            clock,
+            entropy,
+            storage,
+            registry: Mutex::default(),
+            table: Mutex::default(),
+            table_changed: Notify::new(),
+            stores: watch::Sender::default(),
+            safe_point: AtomicU64::new(0),
+            unreported: Agenda::default(),
+            replanned: Agenda::default(),
+            frozen: Agenda::default(),
+            failure: watch::Sender::default(),
+            counts: Counts::default(),
+        }
+    }
+
+    pub fn id(&self) -> StoreId {
+        self.own.id
+    }
+
+    pub fn now(&self) -> Duration {
+        self.clock.now()
+    }
+
+    /// Seconds since 1970, by which raw values expire.
+    pub fn second(&self) -> u64 {
+        self.clock.time_of_day_ms() / 1_000
+    }
+
+    /// No other lock may be taken while this one is held.
+    pub fn registry(&self) -> MutexGuard<'_, Registry> {
+        lock(&self.registry)
+    }
+
+    pub fn replica(&self, id: RangeId) -> Option<Arc<Replica>> {
+        self.registry().replicas.get(&id).cloned()
+    }
+
+    /// The replicas of all ranges, without that of placement.
+    pub fn ranges(&self) -> Vec<Arc<Replica>> {
+        self.registry().replicas.range(RangeId::FIRST..).map(|(_, replica)| Arc::clone(replica)).collect()
+    }
+
+    /// No replica may be locked while this is held. The engine waits for it, so hold it only for a moment.
+    pub fn table(&self) -> MutexGuard<'_, Table> {
+        lock(&self.table)
+    }
+
+    /// Tells all who depend on the table that it has changed.
+    pub fn publish_table(&self) {
+        let mut table = self.table();
+        self.safe_point.fetch_max(table.globals.safe_point.0, Relaxed);
+        if !self.stores.borrow().iter().eq(table.stores.values()) {
+            self.stores.send_replace(table.stores.values().cloned().collect());
+        }
+        let changed = std::mem::take(&mut table.changed);
+        drop(table);
+        if !changed.is_empty() {
+            self.replanned.add(changed);
+        }
+        self.table_changed.notify_waiters();
+    }
+
+    /// The safe point of garbage collection, as far as this store knows it.
+    pub fn safe_point(&self) -> Timestamp {
+        Timestamp(self.safe_point.load(Relaxed))
+    }
+
+    /// A reader cannot read the state file. Nothing else in it can be trusted then, so the store has to end.
+    pub fn fail(&self, Fault(reason): Fault) -> Error {
+        self.failure.send_if_modified(|first| first.is_none() && first.replace(reason.clone()).is_none());
+        Error::Storage(format!("store {}: {reason}", self.id()))
+    }
+}

@@ -1,0 +1,177 @@
+//! The handle of an open store.
+
+mod open;
+mod recovery;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use kontiki_engine::{Engine, Event, Inbox};
+use kontiki_raft::GroupId;
+use kontiki_world::{Clock, Disk, Entropy};
+use tokio::sync::watch;
+
+use crate::api::{Descriptor, Error, RangeId, Request, Response, Row, StoreId, StoreInfo};
+use crate::machine::Machine;
+use crate::replica::Replica;
+use crate::serve::core::Core;
+use crate::settings::Settings;
+use crate::upkeep::Task;
+
+/// Everything that a store needs to open its data.
+#[derive(Debug)]
+pub struct Setup {
+    /// The ID of the cluster.
+    pub cluster: u64,
+    /// This store with its present addresses. They are recorded in placement if they have changed.
+    pub store: StoreInfo,
+    /// True for the store that founded the cluster, at every start.
+    pub founder: bool,
+    /// The disk.
+    pub disk: Arc<dyn Disk>,
+    /// A directory that exists and that the caller has locked. The store uses `log/` and `state` in it.
+    pub dir: PathBuf,
+    /// The options of the log.
+    pub log: kontiki_log::Options,
+    /// The clock.
+    pub clock: Arc<dyn Clock>,
+    /// Random numbers.
+    pub entropy: Arc<dyn Entropy>,
+    /// The settings.
+    pub settings: Settings,
+}
+
+/// A store that is ready to run: in a [`Node`](crate::Node) with threads and sockets, or in a simulator.
+pub struct Opened {
+    /// The handle.
+    pub store: Store,
+    /// The engine with all replicas.
+    pub engine: Engine<Machine>,
+    /// Where the store posts events for the engine.
+    pub inbox: Arc<Inbox<Machine>>,
+    /// To be run for as long as the engine.
+    pub tasks: Vec<Task>,
+}
+
+impl std::fmt::Debug for Opened {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Opened").field("store", &self.store).finish_non_exhaustive()
+    }
+}
+
+/// A replica as it is on one store.
+#[derive(Clone, Debug)]
+pub struct ReplicaStatus {
+    /// Its range, as far as it has applied the log.
+    pub descriptor: Descriptor,
+    /// The last entry that it has applied.
+    pub applied: u64,
+    /// Its term.
+    pub term: u64,
+    /// True if it leads.
+    pub leads: bool,
+}
+
+/// One store of a cluster. The handle is cheap to clone.
+#[derive(Clone)]
+pub struct Store(Arc<Core>);
+
+impl std::fmt::Debug for Store {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Store").field(&self.id()).finish()
+    }
+}
+
+impl Store {
+    /// The ID of this store.
+    #[must_use]
+    pub fn id(&self) -> StoreId {
+        self.0.id()
+    }
+
+    /// The ID of its cluster.
+    #[must_use]
+    pub fn cluster(&self) -> u64 {
+        self.0.cluster
+    }
+
+    /// Carries out a request. This ends after about [`Settings::request_timeout`] at the latest. The future may be dropped at any
+    /// time, but a write may then still take effect.
+    ///
+    /// # Errors
+    /// The error says what to do.
+    pub async fn call(&self, request: Request) -> Result<Response, Error> {
+        self.0.call(request).await
+    }
+
+    /// The recorded stores, whenever they change. A new store knows none until it has received the state of placement.
+    #[must_use]
+    pub fn stores(&self) -> watch::Receiver<Vec<StoreInfo>> {
+        self.0.stores.subscribe()
+    }
+
+    /// Set if a reader has found the state file unusable. The process should then end with this message.
+    #[must_use]
+    pub fn failure(&self) -> watch::Receiver<Option<String>> {
+        self.0.failure.subscribe()
+    }
+
+    /// True if so many requests wait that the engine should handle them together.
+    #[must_use]
+    pub fn is_busy(&self) -> bool {
+        self.0.is_busy()
+    }
+
+    /// Hands over all leaderships, and waits for that at most two election timeouts.
+    pub async fn hand_over(&self) {
+        let core = &*self.0;
+        let can_hand_over = |replica: &Arc<Replica>| {
+            let state = replica.state();
+            let others = state.led_by(core.id()).map(|record| record.descriptor(replica.id).voters).unwrap_or_default();
+            others.into_iter().any(|store| store != core.id() && core.is_up(store))
+        };
+        let (mut led, until) = (core.ranges(), core.now() + 2 * core.settings.election_timeout());
+        led.push(Arc::clone(&core.placement));
+        led.retain(can_hand_over);
+        for replica in &led {
+            core.inbox.post(Event::Transfer(GroupId(replica.id.0), None));
+        }
+        while led.iter().any(can_hand_over) && core.now() < until {
+            core.pause(core.settings.engine.tick).await;
+        }
+    }
+
+    /// Stops the engine, and ends all calls.
+    pub fn stop(&self) {
+        self.0.inbox.close();
+        self.0.ranges().iter().chain([&self.0.placement]).for_each(|replica| replica.close("the store is stopping"));
+    }
+
+    /// The replicas here that have a state, without that of placement.
+    #[must_use]
+    pub fn replicas(&self) -> Vec<ReplicaStatus> {
+        let status = |replica: Arc<Replica>| {
+            let state = replica.state();
+            let (record, leads) = (state.record.as_ref()?, state.led_by(self.id()).is_some());
+            Some(ReplicaStatus {
+                descriptor: record.descriptor(replica.id),
+                applied: record.applied.index.0,
+                term: state.term,
+                leads,
+            })
+        };
+        self.0.ranges().into_iter().filter_map(status).collect()
+    }
+
+    /// All rows of the replica here, however far behind it is.
+    ///
+    /// # Errors
+    /// If there is none, or it cannot be read.
+    pub fn rows(&self, range: RangeId) -> Result<Vec<Row>, Error> {
+        let rows = self
+            .0
+            .replica(range)
+            .and_then(|replica| Some(replica.state().record.as_ref()?.rows(self.0.storage.view())));
+        rows.ok_or(Error::RangeNotFound { range })?.page(None, usize::MAX).map_err(|fault| self.0.fail(fault))
+    }
+}

@@ -1,0 +1,116 @@
+//! Opens the log and the state file of a store, and gives the engine its replicas.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kontiki_engine::{Engine, EngineError, FIRST_STATE, GroupStart};
+use kontiki_log::{Finding, Identity, Log, Recovered};
+use kontiki_raft::{GroupId, NodeId};
+use kontiki_txn::Fault;
+
+use crate::api::{Column, Epoch, RangeId, RangeInfo, StoreInfo, StoreState};
+use crate::command::Update;
+use crate::machine::Machine;
+use crate::placement::Table;
+use crate::record::{Bounds, FIRST_INCARNATION, Record, Usage, first_members};
+use crate::replica::Replica;
+use crate::serve::core::Core;
+use crate::shared::Shared;
+use crate::storage::{Layout, Storage, Unusable};
+use crate::store::{Opened, Setup, Store, recovery};
+use crate::upkeep;
+
+impl Store {
+    /// Opens the data of a store, or begins with none. This blocks.
+    ///
+    /// # Errors
+    /// If the data cannot be used.
+    pub fn open(setup: Setup) -> Result<Opened, Unusable> {
+        let Setup { cluster, store, founder, disk, dir, log, clock, entropy, settings } = setup;
+        let identity = Identity { cluster_id: cluster, member_id: store.id.0 };
+        let opened = Log::open(Arc::clone(&disk), &dir.join("log"), identity, log);
+        let (log, recovered) = opened.map_err(|error| Unusable { reason: error.to_string(), damaged: false })?;
+        for finding in log.findings() {
+            match finding {
+                Finding::Cut { .. } => tracing::info!(%finding, "opening the log"), // no damage: a crash may leave this
+                damage => tracing::warn!(finding = %damage, "opening the log"),
+            }
+        }
+        let (storage, is_new) = Storage::open(&*disk, &dir.join("state"), settings.cache_bytes, entropy.draw())?;
+        if is_new && !recovered.is_empty() {
+            return Err(lost(&format!("{} is missing or empty, although there is a log", dir.join("state").display())));
+        }
+        let mut engine = Engine::new(NodeId(store.id.0), log, settings.for_engine(), clock.now());
+        engine.let_groups_sleep(settings.election_timeout() / 10, entropy.draw());
+        let shared = Arc::new(Shared::new((cluster, store), settings, clock, entropy, storage));
+        let prepared = if is_new && founder { found_cluster(&shared) } else { Ok(()) };
+        let recover = prepared.and_then(|()| recovery::recover(&shared, &engine, &recovered));
+        recover.and_then(|()| shared.storage.save_all()).map_err(|fault| shared.storage.unusable(fault))?;
+
+        let empty = || Arc::new(Replica::new(RangeId::PLACEMENT, FIRST_INCARNATION, None, shared.now()));
+        let placement = Arc::clone(shared.registry().replicas.entry(RangeId::PLACEMENT).or_insert_with(empty));
+        add_replicas(&shared, &mut engine, recovered)?;
+        let core = Arc::new(Core::new(shared, engine.orders(), placement));
+        Ok(Opened { engine, inbox: Arc::clone(&core.inbox), tasks: upkeep::tasks(&core), store: Store(core) })
+    }
+}
+
+fn lost(what: &str) -> Unusable {
+    let advice = "put it back, or drain and remove this store, and start a new one with an empty directory and --join";
+    Unusable { reason: format!("{what}: {advice}"), damaged: true }
+}
+
+/// Writes the first states of placement and of the first range. This store is their only member.
+fn found_cluster(shared: &Shared) -> Result<(), Fault> {
+    let (mut writer, own) = (shared.storage.writer(), shared.id());
+    let configuration = Arc::new(first_members([NodeId(own.0)]));
+    let first = || {
+        Ok::<_, Fault>(Record {
+            bounds: Bounds { epoch: Epoch { version: 1, members: FIRST_STATE.index.0 }, ..Bounds::default() },
+            usage: Usage::default(),
+            applied: FIRST_STATE,
+            configuration: Arc::clone(&configuration),
+            layout: Arc::new(Layout::new(shared.storage.new_area()?)),
+        })
+    };
+    let (placement, range) = (first()?, first()?);
+    let report = RangeInfo { descriptor: range.descriptor(RangeId::FIRST), leader: Some(own), ..RangeInfo::default() };
+    let (mut table, mut rows) = (Table::default(), Vec::new());
+    for update in
+        [Update::Join(StoreInfo { state: StoreState::Serving, ..shared.own.clone() }), Update::Report(vec![report])]
+    {
+        table.apply(update, &mut rows).map_err(|error| Fault(error.to_string()))?;
+    }
+    rows.into_iter().for_each(|(key, row)| writer.set(placement.layout.key(Column::Plain, &key), row));
+    placement.save(RangeId::PLACEMENT, &mut writer);
+    range.save(RangeId::FIRST, &mut writer);
+    Ok(())
+}
+
+fn add_replicas(
+    shared: &Arc<Shared>,
+    engine: &mut Engine<Machine>,
+    mut recovered: BTreeMap<GroupId, Recovered>,
+) -> Result<(), Unusable> {
+    let replicas: Vec<_> = shared.registry().replicas.values().cloned().collect();
+    for replica in replicas {
+        let (id, record) = (replica.id, replica.state().record.clone());
+        if let Some(record) = &record {
+            Machine::announce(shared, id, record).map_err(|fault| shared.storage.unusable(fault))?;
+        }
+        let new = Machine::new_group(shared, replica);
+        match recovered.remove(&new.group) {
+            None if record.is_none_or(|record| record.applied == FIRST_STATE) => engine.orders().create(new),
+            None => {
+                return Err(lost(&format!("the log of range {id} is missing, although the state file has the range")));
+            }
+            log => {
+                let kontiki_engine::NewGroup { group, configuration, incarnation, seed, machine } = new;
+                let start = GroupStart { group, configuration, incarnation, seed, force_new_cluster: false };
+                let unusable = |error: EngineError| Unusable { reason: error.to_string(), damaged: false };
+                engine.add_group(start, log, machine).map_err(unusable)?;
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,30 @@
+//! The tasks of a store that no client waits for. Each looks at the present state, does the next step, and looks again. So
+//! none of them has anything to remember when a leader changes or the process ends.
+
+mod heartbeat;
+mod merges;
+mod replicas;
+mod reports;
+mod scheduler;
+mod sizes;
+mod versions;
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use crate::serve::core::Core;
+
+/// Work in the background. It uses only the store's clock, so it needs no particular runtime, and never ends by itself.
+pub type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+pub fn tasks(core: &Arc<Core>) -> Vec<Task> {
+    vec![
+        Box::pin(heartbeat::run(Arc::clone(core))),
+        Box::pin(reports::run(Arc::clone(core))),
+        Box::pin(replicas::run(Arc::clone(core))),
+        Box::pin(merges::run(Arc::clone(core))),
+        Box::pin(sizes::run(Arc::clone(core))),
+        Box::pin(versions::run(Arc::clone(core))),
+        Box::pin(scheduler::run(Arc::clone(core))),
+    ]
+}

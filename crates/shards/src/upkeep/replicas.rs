@@ -1,0 +1,236 @@
+//! Does this store's part of what the table says: creates and removes replicas, and carries out the plans of the ranges that it
+//! leads.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_engine::Event;
+use kontiki_raft::{GroupId, Incarnation, Index};
+use kontiki_world::before;
+
+use crate::api::{Plan, RangeId, RangeInfo, Span};
+use crate::codec::encode;
+use crate::command::Update;
+use crate::machine::Machine;
+use crate::placement::members::{self, Step, Wanted};
+use crate::record::FIRST_INCARNATION;
+use crate::replica::Replica;
+use crate::serve::core::Core;
+use crate::storage::meta::Kind;
+
+/// Rounds for which a new range is expected to come out of a replica that is behind, before it is fetched as a snapshot.
+const ROUNDS_FOR_SPLIT: u32 = 10;
+/// Rounds after which an order to remove a replica is repeated.
+const ROUNDS_FOR_REMOVAL: u32 = 5;
+/// Rounds after which an empty replica no longer expects a snapshot.
+const ROUNDS_FOR_SNAPSHOT: u32 = 30;
+
+pub async fn run(core: Arc<Core>) {
+    let (tick, interval) = (core.settings.engine.tick, core.settings.report_interval);
+    let mut steward = Steward { core: &core, waits: BTreeMap::new(), behind: Vec::new(), returning: Vec::new() };
+    let (mut next_round, mut next_try, mut open) = (core.now(), core.now(), BTreeSet::new());
+    loop {
+        let until = if open.is_empty() { next_round } else { next_round.min(next_try) };
+        before(&*core.clock, until, core.replanned.bell.notified()).await;
+        let mut due = core.replanned.take();
+        if core.now() >= next_try {
+            due.append(&mut open);
+            next_try = core.now() + tick;
+        }
+        if core.now() >= next_round {
+            next_round = core.now() + interval;
+            due.extend(steward.survey().await);
+        }
+        open.extend(due.into_iter().filter(|id| steward.attend(*id)));
+        steward.finish();
+    }
+}
+
+/// What is being waited for in a range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Matter {
+    Split,
+    Removal,
+    HandOver,
+}
+
+struct Steward<'c> {
+    core: &'c Arc<Core>,
+    /// Since when something is waited for, and until when.
+    waits: BTreeMap<(RangeId, Matter), (Duration, Duration)>,
+    /// The keys of replicas that have not applied all splits that the table knows.
+    behind: Vec<Span>,
+    /// New replicas of ranges that this store has had before.
+    returning: Vec<Arc<Replica>>,
+}
+
+impl Steward<'_> {
+    fn rounds(&self, rounds: u32) -> Duration {
+        self.core.settings.report_interval * rounds
+    }
+
+    /// Looks at all replicas, and returns the ranges that may need something.
+    async fn survey(&mut self) -> BTreeSet<RangeId> {
+        let (core, now, forgotten) = (self.core, self.core.now(), self.rounds(ROUNDS_FOR_SNAPSHOT));
+        self.waits.retain(|_, (_, until)| now < *until + forgotten);
+        self.behind.clear();
+        let (mut due, mut forsaken) = (BTreeSet::new(), Vec::new());
+        for replica in core.ranges() {
+            let state = replica.state();
+            let known = core.table().ranges.get(replica.id).map(|known| known.descriptor.epoch.version);
+            match &state.record {
+                Some(record) if known > Some(record.bounds.epoch.version) => {
+                    self.behind.push(record.bounds.span.clone())
+                }
+                None if now >= state.reshaped + forgotten && !state.is_receiving => forsaken.push(Arc::clone(&replica)),
+                Some(_) | None => {}
+            }
+            due.insert(replica.id);
+        }
+        due.extend(core.all_ranges().iter().filter(|range| self.belongs_here(range)).map(|range| range.descriptor.id));
+        if !forsaken.is_empty() && core.refresh_table(now + core.settings.election_timeout()).await.is_ok() {
+            self.give_up(forsaken).await;
+        }
+        due
+    }
+
+    /// Some empty replicas have waited in vain. Either their range is gone, or it still knows the replica that was here before.
+    async fn give_up(&mut self, replicas: Vec<Arc<Replica>>) {
+        let (core, mut plans) = (self.core, Vec::new());
+        for replica in replicas {
+            let known = core.table().ranges.get(replica.id).map(|range| range.descriptor.clone());
+            match known {
+                None => self.remove(&replica, Index(0)),
+                Some(mut range) if replica.incarnation != FIRST_INCARNATION && range.has(core.id()) => {
+                    replica.state().reshaped = core.now();
+                    range.voters.retain(|store| *store != core.id());
+                    plans.push((range.id, range.epoch.members, Plan { voters: Some(range.voters), leader: None }));
+                }
+                Some(_) => {}
+            }
+        }
+        if !plans.is_empty() {
+            drop(core.update(Update::Plans(plans), core.now() + core.settings.election_timeout()).await);
+        }
+    }
+
+    fn belongs_here(&self, range: &RangeInfo) -> bool {
+        let own = self.core.id();
+        range.descriptor.has(own) || range.plan.voters.as_ref().is_some_and(|voters| voters.contains(&own))
+    }
+
+    /// Does the next step for a range. True if it should be looked at again soon.
+    fn attend(&mut self, id: RangeId) -> bool {
+        let (replica, known) = (self.core.replica(id), self.core.table().ranges.get(id).cloned());
+        match (replica, known) {
+            (None, Some(range)) if self.belongs_here(&range) => self.create(&range),
+            (None, _) => {}
+            (Some(replica), Some(range)) if self.belongs_here(&range) => return self.lead(&replica, &range),
+            (Some(replica), Some(range)) => {
+                let since = range.descriptor.epoch.members;
+                let is_outdated =
+                    replica.state().record.as_ref().is_none_or(|record| record.bounds.epoch.members <= since);
+                if is_outdated {
+                    self.remove(&replica, Index(since));
+                }
+            }
+            (Some(replica), None) => {
+                let bounds = replica.state().record.as_ref().map(|record| record.bounds.clone());
+                let owner = bounds
+                    .as_ref()
+                    .and_then(|own| Some(self.core.table().ranges.at(&own.span.start)?.descriptor.epoch));
+                if bounds.zip(owner).is_some_and(|(own, owner)| owner.version > own.epoch.version) {
+                    self.remove(&replica, Index(u64::MAX)); // it was merged into another range
+                }
+            }
+        }
+        false
+    }
+
+    /// Creates an empty replica, to which the leader sends a snapshot.
+    fn create(&mut self, range: &RangeInfo) {
+        let (core, id, now) = (self.core, range.descriptor.id, self.core.now());
+        let has_returned = core.registry().removed.contains(&id);
+        if range.descriptor.voters.contains(&core.id()) && !has_returned {
+            // A voter gets its replica from a split, unless it has skipped that with a snapshot.
+            let is_expected = self.behind.iter().any(|span| span.contains(&range.descriptor.span.start));
+            let patience = self.rounds(if is_expected { ROUNDS_FOR_SPLIT } else { 1 });
+            if now < self.waits.entry((id, Matter::Split)).or_insert((now, now)).0 + patience {
+                return;
+            }
+        }
+        // The others must be able to tell it from the replica that was here before, whose votes and entries it has forgotten.
+        let incarnation = if has_returned { Incarnation(core.entropy.draw() | 1 << 62) } else { FIRST_INCARNATION };
+        let replica = Arc::new(Replica::new(id, incarnation, None, now));
+        if !Arc::ptr_eq(core.registry().replicas.entry(id).or_insert_with(|| Arc::clone(&replica)), &replica) {
+            return; // the split has just been applied
+        }
+        self.waits.remove(&(id, Matter::Removal));
+        if has_returned {
+            core.storage.writer().set(Kind::Incarnation.of(id), Some(encode(&incarnation.0)));
+            self.returning.push(replica);
+        } else {
+            core.orders.create(Machine::new_group(&core.shared, replica));
+            core.wake_engine();
+        }
+    }
+
+    /// Lets the replicas that return begin, as soon as their incarnations are durable.
+    fn finish(&mut self) {
+        if self.returning.is_empty() {
+            return;
+        }
+        let groups: Vec<_> =
+            self.returning.drain(..).map(|replica| Machine::new_group(&self.core.shared, replica)).collect();
+        let orders = self.core.orders.clone();
+        self.core.save_then(move || groups.into_iter().for_each(|group| orders.create_again(group)));
+    }
+
+    fn remove(&mut self, replica: &Replica, since: Index) {
+        let (core, now, patience) = (self.core, self.core.now(), self.rounds(ROUNDS_FOR_REMOVAL));
+        if self.waits.get(&(replica.id, Matter::Removal)).is_some_and(|(_, until)| now < *until) {
+            return;
+        }
+        self.waits.insert((replica.id, Matter::Removal), (now, now + patience));
+        let (shared, last_split) = (Arc::clone(&core.shared), replica.state().last_split);
+        if !core.storage.is_durable(last_split) {
+            core.orders.run(move || shared.storage.save(last_split).map_err(crate::machine::stop(RangeId::PLACEMENT)));
+        }
+        core.orders.remove_unless_changed(GroupId(replica.id.0), since);
+        core.wake_engine();
+    }
+
+    /// Takes the next step of a range's plan, if this store leads it. True if there was one.
+    fn lead(&mut self, replica: &Replica, range: &RangeInfo) -> bool {
+        let (core, id, now) = (self.core, replica.id, self.core.now());
+        if range.plan == Plan::default() && range.descriptor.learners.is_empty() {
+            return false;
+        }
+        let led =
+            replica.state().led_by(core.id()).map(|record| (record.configuration.clone(), record.bounds.epoch.members));
+        let Some((present, members)) = led else { return false };
+        // Without a plan, learners are left over from one that was given up. But an old table may just not have the plan yet.
+        let unchanged = (members == range.descriptor.epoch.members).then_some(&range.descriptor.voters);
+        let Some(voters) = range.plan.voters.as_ref().or(unchanged) else { return false };
+        let wanted = Wanted { voters, learners: &[], leader: range.plan.leader };
+        match members::step(&present, &wanted, core.id(), |store| core.is_up(store)) {
+            None => return false,
+            Some(Step::Change(changes)) => core.post(Event::ChangeMembership { group: GroupId(id.0), id: 0, changes }),
+            Some(Step::HandOver(to)) => {
+                // Writes wait during an attempt, so the pauses between failed ones grow.
+                let (since, until) = self.waits.entry((id, Matter::HandOver)).or_insert((now, now));
+                if *until <= now {
+                    let longest = 4 * core.settings.election_timeout();
+                    if now > *until + longest {
+                        *since = now;
+                    }
+                    *until = now + (now - *since).clamp(core.settings.engine.tick, longest);
+                    core.orders.hand_over(GroupId(id.0), to);
+                    core.wake_engine();
+                }
+            }
+        }
+        true
+    }
+}

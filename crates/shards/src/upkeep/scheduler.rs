@@ -1,0 +1,82 @@
+//! The work of placement's leader: it plans where replicas and leaders go, and keeps placement's own members.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_engine::Event;
+use kontiki_raft::{Configuration, GroupId};
+
+use crate::api::{RangeId, StoreId, StoreInfo, StoreLoad, StoreState};
+use crate::codec::lock;
+use crate::command::Update;
+use crate::placement::balance::{self, Fitness};
+use crate::placement::members::{self, Step, Wanted};
+use crate::serve::core::Core;
+
+/// The pause between two rounds grows by its length for every so many ranges.
+const RANGES_PER_PAUSE: usize = 1_000;
+
+pub async fn run(core: Arc<Core>) {
+    let interval = core.settings.report_interval;
+    // What the last round saw, if it found nothing to do.
+    let mut settled = None;
+    loop {
+        let ranges = core.table().ranges.all().len();
+        core.pause((interval / 10 * (1 + ranges / RANGES_PER_PAUSE) as u32).min(2 * interval)).await;
+        let led = core.placement.state().led_by(core.id()).map(|record| (record.configuration.clone(), record.applied));
+        let heard = lock(&core.heard).0;
+        let Some((present, applied)) = led.filter(|_| core.now() < heard + 2 * interval) else { continue };
+        let (globals, stores) = (core.table().globals, core.stores.borrow().clone());
+        let fitness: BTreeMap<_, _> = stores.iter().map(|store| (store.id, fitness(&core, store))).collect();
+        keep_members(
+            &core,
+            &present,
+            &stores,
+            &balance::placement_voters(&voters(&present), &fitness, globals.replicas),
+        );
+        if settled.as_ref().is_some_and(|(then, before)| *then == applied && *before == fitness) {
+            continue;
+        }
+        let plans = balance::plans(&core.all_ranges(), &globals, &fitness, core.settings.range_bytes);
+        settled = plans.is_empty().then_some((applied, fitness));
+        if !plans.is_empty()
+            && let Err(error) = core.update(Update::Plans(plans), core.now() + core.settings.election_timeout()).await
+        {
+            tracing::debug!(%error, "placement has not taken its plans");
+        }
+    }
+}
+
+fn voters(members: &Configuration) -> Vec<StoreId> {
+    members.voters.iter().map(|id| StoreId(id.0)).collect()
+}
+
+fn fitness(core: &Core, store: &StoreInfo) -> Fitness {
+    let heard = core.heard_of(store.id);
+    let is_dead = heard.is_some_and(|heard| Duration::from_millis(heard.silent_ms) >= core.settings.dead_after);
+    let StoreLoad { bytes, quota, .. } = heard.map(|heard| heard.load).unwrap_or_default();
+    let quota = quota.unwrap_or(u64::MAX);
+    match store.state {
+        StoreState::Removed => Fitness::Lost,
+        StoreState::Draining if !core.is_up(store.id) => Fitness::Lost,
+        StoreState::Draining => Fitness::Leaving,
+        StoreState::Serving if !core.is_up(store.id) && is_dead => Fitness::Lost,
+        StoreState::Serving if !core.is_up(store.id) => Fitness::Silent,
+        StoreState::Serving if bytes > quota => Fitness::Leaving,
+        StoreState::Serving if bytes > quota / 5 * 4 => Fitness::Tight,
+        StoreState::Serving => Fitness::Fit,
+    }
+}
+
+/// Every store has a replica of placement, and some of them vote.
+fn keep_members(core: &Core, present: &Configuration, stores: &[StoreInfo], voters: &[StoreId]) {
+    let learners: Vec<StoreId> =
+        stores.iter().filter(|store| store.state != StoreState::Removed).map(|store| store.id).collect();
+    let (wanted, group) = (Wanted { voters, learners: &learners, leader: None }, GroupId(RangeId::PLACEMENT.0));
+    match members::step(present, &wanted, core.id(), |store| core.is_up(store)) {
+        None => {}
+        Some(Step::Change(changes)) => core.post(Event::ChangeMembership { group, id: 0, changes }),
+        Some(Step::HandOver(to)) => core.orders.hand_over(group, to),
+    }
+}

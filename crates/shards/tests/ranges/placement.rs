@@ -1,0 +1,58 @@
+//! What placement hands out and keeps.
+
+use kontiki_shards::{Error, Placement, Request, Response, Span, Steer, StoreId};
+use kontiki_txn::Timestamp;
+
+use crate::support::{Cluster, settings};
+
+#[tokio::test]
+async fn timestamps_grow_over_restarts_of_every_store() {
+    let mut cluster = Cluster::start(3, settings()).await;
+    // They are a day ahead of the clocks, as after a restore from a machine whose clock was wrong.
+    let mut newest = Timestamp::of_millis(cluster.client.timestamp().await.unwrap().physical() + 86_400_000);
+    cluster
+        .steer(Steer::Restore { timestamp: newest, safe_point: Timestamp::ZERO, keyspaces: Vec::new() })
+        .await
+        .unwrap();
+    for store in cluster.stores.ids() {
+        for _ in 0..6 {
+            let next = cluster.client.timestamp().await.unwrap();
+            assert!(next > newest, "{next} after {newest}");
+            newest = next;
+        }
+        cluster.stores.restart(store).await.unwrap();
+    }
+    assert!(cluster.client.timestamp().await.unwrap() > newest);
+}
+
+#[tokio::test]
+async fn settings_and_keyspaces_are_kept_and_wrong_orders_are_explained() {
+    let mut cluster = Cluster::start(1, settings()).await;
+    let ask = async |cluster: &Cluster, request| cluster.client.call(Request::Placement(request)).await;
+    ask(&cluster, Placement::PutSetting("a".into(), "1".into())).await.unwrap();
+    ask(&cluster, Placement::PutSetting("b".into(), "2".into())).await.unwrap();
+    ask(&cluster, Placement::DeleteSettings(Span::new("a", "b"))).await.unwrap();
+    for _ in 0..2 {
+        assert_eq!(cluster.steer(Steer::CreateKeyspace("files".to_owned())).await, Ok(Response::Number(1)));
+        cluster.stores.restart(StoreId(1)).await.unwrap();
+    }
+    let Ok(Response::Settings(4, settings)) = ask(&cluster, Placement::Settings(Span::default())).await else {
+        panic!()
+    };
+    assert_eq!(
+        settings.iter().map(|setting| (&setting.key[..], setting.modified)).collect::<Vec<_>>(),
+        [(&b"b"[..], 3)]
+    );
+
+    for (order, words) in [
+        (Request::Steer(Steer::Drain(StoreId(1))), "last one"),
+        (Request::Steer(Steer::Drain(StoreId(7))), "no store 7"),
+        (Request::Steer(Steer::Replicas(0)), "1 to 9"),
+        (Request::Steer(Steer::CreateKeyspace(String::new())), "1 to 255"),
+        (Request::Placement(Placement::Timestamps(0)), "ask for 1 to"),
+        (Request::Placement(Placement::RaiseSafePoint(Timestamp::MAX)), "in the future"),
+    ] {
+        let refusal = cluster.client.call(order).await;
+        assert!(matches!(&refusal, Err(Error::Invalid(text)) if text.contains(words)), "{refusal:?}");
+    }
+}

@@ -1,0 +1,65 @@
+//! Raw keys, and the errors that lead a client to the right store.
+
+use bytes::Bytes;
+use kontiki_shards::{
+    Checksum, Error, Operation, REQUEST_BYTES_MAX, RangeId, Raw, RawPut, Request, Response, Settings, Space, Span,
+    Steer, StoreId, Target,
+};
+
+use crate::support::{Cluster, key, settings, target, until};
+
+fn plain(raw: Raw) -> Operation {
+    Operation::Raw(Space::Plain, raw)
+}
+
+#[tokio::test]
+async fn values_expire_and_are_then_deleted() {
+    let cluster = Cluster::start(1, settings()).await;
+    let put = |key: &'static str, ttl| RawPut { key: key.into(), value: "56789".into(), ttl };
+    cluster.at(b"", plain(Raw::Put(vec![put("1234", None), put("soon", Some(2))]))).await.unwrap();
+    assert!(matches!(cluster.at(b"", plain(Raw::Ttl("soon".into()))).await, Ok(Response::Ttl(Some(1 | 2)))));
+    assert_eq!(cluster.at(b"", plain(Raw::Ttl("1234".into()))).await, Ok(Response::Ttl(Some(0))));
+    until("the row is gone", async || cluster.stores.store(StoreId(1)).rows(RangeId::FIRST).unwrap().len() == 1).await;
+    assert_eq!(cluster.raw.get("soon").await, Ok(None));
+    // The check value of CRC-64/XZ is that of "123456789".
+    let sum = Checksum { crc: 0x995d_c9bb_df19_39fa, pairs: 1, bytes: 9 };
+    assert_eq!(cluster.at(b"", plain(Raw::Checksum(vec![Span::default()]))).await, Ok(Response::Checksum(sum)));
+}
+
+#[tokio::test]
+async fn a_client_with_old_knowledge_is_told_where_to_go() {
+    let cluster = Cluster::start(3, settings()).await;
+    cluster.steer(Steer::Balance(false)).await.unwrap();
+    let whole = cluster.ranges().await.remove(0);
+    cluster.split(key(5)).await;
+    let parts = cluster.ranges().await;
+    let leader = parts[0].leader.unwrap();
+    let other = cluster.stores.ids().into_iter().find(|store| *store != leader).unwrap();
+    let get = async |store, target, number| {
+        cluster.stores.store(store).call(Request::Range(target, plain(Raw::Get(vec![key(number)])))).await
+    };
+    let (left, range) = (target(&parts[0]), RangeId::FIRST);
+    let current = parts.iter().map(|part| part.descriptor.clone()).collect();
+    assert_eq!(get(leader, target(&whole), 1).await, Err(Error::EpochNotMatch { current }));
+    assert_eq!(get(other, left, 1).await, Err(Error::NotLeader { range, leader: Some(leader) }));
+    assert!(matches!(get(leader, left, 7).await, Err(Error::KeyNotInRange { .. })));
+    let elsewhere = Target { store: Some(other), ..left };
+    assert_eq!(get(leader, elsewhere, 1).await, Err(Error::StoreNotMatch { asked: other, actual: leader }));
+    for range in [RangeId::PLACEMENT, RangeId(999_999)] {
+        assert_eq!(get(leader, Target { range, ..left }, 1).await, Err(Error::RangeNotFound { range }));
+    }
+    cluster.raw.put(key(1), "fresh").await.unwrap();
+    assert_eq!(cluster.raw.clone().with_any_replica(true).get(key(1)).await, Ok(Some("fresh".into())));
+}
+
+#[tokio::test]
+async fn a_full_store_takes_deletions_and_then_writes_again() {
+    let cluster = Cluster::start(1, Settings { quota_bytes: Some(100_000), ..settings() }).await;
+    let too_large = cluster.raw.put("large", vec![0; REQUEST_BYTES_MAX]).await;
+    assert!(matches!(too_large, Err(Error::TooLarge { .. })), "{too_large:?}");
+    cluster.raw.put("large", vec![0; 200_000]).await.unwrap();
+    assert_eq!(cluster.raw.put("more", "data").await, Err(Error::Full { store: StoreId(1) }));
+    assert_eq!(cluster.raw.get("large").await.unwrap().as_ref().map(Bytes::len), Some(200_000));
+    cluster.raw.delete("large").await.unwrap();
+    until("there is room", async || cluster.raw.put("more", "data").await.is_ok()).await;
+}
