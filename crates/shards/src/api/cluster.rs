@@ -1,6 +1,7 @@
 //! The stores of a cluster, and what they report.
 
-use kontiki_txn::Timestamp;
+use bytes::Bytes;
+use kontiki_txn::{Timestamp, key};
 use serde::{Deserialize, Serialize};
 
 use crate::api::range::RangeInfo;
@@ -77,6 +78,16 @@ pub struct Keyspace {
     pub id: u32,
     /// The name. `DEFAULT` always exists, with the number 0.
     pub name: String,
+}
+
+impl Keyspace {
+    /// The bound after its raw keys. Once a range ends there, it stays so: if the range of a raw scan has no end, TiKV's
+    /// Rust client scans a second time and returns the keys twice.
+    #[must_use]
+    pub fn raw_end(&self) -> Bytes {
+        let [_, high, middle, low] = self.id.saturating_add(1).to_be_bytes();
+        key::encode(&[b'r', high, middle, low]).into()
+    }
 }
 
 /// The cluster as one store sees it.

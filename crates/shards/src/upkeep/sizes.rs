@@ -84,6 +84,9 @@ fn need(core: &Core, replica: &Replica, period: Duration, searched: &mut BTreeMa
     if !is_settled || usage.bytes_max() > merge_bytes_max(core) || span.start.is_empty() {
         return None;
     }
+    if table.keyspaces().iter().any(|keyspace| keyspace.raw_end() == span.start) {
+        return None;
+    }
     let previous = table.ranges.before(&span.start).filter(|previous| !previous.descriptor.frozen)?;
     let is_light = settings.range_load == 0 || previous.load < settings.range_load / 4;
     let shares_store = previous
