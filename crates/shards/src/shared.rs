@@ -163,9 +163,16 @@ impl Shared {
         Timestamp(self.safe_point.load(Relaxed))
     }
 
-    /// A reader cannot read the state file. Nothing else in it can be trusted then, so the store has to end.
+    /// The error for rows that cannot be read. If the file itself has failed, nothing in it can be trusted, and the store ends.
     pub fn fail(&self, Fault(reason): Fault) -> Error {
-        self.failure.send_if_modified(|first| first.is_none() && first.replace(reason.clone()).is_none());
+        if self.storage.has_failed() {
+            self.end(reason.clone());
+        }
         Error::Storage(format!("store {}: {reason}", self.id()))
+    }
+
+    /// The store cannot continue.
+    pub fn end(&self, reason: String) {
+        self.failure.send_if_modified(|first| first.is_none() && first.replace(reason).is_none());
     }
 }

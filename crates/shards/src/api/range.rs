@@ -25,7 +25,7 @@ impl std::fmt::Display for RangeId {
 /// Shows which of two descriptions of a range is newer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Epoch {
-    /// Grows with every split and merge. Of two ranges that have had the same key, the later one has the higher version.
+    /// Grows with every split and merge, and when versions are destroyed. Of two ranges that have had the same key, the later one has the higher version.
     pub version: u64,
     /// Grows with every change of the replicas: the position of that change in the range's log.
     pub members: u64,

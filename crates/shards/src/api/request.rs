@@ -13,6 +13,8 @@ use crate::api::span::Span;
 pub const KEY_BYTES_MAX: usize = 16 << 10;
 /// Limit for the bytes that one request writes.
 pub const REQUEST_BYTES_MAX: usize = 12 << 20;
+/// Limit for the bytes that one request reads.
+pub const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 /// A request to a store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -147,7 +147,7 @@ impl Applying<'_, '_> {
                     }
                 }
             }
-            Command::Clear(columns, span) => columns.into_iter().try_for_each(|column| self.clear(column, &span))?,
+            Command::Clear(columns, span) => self.clear(&columns, &span)?,
             Command::Measured { bytes, at, expires } => self.measured(bytes, at, expires),
             Command::Split(parts) => return Ok(self.split(parts)),
             Command::Freeze(bytes_max) => return Ok(self.freeze(bytes_max)),
@@ -178,24 +178,40 @@ impl Applying<'_, '_> {
         self.writer.set(self.record.layout.key(column, &key), value);
     }
 
-    fn clear(&mut self, column: Column, span: &Span) -> Result<(), Fault> {
+    fn clear(&mut self, columns: &[Column], span: &Span) -> Result<(), Fault> {
         let Some(span) = span.intersect(&self.record.bounds.span) else { return Ok(()) };
+        let mut has_lost_versions = false;
+        for column in columns {
+            has_lost_versions |= self.clear_column(*column, &span)? && *column >= Column::Lock;
+        }
+        // Writes of transactions that are under way were worked out from these rows, and must not count.
+        if has_lost_versions {
+            self.record.bounds.epoch.version += 1;
+            self.bounds_changed();
+        }
+        Ok(())
+    }
+
+    /// True if there were rows.
+    fn clear_column(&mut self, column: Column, span: &Span) -> Result<bool, Fault> {
         let rows = self.record.rows(self.writer.view().clone());
-        let keys = rows.rows(column, &span, false).take(CLEARED_ROWS_MAX + 1).map(|row| Ok(row?.0));
+        let keys = rows.rows(column, span, false).take(CLEARED_ROWS_MAX + 1).map(|row| Ok(row?.0));
         let keys = keys.collect::<Result<Vec<Bytes>, Fault>>()?;
         drop(rows);
         self.record.usage.is_guess |= !keys.is_empty();
         if keys.len() <= CLEARED_ROWS_MAX {
             keys.iter().for_each(|key| self.writer.set(self.record.layout.key(column, key), None));
         } else {
-            self.writer.discard(self.record.layout.pieces(column, &span));
-            Arc::make_mut(&mut self.record.layout).assign(column, &span, self.writer.new_area()?);
+            self.writer.discard(self.record.layout.pieces(column, span));
+            Arc::make_mut(&mut self.record.layout).assign(column, span, self.writer.new_area()?);
             self.is_reshaped = true;
         }
-        if column == Column::Lock {
-            self.state.lock_waits.wake_all();
-        }
-        Ok(())
+        Ok(!keys.is_empty())
+    }
+
+    pub fn bounds_changed(&mut self) {
+        (self.is_reshaped, self.state.reshaped) = (true, self.shared.now());
+        self.state.lock_waits.wake_all();
     }
 
     fn measured(&mut self, bytes: u64, at: u64, expires: Option<u64>) {

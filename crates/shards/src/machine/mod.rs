@@ -159,9 +159,7 @@ impl StateMachine for Machine {
             Applying::all(&self.shared, &self.replica, entries, &mut self.leader).map_err(stop(self.replica.id))?;
         self.generation = applied.generation;
         self.born.extend(applied.born);
-        if self.staging.take_if(|staging| staging.position().index <= applied.last).is_some() {
-            self.replica.state().is_receiving = false;
-        }
+        self.staging.take_if(|staging| staging.position().index <= applied.last);
         Ok(())
     }
 
@@ -221,7 +219,6 @@ impl StateMachine for Machine {
     fn receive_begin(&mut self, meta: &SnapshotMeta) -> Result<bool, MachineError> {
         let staging = Staging::new(&self.shared, &self.replica, meta.clone()).map_err(stop(self.replica.id))?;
         self.staging = Some(Arc::new(staging));
-        self.replica.state().is_receiving = true;
         Ok(true)
     }
 
@@ -235,6 +232,7 @@ impl StateMachine for Machine {
 
     fn receive_job(&mut self, rows: &Bytes, last: bool) -> Option<ReceiveJob> {
         let (staging, part, id) = (Arc::clone(self.staging.as_ref()?), rows.clone(), self.replica.id);
+        self.replica.state().received = self.shared.now();
         Some(Box::new(move || if last { staging.finish() } else { staging.take(&part) }.map_err(stop(id))))
     }
 
@@ -243,10 +241,13 @@ impl StateMachine for Machine {
         let incomplete = || stop(id)(Fault(format!("the snapshot at {} was not received completely", meta.position)));
         let staging =
             self.staging.take().filter(|staging| staging.position() == meta.position).ok_or_else(incomplete)?;
+        // This is saved already, unless a split was applied while the last part was being written.
+        let last_split = self.replica.state().last_split;
+        shared.storage.save(last_split).map_err(stop(id))?;
         let mut state = self.replica.state();
         let record = staging.install(state.record.as_ref()).ok_or_else(incomplete)?;
         Machine::announce(shared, id, &record).map_err(stop(id))?;
-        (state.record, state.is_receiving, state.reshaped) = (Some(record), false, shared.now());
+        (state.record, state.reshaped) = (Some(record), shared.now());
         state.lose_track("the replica was replaced by a snapshot");
         drop(state);
         self.saved = meta.clone();
@@ -359,7 +360,7 @@ impl StateMachine for Machine {
 
     fn created(&mut self, result: Result<(), NotCreated>) {
         if let Err(why) = result {
-            self.shared.fail(Fault(format!("the replica of range {} cannot be created: {why}", self.replica.id)));
+            self.shared.end(format!("the replica of range {} cannot be created: {why}", self.replica.id));
         }
     }
 
@@ -379,5 +380,6 @@ impl StateMachine for Machine {
 
     fn observe(&mut self, progress: Progress) {
         self.set_leadership(progress.term, progress.leader);
+        self.replica.state().is_held_back = progress.applied < progress.commit;
     }
 }

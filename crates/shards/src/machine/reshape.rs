@@ -102,9 +102,4 @@ impl Applying<'_, '_> {
         self.bounds_changed();
         Ok(Ok(Response::Done))
     }
-
-    fn bounds_changed(&mut self) {
-        (self.is_reshaped, self.state.reshaped) = (true, self.shared.now());
-        self.state.lock_waits.wake_all();
-    }
 }

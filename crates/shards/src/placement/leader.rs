@@ -15,7 +15,6 @@ use crate::question::{Answer, Heard, Question};
 /// The leader of placement in one term.
 pub struct Leader {
     term: u64,
-    began: Duration,
     oracle: Oracle,
     waits: Waits,
     heard: BTreeMap<StoreId, (Duration, StoreLoad)>,
@@ -25,7 +24,7 @@ impl Leader {
     /// Begins a term. The table must have everything from earlier terms.
     pub fn new(term: u64, table: &Table, now: Duration) -> Leader {
         let limit = if planted(bug::TIMESTAMPS_GO_BACK) { Timestamp::ZERO } else { table.globals.timestamp_limit };
-        Leader { term, began: now, oracle: Oracle::new(limit, now), waits: Waits::default(), heard: BTreeMap::new() }
+        Leader { term, oracle: Oracle::new(limit, now), waits: Waits::default(), heard: BTreeMap::new() }
     }
 
     pub fn answer(&mut self, question: Question, table: &Table, now: Duration, wall_ms: u64) -> Answer {
@@ -38,8 +37,9 @@ impl Leader {
             Question::Heartbeat(store, load) => {
                 self.heard.insert(store, (now, load));
                 self.waits.expire(now);
+                // A store is silent only from the moment at which this leader first knows of it.
                 let heard = |store: &StoreId| {
-                    let (at, load) = self.heard.get(store).copied().unwrap_or((self.began, StoreLoad::default()));
+                    let (at, load) = *self.heard.entry(*store).or_insert((now, StoreLoad::default()));
                     Heard { store: *store, silent_ms: now.saturating_sub(at).as_millis() as u64, load }
                 };
                 Answer::Heard(table.stores.keys().map(heard).collect())

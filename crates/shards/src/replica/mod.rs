@@ -41,8 +41,10 @@ pub struct State {
     pub is_heir: bool,
     /// True if the replica was removed, or the store has stopped.
     pub is_gone: bool,
-    /// True while a snapshot arrives.
-    pub is_receiving: bool,
+    /// True if the last turn of the engine has left committed entries to apply.
+    pub is_held_back: bool,
+    /// When the last part of a snapshot arrived.
+    pub received: Duration,
     /// When the replica was created, or its bounds last changed.
     pub reshaped: Duration,
     /// The generation of the storage that has the last split.

@@ -81,7 +81,8 @@ impl Core {
         let Some(until) = captured.holds_until else { return Ok(()) };
         for (id, range) in &mut captured.ranges {
             let state = range.replica.state();
-            let record = state.led_by(self.id()).filter(|_| state.term == range.term);
+            // Followers may have shown entries to clients that the leader has not applied.
+            let record = state.led_by(self.id()).filter(|_| state.term == range.term && !state.is_held_back);
             range.rows = record.map(|record| (record.descriptor(*id), record.rows(self.storage.view())));
         }
         let is_in_time = captured.holds_until.take_if(|_| self.now() < until).is_some();
@@ -115,7 +116,6 @@ impl Core {
         self.check_quota(seat)?;
         for Row { column, key, value } in rows {
             seat.check_key(&key.slice(..key.len().min(crate::api::KEY_BYTES_MAX)), key)?;
-            // A row that cannot be read would stop the store.
             let is_readable = (*column == Column::Plain || kontiki_txn::key::decode(key).is_some())
                 && (*column > Column::Encoded || RawValue::decode(value).is_ok());
             if !is_readable {

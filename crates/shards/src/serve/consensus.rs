@@ -156,13 +156,14 @@ impl Core {
         })
     }
 
-    /// Changes what placement knows. All updates may be repeated.
+    /// Changes what placement knows. An update whose fate is unknown is repeated, unless that could undo a client's write.
     pub async fn update(&self, update: Update, deadline: Duration) -> Result<Response, Error> {
+        let may_repeat = !matches!(update, Update::PutSetting(..) | Update::DeleteSettings(_));
         let (command, mut doubt) = (Command::Placement(update), None);
         loop {
             let seat = self.placement_seat(deadline).await.map_err(|error| doubt.clone().unwrap_or(error))?;
             match self.propose(&seat, &command, None).await {
-                Err(error @ Error::Unknown(_)) => doubt = Some(error),
+                Err(error @ Error::Unknown(_)) if may_repeat => doubt = Some(error),
                 Err(Error::NotLeader { .. } | Error::Busy) => self.pause(self.settings.engine.tick).await,
                 result => return result,
             }

@@ -1,6 +1,7 @@
 //! Carries out requests. They run in the tasks of their callers, and need no runtime.
 
 mod backup;
+mod budget;
 pub mod consensus;
 pub mod core;
 mod placement;

@@ -8,10 +8,10 @@ use kontiki_txn::{Fault, key};
 use crate::api::{Checksum, Column, Error, Raw, RawPut, Response, Row, Space, Span};
 use crate::command::Command;
 use crate::raw_value::RawValue;
+use crate::serve::budget::Budgeted;
 use crate::serve::consensus::check_size;
 use crate::serve::core::Core;
 use crate::serve::routing::Seat;
-use crate::storage::RangeRows;
 
 static CRC: Crc<u64> = Crc::<u64>::new(&CRC_64_XZ);
 
@@ -38,7 +38,7 @@ fn row_span(space: Space, span: &Span) -> Span {
 
 /// The raw keys of a range at one moment.
 struct Reader {
-    rows: RangeRows,
+    source: Budgeted,
     space: Space,
     /// Seconds since 1970.
     now: u64,
@@ -46,7 +46,9 @@ struct Reader {
 
 impl Reader {
     fn get(&self, key: &Bytes) -> Result<Option<RawValue>, Fault> {
-        RawValue::live(self.rows.row(column(self.space), &row_key(self.space, key))?, self.now)
+        let row = self.source.rows.row(column(self.space), &row_key(self.space, key))?;
+        self.source.spend(row.as_ref().map_or(0, Bytes::len))?;
+        RawValue::live(row, self.now)
     }
 
     fn pair(&self, (key, row): (Bytes, Bytes)) -> Result<Option<(Bytes, Bytes)>, Fault> {
@@ -61,7 +63,7 @@ impl Reader {
     }
 
     fn scan(&self, span: &Span, reverse: bool) -> impl Iterator<Item = Result<(Bytes, Bytes), Fault>> {
-        let rows = self.rows.rows(column(self.space), &row_span(self.space, span), reverse);
+        let rows = self.source.rows.rows(column(self.space), &row_span(self.space, span), reverse);
         rows.filter_map(|row| row.and_then(|row| self.pair(row)).transpose())
     }
 
@@ -80,7 +82,9 @@ impl Reader {
             }
             Raw::Scan { spans, limit, reverse, keys_only } => {
                 for pair in spans.iter().flat_map(|span| self.scan(span, *reverse).take(*limit as usize)) {
-                    pairs.push(pair.map(|(key, value)| (key, if *keys_only { Bytes::new() } else { value }))?);
+                    let (key, value) = pair.map(|(key, value)| (key, if *keys_only { Bytes::new() } else { value }))?;
+                    self.source.spend(size_of::<(Bytes, Bytes)>() + key.len() + value.len())?;
+                    pairs.push((key, value));
                 }
             }
             Raw::Checksum(spans) => return self.checksum(spans).map(Response::Checksum),
@@ -120,8 +124,8 @@ impl Core {
             return self.propose(seat, &command, None).await;
         }
         self.barrier(seat).await?;
-        let reader = Reader { rows: self.rows(seat, |_| ())?.0, space, now: self.second() };
-        reader.read(request).map_err(|fault| self.fail(fault))
+        let reader = Reader { source: Budgeted::new(self.rows(seat, |_| ())?.0), space, now: self.second() };
+        reader.read(request).map_err(|fault| reader.source.explain(self, fault))
     }
 
     /// Checks a request, and returns its command if it writes.

@@ -8,13 +8,14 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_txn::{Bounds, KeyError, Outcome, Read, Reply, Timestamp, Wait, Write, key};
+use kontiki_txn::{Acquire, Bounds, KeyError, Outcome, Prewrite, Read, Reply, Timestamp, Wait, Write, key};
 use kontiki_world::before;
 
 use crate::api::{Column, Error, Response, Span};
 use crate::bug::{self, planted};
 use crate::command::Command;
 use crate::question::{Answer, Question};
+use crate::serve::budget::Budgeted;
 use crate::serve::consensus::{Latched, check_size};
 use crate::serve::core::Core;
 use crate::serve::routing::Seat;
@@ -73,7 +74,8 @@ impl Core {
         }
         self.barrier(seat).await?;
         let (rows, collected) = self.rows(seat, |record| record.usage.safe_point)?;
-        kontiki_txn::read(&rows, read, collected.max(self.safe_point())).map_err(|fault| self.fail(fault))
+        let rows = Budgeted::new(rows);
+        kontiki_txn::read(&rows, read, collected.max(self.safe_point())).map_err(|fault| rows.explain(self, fault))
     }
 
     /// Makes sure that later commits come after a read, and waits for those that may come before it.
@@ -115,6 +117,13 @@ impl Core {
     async fn evaluate<'s>(&self, seat: &'s Seat, write: &Write) -> Result<(Latched<'s>, Outcome), Error> {
         let (replica, keys) = (&*seat.replica, write.keys());
         self.check_keys(seat, keys.iter().copied())?;
+        // Every lock has a copy of the primary key.
+        match write {
+            Write::Prewrite(Prewrite { primary, .. }) | Write::Acquire(Acquire { primary, .. }) => {
+                check_size(primary.len().saturating_mul(keys.len()))?;
+            }
+            _ => {}
+        }
         if let Write::Prewrite(prewrite) = write {
             check_size(prewrite.mutations.iter().map(|mutation| mutation.key.len() + mutation.value.len()).sum())?;
             if prewrite.mutations.iter().any(|mutation| !mutation.value.is_empty()) {
@@ -147,8 +156,9 @@ impl Core {
         }
         let is_early = planted(bug::GARBAGE_COLLECTED_EARLY) && matches!(write, Write::CollectGarbage { .. });
         let safe_point = if is_early { newest_read } else { collected.max(self.safe_point()) };
+        let rows = Budgeted::new(rows);
         let outcome = kontiki_txn::write(&rows, write, Bounds { newest_read, safe_point });
-        Ok((latched, outcome.map_err(|fault| self.fail(fault))?))
+        Ok((latched, outcome.map_err(|fault| rows.explain(self, fault))?))
     }
 
     /// Replicates the changes of a write. If it has none, a quorum confirms that its reply is current.

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
 use kontiki_txn::Fault;
@@ -53,7 +53,7 @@ pub struct Commit {
 
 pub struct File {
     database: Database,
-    path: Arc<Path>,
+    health: Arc<Health>,
     raw: Arc<dyn kontiki_world::File>,
     row_bytes: AtomicU64,
 }
@@ -61,20 +61,29 @@ pub struct File {
 /// The rows of the file at one moment.
 pub struct Snapshot {
     table: Option<ReadOnlyTable<&'static [u8], &'static [u8]>>,
-    path: Arc<Path>,
+    health: Arc<Health>,
 }
 
 /// Rows of a [`Snapshot`].
 pub type FileRows<'s> = Box<dyn Iterator<Item = Result<(Bytes, Bytes), Fault>> + 's>;
 
-fn fault(path: &Path, error: impl Into<redb::Error>) -> Fault {
-    let error = error.into();
-    let advice = match &error {
-        redb::Error::Io(error) if error.kind() != io::ErrorKind::InvalidData => remedy(error),
-        redb::Error::PreviousIo => "look at the first error",
-        _ => REPLACE,
-    };
-    Fault(format!("{}: {error}; {advice}", path.display()))
+/// What a file and its snapshots share.
+struct Health {
+    path: PathBuf,
+    has_failed: AtomicBool,
+}
+
+impl Health {
+    fn fault(&self, error: impl Into<redb::Error>) -> Fault {
+        self.has_failed.store(true, Relaxed);
+        let error = error.into();
+        let advice = match &error {
+            redb::Error::Io(error) if error.kind() != io::ErrorKind::InvalidData => remedy(error),
+            redb::Error::PreviousIo => "look at the first error",
+            _ => REPLACE,
+        };
+        Fault(format!("{}: {error}; {advice}", self.path.display()))
+    }
 }
 
 impl File {
@@ -92,9 +101,10 @@ impl File {
             kontiki_kv::KvError::Block(damage) if error.is_damage() => unusable(&damage, REPLACE),
             error => unusable(&error, "check the disk"),
         })?;
+        let health = Arc::new(Health { path: path.to_owned(), has_failed: AtomicBool::new(false) });
         let database = redb::Builder::new().set_cache_size(cache).create_with_backend(sealed);
-        let database = database.map_err(|error| explain(fault(path, error)))?;
-        let file = File { database, path: path.into(), raw, row_bytes: AtomicU64::new(0) };
+        let database = database.map_err(|error| explain(health.fault(error)))?;
+        let file = File { database, health, raw, row_bytes: AtomicU64::new(0) };
         let totals = match file.snapshot().and_then(|rows| rows.get(&meta::totals())).map_err(explain)?.as_deref() {
             None => None,
             Some([FORMAT, totals @ ..]) => Some(decode::<Totals>(totals, "its first row").map_err(explain)?),
@@ -108,8 +118,12 @@ impl File {
     }
 
     pub fn unusable(&self, fault: Fault) -> Unusable {
-        let path = self.path.display().to_string();
+        let path = self.health.path.display().to_string();
         explain(if fault.0.starts_with(&path) { fault } else { Fault(format!("{path}: {fault}")) })
+    }
+
+    pub fn has_failed(&self) -> bool {
+        self.health.has_failed.load(Relaxed)
     }
 
     pub fn len(&self) -> u64 {
@@ -121,18 +135,18 @@ impl File {
     }
 
     pub fn snapshot(&self) -> Result<Snapshot, Fault> {
-        let read = self.database.begin_read().map_err(|error| fault(&self.path, error))?;
+        let read = self.database.begin_read().map_err(|error| self.health.fault(error))?;
         let table = match read.open_table(ROWS) {
             Ok(table) => Some(table),
             Err(redb::TableError::TableDoesNotExist(_)) => None,
-            Err(error) => return Err(fault(&self.path, error)),
+            Err(error) => return Err(self.health.fault(error)),
         };
-        Ok(Snapshot { table, path: Arc::clone(&self.path) })
+        Ok(Snapshot { table, health: Arc::clone(&self.health) })
     }
 
     /// Sets and deletes rows in one transaction, and removes some garbage if it is durable. True if garbage is left.
     pub fn write(&self, rows: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>, commit: Commit) -> Result<bool, Fault> {
-        self.try_write(rows, commit).map_err(|error| fault(&self.path, error))
+        self.try_write(rows, commit).map_err(|error| self.health.fault(error))
     }
 
     fn try_write(
@@ -208,7 +222,7 @@ impl Counted<'_> {
 impl Snapshot {
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Fault> {
         let Some(table) = &self.table else { return Ok(None) };
-        let row = table.get(key).map_err(|error| fault(&self.path, error))?;
+        let row = table.get(key).map_err(|error| self.health.fault(error))?;
         Ok(row.map(|row| Bytes::copy_from_slice(row.value())))
     }
 
@@ -216,12 +230,12 @@ impl Snapshot {
         let Some(table) = &self.table else { return Box::new(std::iter::empty()) };
         let mut rows = match table.range(&piece.start[..]..&piece.end[..]) {
             Ok(rows) => rows,
-            Err(error) => return Box::new(std::iter::once(Err(fault(&self.path, error)))),
+            Err(error) => return Box::new(std::iter::once(Err(self.health.fault(error)))),
         };
         let next = move || {
             Some(match if reverse { rows.next_back() } else { rows.next() }? {
                 Ok((key, value)) => Ok((Bytes::copy_from_slice(key.value()), Bytes::copy_from_slice(value.value()))),
-                Err(error) => Err(fault(&self.path, error)),
+                Err(error) => Err(self.health.fault(error)),
             })
         };
         Box::new(std::iter::from_fn(next).fuse())

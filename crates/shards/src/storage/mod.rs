@@ -126,6 +126,11 @@ impl Storage {
         self.durable.load(Relaxed)
     }
 
+    /// True if the file could not be read or written.
+    pub fn has_failed(&self) -> bool {
+        self.file.has_failed()
+    }
+
     /// Explains an error to somebody who wanted to open the store.
     pub fn unusable(&self, fault: Fault) -> Unusable {
         self.file.unusable(fault)

@@ -70,9 +70,12 @@ pub fn recover(
         }
     }
     repeat_splits(shared, engine.log(), &mut orphans)?;
+    staged.into_iter().try_for_each(|(area, whole)| install(shared, area, whole))?;
+    // A range may also have been split after its snapshot.
+    repeat_splits(shared, engine.log(), &mut orphans)?;
     // The log of their parent is damaged. The engine gets their state from other stores.
     orphans.into_iter().for_each(|id| register(shared, id, FIRST_INCARNATION, None));
-    staged.into_iter().try_for_each(|(area, whole)| install(shared, area, whole))
+    Ok(())
 }
 
 fn register(shared: &Shared, id: RangeId, incarnation: Incarnation, record: Option<Record>) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_engine::Event;
-use kontiki_raft::{GroupId, Incarnation, Index};
+use kontiki_raft::{GroupId, Incarnation, Index, NodeId};
 use kontiki_world::before;
 
 use crate::api::{Plan, RangeId, RangeInfo, Span};
@@ -14,13 +14,11 @@ use crate::codec::encode;
 use crate::command::Update;
 use crate::machine::Machine;
 use crate::placement::members::{self, Step, Wanted};
-use crate::record::FIRST_INCARNATION;
+use crate::record::{Bounds, FIRST_INCARNATION, Record};
 use crate::replica::Replica;
 use crate::serve::core::Core;
 use crate::storage::meta::Kind;
 
-/// Rounds for which a new range is expected to come out of a replica that is behind, before it is fetched as a snapshot.
-const ROUNDS_FOR_SPLIT: u32 = 10;
 /// Rounds after which an order to remove a replica is repeated.
 const ROUNDS_FOR_REMOVAL: u32 = 5;
 /// Rounds after which an empty replica no longer expects a snapshot.
@@ -78,12 +76,25 @@ impl Steward<'_> {
         let (mut due, mut forsaken) = (BTreeSet::new(), Vec::new());
         for replica in core.ranges() {
             let state = replica.state();
-            let known = core.table().ranges.get(replica.id).map(|known| known.descriptor.epoch.version);
+            let known = core.table().ranges.get(replica.id).map(|known| known.descriptor.clone());
+            // The replica that was here before may have answered the leader just before it was removed. Then this one can
+            // still get a snapshot, but the range never listens to it.
+            let is_stranger = |record: &Record| {
+                let bound = record.configuration.attributes(NodeId(core.id().0)).incarnation;
+                let is_current = known.as_ref().is_some_and(|known| known.epoch.members == record.bounds.epoch.members);
+                replica.incarnation != FIRST_INCARNATION
+                    && bound != Some(replica.incarnation)
+                    && (bound.is_some() && is_current || known.is_some() && now >= state.reshaped + forgotten)
+            };
+            if state.record.as_ref().is_some_and(is_stranger) {
+                forsaken.push(Arc::clone(&replica));
+            }
+            let is_behind = |own: &Bounds| {
+                known.is_some_and(|known| known.epoch.version >= own.epoch.version && known.span != own.span)
+            };
             match &state.record {
-                Some(record) if known > Some(record.bounds.epoch.version) => {
-                    self.behind.push(record.bounds.span.clone())
-                }
-                None if now >= state.reshaped + forgotten && !state.is_receiving => forsaken.push(Arc::clone(&replica)),
+                Some(record) if is_behind(&record.bounds) => self.behind.push(record.bounds.span.clone()),
+                None if now >= state.reshaped.max(state.received) + forgotten => forsaken.push(Arc::clone(&replica)),
                 Some(_) | None => {}
             }
             due.insert(replica.id);
@@ -95,7 +106,7 @@ impl Steward<'_> {
         due
     }
 
-    /// Some empty replicas have waited in vain. Either their range is gone, or it still knows the replica that was here before.
+    /// Some new replicas have waited in vain. Either their range is gone, or it still knows the replica that was here before.
     async fn give_up(&mut self, replicas: Vec<Arc<Replica>>) {
         let (core, mut plans) = (self.core, Vec::new());
         for replica in replicas {
@@ -153,10 +164,11 @@ impl Steward<'_> {
         let (core, id, now) = (self.core, range.descriptor.id, self.core.now());
         let has_returned = core.registry().removed.contains(&id);
         if range.descriptor.voters.contains(&core.id()) && !has_returned {
-            // A voter gets its replica from a split, unless it has skipped that with a snapshot.
+            // A voter gets its replica from a split, unless it has skipped that with a snapshot. With an empty replica in
+            // the way, the split would throw away its rows, which may be the last copy. So this waits for the next survey.
             let is_expected = self.behind.iter().any(|span| span.contains(&range.descriptor.span.start));
-            let patience = self.rounds(if is_expected { ROUNDS_FOR_SPLIT } else { 1 });
-            if now < self.waits.entry((id, Matter::Split)).or_insert((now, now)).0 + patience {
+            let patience = self.rounds(1);
+            if now < self.waits.entry((id, Matter::Split)).or_insert((now, now)).0 + patience || is_expected {
                 return;
             }
         }

@@ -28,6 +28,9 @@ pub async fn run(core: Arc<Core>) {
         let heard = lock(&core.heard).0;
         let Some((present, applied)) = led.filter(|_| core.now() < heard + 2 * interval) else { continue };
         let (globals, stores) = (core.table().globals, core.stores.borrow().clone());
+        if stores.iter().any(|store| core.heard_of(store.id).is_none()) {
+            continue; // it has just joined, and would count as silent
+        }
         let fitness: BTreeMap<_, _> = stores.iter().map(|store| (store.id, fitness(&core, store))).collect();
         keep_members(
             &core,

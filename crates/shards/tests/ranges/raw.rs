@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 use kontiki_shards::{
-    Checksum, Error, Operation, REQUEST_BYTES_MAX, RangeId, Raw, RawPut, Request, Response, Settings, Space, Span,
-    Steer, StoreId, Target,
+    Checksum, Column, Error, Operation, REQUEST_BYTES_MAX, RangeId, Raw, RawPut, Request, Response, Row, Settings,
+    Space, Span, Steer, StoreId, Target,
 };
+use kontiki_txn::{Mutation, Prewrite, Read, Write};
 
 use crate::support::{Cluster, key, settings, target, until};
 
@@ -62,4 +63,24 @@ async fn a_full_store_takes_deletions_and_then_writes_again() {
     assert_eq!(cluster.raw.get("large").await.unwrap().as_ref().map(Bytes::len), Some(200_000));
     cluster.raw.delete("large").await.unwrap();
     until("there is room", async || cluster.raw.put("more", "data").await.is_ok()).await;
+}
+
+#[tokio::test]
+async fn requests_that_would_fill_the_memory_or_meet_strange_rows_fail_alone() {
+    let cluster = Cluster::start(1, settings()).await;
+    cluster.raw.put("large", vec![0; 1 << 20]).await.unwrap();
+    let again_and_again = cluster.at(b"", plain(Raw::Get(vec!["large".into(); 300]))).await;
+    assert!(matches!(again_and_again, Err(Error::Invalid(text)) if text.contains("ask for less")));
+    let mutations = (0..100).map(|number| Mutation { key: key(number), ..Mutation::default() }).collect();
+    let prewrite = Prewrite { mutations, primary: vec![1; 1 << 20].into(), ..Prewrite::default() };
+    assert!(matches!(cluster.at(b"", Operation::Write(Write::Prewrite(prewrite))).await, Err(Error::TooLarge { .. })));
+
+    let strange = Row { column: Column::Lock, key: kontiki_txn::key::encode(b"k").into(), value: vec![255; 3].into() };
+    cluster.at(b"", Operation::Ingest(vec![strange])).await.unwrap();
+    assert!(matches!(cluster.at(b"", Operation::Read(Read::History("k".into()))).await, Err(Error::Storage(_))));
+    assert_eq!(*cluster.stores.store(StoreId(1)).failure().borrow(), None);
+    // Writes that were worked out before the rows were destroyed have the old version, and do not count.
+    let before = cluster.ranges().await.remove(0).descriptor.epoch.version;
+    cluster.at(b"", Operation::Destroy(Span::default())).await.unwrap();
+    assert_eq!(cluster.stores.store(StoreId(1)).replicas()[0].descriptor.epoch.version, before + 1);
 }

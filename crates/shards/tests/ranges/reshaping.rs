@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kontiki_shards::{Error, Operation, Settings, Span, Steer, StoreId};
+use kontiki_shards::{Error, Operation, RangeId, Settings, Span, Steer, StoreId};
 
 use crate::support::{Cluster, key, settings, until};
 
@@ -22,6 +22,19 @@ async fn ranges_split_when_they_grow_and_merge_when_they_are_empty() {
     cluster.assert_has([0, 1, 498, 499].into_iter()).await;
     let stores = cluster.stores.ids().into_iter().map(|store| cluster.stores.store(store));
     until("the merged replicas are gone", async || stores.clone().all(|store| store.replicas().len() == 1)).await;
+}
+
+#[tokio::test]
+async fn ranges_do_not_merge_across_the_end_of_a_keyspace() {
+    let cluster = Cluster::start(1, Settings { merge_after: Duration::from_millis(200), ..settings() }).await;
+    let end = cluster.status().await.keyspaces[0].raw_end();
+    for bound in [end.clone(), "a".into(), "z".into()] {
+        cluster.split(bound).await;
+    }
+    until("the other bounds are gone", async || {
+        cluster.ranges().await.iter().map(|range| &range.descriptor.span.start[..]).eq([&[][..], &end[..]])
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -94,4 +107,21 @@ async fn the_replicas_of_a_dead_store_are_replaced() {
     cluster.steer(Steer::Remove(dead)).await.unwrap();
     cluster.stores.stop(StoreId(2)).await;
     cluster.assert_has(0..60).await;
+}
+
+#[tokio::test]
+async fn a_range_that_was_split_right_after_its_snapshot_is_there_after_a_restart() {
+    // Reports are so rare that no checkpoint is made in the meantime.
+    let rare = Settings { report_interval: Duration::from_millis(300), ..settings() };
+    let (mut cluster, range, first, second) = (Cluster::start(1, rare).await, RangeId::FIRST, StoreId(1), StoreId(2));
+    cluster.steer(Steer::Balance(false)).await.unwrap();
+    cluster.steer(Steer::Replicas(1)).await.unwrap();
+    cluster.fill(0..20).await;
+    cluster.stores.add().await.unwrap();
+    until("it may move", async || cluster.steer(Steer::Move { range, from: first, to: second }).await.is_ok()).await;
+    until("it has moved", async || cluster.stores.store(first).replicas().is_empty()).await;
+    cluster.split(key(10)).await;
+    cluster.fill(20..25).await;
+    cluster.stores.restart(second).await.unwrap();
+    cluster.assert_has(0..25).await;
 }

@@ -1,0 +1,48 @@
+//! A small request can name a large value many times. This keeps its response from filling the memory.
+
+use std::cell::Cell;
+
+use bytes::Bytes;
+use kontiki_txn::{Column, Fault, Rows, Snapshot};
+
+use crate::api::{Error, RESPONSE_BYTES_MAX};
+use crate::serve::core::Core;
+use crate::storage::RangeRows;
+
+/// Rows, and how many bytes of them a request has taken.
+pub struct Budgeted {
+    pub rows: RangeRows,
+    spent: Cell<usize>,
+}
+
+impl Budgeted {
+    pub fn new(rows: RangeRows) -> Budgeted {
+        Budgeted { rows, spent: Cell::new(0) }
+    }
+
+    /// Counts bytes, and fails if they are too many.
+    pub fn spend(&self, bytes: usize) -> Result<(), Fault> {
+        self.spent.set(self.spent.get() + bytes);
+        if self.spent.get() <= RESPONSE_BYTES_MAX {
+            return Ok(());
+        }
+        Err(Fault(format!("the request reads more than {RESPONSE_BYTES_MAX} bytes: ask for less at a time")))
+    }
+
+    /// The error of a request that has read these rows.
+    pub fn explain(&self, core: &Core, fault: Fault) -> Error {
+        if self.spent.get() > RESPONSE_BYTES_MAX { Error::Invalid(fault.0) } else { core.fail(fault) }
+    }
+}
+
+impl Snapshot for Budgeted {
+    fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, Fault> {
+        let row = self.rows.get(column, key)?;
+        self.spend(row.as_ref().map_or(0, Bytes::len)).map(|()| row)
+    }
+
+    fn scan(&self, column: Column, start: &[u8], end: &[u8], reverse: bool) -> Rows<'_> {
+        let rows = self.rows.scan(column, start, end, reverse);
+        Box::new(rows.map(|row| row.and_then(|row| self.spend(row.1.len()).map(|()| row))))
+    }
+}
