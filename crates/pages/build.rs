@@ -6,12 +6,16 @@ use std::path::{Path, PathBuf};
 fn main() -> std::io::Result<()> {
     println!("cargo::rerun-if-changed=web");
     let web = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_default()).join("web");
-    for page in ["playground", "console"] {
+    for page in ["playground", "console", "ranges"] {
         let mut table = String::new();
         let mut files = Vec::new();
         for folder in [page, "common"] {
             let below = if folder == "common" { "common/" } else { "" };
             collect(&web.join(folder), below, &mut files)?;
+        }
+        if page == "ranges" {
+            // Both consoles have the same frame, and write numbers in the same way.
+            files.extend(["console.css", "format.js"].map(|name| (name.to_owned(), web.join("console").join(name))));
         }
         files.sort();
         let _ = writeln!(table, "/// All files of the page.\npub static FILES: &[File] = &[");

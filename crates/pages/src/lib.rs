@@ -1,10 +1,11 @@
-//! The files of two pages, embedded in the program: the playground, where people try Raft on simulated clusters, and
-//! the console of a real cluster.
+//! The files of three pages, embedded in the program: the playground, where people try Raft on simulated clusters, the
+//! console of a real cluster, and the console of a sharded store.
 //!
-//! Both pages are plain files that any web server can serve. They use the same files in `common/`.
+//! All pages are plain files that any web server can serve. They use the same files in `common/`.
 
 pub mod console;
 pub mod playground;
+pub mod ranges;
 
 /// A file of a page.
 #[derive(Clone, Copy, Debug)]

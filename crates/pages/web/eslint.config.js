@@ -5,7 +5,7 @@ export default [
   { ignores: ["node_modules/"] },
   js.configs.recommended,
   {
-    files: ["common/**/*.js", "playground/**/*.js", "console/**/*.js"],
+    files: ["common/**/*.js", "playground/**/*.js", "console/**/*.js", "ranges/**/*.js"],
     languageOptions: { globals: globals.browser },
     rules: { eqeqeq: "error", "no-var": "error", "prefer-const": "error" },
   },

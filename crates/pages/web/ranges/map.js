@@ -1,0 +1,88 @@
+/**
+ * The key space: one cell for each range, in the order of the keys and in the colour of its leader. All cells of a
+ * store are one path, so the number of elements does not grow with the ranges.
+ */
+import { el, say, set, svg } from "./common/dom.js";
+import { badge, colour, redraw } from "./parts.js";
+
+/** @typedef {import("./requests.js").State} State */
+
+/** The cells become smaller until the map has about this height, or they have the smallest size. */
+const HEIGHT = 200;
+const [LARGEST, SMALLEST] = [44, 3];
+
+/** @param {number} ranges @param {number} width */
+function layout(ranges, width) {
+  const height = Math.max(SMALLEST, Math.min(LARGEST, Math.floor(Math.sqrt((width * HEIGHT) / ranges))));
+  const columns = Math.max(1, Math.min(ranges, Math.floor(width / height)));
+  return { columns, rows: Math.ceil(ranges / columns), width: width / columns, height, gap: height > 16 ? 2 : height > 6 ? 1 : 0 };
+}
+
+/** @param {import("./requests.js").Page} page */
+export function createMap(page) {
+  /** @type {State | null} */
+  let state = null;
+  let cell = layout(1, 1);
+  const hint = "Each cell is a range, from the lowest keys to the highest. Choose one to see it in the table.";
+  const [caption, legend] = [el("p", { class: "muted small space" }, hint), el("div", { class: "row small" })];
+  const drawing = svg("svg", {
+    role: "img",
+    "aria-label": "The ranges by their leaders. The table below has the same facts.",
+    onclick: async (/** @type {MouseEvent} */ event) => {
+      const place = placeOf(event);
+      if (!state || place === null) return;
+      const id = state.map.ids[place];
+      await page.show({ search: "", store: null, page: Math.floor(place / state.table.page_size) });
+      document.getElementById(`range-${id}`)?.focus();
+    },
+    onpointermove: (/** @type {PointerEvent} */ event) => {
+      const place = placeOf(event);
+      if (!state || place === null) return say(caption, hint);
+      const leader = state.map.leaders[place];
+      say(caption, `Range ${state.map.ids[place]}, ${leader ? `led by store ${leader}` : "without a leader"}`);
+    },
+    onpointerleave: () => say(caption, hint),
+  });
+  const frame = el("div", {}, drawing);
+
+  /** @param {MouseEvent} event */
+  function placeOf(event) {
+    const box = drawing.getBoundingClientRect();
+    const column = Math.min(cell.columns - 1, Math.floor((event.clientX - box.left) / cell.width));
+    const place = Math.floor((event.clientY - box.top) / cell.height) * cell.columns + column;
+    return state && place >= 0 && place < state.map.ids.length ? place : null;
+  }
+
+  function draw() {
+    if (!state || !frame.clientWidth) return;
+    const { ids, leaders } = state.map;
+    cell = layout(Math.max(1, ids.length), frame.clientWidth);
+    const { columns, width, height, gap } = cell;
+    set(drawing, "height", cell.rows * height);
+    redraw(drawing, [state.map, cell], () => {
+      /** @type {Map<number, string>} */
+      const paths = new Map();
+      const labels = [];
+      for (const [place, leader] of leaders.entries()) {
+        const [x, y] = [(place % columns) * width, Math.floor(place / columns) * height];
+        const side = (width - gap + 0.2).toFixed(1); // rounding must leave no seams
+        paths.set(leader, `${paths.get(leader) ?? ""}M${x.toFixed(1)} ${y}h${side}v${height - gap}h-${side}z`);
+        if (height === LARGEST) labels.push(svg("text", { class: !leader && "nobody", x: x + (width - gap) / 2, y: y + height / 2 }, String(ids[place])));
+      }
+      return [...[...paths].sort(([a], [b]) => b - a).map(([leader, d]) => svg("path", { class: colour(leader), d })), ...labels];
+    });
+    const present = [...new Set(leaders)].sort((a, b) => a - b);
+    redraw(legend, present, () => present.map((id) => badge(id, id ? `Store ${id}` : "No leader")));
+  }
+
+  new ResizeObserver(() => requestAnimationFrame(draw)).observe(frame);
+  return {
+    element: el("section", {}, el("h2", {}, "Key space", el("span", { class: "period muted" }, "by leader")),
+      el("div", { class: "surface map" }, frame, el("div", { class: "row" }, caption, legend))),
+    /** @param {State} next */
+    update(next) {
+      state = next;
+      draw();
+    },
+  };
+}

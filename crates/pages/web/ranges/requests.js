@@ -1,0 +1,86 @@
+/**
+ * What the page asks its store. The same forms are printed by `kontiki ranges -w json`.
+ *
+ * @typedef {{ text: string, hex: string, encoded?: boolean }} Key
+ *
+ * @typedef {object} Store
+ * @property {number} id
+ * @property {"up" | "down" | "draining" | "drained" | "down, draining" | "removed"} state
+ * @property {boolean} up
+ * @property {string} client_url
+ * @property {number} replicas
+ * @property {number} leaders
+ * @property {number} bytes
+ * @property {number | null} quota
+ * @property {number} requests_per_second
+ *
+ * @typedef {object} Range
+ * @property {number} id
+ * @property {Key | null} start
+ * @property {Key | null} end
+ * @property {number | null} leader
+ * @property {number[]} voters
+ * @property {number[]} learners
+ * @property {number} bytes
+ * @property {number} requests_per_second
+ * @property {string} state empty if nothing is special
+ *
+ * @typedef {object} State
+ * @property {boolean} healthy
+ * @property {{ problem: boolean, what: string, advice: string }[]} findings
+ * @property {{ leader: number | null }} placement
+ * @property {number} range_count
+ * @property {number} replicas
+ * @property {number} moving
+ * @property {boolean} balancing
+ * @property {{ id: number, name: string }[]} keyspaces
+ * @property {Store[]} stores without those that were removed
+ * @property {{ ids: number[], leaders: number[] }} map all ranges in order; the leader is 0 if there is none
+ * @property {{ found: number, page: number, page_size: number, ranges: Range[] }} table
+ *
+ * @typedef {object} Lock
+ * @property {Key} key
+ * @property {string} kind
+ * @property {string} transaction
+ * @property {Key} primary
+ * @property {number} age_ms
+ * @property {string} state
+ * @property {{ transaction: string, waited_ms: number }[]} waiters
+ *
+ * @typedef {{ search: string, store: number | null, page: number }} Query which ranges the table shows
+ *
+ * @typedef {object} Page what every part of the page gets
+ * @property {Query} query
+ * @property {(change: Partial<Query>) => Promise<void>} show
+ * @property {(change: object, done: string) => Promise<void>} change sends it, and shows the text if it succeeds
+ */
+
+/** @param {string} path @param {RequestInit} [options] */
+async function ask(path, options) {
+  const response = await fetch(path, { cache: "no-store", signal: AbortSignal.timeout(30000), ...options })
+    .catch(() => { throw new Error("the store of this page does not answer"); });
+  const body = await response.json().catch(() => null);
+  if (!response.ok || !body) throw new Error(body?.error ?? `the store has answered with status ${response.status}`);
+  return body;
+}
+
+/** @param {Query} query @returns {Promise<State>} */
+export async function getState({ search, store, page }) {
+  const parameters = new URLSearchParams({ search, page: String(page) });
+  if (store !== null) parameters.set("store", String(store));
+  const state = /** @type {State} */ (await ask(`./state?${parameters}`));
+  return { ...state, stores: state.stores.filter((one) => one.state !== "removed") };
+}
+
+/** @returns {Promise<{ locks: Lock[], more: boolean, silent_stores: number[] }>} */
+export const getLocks = () => ask("./locks");
+
+/** @param {object} change */
+export const postChange = (change) =>
+  ask("./change", { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(change) });
+
+/** The message of an error as a sentence. @param {unknown} error */
+export function sentence(error) {
+  const text = error instanceof Error ? error.message : String(error);
+  return `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
+}
