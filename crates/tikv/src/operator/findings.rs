@@ -1,0 +1,247 @@
+//! What needs an operator's attention, and what to do about it.
+
+use kontiki_shards::{ClusterStatus, Descriptor, RangeInfo, StoreId, StoreState, StoreStatus};
+
+/// The key of the setting that exists while a restore has not finished. Its value names the backup.
+pub const RESTORE_MARK: &[u8] = b"/kontiki/unfinished-restore";
+
+/// Something that an operator should know.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// True if clients are affected, or will be by the next fault.
+    pub is_problem: bool,
+    /// What is the case.
+    pub what: String,
+    /// What to do.
+    pub advice: String,
+}
+
+impl Finding {
+    /// Something that is wrong.
+    pub fn problem(what: impl Into<String>, advice: impl Into<String>) -> Finding {
+        Finding { is_problem: true, what: what.into(), advice: advice.into() }
+    }
+
+    fn note(what: impl Into<String>, advice: impl Into<String>) -> Finding {
+        Finding { is_problem: false, ..Finding::problem(what, advice) }
+    }
+}
+
+/// All findings, the problems first. `restoring` is true if the setting [`RESTORE_MARK`] exists.
+#[must_use]
+pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], restoring: bool) -> Vec<Finding> {
+    let mut found = Vec::new();
+    if !has_majority(cluster, &cluster.placement.descriptor) {
+        found.push(Finding::problem(
+            "Placement has no majority, so there are no timestamps and no range can move.",
+            format!(
+                "Start the stores {}. If they run, store {}, which reports all this, is cut off from them.",
+                list(&cluster.placement.descriptor.voters),
+                cluster.store
+            ),
+        ));
+    }
+    let stuck: Vec<_> = ranges.iter().filter(|range| !has_majority(cluster, &range.descriptor)).collect();
+    if let Some(first) = stuck.first() {
+        let (number, id) = (count(stuck.len() as u64, "range"), first.descriptor.id);
+        found.push(Finding::problem(
+            format!("Most replicas are down for {number}, such as range {id}. Their keys cannot be read or written."),
+            "Start the stores that are down. If their disks are lost, restore a backup into a new cluster.",
+        ));
+    }
+    if restoring {
+        found.push(Finding::problem(
+            "A restore has not finished, so keys are missing.",
+            "If it is not running any more, repeat `kontiki ranges restore` with the same file.",
+        ));
+    }
+    found.extend(cluster.stores.iter().flat_map(|store| [silence(store), fill(store), draining(store)]).flatten());
+    found.extend(replication(cluster));
+    if !cluster.balancing {
+        found.push(Finding::note(
+            "Balancing is off: ranges do not split, merge or move by themselves.",
+            "Turn it on with `kontiki ranges balance on`.",
+        ));
+    }
+    found.sort_by_key(|finding| !finding.is_problem);
+    found
+}
+
+/// The finding for a store that has given its view of the cluster, but no list of ranges.
+#[must_use]
+pub fn no_ranges() -> Finding {
+    Finding::problem(
+        "The store that was asked cannot list the ranges, and what it knows about the cluster may be old.",
+        "Start the stores that are down, check the network between them, or ask another store.",
+    )
+}
+
+fn silence(store: &StoreStatus) -> Option<Finding> {
+    let id = store.info.id;
+    (store.info.state != StoreState::Removed && !store.is_up).then(|| Finding {
+        is_problem: store.replicas > 0,
+        what: format!("Store {id} is down: it has not reported for {}.", duration(store.silent_ms)),
+        advice: format!(
+            "Start it again. If it is gone for good, run `kontiki ranges drain {id}` and then `remove {id}`."
+        ),
+    })
+}
+
+fn fill(store: &StoreStatus) -> Option<Finding> {
+    let quota = store.load.quota.filter(|_| store.info.state != StoreState::Removed)?;
+    let (id, advice) = (store.info.id, "Delete data, raise its --quota-bytes, or add a store.");
+    if store.load.bytes > quota {
+        return Some(Finding::problem(format!("Store {id} is over its quota, so its ranges refuse writes."), advice));
+    }
+    (store.load.bytes > quota / 10 * 9)
+        .then(|| Finding::note(format!("Store {id} has used more than 90% of its quota."), advice))
+}
+
+fn draining(store: &StoreStatus) -> Option<Finding> {
+    let id = store.info.id;
+    (store.info.state == StoreState::Draining).then(|| match store.replicas {
+        0 => Finding::note(format!("Store {id} is drained."), format!("Run `kontiki ranges remove {id}`.")),
+        left => Finding::note(
+            format!("Store {id} is draining, and still has {}.", count(left, "replica")),
+            format!("Wait with `kontiki ranges drain {id}`, or stop it with `kontiki ranges undrain {id}`."),
+        ),
+    })
+}
+
+fn replication(cluster: &ClusterStatus) -> Option<Finding> {
+    let serving = cluster.stores.iter().filter(|store| store.info.state == StoreState::Serving).count() as u64;
+    let wanted = count(cluster.replicas, "replica");
+    if serving < cluster.replicas {
+        return Some(Finding::note(
+            format!("Each range should have {wanted}, but the cluster has only {}.", count(serving, "serving store")),
+            "Add a store with `kontiki store --join`, or lower the number with `kontiki ranges replicas`.",
+        ));
+    }
+    (cluster.under_replicated > 0).then(|| {
+        Finding::problem(
+            format!("There are fewer than {wanted} on stores that are up for {}.", count(cluster.under_replicated, "range")),
+            "Wait: missing replicas are added, and those of a store that stays down are replaced if there is another store.",
+        )
+    })
+}
+
+/// True if the store has reported in the last few seconds.
+#[must_use]
+pub fn is_up(cluster: &ClusterStatus, id: StoreId) -> bool {
+    cluster.stores.iter().any(|store| store.info.id == id && store.is_up)
+}
+
+/// True if most voters of the range are on stores that are up.
+#[must_use]
+pub fn has_majority(cluster: &ClusterStatus, range: &Descriptor) -> bool {
+    range.voters.iter().filter(|voter| is_up(cluster, **voter)).count() > range.voters.len() / 2
+}
+
+/// The state of a store in a word or two.
+#[must_use]
+pub fn store_state(store: &StoreStatus) -> &'static str {
+    match (store.info.state, store.is_up) {
+        (StoreState::Serving, true) => "up",
+        (StoreState::Serving, false) => "down",
+        (StoreState::Draining, true) if store.replicas == 0 => "drained",
+        (StoreState::Draining, true) => "draining",
+        (StoreState::Draining, false) => "down, draining",
+        (StoreState::Removed, _) => "removed",
+    }
+}
+
+/// What is special about a range now. Empty if nothing is.
+#[must_use]
+pub fn range_state(cluster: &ClusterStatus, range: &RangeInfo) -> String {
+    let RangeInfo { descriptor, plan, .. } = range;
+    let up = descriptor.voters.iter().filter(|voter| is_up(cluster, **voter)).count();
+    match (plan.voters.as_ref().filter(|voters| **voters != descriptor.voters), plan.leader) {
+        _ if !has_majority(cluster, descriptor) => "no majority".to_owned(),
+        _ if descriptor.frozen => "merging".to_owned(),
+        (Some(voters), _) => format!("moving to {}", list(voters)),
+        (None, Some(leader)) if range.leader != Some(leader) => format!("handing over to {leader}"),
+        _ if (up as u64) < cluster.replicas => format!("{up} of {} replicas", cluster.replicas),
+        _ => String::new(),
+    }
+}
+
+/// `1, 2, 3`
+#[must_use]
+pub fn list(stores: &[StoreId]) -> String {
+    stores.iter().map(StoreId::to_string).collect::<Vec<_>>().join(", ")
+}
+
+/// `1 range`, `2 ranges`
+#[must_use]
+pub fn count(number: u64, thing: &str) -> String {
+    format!("{number} {thing}{}", if number == 1 { "" } else { "s" })
+}
+
+/// A time in its largest units: `250ms`, `12s`, `3m5s`, `26h10m`.
+#[must_use]
+pub fn duration(millis: u64) -> String {
+    match millis / 1000 {
+        0 => format!("{millis}ms"),
+        seconds @ 1..60 => format!("{seconds}s"),
+        seconds @ 60..3600 => format!("{}m{}s", seconds / 60, seconds % 60),
+        seconds => format!("{}h{}m", seconds / 3600, seconds / 60 % 60),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kontiki_shards::StoreInfo;
+
+    use super::*;
+
+    /// Three stores that are up, and their one range.
+    fn healthy() -> (ClusterStatus, RangeInfo) {
+        let voters = [1, 2, 3].map(StoreId).to_vec();
+        let store = |id: &StoreId| StoreStatus {
+            info: StoreInfo { id: *id, ..StoreInfo::default() },
+            is_up: true,
+            replicas: 1,
+            ..StoreStatus::default()
+        };
+        let stores = voters.iter().map(store).collect();
+        let range = RangeInfo { descriptor: Descriptor { voters, ..Descriptor::default() }, ..RangeInfo::default() };
+        let placement = range.clone();
+        (ClusterStatus { stores, placement, ranges: 1, replicas: 3, balancing: true, ..Default::default() }, range)
+    }
+
+    #[test]
+    fn a_healthy_cluster_has_no_findings() {
+        let (mut cluster, range) = healthy();
+        let info = StoreInfo { id: StoreId(4), state: StoreState::Removed, ..StoreInfo::default() };
+        cluster.stores.push(StoreStatus { info, ..StoreStatus::default() });
+        assert_eq!(range_state(&cluster, &range), "");
+        assert_eq!(of(&cluster, &[range], false), []);
+    }
+
+    #[test]
+    fn what_stops_clients_comes_first() {
+        let (mut cluster, range) = healthy();
+        cluster.stores[0].load.quota = Some(100);
+        cluster.stores[0].load.bytes = 95;
+        cluster.stores[2].is_up = false;
+        assert_eq!(range_state(&cluster, &range), "2 of 3 replicas");
+        cluster.stores[1].is_up = false;
+        assert_eq!(range_state(&cluster, &range), "no majority");
+        let found = of(&cluster, &[range], true);
+        let expected =
+            ["Placement has no", "Most replicas", "A restore", "Store 2 is down", "Store 3 is", "Store 1 has"];
+        assert_eq!(found.len(), expected.len(), "{found:?}");
+        assert!(found.iter().zip(expected).all(|(finding, start)| finding.what.starts_with(start)), "{found:?}");
+        assert_eq!(found.iter().filter(|finding| finding.is_problem).count(), 5);
+    }
+
+    #[test]
+    fn a_cluster_of_one_store_is_not_a_problem() {
+        let (mut cluster, _) = healthy();
+        cluster.stores.truncate(1);
+        cluster.placement.descriptor.voters.truncate(1);
+        cluster.under_replicated = 1;
+        let found = of(&cluster, &[], false);
+        assert!(matches!(&found[..], [only] if !only.is_problem && only.what.contains("only 1 serving")), "{found:?}");
+    }
+}

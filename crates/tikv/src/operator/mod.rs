@@ -1,0 +1,13 @@
+//! What operators see and do. `kontiki ranges` and the console both use this, so that they say and do the same.
+//!
+//! - [`keys`] shows keys and bounds to people, and reads what they type;
+//! - [`findings`] names what needs attention;
+//! - [`locks`] collects the locks, and who waits for them;
+//! - [`json`] writes all of it for programs;
+//! - [`reshape`] splits and merges ranges.
+
+pub mod findings;
+pub mod json;
+pub mod keys;
+pub mod locks;
+pub mod reshape;

@@ -1,0 +1,84 @@
+//! Plain HTTP on the port of the clients.
+//!
+//! - `/health` and `/livez` are for probes, and [`metrics`] is for Prometheus;
+//! - [`pd`] has what TiKV's clients and their tests fetch from PD and from a store;
+//! - `console` serves the page under `/ui/`, its data and its buttons;
+//! - [`guard`] keeps pages of other sites from changing anything.
+
+#[cfg(feature = "console")]
+mod buttons;
+#[cfg(feature = "console")]
+mod console;
+mod guard;
+mod metrics;
+#[cfg(feature = "console")]
+mod page;
+mod pd;
+mod responses;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Method, Request, Response, StatusCode};
+use kontiki_shards::{Placement, Request as StoreRequest};
+use serde_json::json;
+
+use crate::shared::Server;
+use responses::{Refusal, expect};
+
+/// How long `/health` waits for placement.
+const HEALTH_PATIENCE: Duration = Duration::from_secs(3);
+
+/// Answers a request that is not gRPC.
+pub(crate) async fn respond(server: &Server, request: Request<Bytes>) -> Response<Bytes> {
+    route(server, &request).await.unwrap_or_else(Refusal::into_response)
+}
+
+async fn route(server: &Server, request: &Request<Bytes>) -> Result<Response<Bytes>, Refusal> {
+    let path = request.uri().path();
+    if path == "/" || path == "/ui" || path.starts_with("/ui/") {
+        #[cfg(feature = "console")]
+        if server.console {
+            return console::respond(server, request).await;
+        }
+        let why = if server.console { "this program was built without it" } else { "it is turned off" };
+        return Err(Refusal::new(StatusCode::NOT_FOUND, format!("this store has no console: {why}")));
+    }
+    if path == "/pd/api/v2/keyspaces" {
+        return pd::create_keyspace(server, request).await;
+    }
+    let get = || expect(request, Method::GET);
+    match path {
+        "/health" => {
+            get()?;
+            Ok(health(server).await)
+        }
+        // TiKV has the second name.
+        "/livez" | "/status" => get().map(|()| responses::typed(StatusCode::OK, "text/plain; charset=utf-8", "ok\n")),
+        "/metrics" => {
+            get()?;
+            Ok(responses::typed(StatusCode::OK, metrics::CONTENT_TYPE, metrics::text(server).await))
+        }
+        "/config" => get().map(|()| pd::config()),
+        "/pd/api/v1/regions" => {
+            get()?;
+            pd::regions(server).await
+        }
+        "/pd/api/v1/stores" => {
+            get()?;
+            pd::stores(server).await
+        }
+        _ => Err(Refusal::not_found()),
+    }
+}
+
+/// A store is healthy if it can get a timestamp: then it reaches a leader of placement. The body is that of etcd and PD.
+async fn health(server: &Server) -> Response<Bytes> {
+    let asked = server.store.call(StoreRequest::Placement(Placement::Timestamps(1)));
+    let reason = match tokio::time::timeout(HEALTH_PATIENCE, asked).await {
+        Ok(Ok(_)) => return responses::json(StatusCode::OK, &json!({ "health": "true", "reason": "" })),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "placement has no leader that this store can reach".to_owned(),
+    };
+    responses::json(StatusCode::SERVICE_UNAVAILABLE, &json!({ "health": "false", "reason": reason }))
+}
