@@ -23,7 +23,7 @@ mod rotation;
 mod timestamp;
 
 use rotation::{RotatedFile, Rotation};
-use timestamp::timestamp;
+pub use timestamp::timestamp;
 
 /// What to log, in which format, and where.
 #[derive(Clone, Debug)]

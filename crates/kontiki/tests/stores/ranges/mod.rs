@@ -1,0 +1,122 @@
+//! Tests of `kontiki ranges`, and of what stores serve over plain HTTP.
+
+mod backups;
+mod commands;
+mod web;
+
+use std::path::PathBuf;
+use std::process::{Output, Stdio};
+use std::time::{Duration, Instant};
+
+use kontiki_shards::Client;
+use rustix::process::Signal;
+use serde_json::Value;
+
+use super::cluster::{Store, client};
+use crate::support::{PATIENCE, kontiki};
+
+/// Runs `kontiki ranges` in a directory of its own. The words of a line are separated by spaces.
+struct Terminal {
+    endpoints: String,
+    place: tempfile::TempDir,
+}
+
+impl Terminal {
+    fn new(endpoints: String) -> Terminal {
+        Terminal { endpoints, place: tempfile::tempdir().unwrap() }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.place.path().join(name)
+    }
+
+    async fn run(&self, form: &str, line: &str) -> Output {
+        let mut command = tokio::process::Command::from(kontiki());
+        command.args(["ranges", "--endpoints", &self.endpoints, "-w", form]);
+        command.args(line.split(' ').filter(|_| !line.is_empty()));
+        let output = command.current_dir(self.place.path()).stdin(Stdio::null()).kill_on_drop(true).output();
+        tokio::time::timeout(PATIENCE, output).await.unwrap_or_else(|_| panic!("`{line}` does not end")).unwrap()
+    }
+
+    async fn succeeds(&self, form: &str, line: &str) -> String {
+        let output = self.run(form, line).await;
+        assert!(output.status.success(), "`{line}`: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    async fn text(&self, line: &str) -> String {
+        self.succeeds("simple", line).await
+    }
+
+    async fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.succeeds("json", line).await).unwrap()
+    }
+
+    /// Checks that a command fails with these words.
+    async fn refuses(&self, line: &str, expected: &str) {
+        let Output { status, stdout, stderr } = self.run("simple", line).await;
+        let text = String::from_utf8([stdout, stderr].concat()).unwrap();
+        let has_failed = status.code().is_some_and(|code| code != 0) && !text.contains("panicked");
+        assert!(has_failed && text.contains(expected), "`{line}`: {status}: {text}");
+    }
+
+    /// Repeats a command until its output is as expected, whatever its exit status is.
+    async fn until(&self, line: &str, is_expected: impl Fn(&Value) -> bool) -> Value {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let output = self.run("json", line).await;
+            if let Some(found) = serde_json::from_slice(&output.stdout).ok().filter(&is_expected) {
+                return found;
+            }
+            assert!(Instant::now() < deadline, "`{line}`: {output:?}");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+}
+
+async fn range_of(terminal: &Terminal, key: &str) -> u64 {
+    terminal.json(&format!("locate {key}")).await["id"].as_u64().unwrap()
+}
+
+/// Stores with the IDs from 1 on, and the means to use them.
+struct Operated {
+    stores: Vec<Store>,
+    terminal: Terminal,
+    client: Client,
+}
+
+impl Operated {
+    /// Returns when the first range has its replicas.
+    async fn start(number: usize, flags: &'static [&str]) -> Operated {
+        let start = move || {
+            let mut stores = vec![Store::ready(flags)];
+            let join = stores[0].join();
+            stores.extend((1..number).map(|_| Store::ready(&[flags, &[&join]].concat())));
+            stores
+        };
+        let stores = tokio::task::spawn_blocking(start).await.unwrap();
+        let terminal = Terminal::new(stores.iter().map(|store| &store.address[..]).collect::<Vec<_>>().join(","));
+        let is_ready = |status: &Value| {
+            let has_all = |voters: &Value| voters.as_array().is_some_and(|voters| voters.len() == number.min(3));
+            status["healthy"] == true
+                && status["stores"][number - 1]["up"] == true
+                && has_all(&status["ranges"][0]["voters"])
+                && has_all(&status["placement"]["voters"])
+        };
+        terminal.until("", is_ready).await;
+        Operated { client: client(&stores, None), stores, terminal }
+    }
+
+    fn kill(&mut self, id: u64) {
+        self.stores[id as usize - 1].end(Signal::KILL);
+    }
+
+    /// Restarts the only store.
+    async fn restart_without_flags(&mut self) {
+        self.kill(1);
+        self.stores[0].start(&[]);
+        self.terminal
+            .until("stores", |shown| shown["stores"][0]["up"] == true && shown["stores"][0]["quota"].is_null())
+            .await;
+    }
+}
