@@ -1,0 +1,103 @@
+//! The stream `BatchCommands`. Its requests run at the same time, and all responses that are ready leave as one message.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use kontiki_tikv_api::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
+use prost::Message as _;
+use tonic::Status;
+
+use crate::call::command::{self, Answered};
+use crate::grpc::{self, Frame, Incoming, Message, Outgoing};
+use crate::services;
+use crate::shared::Server;
+
+/// Limit for the requests of a stream whose responses have not been sent. Further ones wait in the network.
+const OPEN_MAX: usize = 4096;
+/// A message of responses is closed when it has this many bytes.
+const MESSAGE_BYTES: usize = 1 << 20;
+
+/// Serves the stream until the client ends it or the server stops. Requests that have begun are still answered.
+pub(super) async fn serve(server: &Server, incoming: &mut Incoming, outgoing: &mut Outgoing) -> Result<(), Status> {
+    let mut stop = std::pin::pin!(server.stopping());
+    // The rest of the last message, and the memory that it is charged for.
+    let mut waiting = Vec::new().into_iter().zip(Vec::new());
+    let mut charge = None;
+    let mut running = FuturesUnordered::new();
+    let mut ready = VecDeque::new();
+    let mut end: Option<Result<(), Status>> = None;
+    poll_fn(|context| {
+        if end.is_none() && stop.as_mut().poll(context).is_ready() {
+            end = Some(Err(services::stopping()));
+        }
+        while end.is_none() && running.len() + ready.len() < OPEN_MAX {
+            if let Some((id, request)) = waiting.next() {
+                running.push(command::run(server, id, request, charge.clone()));
+                continue;
+            }
+            charge = None;
+            let Poll::Ready(message) = incoming.poll_next(context) else { break };
+            match message.and_then(|message| message.map(unpack).transpose()) {
+                Ok(Some((batch, its_charge))) => {
+                    (waiting, charge) = (batch.request_ids.into_iter().zip(batch.requests), its_charge);
+                }
+                Ok(None) => end = Some(Ok(())),
+                Err(status) => end = Some(Err(status)),
+            }
+        }
+        let was_full = running.len() + ready.len() >= OPEN_MAX;
+        // Requests go on while the client does not read, because others may be waiting for their keys.
+        while let Poll::Ready(Some(answered)) = running.poll_next_unpin(context) {
+            ready.push_back(answered);
+        }
+        while !ready.is_empty() && outgoing.poll_room(context)?.is_ready() {
+            outgoing.send(pack(server, &mut ready).finish()?);
+        }
+        if running.is_empty()
+            && ready.is_empty()
+            && let Some(end) = end.take()
+        {
+            return Poll::Ready(end);
+        }
+        if was_full && running.len() + ready.len() < OPEN_MAX {
+            context.waker().wake_by_ref();
+        }
+        Poll::Pending
+    })
+    .await
+}
+
+fn unpack(message: Message) -> Result<(BatchCommandsRequest, Option<Arc<grpc::Charge>>), Status> {
+    let batch: BatchCommandsRequest = grpc::decode(message.bytes)?;
+    let (requests, ids) = (batch.requests.len(), batch.request_ids.len());
+    if requests != ids {
+        return Err(Status::invalid_argument(format!("the batch has {requests} requests, but {ids} IDs")));
+    }
+    Ok((batch, message.charge.map(Arc::new)))
+}
+
+/// Takes the first responses, and makes a `BatchCommandsResponse` of them.
+fn pack(server: &Server, ready: &mut VecDeque<Answered>) -> Frame {
+    let mut bytes = 0;
+    let fits = |answered: &&Answered| {
+        let has_room = bytes < MESSAGE_BYTES;
+        bytes += if has_room { answered.bytes_max() } else { 0 };
+        has_room
+    };
+    let count = ready.iter().take_while(fits).count();
+    let mut frame = Frame::with_capacity(bytes);
+    let mut rest = BatchCommandsResponse { request_ids: Vec::with_capacity(count), ..Default::default() };
+    for answered in ready.drain(..count) {
+        answered.append_to(frame.buffer());
+        rest.request_ids.push(answered.id);
+        if answered.is_health_feedback() {
+            // The Go client only looks at the feedback of the whole message.
+            rest.health_feedback = Some(services::keys::health_feedback(server));
+        }
+    }
+    rest.encode(frame.buffer()).expect("a vector grows");
+    frame
+}

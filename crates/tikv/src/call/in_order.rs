@@ -1,0 +1,61 @@
+//! Streams whose requests are answered in their order: timestamps, and lookups of regions.
+
+use std::future::poll_fn;
+use std::task::{Context, Poll, ready};
+use std::time::Instant;
+
+use bytes::Bytes;
+use tonic::Status;
+
+use crate::grpc::{Incoming, Outgoing};
+use crate::services::{self, placement};
+use crate::shared::{Method, Server};
+
+/// Limit for the requests for timestamps that are answered together.
+const TOGETHER_MAX: usize = 1024;
+
+/// Serves the stream until the client ends it or the server stops.
+pub(super) async fn serve(
+    server: &Server,
+    method: Method,
+    incoming: &mut Incoming,
+    outgoing: &mut Outgoing,
+) -> Result<(), Status> {
+    let mut stop = std::pin::pin!(server.stopping());
+    loop {
+        let next = poll_fn(|context| {
+            if stop.as_mut().poll(context).is_ready() {
+                return Poll::Ready(Err(services::stopping()));
+            }
+            ready!(outgoing.poll_room(context))?;
+            incoming.poll_next(context)
+        });
+        let Some(first) = next.await? else { return Ok(()) };
+        if method != Method::Tso {
+            outgoing.send(services::answer(server, method, first.bytes).await?.finish()?);
+            continue;
+        }
+        let began = Instant::now();
+        let mut counts = vec![placement::timestamps_wanted(server, first.bytes)?];
+        poll_fn(|context| Poll::Ready(add_arrived(server, incoming, &mut counts, context))).await?;
+        let frames: Result<Bytes, Status> = placement::hand_out(server, &counts).await;
+        let time = began.elapsed();
+        counts.iter().for_each(|_| server.calls.record(method, time, frames.is_err()));
+        outgoing.send(frames?);
+    }
+}
+
+/// Adds the counts of the requests that have arrived in the meantime.
+fn add_arrived(
+    server: &Server,
+    incoming: &mut Incoming,
+    counts: &mut Vec<u32>,
+    context: &mut Context<'_>,
+) -> Result<(), Status> {
+    while counts.len() < TOGETHER_MAX
+        && let Poll::Ready(Some(next)) = incoming.poll_next(context)?
+    {
+        counts.push(placement::timestamps_wanted(server, next.bytes)?);
+    }
+    Ok(())
+}

@@ -1,0 +1,48 @@
+//! The messages of our own call, which carries any request of `kontiki-shards`.
+//!
+//! They travel like gRPC messages, but are in the format of postcard. A request is a version, an [`Addressee`] and the
+//! request itself. A response is a `Result<Response, Error>`.
+
+use kontiki_shards::{Error, Request, Response, StoreId};
+
+use crate::grpc::Frame;
+
+/// The path of the call.
+pub(crate) const PATH: &str = "/kontiki.Shards/Call";
+const VERSION: u8 = 1;
+
+/// Whom a request is for, as far as the sender knows. Another store may have taken over an address.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Addressee {
+    pub(crate) cluster: Option<u64>,
+    pub(crate) store: Option<StoreId>,
+}
+
+pub(crate) fn pack_request(to: Addressee, request: &Request) -> Frame {
+    let mut frame = Frame::with_capacity(128);
+    let content = (VERSION, to.cluster, to.store, request);
+    postcard::to_io(&content, frame.buffer()).expect("a vector grows");
+    frame
+}
+
+pub(crate) fn unpack_request(bytes: &[u8]) -> Result<(Addressee, Request), Error> {
+    let [VERSION, content @ ..] = bytes else {
+        return Err(Error::Invalid("the request has an unknown format: use the same release as the store".into()));
+    };
+    let (cluster, store, request) = postcard::from_bytes(content).map_err(|error| {
+        Error::Invalid(format!("the store cannot read the request ({error}): use the same release as the store"))
+    })?;
+    Ok((Addressee { cluster, store }, request))
+}
+
+pub(crate) fn pack_response(result: &Result<Response, Error>) -> Frame {
+    let mut frame = Frame::with_capacity(128);
+    postcard::to_io(result, frame.buffer()).expect("a vector grows");
+    frame
+}
+
+pub(crate) fn unpack_response(bytes: &[u8]) -> Result<Response, Error> {
+    postcard::from_bytes(bytes).unwrap_or_else(|error| {
+        Err(Error::Unknown(format!("the response cannot be read ({error}): use the same release as the store")))
+    })
+}

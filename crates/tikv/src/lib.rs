@@ -1,0 +1,25 @@
+//! The server for TiKV's clients.
+//!
+//! [`serve`] offers a [`Store`](kontiki_shards::Store) on one port: TiKV's and PD's gRPC services, the few calls of etcd
+//! that their clients make, HTTP, and a call of our own. [`Remote`] and [`client`] use that call to reach the stores of
+//! other processes.
+
+mod call;
+mod connection;
+mod convert;
+mod envelope;
+mod grpc;
+pub mod operator;
+mod remote;
+mod serve;
+mod services;
+mod shared;
+mod web;
+
+pub use remote::{Remote, client};
+pub use serve::{ServerOptions, serve};
+
+/// Runs the example in the README as a test.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

@@ -1,0 +1,144 @@
+//! Reaches all stores from a program that only knows some endpoints.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use futures_util::future::BoxFuture;
+use kontiki_shards::{ClusterStatus, Error, Placement, Request, Response, Service, StoreId, StoreState};
+use kontiki_tls::Connector;
+use tokio::time::Instant;
+
+use crate::envelope::Addressee;
+use crate::remote::address::Address;
+use crate::remote::connection::{Lost, OPEN_TIMEOUT};
+use crate::remote::pool::Pool;
+
+/// A [`Service`] over the network. It connects when a store is first needed, within a tokio runtime.
+///
+/// Requests for any store go to one that has responded, at first an endpoint. The addresses of the other stores come from
+/// there, and are looked up again when a store cannot be reached.
+#[derive(Debug)]
+pub struct Remote {
+    pool: Pool,
+    known: Mutex<Known>,
+}
+
+#[derive(Debug, Default)]
+struct Known {
+    /// The endpoints and the addresses that were learned, in the order in which they are tried.
+    order: Vec<Address>,
+    stores: BTreeMap<StoreId, Address>,
+    cluster: Option<u64>,
+}
+
+impl Remote {
+    /// Takes endpoints like `host:port`, `tikv://host:port`, `http://host:port` or `https://host:port`, also several with
+    /// commas between them. The first two forms use TLS if there is a connector. Without one, `https` trusts the
+    /// authorities of the system.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if there is no endpoint, or a malformed one.
+    pub fn new(endpoints: &[String], tls: Option<Arc<Connector>>) -> Result<Remote, Error> {
+        let texts = endpoints.iter().flat_map(|endpoint| endpoint.split(','));
+        let order = texts.map(|text| Address::parse(text, tls.is_some())).collect::<Result<Vec<_>, _>>()?;
+        if order.is_empty() {
+            return Err(Error::Invalid("there is no endpoint: name a store, like 127.0.0.1:2379".into()));
+        }
+        Ok(Remote { pool: Pool::new(tls), known: Mutex::new(Known { order, ..Known::default() }) })
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Goes on to the next address only while the request has certainly not arrived.
+    async fn call_any(&self, request: &Request) -> Result<Response, Error> {
+        let (order, cluster) = {
+            let known = self.known();
+            (known.order.clone(), known.cluster)
+        };
+        let (began, mut reasons) = (Instant::now(), Vec::new());
+        for address in order.iter().take_while(|_| began.elapsed() < 2 * OPEN_TIMEOUT) {
+            let result = self.pool.call(address, Addressee { cluster, store: None }, request).await;
+            match &result {
+                // A store without a quorum may be cut off, so the next call begins with another one.
+                Err(_) | Ok(Err(Error::Unavailable(_) | Error::Unknown(_))) => self.known().put_last(address),
+                Ok(Ok(Response::Cluster(cluster))) => self.known().learn(cluster),
+                Ok(_) => {}
+            }
+            match result {
+                Err(Lost::Before(reason)) => reasons.push(reason),
+                result => return result?,
+            }
+        }
+        Err(Error::Unavailable(reasons.join("; ")))
+    }
+
+    async fn call_store(&self, store: StoreId, request: &Request) -> Result<Response, Error> {
+        let known = self.known().stores.get(&store).cloned();
+        let Some(address) = known else { return self.call_at(&self.look_up(store).await?, store, request).await? };
+        let result = self.call_at(&address, store, request).await;
+        // The store may have moved, and another one may have its address.
+        let moved =
+            matches!(result, Err(Lost::Before(_)) | Ok(Err(Error::StoreNotMatch { .. } | Error::Unavailable(_))));
+        if moved && let Some(new) = self.look_up(store).await.ok().filter(|new| *new != address) {
+            return self.call_at(&new, store, request).await?;
+        }
+        result?
+    }
+
+    async fn call_at(
+        &self,
+        address: &Address,
+        store: StoreId,
+        request: &Request,
+    ) -> Result<Result<Response, Error>, Lost> {
+        let to = Addressee { cluster: self.known().cluster, store: Some(store) };
+        self.pool.call(address, to, request).await
+    }
+
+    /// Asks for the present address of a store.
+    async fn look_up(&self, store: StoreId) -> Result<Address, Error> {
+        match self.call_any(&Request::Placement(Placement::Cluster)).await {
+            Ok(_) => {}
+            // The caller's own request has not been sent.
+            Err(Error::Unknown(reason)) => return Err(Error::Unavailable(reason)),
+            Err(error) => return Err(error),
+        }
+        let address = self.known().stores.get(&store).cloned();
+        address.ok_or_else(|| Error::Unavailable(format!("store {store} is not in the cluster")))
+    }
+}
+
+impl Known {
+    fn put_last(&mut self, address: &Address) {
+        self.order.retain(|other| other != address);
+        self.order.push(address.clone());
+    }
+
+    fn learn(&mut self, cluster: &ClusterStatus) {
+        self.cluster = Some(cluster.cluster);
+        for store in cluster.stores.iter().map(|store| &store.info) {
+            match Address::parse(&store.client_url, false) {
+                Ok(address) if store.state != StoreState::Removed => {
+                    if !self.order.contains(&address) {
+                        self.order.push(address.clone());
+                    }
+                    self.stores.insert(store.id, address);
+                }
+                Ok(_) | Err(_) => drop(self.stores.remove(&store.id)),
+            }
+        }
+    }
+}
+
+impl Service for Remote {
+    fn call(&self, store: Option<StoreId>, request: Request) -> BoxFuture<'_, Result<Response, Error>> {
+        Box::pin(async move {
+            match store {
+                Some(store) => self.call_store(store, &request).await,
+                None => self.call_any(&request).await,
+            }
+        })
+    }
+}

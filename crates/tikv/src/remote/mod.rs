@@ -1,0 +1,10 @@
+//! Requests to the stores of other processes.
+
+mod address;
+mod connection;
+mod from_inside;
+mod from_outside;
+mod pool;
+
+pub use from_inside::client;
+pub use from_outside::Remote;

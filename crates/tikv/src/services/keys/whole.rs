@@ -1,0 +1,120 @@
+//! Requests about whole spans, regions and stores.
+
+use std::mem::take;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use bytes::Bytes;
+use kontiki_shards::{Error, Operation, Placement, Request, Response, Span};
+use kontiki_tikv_api::kvrpcpb::{self as pb, ApiVersion, Context};
+use kontiki_txn::{Timestamp, key};
+use tonic::Status;
+
+use crate::convert;
+use crate::services::keys::range_call::{RangeCall, check_cluster, span};
+use crate::services::outcome::{mismatch, status, timestamp};
+use crate::services::placement::safe_points;
+use crate::shared::Server;
+
+impl RangeCall for pb::DeleteRangeRequest {
+    type Response = pb::DeleteRangeResponse;
+
+    fn operation(&mut self, _: &Context) -> Result<Operation, Error> {
+        // A mere notice is for TiKV's column store. As an empty span, it still gets the errors of its region.
+        let span = if self.notify_only { Span::new("\0", "\0") } else { span(&self.start_key, &self.end_key, false) };
+        Ok(Operation::Destroy(span))
+    }
+
+    fn respond(&self, response: Response) -> Option<Self::Response> {
+        matches!(response, Response::Done).then(Self::Response::default)
+    }
+}
+
+impl RangeCall for pb::SplitRegionRequest {
+    type Response = pb::SplitRegionResponse;
+
+    fn operation(&mut self, context: &Context) -> Result<Operation, Error> {
+        let mut keys = take(&mut self.split_keys);
+        if keys.is_empty() {
+            keys.push(take(&mut self.split_key));
+        }
+        if keys.iter().any(Bytes::is_empty) {
+            return Err(Error::Invalid("a region cannot be split at an empty key".into()));
+        }
+        keys.sort();
+        keys.dedup();
+        if !self.is_raw_kv || context.api_version() == ApiVersion::V2 {
+            keys = keys.iter().map(|key| key::encode(key).into()).collect();
+        }
+        Ok(Operation::Split(keys))
+    }
+
+    fn respond(&self, response: Response) -> Option<Self::Response> {
+        let Response::Ranges(parts) = response else { return None };
+        let regions: Vec<_> = parts.iter().map(|part| convert::region(&part.descriptor)).collect();
+        let (left, right) = match &regions[..] {
+            [left, right] => (Some(left.clone()), Some(right.clone())),
+            _ => (None, None),
+        };
+        Some(pb::SplitRegionResponse { left, right, regions, region_error: None })
+    }
+}
+
+/// Old clients send this to every region. The first of these requests raises the safe point, and the stores then collect
+/// by themselves.
+pub(crate) async fn collect_garbage(server: &Server, request: pb::GcRequest) -> Result<pb::GcResponse, Status> {
+    check_cluster(server, &request.context.unwrap_or_default()).map_err(status)?;
+    let raised = safe_points::advance(server, Timestamp(request.safe_point)).await;
+    let error = raised.err().map(|status| convert::abort(status.message().to_owned()));
+    Ok(pb::GcResponse { error, region_error: None })
+}
+
+/// Clients send this to every store, and expect each to clear its own disk. Here each store asks the leaders of all
+/// ranges, so that the replicas stay equal.
+pub(crate) async fn destroy(
+    server: &Server,
+    request: pb::UnsafeDestroyRangeRequest,
+) -> Result<pb::UnsafeDestroyRangeResponse, Status> {
+    let destroyed = async {
+        check_cluster(server, &request.context.unwrap_or_default())?;
+        if request.start_key.is_empty() || request.end_key.is_empty() {
+            return Err(Error::Invalid("UnsafeDestroyRange needs both a start key and an end key".into()));
+        }
+        let span = Span::new(request.start_key, request.end_key);
+        let mut rest = span.encoded();
+        while !rest.is_empty() {
+            let (range, _) = server.client.at_key(&rest.start, |_| Operation::Destroy(span.clone())).await?;
+            if range.span.end.is_empty() {
+                break;
+            }
+            rest.start = range.span.end;
+        }
+        Ok(())
+    };
+    let error = destroyed.await.err().map(|error| error.to_string()).unwrap_or_default();
+    Ok(pb::UnsafeDestroyRangeResponse { error, region_error: None })
+}
+
+/// Every replica can read at every timestamp, because it asks its leader first.
+pub(crate) async fn safe_timestamp(
+    server: &Server,
+    _: pb::StoreSafeTsRequest,
+) -> Result<pb::StoreSafeTsResponse, Status> {
+    Ok(pb::StoreSafeTsResponse { safe_ts: timestamp(server, Placement::Timestamps(1)).await?.0 })
+}
+
+pub(crate) async fn lock_waits(
+    server: &Server,
+    _: pb::GetLockWaitInfoRequest,
+) -> Result<pb::GetLockWaitInfoResponse, Status> {
+    let Response::Waits(waits) = server.store.call(Request::Waits).await.map_err(status)? else {
+        return Err(status(mismatch()));
+    };
+    let entries = waits.into_iter().map(|(wait, millis)| convert::wait_entry(wait, millis)).collect();
+    Ok(pb::GetLockWaitInfoResponse { entries, ..Default::default() })
+}
+
+/// A store never reports itself as slow. The number of the report should grow, also across restarts.
+pub(crate) fn health_feedback(server: &Server) -> pb::HealthFeedback {
+    let feedback_seq_no = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as u64;
+    pb::HealthFeedback { store_id: server.store.id().0, feedback_seq_no, slow_score: 1 }
+}

@@ -1,0 +1,156 @@
+//! What the calls do.
+
+mod etcd;
+pub(crate) mod keys;
+mod outcome;
+pub(crate) mod placement;
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use kontiki_api::health::health_check_response::ServingStatus;
+use kontiki_api::health::{HealthCheckRequest, HealthCheckResponse};
+use kontiki_shards::{Error, Response};
+use kontiki_tikv_api::kvrpcpb as pb;
+use tonic::Status;
+
+use crate::envelope;
+use crate::grpc::{Frame, decode};
+use crate::services::keys::{at_range, whole};
+use crate::services::outcome::Outcome;
+use crate::services::placement::{members, regions, safe_points};
+use crate::shared::{Method, Server};
+
+/// Answers one request, and counts it. The code of the error is `Unknown` if, and only if, a request for a region may
+/// have taken effect.
+pub(crate) async fn answer(server: &Server, method: Method, request: Bytes) -> Result<Frame, Status> {
+    let began = Instant::now();
+    let outcome = dispatch(server, method, request).await;
+    server.calls.record(method, began.elapsed(), outcome.as_ref().map_or(true, |outcome| outcome.failed));
+    outcome.map(|outcome| outcome.frame)
+}
+
+async fn dispatch(server: &Server, method: Method, bytes: Bytes) -> Result<Outcome, Status> {
+    match method {
+        Method::RawGet => at_range::<pb::RawGetRequest>(server, bytes).await,
+        Method::RawBatchGet => at_range::<pb::RawBatchGetRequest>(server, bytes).await,
+        Method::RawPut => at_range::<pb::RawPutRequest>(server, bytes).await,
+        Method::RawBatchPut => at_range::<pb::RawBatchPutRequest>(server, bytes).await,
+        Method::RawDelete => at_range::<pb::RawDeleteRequest>(server, bytes).await,
+        Method::RawBatchDelete => at_range::<pb::RawBatchDeleteRequest>(server, bytes).await,
+        Method::RawDeleteRange => at_range::<pb::RawDeleteRangeRequest>(server, bytes).await,
+        Method::RawScan => at_range::<pb::RawScanRequest>(server, bytes).await,
+        Method::RawBatchScan => at_range::<pb::RawBatchScanRequest>(server, bytes).await,
+        Method::RawGetKeyTTL => at_range::<pb::RawGetKeyTtlRequest>(server, bytes).await,
+        Method::RawCompareAndSwap => at_range::<pb::RawCasRequest>(server, bytes).await,
+        Method::RawChecksum => at_range::<pb::RawChecksumRequest>(server, bytes).await,
+        Method::KvGet => at_range::<pb::GetRequest>(server, bytes).await,
+        Method::KvBatchGet => at_range::<pb::BatchGetRequest>(server, bytes).await,
+        Method::KvScan => at_range::<pb::ScanRequest>(server, bytes).await,
+        Method::KvScanLock => at_range::<pb::ScanLockRequest>(server, bytes).await,
+        Method::MvccGetByKey => at_range::<pb::MvccGetByKeyRequest>(server, bytes).await,
+        Method::KvPrewrite => at_range::<pb::PrewriteRequest>(server, bytes).await,
+        Method::KvCommit => at_range::<pb::CommitRequest>(server, bytes).await,
+        Method::KvBatchRollback => at_range::<pb::BatchRollbackRequest>(server, bytes).await,
+        Method::KvCleanup => at_range::<pb::CleanupRequest>(server, bytes).await,
+        Method::KvPessimisticLock => at_range::<pb::PessimisticLockRequest>(server, bytes).await,
+        Method::KVPessimisticRollback => at_range::<pb::PessimisticRollbackRequest>(server, bytes).await,
+        Method::KvTxnHeartBeat => at_range::<pb::TxnHeartBeatRequest>(server, bytes).await,
+        Method::KvCheckTxnStatus => at_range::<pb::CheckTxnStatusRequest>(server, bytes).await,
+        Method::KvCheckSecondaryLocks => at_range::<pb::CheckSecondaryLocksRequest>(server, bytes).await,
+        Method::KvResolveLock => at_range::<pb::ResolveLockRequest>(server, bytes).await,
+        Method::KvDeleteRange => at_range::<pb::DeleteRangeRequest>(server, bytes).await,
+        Method::SplitRegion => at_range::<pb::SplitRegionRequest>(server, bytes).await,
+        Method::Call => {
+            let result = own_call(server, &bytes).await;
+            Ok(Outcome { frame: envelope::pack_response(&result), failed: result.is_err() })
+        }
+        // These are rare, and their futures are large.
+        _ => Box::pin(dispatch_rare(server, method, bytes)).await.map(|frame| Outcome { frame, failed: false }),
+    }
+}
+
+async fn dispatch_rare(server: &Server, method: Method, bytes: Bytes) -> Result<Frame, Status> {
+    macro_rules! run {
+        ($function:path) => {
+            Frame::of(&$function(server, decode(bytes)?).await?)
+        };
+    }
+    Ok(match method {
+        Method::KvGC => run!(whole::collect_garbage),
+        Method::UnsafeDestroyRange => run!(whole::destroy),
+        Method::GetStoreSafeTS => run!(whole::safe_timestamp),
+        Method::GetLockWaitInfo => run!(whole::lock_waits),
+        Method::GetHealthFeedback => {
+            let health_feedback = Some(keys::health_feedback(server));
+            Frame::of(&pb::GetHealthFeedbackResponse { health_feedback, ..Default::default() })
+        }
+        // This fills a cache of TiKV. The primary lock has the same information.
+        Method::BroadcastTxnStatus => Frame::of(&pb::BroadcastTxnStatusResponse {}),
+        Method::GetMembers => run!(members::members),
+        Method::GetClusterInfo => Frame::of(&members::cluster_info(server)),
+        Method::IsBootstrapped => Frame::of(&members::is_bootstrapped(server, decode(bytes)?)?),
+        Method::AllocID => run!(members::new_id),
+        Method::GetStore => run!(members::store),
+        Method::GetAllStores => run!(members::stores),
+        Method::LoadKeyspace => run!(members::keyspace),
+        Method::GetAllKeyspaces => run!(members::keyspaces),
+        Method::GetMinTS => run!(placement::min_timestamp),
+        Method::GetRegion => run!(regions::with_key),
+        Method::GetPrevRegion => run!(regions::before_key),
+        Method::GetRegionByID => run!(regions::with_id),
+        Method::ScanRegions => run!(regions::scan),
+        Method::BatchScanRegions => run!(regions::scan_many),
+        Method::QueryRegion => run!(regions::query),
+        Method::SplitRegions => run!(regions::split),
+        Method::ScatterRegion => Frame::of(&regions::scatter(server, decode(bytes)?)?),
+        Method::GetOperator => run!(regions::operator),
+        Method::GetGCSafePoint => run!(safe_points::get),
+        Method::UpdateGCSafePoint => run!(safe_points::raise),
+        Method::UpdateServiceGCSafePoint => run!(safe_points::hold),
+        Method::Check => Frame::of(&health(&decode(bytes)?)?),
+        Method::Range => run!(etcd::range),
+        Method::Put => run!(etcd::put),
+        Method::DeleteRange => run!(etcd::delete),
+        Method::MemberList => run!(etcd::members),
+        _ => return Err(unsupported(method.names().1)),
+    })
+}
+
+async fn own_call(server: &Server, bytes: &[u8]) -> Result<Response, Error> {
+    let (to, request) = envelope::unpack_request(bytes)?;
+    let (cluster, actual) = (server.store.cluster(), server.store.id());
+    if let Some(asked) = to.cluster.filter(|asked| *asked != cluster) {
+        return Err(Error::Unavailable(format!("the store belongs to cluster {cluster}, not to cluster {asked}")));
+    }
+    if let Some(asked) = to.store.filter(|asked| *asked != actual) {
+        return Err(Error::StoreNotMatch { asked, actual });
+    }
+    server.store.call(request).await
+}
+
+/// A store that can be reached is healthy: clients find out from each request whether its range has a quorum.
+fn health(request: &HealthCheckRequest) -> Result<HealthCheckResponse, Status> {
+    let name = &request.service;
+    if !name.is_empty() && !Method::ALL.iter().any(|method| method.names().0 == name) {
+        return Err(Status::not_found(format!("there is no service {name:?}")));
+    }
+    Ok(HealthCheckResponse { status: ServingStatus::Serving.into() })
+}
+
+/// The error for a method that is not served.
+pub(crate) fn unsupported(what: &str) -> Status {
+    let help = if what.starts_with("/etcdserverpb.") || what.starts_with("/v3") {
+        "of etcd's API it has only Range, Put and DeleteRange, for the settings of TiKV's clients"
+    } else if what.contains("SafePoint") || what.contains("GC") {
+        "it has one safe point for all keyspaces, which UpdateGCSafePoint raises"
+    } else {
+        "it serves raw keys and transactions, but not the coprocessor, pipelined transactions or TiKV's own tools"
+    };
+    Status::unimplemented(format!("Kontiki's sharded store does not support {what}: {help}"))
+}
+
+/// The end of a stream when the server stops.
+pub(crate) fn stopping() -> Status {
+    Status::unavailable("the store is stopping")
+}

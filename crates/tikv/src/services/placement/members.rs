@@ -1,0 +1,131 @@
+//! The stores, which are also the members of placement, and the keyspaces.
+
+use kontiki_shards::{ClusterStatus, Keyspace, Placement, StoreState, StoreStatus};
+use kontiki_tikv_api::keyspacepb::{self, KeyspaceMeta};
+use kontiki_tikv_api::metapb::{self, NodeState};
+use kontiki_tikv_api::pdpb::{self, ErrorType, Member, ServiceMode};
+use tonic::Status;
+
+use crate::services::outcome::{cluster, fresh_cluster, number};
+use crate::services::placement::header::{checked, failed, ours};
+use crate::shared::Server;
+
+/// The release of TiKV whose behaviour clients may expect. Some choose their features by it.
+const TIKV_VERSION: &str = "8.5.0";
+
+/// Every store answers everything, but the leader of placement has the timestamps without a further hop.
+pub(crate) async fn members(server: &Server, _: pdpb::GetMembersRequest) -> Result<pdpb::GetMembersResponse, Status> {
+    let cluster = cluster(server).await?;
+    let present = || cluster.stores.iter().filter(|store| store.info.state != StoreState::Removed);
+    let leader = present().find(|store| Some(store.info.id) == cluster.placement.leader && store.is_up);
+    let Some(leader) = leader.or_else(|| present().find(|store| store.info.id == cluster.store)).map(member) else {
+        return Err(Status::unavailable("this store is joining the cluster or has left it: ask another one"));
+    };
+    let members = present().map(member).collect();
+    Ok(pdpb::GetMembersResponse {
+        header: ours(server),
+        members,
+        etcd_leader: Some(leader.clone()),
+        leader: Some(leader),
+    })
+}
+
+fn member(store: &StoreStatus) -> Member {
+    Member {
+        name: format!("store-{}", store.info.id),
+        member_id: store.info.id.0,
+        peer_urls: vec![store.info.peer_url.clone()],
+        client_urls: vec![store.info.client_url.clone()],
+    }
+}
+
+pub(crate) fn cluster_info(server: &Server) -> pdpb::GetClusterInfoResponse {
+    pdpb::GetClusterInfoResponse { header: ours(server), service_modes: vec![ServiceMode::PdSvcMode.into()] }
+}
+
+pub(crate) fn is_bootstrapped(
+    server: &Server,
+    request: pdpb::IsBootstrappedRequest,
+) -> Result<pdpb::IsBootstrappedResponse, Status> {
+    Ok(pdpb::IsBootstrappedResponse { header: checked(server, request.header)?, bootstrapped: true })
+}
+
+pub(crate) async fn new_id(server: &Server, request: pdpb::AllocIdRequest) -> Result<pdpb::AllocIdResponse, Status> {
+    Ok(pdpb::AllocIdResponse { header: checked(server, request.header)?, id: number(server, Placement::NewId).await? })
+}
+
+pub(crate) async fn store(server: &Server, request: pdpb::GetStoreRequest) -> Result<pdpb::GetStoreResponse, Status> {
+    let (header, id) = (checked(server, request.header)?, request.store_id);
+    let store = find(server, |cluster| cluster.stores.iter().find(|store| store.info.id.0 == id).map(describe)).await?;
+    // The Go client looks for these words, and never asks for that store again.
+    let missing = || failed(server, ErrorType::Unknown, format!("invalid store ID {id}, not found"));
+    Ok(pdpb::GetStoreResponse { header: if store.is_some() { header } else { missing() }, store })
+}
+
+pub(crate) async fn stores(
+    server: &Server,
+    request: pdpb::GetAllStoresRequest,
+) -> Result<pdpb::GetAllStoresResponse, Status> {
+    let header = checked(server, request.header)?;
+    let mut stores = cluster(server).await?.stores;
+    stores.retain(|store| !request.exclude_tombstone_stores || store.info.state != StoreState::Removed);
+    Ok(pdpb::GetAllStoresResponse { header, stores: stores.iter().map(describe).collect() })
+}
+
+fn describe(store: &StoreStatus) -> metapb::Store {
+    let url = &store.info.client_url;
+    let address = url.split_once("://").map_or(&url[..], |(_, address)| address).trim_end_matches('/');
+    let (state, node_state) = match store.info.state {
+        StoreState::Serving => (metapb::StoreState::Up, NodeState::Serving),
+        StoreState::Draining => (metapb::StoreState::Offline, NodeState::Removing),
+        StoreState::Removed => (metapb::StoreState::Tombstone, NodeState::Removed),
+    };
+    let heard_ms = kontiki_world::time_of_day_ms().saturating_sub(store.silent_ms);
+    metapb::Store {
+        id: store.info.id.0,
+        address: address.to_owned(),
+        state: state.into(),
+        version: TIKV_VERSION.to_owned(),
+        status_address: address.to_owned(),
+        last_heartbeat: (heard_ms as i64).saturating_mul(1_000_000),
+        node_state: node_state.into(),
+    }
+}
+
+pub(crate) async fn keyspace(
+    server: &Server,
+    request: keyspacepb::LoadKeyspaceRequest,
+) -> Result<keyspacepb::LoadKeyspaceResponse, Status> {
+    let (header, name) = (checked(server, request.header)?, &request.name);
+    let keyspace = find(server, |cluster| cluster.keyspaces.iter().find(|it| it.name == *name).map(meta)).await?;
+    let missing = || {
+        let name: String = name.chars().take(64).collect();
+        let text =
+            format!("keyspace does not exist: create {name:?} with `kontiki ranges keyspace create`, or use DEFAULT");
+        failed(server, ErrorType::EntryNotFound, text)
+    };
+    Ok(keyspacepb::LoadKeyspaceResponse { header: if keyspace.is_some() { header } else { missing() }, keyspace })
+}
+
+pub(crate) async fn keyspaces(
+    server: &Server,
+    request: keyspacepb::GetAllKeyspacesRequest,
+) -> Result<keyspacepb::GetAllKeyspacesResponse, Status> {
+    let header = checked(server, request.header)?;
+    let limit = if request.limit == 0 { usize::MAX } else { request.limit as usize };
+    let all = fresh_cluster(server).await?.keyspaces;
+    let keyspaces = all.iter().filter(|keyspace| keyspace.id >= request.start_id).take(limit).map(meta).collect();
+    Ok(keyspacepb::GetAllKeyspacesResponse { header, keyspaces })
+}
+
+fn meta(keyspace: &Keyspace) -> KeyspaceMeta {
+    KeyspaceMeta { id: keyspace.id, name: keyspace.name.clone() }
+}
+
+/// Looks for something in the cluster. What this store knows may be old, so it catches up before it reports none.
+async fn find<T>(server: &Server, look: impl Fn(&ClusterStatus) -> Option<T>) -> Result<Option<T>, Status> {
+    if let Some(found) = look(&cluster(server).await?) {
+        return Ok(Some(found));
+    }
+    Ok(look(&fresh_cluster(server).await?))
+}
