@@ -6,16 +6,17 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use crate::logging::LogSettings;
-use crate::server::{Signals, SystemError, runtime};
+use crate::server::runtime;
+use crate::store::RangeArgs;
 
 mod cluster;
 mod command;
 #[cfg_attr(not(feature = "console"), path = "demo/no_control.rs")]
 mod control;
+mod endings;
 mod error;
 mod links;
 mod load;
@@ -23,17 +24,25 @@ mod plan;
 mod process;
 mod program;
 mod screen;
+mod sharded;
+mod stores;
 
 use cluster::{Action, Cluster};
 use command::Command;
 use control::Control;
+use endings::Endings;
 use error::{DemoError, ELECTION_PATIENCE};
 use load::Load;
 use plan::Plan;
 use screen::Screen;
+use sharded::Sharded;
+pub use stores::Stores;
 
 /// Time between two questions to the members about their state.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The heading in the help for the flags of the sharded store.
+const SHARDED: &str = "The sharded store";
 
 /// The options of the demo.
 #[derive(clap::Args)]
@@ -63,6 +72,15 @@ pub struct DemoArgs {
     child_of: Option<u32>,
     #[arg(last = true, hide = true, requires = "child_of")]
     member: Vec<String>,
+    /// Run the sharded store, which TiKV's clients can use, instead of the one for etcd's clients
+    #[arg(long, conflicts_with = "load", help_heading = SHARDED)]
+    sharded: bool,
+    /// The number of stores: 1 to 9 [default: 3, or as many as --data-dir has]
+    #[arg(long, requires = "sharded", conflicts_with = "members", help_heading = SHARDED)]
+    #[arg(value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
+    stores: Option<u8>,
+    #[command(flatten, next_help_heading = SHARDED)]
+    ranges: RangeArgs,
 }
 
 fn members(text: &str) -> Result<usize, String> {
@@ -72,42 +90,6 @@ fn members(text: &str) -> Result<usize, String> {
         "5" => Ok(5),
         _ => Err("must be 1, 3 or 5: an even number survives no more failures than one less".to_owned()),
     }
-}
-
-/// The signals that end the demo.
-struct Endings {
-    signals: Signals,
-    /// The terminal was closed.
-    hangup: Option<Signal>,
-}
-
-impl Endings {
-    fn listen() -> Result<Endings, SystemError> {
-        let signals = Signals::listen()?;
-        let hangup = if survives_hangup() { None } else { signal(SignalKind::hangup()).ok() };
-        Ok(Endings { signals, hangup })
-    }
-
-    async fn next(&mut self) {
-        let hangup = async {
-            match &mut self.hangup {
-                Some(hangup) => hangup.recv().await,
-                None => std::future::pending().await,
-            }
-        };
-        tokio::select! {
-            _ = self.signals.next() => {}
-            _ = hangup => {}
-        }
-    }
-}
-
-/// True if the process should continue after its terminal is closed, as with `nohup`. The signal is then ignored.
-fn survives_hangup() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    mask.is_none_or(|mask| mask & 1 != 0) // SIGHUP is signal 1, so it has the lowest bit
 }
 
 /// Runs the demo until the user or a signal ends it.
@@ -125,6 +107,9 @@ pub fn run(args: &DemoArgs) -> ExitCode {
 }
 
 fn start(args: &DemoArgs) -> Result<(), DemoError> {
+    if let Some(flag) = args.ranges.words().into_iter().next().filter(|_| !args.sharded) {
+        return Err(DemoError::NotSharded { flag });
+    }
     let failed = |path: &Path, problem| {
         let path = path.to_owned();
         move |source| DemoError::Directory { path, problem, source }
@@ -143,12 +128,19 @@ fn start(args: &DemoArgs) -> Result<(), DemoError> {
         }
     };
     let _taken = take(&directory)?;
-    let plan = Plan::find(&directory, args.members, args.port)?;
-    let log = directory.join("demo.log");
-    LogSettings::to_file(log.to_string_lossy().into_owned()).start()?;
     let screen = Screen::new(args.no_tty);
-    let place = Place { directory: &directory, temporary: temporary.is_some(), plan };
-    let ended = runtime()?.block_on(play(args, place, screen));
+    let ended = if args.sharded {
+        let plan = Plan::find_stores(&directory, args.stores.map(usize::from).or(args.members), args.port)?;
+        let (temporary, opens) = (temporary.is_some(), !args.no_open);
+        let demo = Sharded { directory: &directory, temporary, plan, ranges: args.ranges, opens };
+        runtime()?.block_on(demo.play(screen))
+    } else {
+        let plan = Plan::find(&directory, args.members, args.port)?;
+        let log = directory.join("demo.log");
+        LogSettings::to_file(log.to_string_lossy().into_owned()).start()?;
+        let place = Place { directory: &directory, temporary: temporary.is_some(), plan };
+        runtime()?.block_on(play(args, place, screen))
+    };
     if let Some(temporary) = temporary {
         let path = temporary.path().to_owned();
         temporary.close().map_err(failed(&path, "the temporary directory cannot be deleted"))?;

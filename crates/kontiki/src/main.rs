@@ -27,11 +27,13 @@ mod output;
 #[cfg(feature = "playground")]
 mod playground;
 mod progress;
+mod ranges;
 #[cfg(test)]
 mod released;
 mod server;
 mod sim;
 mod start;
+mod store;
 mod traces;
 mod url;
 mod version;
@@ -59,6 +61,10 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         flags: Vec<String>,
     },
+    /// Run one store of a sharded cluster, which TiKV's clients can use
+    Store(Box<store::StoreArgs>),
+    /// Show and steer a sharded cluster: its ranges, stores, keys, locks and backups
+    Ranges(Box<ranges::RangesArgs>),
     /// Run a whole cluster on this machine, to try things out
     Demo(demo::DemoArgs),
     /// Read and change a cluster, with etcdctl's commands
@@ -108,6 +114,8 @@ fn main() -> ExitCode {
 fn run(command: Command) -> ExitCode {
     match command {
         Command::Server { flags } => start::server(&flags),
+        Command::Store(args) => store::run(&args),
+        Command::Ranges(args) => ranges::run(&args),
         Command::Demo(args) => demo::run(&args),
         Command::Ctl(args) => ctl::run(*args, Arguments::command),
         Command::Snapshot(args) => ctl::run(args.into(), Arguments::command),

@@ -14,8 +14,8 @@ use crate::url::joined;
 use crate::version;
 
 pub mod member;
-mod notify;
-mod panics;
+pub mod notify;
+pub mod panics;
 pub mod ports;
 
 use member::{Member, MemberError};
@@ -140,7 +140,7 @@ async fn serve(config: &mut ServerConfig) -> Result<(), ServerError> {
         "starting a member"
     );
     report(config);
-    check_file_limit()?;
+    check_file_limit().map_err(ServerError::Failed)?;
     let member = tokio::select! {
         member = Member::start(config, ports) => member?,
         name = signals.next() => {
@@ -190,13 +190,13 @@ async fn serve(config: &mut ServerConfig) -> Result<(), ServerError> {
 const FILE_BYTES_MIN: u64 = 20 << 20;
 
 /// Checks the system's limit for the size of files.
-fn check_file_limit() -> Result<(), ServerError> {
+pub fn check_file_limit() -> Result<(), String> {
     let Some(bytes) = rustix::process::getrlimit(rustix::process::Resource::Fsize).current else { return Ok(()) };
     if bytes < FILE_BYTES_MIN {
-        return Err(ServerError::Failed(format!(
+        return Err(format!(
             "the largest file that this process may write has {bytes} bytes, but a member needs {FILE_BYTES_MIN}: \
              raise the limit (ulimit -f unlimited, or LimitFSIZE=infinity in a systemd unit)"
-        )));
+        ));
     }
     tracing::warn!(
         bytes,

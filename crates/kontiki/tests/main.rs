@@ -24,5 +24,6 @@ mod released;
 mod released_items;
 mod sim;
 mod snapshots;
+mod stores;
 mod support;
 mod whole;

@@ -93,7 +93,7 @@ pub struct BenchArgs {
     /// For groups: end all members after the writes, start them again, and measure how long until all groups have a leader
     #[arg(long)]
     pub restart: bool,
-    /// For groups: split off so many new groups at the end, and write in each
+    /// For groups: split off so many new groups at the end, and write in each. For shards: the number of splits
     #[arg(long, value_name = "NUMBER")]
     pub splits: Option<u64>,
     /// For groups: let a member fail that leads a third of them, and measure how long its groups take no writes. It
@@ -106,6 +106,10 @@ pub struct BenchArgs {
     /// With --fault: the member leads all groups when it fails
     #[arg(long, requires = "fault")]
     pub one_leader: bool,
+    /// For shards: measure the cluster at --endpoints instead of starting one. The ranges that are split off remain
+    /// until they merge by themselves
+    #[arg(long)]
+    pub running: bool,
     /// Send all requests to the leader, which must be one of --endpoints
     #[arg(long)]
     pub target_leader: bool,
@@ -158,6 +162,13 @@ pub enum Operation {
     /// Start three members with --groups Raft groups in this process, and measure elections, idle groups and writes. No
     /// cluster is needed. Only --write-out, --clients, --seconds, --value-size and the flags for groups count
     Groups,
+    /// Start three stores of the sharded store, and measure memory, timestamps, a scan of --keys rows, the waits of a
+    /// writer during splits, and --splits splits (10000). Each part takes --seconds (5). Besides, only --write-out,
+    /// --clients, --value-size, --prefix and --running count
+    Shards,
+    /// Start five stores of the sharded store, kill them and cut them off at random under load for --seconds (600), and
+    /// check that nothing is lost. Besides, only --write-out, --seed and --progress count
+    ShardFaults,
 }
 
 impl Operation {
@@ -175,7 +186,8 @@ impl Operation {
             | Operation::List
             | Operation::Cas
             | Operation::Mixed => true,
-            Operation::Put | Operation::Watch | Operation::Lease | Operation::Groups => false,
+            Operation::Put | Operation::Watch | Operation::Lease => false,
+            Operation::Groups | Operation::Shards | Operation::ShardFaults => false,
         }
     }
 }

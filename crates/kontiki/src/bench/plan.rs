@@ -194,7 +194,8 @@ pub fn as_json(context: &Context) -> Result<bool, Failure> {
     }
 }
 
-fn check_time(args: &BenchArgs) -> Result<(), BadInput> {
+/// Checks the flags for times and rates.
+pub fn check_time(args: &BenchArgs) -> Result<(), BadInput> {
     for (flag, value, most) in [("--seconds", args.seconds, SECONDS_MAX), ("--rate", args.rate, RATE_MAX)] {
         match value {
             Some(value) if !(value > 0.0 && value <= most) => {

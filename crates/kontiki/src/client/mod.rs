@@ -17,7 +17,7 @@ pub mod goflags;
 pub mod keys;
 pub mod names;
 pub mod password;
-mod probe;
+pub mod probe;
 mod secure;
 pub mod session;
 pub mod settings;

@@ -75,7 +75,8 @@ fn classify(answer: &[u8]) -> Spoken {
         Spoken::Tls
     } else if answer.starts_with(b"HTTP/1") {
         // Many HTTPS servers send a message in plaintext that says so.
-        let says_tls = answer.windows(5).any(|word| word == b"HTTPS");
+        let says_tls =
+            [&b"HTTPS"[..], b"uses TLS"].iter().any(|words| answer.windows(words.len()).any(|at| at == *words));
         if says_tls { Spoken::Tls } else { Spoken::Http1 }
     } else if answer.get(SETTINGS.0) == Some(&SETTINGS.1) {
         Spoken::Http2
@@ -101,6 +102,7 @@ mod tests {
         for (answer, spoken) in [
             (&b"\x15\x03\x01\0\x02\x02\x46"[..], Spoken::Tls),
             (b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n", Spoken::Tls),
+            (b"HTTP/1.0 400 Bad Request\r\n\r\nThis port uses TLS: connect with https.\n", Spoken::Tls),
             (b"HTTP/1.1 505 HTTP Version Not Supported\r\n\r\n", Spoken::Http1),
             (b"\0\0\x06\x04\0\0\0\0\0\0\x05\0\0\x40\0", Spoken::Http2),
             (b"", Spoken::Nothing),

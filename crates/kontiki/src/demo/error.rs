@@ -15,8 +15,12 @@ pub const ELECTION_PATIENCE: Duration = Duration::from_secs(30);
 pub enum DemoError {
     #[error("{path}: {problem} ({source})", path = path.display())]
     Directory { path: PathBuf, problem: &'static str, source: std::io::Error },
-    #[error("{path}: this directory contains a demo of {found} members; use --members {found}, or another --data-dir", path = path.display())]
-    OtherSize { path: PathBuf, found: usize },
+    #[error("{path}: this directory contains a demo of {found} {kind}; use --{kind} {found}, or another --data-dir", path = path.display())]
+    OtherSize { path: PathBuf, found: usize, kind: &'static str },
+    #[error("{flag} is for the sharded store: add --sharded")]
+    NotSharded { flag: String },
+    #[error("{0}")]
+    Stores(String),
     #[error("{path}: this is not the plan of a demo ({source}); use another --data-dir", path = path.display())]
     Plan { path: PathBuf, source: serde_json::Error },
     #[error("{path}: another demo{holder} is running in this directory; end it first, or use another --data-dir", path = path.display())]

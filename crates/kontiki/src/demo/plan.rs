@@ -17,6 +17,16 @@ const MEMBERS: usize = 3;
 /// Longest wait for the ports of a demo that has just ended.
 const FREE_PATIENCE: Duration = Duration::from_millis(500);
 
+/// The names in a demo of members, or in one of stores.
+struct Kind {
+    file: &'static str,
+    prefix: &'static str,
+    plural: &'static str,
+}
+
+const OF_MEMBERS: Kind = Kind { file: "demo.json", prefix: "m", plural: "members" };
+const OF_STORES: Kind = Kind { file: "stores.json", prefix: "store", plural: "stores" };
+
 /// The whole demo.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Plan {
@@ -30,7 +40,7 @@ pub struct Plan {
 /// The ports of one member.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Seat {
-    /// Its name, `m1`, `m2`, ….
+    /// Its name, `m1`, `m2`, … or `store1`, `store2`, ….
     pub name: String,
     /// The port where it serves clients.
     pub client_port: u16,
@@ -59,7 +69,16 @@ impl Plan {
     /// Reads the plan of the demo in the directory, or makes a new one. `port` is the required port of the first
     /// member.
     pub fn find(directory: &Path, members: Option<usize>, port: Option<u16>) -> Result<Plan, DemoError> {
-        let path = directory.join("demo.json");
+        Plan::find_kind(&OF_MEMBERS, directory, members, port)
+    }
+
+    /// The same for the stores of a sharded cluster. They have their own plan and directories.
+    pub fn find_stores(directory: &Path, stores: Option<usize>, port: Option<u16>) -> Result<Plan, DemoError> {
+        Plan::find_kind(&OF_STORES, directory, stores, port)
+    }
+
+    fn find_kind(kind: &Kind, directory: &Path, members: Option<usize>, port: Option<u16>) -> Result<Plan, DemoError> {
+        let path = directory.join(kind.file);
         let failed = |problem| {
             let path = path.clone();
             move |source| DemoError::Directory { path, problem, source }
@@ -69,11 +88,12 @@ impl Plan {
             let plan: Plan =
                 serde_json::from_str(&text).map_err(|source| DemoError::Plan { path: path.clone(), source })?;
             if members.is_some_and(|members| members != plan.seats.len()) {
-                return Err(DemoError::OtherSize { path: directory.to_owned(), found: plan.seats.len() });
+                let (path, found) = (directory.to_owned(), plan.seats.len());
+                return Err(DemoError::OtherSize { path, found, kind: kind.plural });
             }
             plan.resume(port)?
         } else {
-            Plan::choose(members.unwrap_or(MEMBERS), port)?
+            Plan::choose(kind, members.unwrap_or(MEMBERS), port)?
         };
         let text = serde_json::to_string_pretty(&plan).expect("a plan has nothing that JSON cannot say");
         std::fs::write(&path, text).map_err(failed("the demo's plan cannot be written"))?;
@@ -82,7 +102,7 @@ impl Plan {
 
     /// Uses the given port and those after it, or the usual ports 2379, 22379, 32379, and so on. If one of the usual
     /// ports is in use, a free one replaces it.
-    fn choose(members: usize, port: Option<u16>) -> Result<Plan, DemoError> {
+    fn choose(kind: &Kind, members: usize, port: Option<u16>) -> Result<Plan, DemoError> {
         let mut ports = Ports::default();
         let mut seats = Vec::new();
         for number in 0..members as u16 {
@@ -90,14 +110,14 @@ impl Plan {
                 Some(0) => None,
                 Some(port) => port.checked_add(2 * number),
                 None if number == 0 => Some(CUSTOMARY),
-                None => Some(CUSTOMARY + 10_000 * (number + 1)),
+                None => (number + 1).checked_mul(10_000).and_then(|step| step.checked_add(CUSTOMARY)),
             };
             let client_port = match port {
                 Some(port) if number == 0 && port != 0 => ports.exactly(port)?,
                 _ => ports.near(preferred)?,
             };
             let peer_port = ports.near(preferred.and_then(|port| port.checked_add(1)))?;
-            seats.push(Seat { name: format!("m{}", number + 1), client_port, peer_port });
+            seats.push(Seat { name: format!("{}{}", kind.prefix, number + 1), client_port, peer_port });
         }
         Ok(Plan::checked(seats, port.is_none().then_some(CUSTOMARY)))
     }
@@ -202,7 +222,7 @@ mod tests {
 
     #[test]
     fn free_ports_are_not_those_of_outgoing_connections() {
-        let plan = Plan::choose(5, Some(0)).unwrap();
+        let plan = Plan::choose(&OF_MEMBERS, 5, Some(0)).unwrap();
         assert!(ports(&plan).iter().all(|(client, peer)| *client.max(peer) < 32_768), "{plan:?}");
     }
 

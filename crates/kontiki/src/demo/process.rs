@@ -10,7 +10,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
-use crate::server;
+use crate::{server, store};
 
 /// Longest time for a member to end by itself.
 const STOP_PATIENCE: Duration = Duration::from_secs(10);
@@ -105,12 +105,13 @@ fn describe(status: ExitStatus) -> String {
     }
 }
 
-/// Runs a member in this process, which is a child of the demo with the process number `parent`.
+/// Runs a member in this process, which is a child of the demo with the process number `parent`. If the first flag is the
+/// word `store`, it is a store of a sharded cluster.
 pub fn run(parent: u32, flags: &[String]) -> ExitCode {
     if !end_with(parent) {
         return ExitCode::FAILURE;
     }
-    server::run(flags)
+    if flags.first().is_some_and(|word| word == "store") { store::run_words(flags) } else { server::run(flags) }
 }
 
 /// Makes sure that this process ends when its parent does, however that ends. False if it has ended already.

@@ -110,7 +110,13 @@ impl Screen {
     /// Shows the state of the cluster.
     pub fn status(&mut self, summary: &Summary, operations_per_second: Option<u64>) {
         let width = if self.lively { width() } else { None };
-        let line = status_line(summary, operations_per_second, width);
+        self.status_text(&status_line(summary, operations_per_second, width));
+    }
+
+    /// Shows a line as the state of the cluster. It is cut if it would wrap.
+    pub fn status_text(&mut self, line: &str) {
+        let width = if self.lively { width() } else { None };
+        let line: String = line.chars().take(width.map_or(usize::MAX, |width| width.saturating_sub(1))).collect();
         if !self.lively {
             self.print(&format!("{line}\n"));
         } else if self.prompted {

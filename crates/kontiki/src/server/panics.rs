@@ -3,12 +3,20 @@
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::panic::PanicHookInfo;
 
+const ADVICE: &str = "All acknowledged writes are on disk: start the member again. If the error returns, restore its \
+                      data directory from a backup, and report this line";
+
 /// From now on, a panic is reported in a line that says what happened, where, and what to do. `RUST_BACKTRACE` adds a
 /// backtrace.
 pub fn report() {
-    std::panic::set_hook(Box::new(|info| {
+    report_with(ADVICE);
+}
+
+/// The same with other advice.
+pub fn report_with(advice: &'static str) {
+    std::panic::set_hook(Box::new(move |info| {
         let place = info.location().map_or_else(|| "an unknown place".to_owned(), |at| place(at.file(), at.line()));
-        eprintln!("{}", line(reason(info), &place));
+        eprintln!("{}", line(reason(info), &place, advice));
         let calls = Backtrace::capture();
         if calls.status() == BacktraceStatus::Captured {
             eprintln!("{calls}");
@@ -16,10 +24,9 @@ pub fn report() {
     }));
 }
 
-fn line(reason: &str, place: &str) -> String {
+fn line(reason: &str, place: &str, advice: &str) -> String {
     format!(
-        "kontiki: internal error, or a damaged state file: {} (at {place}). All acknowledged writes are on disk: \
-         start the member again. If the error returns, restore its data directory from a backup, and report this line",
+        "kontiki: internal error, or a damaged state file: {} (at {place}). {advice}",
         reason.split_whitespace().collect::<Vec<_>>().join(" ")
     )
 }
@@ -47,7 +54,7 @@ mod tests {
         assert_eq!(place(registry, 7), "redb-4.6.0/src/tree.rs:7");
         assert_eq!(place("/rustc/4f2/library/core/src/slice.rs", 1), "library/core/src/slice.rs:1");
         assert_eq!(place("crates/kv/src/base.rs", 2), "crates/kv/src/base.rs:2");
-        let line = line("assertion failed\n  left: 1\n right: 2", "a.rs:1");
+        let line = line("assertion failed\n  left: 1\n right: 2", "a.rs:1", ADVICE);
         assert_eq!(line.lines().count(), 1);
         assert!(line.contains("assertion failed left: 1 right: 2 (at a.rs:1)"), "{line}");
     }

@@ -68,8 +68,15 @@ fn left(places: &Places) -> Result<Option<Left>, StartError> {
     Ok(in_member.into_iter().chain(in_log).min())
 }
 
-/// Refuses the directory `member` itself: its parent must be given.
+/// Refuses the directory of a sharded store, and the directory `member` itself: its parent must be given.
 fn check_level(data_dir: &Path) -> Result<(), StartError> {
+    if data_dir.join("store-identity").is_file() {
+        return Err(StartError::Configuration(format!(
+            "data directory {} belongs to a store of a sharded cluster: start `kontiki store` on it, or name another \
+             --data-dir",
+            data_dir.display()
+        )));
+    }
     let signs = ["snap/db", "state/state.redb"].map(|sign| data_dir.join(sign));
     let Some(sign) = signs.iter().find(|sign| sign.is_file()) else { return Ok(()) };
     let above = data_dir.parent().filter(|above| !above.as_os_str().is_empty());

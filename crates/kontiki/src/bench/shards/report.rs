@@ -1,0 +1,99 @@
+//! The results of `kontiki bench shards`.
+
+use std::fmt::Write as _;
+
+use serde::Serialize;
+
+use crate::bench::environment::Environment;
+
+/// All results.
+#[derive(Debug, Serialize)]
+pub struct Report {
+    pub environment: Environment,
+    /// For each store that the benchmark has started, before the first key.
+    pub empty_resident_bytes: Vec<u64>,
+    pub timestamps: Vec<Timestamps>,
+    pub scan: Scan,
+    pub writer: Waits,
+    pub writer_with_splits: Waits,
+    pub splits: Vec<Splits>,
+}
+
+/// How fast so many clients get timestamps, `at_once` in each request.
+#[derive(Debug, Serialize)]
+pub struct Timestamps {
+    pub clients: usize,
+    pub at_once: u32,
+    pub requests_per_second: f64,
+    pub per_second: f64,
+}
+
+/// How fast one client reads rows in order, `page` in each request.
+#[derive(Debug, Serialize)]
+pub struct Scan {
+    pub rows: u64,
+    pub value_bytes: usize,
+    pub page: usize,
+    pub rows_per_second: f64,
+}
+
+/// How long the writes of one client took.
+#[derive(Debug, Serialize)]
+pub struct Waits {
+    pub writes: usize,
+    pub splits: u64,
+    pub median_ms: f64,
+    pub p99_ms: f64,
+    pub longest_ms: f64,
+}
+
+/// How long many splits took.
+#[derive(Debug, Serialize)]
+pub struct Splits {
+    pub count: usize,
+    pub at_once: usize,
+    pub clients: usize,
+    /// Until the last one was acknowledged.
+    pub seconds: f64,
+    /// Until placement knew every new range with a leader.
+    pub seconds_until_known: f64,
+    /// Of each store afterwards.
+    pub resident_bytes: Vec<u64>,
+}
+
+impl Report {
+    /// The report for people.
+    pub fn text(&self) -> String {
+        let Environment { kontiki_version, build, cpus, load_average, .. } = &self.environment;
+        let load = load_average.map(|load| format!(", load {load:.2} before the run")).unwrap_or_default();
+        let mut text = format!("Kontiki {kontiki_version} ({build} build), {cpus} processors{load}\n");
+        if !self.empty_resident_bytes.is_empty() {
+            let _ = writeln!(text, "\nResident memory of the empty stores: {}", mebibytes(&self.empty_resident_bytes));
+        }
+        text.push_str("\nTimestamps\n  clients  in a request  requests/s  timestamps/s\n");
+        for Timestamps { clients, at_once, requests_per_second, per_second } in &self.timestamps {
+            let _ = writeln!(text, "  {clients:>7}  {at_once:>12}  {requests_per_second:>10.0}  {per_second:>12.0}");
+        }
+        let Scan { rows, value_bytes, page, rows_per_second } = &self.scan;
+        let _ = writeln!(
+            text,
+            "\nScan of {rows} rows with values of {value_bytes} bytes, {page} in a request: {rows_per_second:.0} rows/s"
+        );
+        text.push_str("\nOne steady writer\n  splits   writes  median ms   p99 ms  longest ms\n");
+        for Waits { writes, splits, median_ms, p99_ms, longest_ms } in [&self.writer, &self.writer_with_splits] {
+            let _ = writeln!(text, "  {splits:>6}  {writes:>7}  {median_ms:>9.2}  {p99_ms:>7.2}  {longest_ms:>10.2}");
+        }
+        text.push_str("\nSplits\n   count  clients  in a request  seconds  until placement knows  memory afterwards\n");
+        for Splits { count, at_once, clients, seconds, seconds_until_known: known, resident_bytes } in &self.splits {
+            let memory = mebibytes(resident_bytes);
+            let _ =
+                writeln!(text, "  {count:>6}  {clients:>7}  {at_once:>12}  {seconds:>7.2}  {known:>21.2}  {memory}");
+        }
+        text
+    }
+}
+
+fn mebibytes(sizes: &[u64]) -> String {
+    let sizes: Vec<String> = sizes.iter().map(|bytes| format!("{:.1}", *bytes as f64 / f64::from(1 << 20))).collect();
+    if sizes.is_empty() { "unknown".to_owned() } else { format!("{} MiB", sizes.join(", ")) }
+}

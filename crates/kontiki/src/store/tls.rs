@@ -1,0 +1,149 @@
+//! The flags for TLS. They have the names and meanings of those of `kontiki server`.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::Args;
+use kontiki_shards::PeerTls;
+use kontiki_tls::{Acceptor, Connector, ConnectorFiles, Role, TlsError, TlsFiles};
+
+/// The flags for TLS.
+#[derive(Args, Debug)]
+pub struct TlsArgs {
+    /// The certificate that this store shows to clients. With it, clients must use TLS
+    #[arg(long, value_name = "FILE")]
+    cert_file: Option<PathBuf>,
+    /// The private key of that certificate
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
+    /// Accept only clients with a certificate from one of these authorities
+    #[arg(long, value_name = "FILE")]
+    trusted_ca_file: Option<PathBuf>,
+    /// Refuse to start without --trusted-ca-file, so that clients always need a certificate
+    #[arg(long)]
+    client_cert_auth: bool,
+    /// Refuse clients whose certificates are in this revocation list
+    #[arg(long, value_name = "FILE")]
+    client_crl_file: Option<PathBuf>,
+    /// The certificate that this store shows when it is a client of another one, as in --join [default: --cert-file]
+    #[arg(long, value_name = "FILE")]
+    client_cert_file: Option<PathBuf>,
+    /// The private key of that certificate
+    #[arg(long, value_name = "FILE")]
+    client_key_file: Option<PathBuf>,
+    /// The authorities that have issued the --cert-file of the other stores [default: --trusted-ca-file, or else
+    /// --peer-trusted-ca-file, or else those of the system]
+    #[arg(long, value_name = "FILE")]
+    cacert: Option<PathBuf>,
+    /// The certificate that this store shows to other stores. With it, they must use TLS
+    #[arg(long, value_name = "FILE")]
+    peer_cert_file: Option<PathBuf>,
+    /// The private key of that certificate
+    #[arg(long, value_name = "FILE")]
+    peer_key_file: Option<PathBuf>,
+    /// Accept only stores with a certificate from one of these authorities. Needed with --peer-cert-file
+    #[arg(long, value_name = "FILE")]
+    peer_trusted_ca_file: Option<PathBuf>,
+    /// Require a certificate from other stores, which a store with --peer-cert-file always does
+    #[arg(long)]
+    peer_client_cert_auth: bool,
+    /// Refuse stores whose certificates are in this revocation list
+    #[arg(long, value_name = "FILE")]
+    peer_crl_file: Option<PathBuf>,
+    /// Accept only stores whose certificates have one of these common names, separated by commas
+    #[arg(long, value_delimiter = ',', value_name = "NAME")]
+    peer_cert_allowed_cn: Vec<String>,
+    /// Accept a store even if its certificate does not name the address that it connects from
+    #[arg(long)]
+    peer_skip_client_san_verification: bool,
+}
+
+/// For the connections of clients, and for those of this store to the clients' ports of other stores.
+pub type ClientTls = (Arc<Acceptor>, Arc<Connector>);
+
+impl TlsArgs {
+    /// Reads the files for clients. `None` without TLS.
+    pub fn for_clients(&self) -> Result<Option<ClientTls>, String> {
+        let (cert, key) = (("cert-file", self.cert_file.is_some()), ("key-file", self.key_file.is_some()));
+        let own = ("client-cert-file", self.client_cert_file.is_some());
+        let own_key = ("client-key-file", self.client_key_file.is_some());
+        let others = [
+            ("trusted-ca-file", self.trusted_ca_file.is_some()),
+            ("client-cert-auth", self.client_cert_auth),
+            ("client-crl-file", self.client_crl_file.is_some()),
+            ("cacert", self.cacert.is_some()),
+        ];
+        needs(&[cert], key)?;
+        needs(&[own], own_key)?;
+        needs(&[own_key], own)?;
+        needs(&[&[key, own], &others[..]].concat(), cert)?;
+        if self.cert_file.is_none() {
+            return Ok(None);
+        }
+        let files = TlsFiles {
+            cert_file: self.cert_file.clone(),
+            key_file: self.key_file.clone(),
+            trusted_ca_file: self.trusted_ca_file.clone(),
+            client_cert_auth: self.client_cert_auth,
+            crl_file: self.client_crl_file.clone(),
+            ..TlsFiles::default()
+        };
+        let acceptor = Acceptor::new(Role::Client, files).map_err(|error| error.to_string())?;
+        Ok(Some((Arc::new(acceptor), Arc::new(self.client_connector()?))))
+    }
+
+    fn client_connector(&self) -> Result<Connector, String> {
+        let authorities = [&self.cacert, &self.trusted_ca_file, &self.peer_trusted_ca_file];
+        let files = ConnectorFiles {
+            ca_file: authorities.into_iter().flatten().next().cloned(),
+            cert_file: self.client_cert_file.clone().or_else(|| self.cert_file.clone()),
+            key_file: self.client_key_file.clone().or_else(|| self.key_file.clone()),
+            ..ConnectorFiles::default()
+        };
+        Connector::for_command_line(files).map_err(|TlsError { flag, problem }| match flag {
+            "cert" | "key" => format!("--client-{flag}-file: {problem}"),
+            _ => format!("--{flag}: {problem}"),
+        })
+    }
+
+    /// Reads the files for other stores. `None` without TLS.
+    pub fn for_peers(&self) -> Result<Option<PeerTls>, String> {
+        let cert = ("peer-cert-file", self.peer_cert_file.is_some());
+        let key = ("peer-key-file", self.peer_key_file.is_some());
+        let trusted = ("peer-trusted-ca-file", self.peer_trusted_ca_file.is_some());
+        let others = [
+            ("peer-client-cert-auth", self.peer_client_cert_auth),
+            ("peer-crl-file", self.peer_crl_file.is_some()),
+            ("peer-cert-allowed-cn", !self.peer_cert_allowed_cn.is_empty()),
+            ("peer-skip-client-san-verification", self.peer_skip_client_san_verification),
+        ];
+        needs(&[cert], key)?;
+        // Without it anybody could connect as a store, and change all data.
+        needs(&[cert], trusted)?;
+        needs(&[&[key, trusted], &others[..]].concat(), cert)?;
+        if self.peer_cert_file.is_none() {
+            return Ok(None);
+        }
+        let files = TlsFiles {
+            cert_file: self.peer_cert_file.clone(),
+            key_file: self.peer_key_file.clone(),
+            trusted_ca_file: self.peer_trusted_ca_file.clone(),
+            client_cert_auth: true,
+            crl_file: self.peer_crl_file.clone(),
+            allowed_cn: self.peer_cert_allowed_cn.clone(),
+            skip_client_san_verification: self.peer_skip_client_san_verification,
+            ..TlsFiles::default()
+        };
+        let acceptor = Acceptor::new(Role::Peer, files.clone()).map_err(|error| error.to_string())?;
+        let connector = Connector::for_peers(&files).map_err(|error| error.to_string())?;
+        Ok(Some(PeerTls { acceptor: Arc::new(acceptor), connector: Arc::new(connector) }))
+    }
+}
+
+/// Refuses any of `flags` without the `needed` one. Each is a name, and whether it was given.
+fn needs(flags: &[(&str, bool)], (needed, is_there): (&str, bool)) -> Result<(), String> {
+    match flags.iter().find(|(_, is_given)| *is_given && !is_there) {
+        Some((flag, _)) => Err(format!("--{flag} needs --{needed}: give both, or neither")),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,8 @@
+//! Tests of `kontiki store` and of the commands that start stores.
+
+mod cluster;
+mod commands;
+mod mistakes;
+mod ranges;
+mod running;
+mod tls;

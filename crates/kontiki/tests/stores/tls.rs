@@ -1,0 +1,66 @@
+//! Stores with TLS, and stores whose TLS does not fit that of their cluster.
+
+use std::path::Path;
+use std::process::Command;
+
+use kontiki_shards::Space;
+use kontiki_tls::{Connector, ConnectorFiles};
+
+use super::cluster::{Store, client, status, until_voters};
+
+/// Creates a certificate that is also its own authority. Returns the flags that use it for clients, and for peers.
+fn certificate(place: &Path, name: &str) -> [Vec<String>; 2] {
+    let arguments = format!(
+        "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {name}.key -out {name}.crt -days 30 \
+         -subj /CN={name} -addext subjectAltName=IP:127.0.0.1"
+    );
+    let run = Command::new("openssl").args(arguments.split(' ')).current_dir(place).output();
+    assert!(run.expect("this test needs the program openssl").status.success());
+    let path = place.join(name).display().to_string();
+    ["", "peer-"].map(|side| {
+        let files = [("cert", "crt"), ("key", "key"), ("trusted-ca", "crt")];
+        files.map(|(flag, ending)| format!("--{side}{flag}-file={path}.{ending}")).into()
+    })
+}
+
+fn words<'w>(lists: &[&'w [String]]) -> Vec<&'w str> {
+    lists.iter().flat_map(|list| list.iter().map(String::as_str)).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn only_stores_with_the_right_certificates_join() {
+    let files = tempfile::tempdir().unwrap();
+    let [clients, peers] = certificate(files.path(), "ours");
+    let [other_clients, other_peers] = certificate(files.path(), "other");
+    let first = Store::ready(&words(&[&clients, &peers]));
+    let (mut second, join) = (Store::new(), [first.join()]);
+    // These trust the cluster, but the cluster does not trust them.
+    let [untrusted_clients, untrusted_peers] =
+        [(&other_clients, &clients), (&other_peers, &peers)].map(|(own, trusted)| [&own[..2], &trusted[2..]].concat());
+    for (flags, expected) in [
+        (words(&[&join]), "the store there uses TLS, and this one does not"),
+        (words(&[&join, &clients]), "uses TLS for other stores"),
+        (words(&[&join, &other_clients, &peers]), "Check --cert-file"),
+        (words(&[&join, &untrusted_clients, &peers]), "Check --cert-file"),
+        (words(&[&join, &clients, &other_peers]), "Check --peer-cert-file"),
+        (words(&[&join, &clients, &untrusted_peers]), "Check --peer-cert-file"),
+    ] {
+        second.refuses(&flags, expected);
+    }
+    let plain = Store::ready(&[]);
+    second.refuses(&words(&[&[plain.join()], &clients]), "this store uses TLS, and the one there does not");
+    second.refuses(&words(&[&[plain.join()], &peers]), "this store uses TLS for other stores");
+
+    second.start(&words(&[&join, &clients, &peers]));
+    second.until_ready();
+    let third = Store::ready(&words(&[&join, &clients, &peers]));
+    let [ca_file, cert_file, key_file] = ["ours.crt", "ours.crt", "ours.key"].map(|name| Some(files.path().join(name)));
+    let tls = Connector::for_command_line(ConnectorFiles { ca_file, cert_file, key_file, ..Default::default() });
+    let stores = [first, second, third];
+    let client = client(&stores, Some(tls.unwrap()));
+    until_voters(&client, &[1, 2, 3]).await;
+    client.raw(Space::Plain).put("key", "value").await.unwrap();
+    let known = status(&client).await.stores;
+    assert_eq!(known.len(), 3, "no store that was refused has got an ID");
+    assert!(known.iter().all(|store| store.info.client_url.starts_with("https://")));
+}
