@@ -11,7 +11,7 @@
 //! - A [`Cluster`] runs a plan, and passes what happens to [`Checker`]s. [`checkers::all`] checks the properties of
 //!   Raft.
 //! - [`run()`] does all this for the store, and also checks everything that its clients saw. It is the function behind
-//!   `kontiki sim`.
+//!   `kontiki sim`. With one of its profiles it runs the sharded store instead: see [`shards`].
 //!
 //! Without the feature `etcd`, which is on by default, the store is missing, and the rest builds for WebAssembly, too.
 //!
@@ -63,6 +63,8 @@ pub mod registers;
 #[cfg(feature = "etcd")]
 mod run;
 mod script;
+#[cfg(feature = "etcd")]
+pub mod shards;
 #[cfg(feature = "etcd")]
 mod shrink;
 mod subject;

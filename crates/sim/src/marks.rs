@@ -14,17 +14,23 @@ use std::time::Duration;
 
 use crate::observation::{Checker, Observation, Violation};
 
-pub use names::{ALL, ASLEEP, NOT_REQUIRED};
+pub use names::{ALL, ASLEEP, NOT_REQUIRED, SHARDS};
 
 /// The marks that a large number of runs must reach together, as in CI.
 pub fn required() -> impl Iterator<Item = &'static str> {
-    let of_store = ALL.iter().map(|(name, _)| *name).filter(|name| !name.starts_with(ASLEEP));
+    let of_store =
+        ALL.iter().map(|(name, _)| *name).filter(|name| !name.starts_with(ASLEEP) && !name.starts_with(SHARDS));
     of_store.filter(|name| NOT_REQUIRED.iter().all(|(other, _)| other != name))
 }
 
 /// The marks that a number of runs with many groups must reach together.
 pub fn required_of_groups() -> impl Iterator<Item = &'static str> {
     ALL.iter().map(|(name, _)| *name).filter(|name| name.starts_with(ASLEEP))
+}
+
+/// The marks that a number of runs of a sharded cluster must reach together.
+pub fn required_of_shards() -> impl Iterator<Item = &'static str> {
+    ALL.iter().map(|(name, _)| *name).filter(|name| name.starts_with(SHARDS))
 }
 
 /// How often each mark was reached.
@@ -94,8 +100,8 @@ mod tests {
     fn names_are_told_apart() {
         assert_eq!(ALL.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len(), ALL.len());
         let not_required = NOT_REQUIRED.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len();
-        let of_groups = required_of_groups().count();
-        assert_eq!(required().count() + of_groups + not_required, ALL.len(), "whatever is not required is a mark");
+        let of_others = required_of_groups().count() + required_of_shards().count();
+        assert_eq!(required().count() + of_others + not_required, ALL.len(), "whatever is not required is a mark");
     }
 
     #[test]

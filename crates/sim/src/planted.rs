@@ -103,4 +103,12 @@ pub const PLANTED: &[Planted] = &[
     Planted { number: 83, profile: "groups", breaks: &["liveness", "no wake-up is lost"] },
     Planted { number: 85, profile: "default", breaks: &["Silent connections are closed"] },
     Planted { number: 86, profile: "default", breaks: &["Silent connections are closed"] },
+    Planted { number: 87, profile: "shards", breaks: &[] },
+    Planted { number: 88, profile: "shards", breaks: &[] },
+    Planted { number: 89, profile: "shards", breaks: &[] },
+    Planted { number: 90, profile: "shards", breaks: &[] },
+    Planted { number: 91, profile: "shards", breaks: &[] },
+    Planted { number: 92, profile: "shards", breaks: &[] },
+    Planted { number: 93, profile: "shards", breaks: &[] },
+    Planted { number: 94, profile: "shards", breaks: &[] },
 ];

@@ -19,6 +19,7 @@ use crate::order::{Failure, Order, OrderError, Report};
 use crate::quality::Quality;
 use crate::random::{purpose, stream};
 use crate::script::{Action, ClockFault, Script};
+use crate::shards;
 use crate::subject::Subject;
 use crate::swarm::{GroupsProfile, Plan, Profile};
 use crate::trace::Line;
@@ -63,6 +64,7 @@ pub fn script(order: &Order) -> Result<String, OrderError> {
 fn plan(order: &Order) -> Result<Plan, OrderError> {
     let mut plan = match GroupsProfile::named(&order.profile) {
         Some(profile) => Plan::draw_for_groups(order.seed, profile),
+        None if order.profile == shards::PROFILE => Plan::draw_for_shards(order.seed),
         None => Plan::draw(order.seed, order.profile.parse()?),
     };
     plan.settings.raft.check_quorum = true; // the store always needs it to renew leases safely
@@ -89,6 +91,10 @@ pub fn run(order: &Order, on_line: Option<&mut dyn FnMut(&Line)>) -> Result<Repo
     if let Some(profile) = GroupsProfile::named(&order.profile) {
         let (report, outcome) = many::run(plan, profile, recovery, on_line);
         let profile = order.profile.clone();
+        return Ok(Report { seed: order.seed, profile, failure: outcome.err().map(failure), ..report });
+    }
+    if order.profile == shards::PROFILE {
+        let ((report, outcome), profile) = (shards::run(plan, on_line), order.profile.clone());
         return Ok(Report { seed: order.seed, profile, failure: outcome.err().map(failure), ..report });
     }
     let mix = if order.profile == Profile::Storm.name() { Mix::storm(order.seed) } else { Mix::drawn(order.seed) };

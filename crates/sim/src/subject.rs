@@ -94,6 +94,17 @@ pub trait Subject {
     /// The process of a member has ended, and so have the connections to it.
     fn ended(&mut self, member: NodeId, end: &End);
 
+    /// A script wants to destroy the disk of a member. Returns whether that happens, or `None` to let it happen if the
+    /// groups can replace the member.
+    fn loses_disk(&mut self, _member: NodeId) -> Option<bool> {
+        None
+    }
+
+    /// True if a member is gone for good. Once its process has ended, it is never started again.
+    fn stays_down(&self, _member: NodeId) -> bool {
+        false
+    }
+
     /// All initial members have started, so clients can begin. Called once, before time passes.
     fn begin(&mut self, spawner: &Spawner);
 

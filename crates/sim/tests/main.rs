@@ -9,6 +9,7 @@ mod etcd;
 mod idle;
 mod lessons;
 mod seeds;
+mod shards;
 mod shrink;
 #[path = "../examples/bank/town.rs"]
 #[allow(dead_code, missing_docs, reason = "the example uses the rest")]

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use kontiki_sim::{Failure, GroupsProfile, Order, Summary, UnknownProfile, VariedSeeds, marks};
+use kontiki_sim::{Failure, GroupsProfile, Order, Summary, UnknownProfile, VariedSeeds, marks, shards};
 
 use super::worker::{self, Worker};
 use super::{MINUTES_DEFAULT, SimArgs, one, replay};
@@ -88,7 +88,7 @@ pub fn run(args: &SimArgs, order: &Order) -> Result<bool, String> {
 /// Seeds for a run that ends with its time. They are chosen by their faults, unless a script gives all of them the same, or
 /// the profile has many groups.
 fn endless(first: u64, order: &Order) -> Result<Seeds, String> {
-    if order.script.is_some() || GroupsProfile::named(&order.profile).is_some() {
+    if order.script.is_some() || GroupsProfile::named(&order.profile).is_some() || order.profile == shards::PROFILE {
         return Ok(Box::new(first..u64::MAX));
     }
     let profile = order.profile.parse().map_err(|error: UnknownProfile| error.to_string())?;
@@ -145,7 +145,8 @@ fn conclude(args: &SimArgs, order: &Order, summary: &Summary, took: Duration) ->
     };
     text += &list("faults", &summary.faults);
     text += &list("marks", &summary.marks);
-    let names = marks::ALL.iter().map(|(name, _)| *name);
+    let is_sharded = order.profile == shards::PROFILE;
+    let names = marks::ALL.iter().map(|(name, _)| *name).filter(|name| name.starts_with(marks::SHARDS) == is_sharded);
     let missed: Vec<&str> = names.filter(|name| !summary.marks.contains_key(*name)).collect();
     if !missed.is_empty() {
         text += &format!("not reached: {}\n", missed.join(", "));
@@ -158,9 +159,11 @@ fn conclude(args: &SimArgs, order: &Order, summary: &Summary, took: Duration) ->
         }
     }
     let mut held = summary.failures.is_empty();
-    let has_many_groups = GroupsProfile::named(&order.profile).is_some();
-    let required: Vec<&str> =
-        if has_many_groups { marks::required_of_groups().collect() } else { marks::required().collect() };
+    let required: Vec<&str> = match GroupsProfile::named(&order.profile) {
+        Some(_) => marks::required_of_groups().collect(),
+        None if is_sharded => marks::required_of_shards().collect(),
+        None => marks::required().collect(),
+    };
     let lacking: Vec<&str> = required.into_iter().filter(|name| !summary.marks.contains_key(*name)).collect();
     if args.require_marks && !lacking.is_empty() {
         held = false;

@@ -19,9 +19,9 @@ use crate::subject::{Birth, Process, Subject};
 const DISCOVERED_WITHIN: Duration = Duration::from_millis(1);
 
 impl<S: Subject> Cluster<S> {
-    /// Starts the process of a member with the data on its disk, unless it is running.
+    /// Starts the process of a member with the data on its disk, unless it is running or gone for good.
     pub(super) fn start(&mut self, place: usize) -> Result<(), Violation> {
-        if self.members[place].process.is_some() {
+        if self.members[place].process.is_some() || self.subject.stays_down(self.members[place].id) {
             return Ok(());
         }
         let birth = self.birth(place);

@@ -101,6 +101,8 @@ pub struct Cluster<S: Subject> {
     service: Service,
     /// See [`Cluster::simplify_ends`].
     simple_ends: bool,
+    /// How many bytes of the log a disk writes in a second, if that is limited.
+    disk_bytes: Option<u64>,
 }
 
 impl<S: Subject> std::fmt::Debug for Cluster<S> {
@@ -145,6 +147,7 @@ impl<S: Subject> Cluster<S> {
             service: Service::default(),
             sockets: Sockets::default(),
             simple_ends: false,
+            disk_bytes: None,
         };
         for place in 0..cluster.plan.founders as usize {
             cluster.start(place)?;
@@ -187,6 +190,19 @@ impl<S: Subject> Cluster<S> {
     /// Otherwise a random part of the job is done, and half of the failures are noticed.
     pub fn simplify_ends(&mut self) {
         self.simple_ends = true;
+    }
+
+    /// From now on, each write of a log takes longer the more bytes it has.
+    #[cfg(feature = "etcd")]
+    pub(crate) fn limit_disks(&mut self, bytes_per_second: u64) {
+        self.disk_bytes = Some(bytes_per_second);
+    }
+
+    /// Ends all tasks, also those that have not begun.
+    #[cfg(feature = "etcd")]
+    pub(crate) fn drop_tasks(&mut self) {
+        self.executor.end(crate::executor::Scope::RUN);
+        self.members.iter().for_each(|member| self.executor.end(member.scope()));
     }
 
     /// Runs the cluster and its script until the given time.

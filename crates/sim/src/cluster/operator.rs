@@ -253,7 +253,8 @@ impl<S: Subject> Cluster<S> {
 
     /// Destroys the disk of a member, if that is allowed.
     pub(super) fn wipe(&mut self, place: usize) -> Result<(), Violation> {
-        if !self.can_wipe(self.members[place].id) {
+        let id = self.members[place].id;
+        if !self.subject.loses_disk(id).unwrap_or_else(|| self.can_wipe(id)) {
             return Ok(());
         }
         self.counts.add("wipe", 1);

@@ -41,7 +41,12 @@ impl<S: Subject> Cluster<S> {
             DiskThread::Background => self.plan.disk.background_us,
         };
         process.current_job(thread).began = member.clock.now();
-        let at = self.now + Pace::draw(pace, member.health.slower, &mut member.random);
+        let transfer = match (thread, process.log_jobs.jobs.front(), self.disk_bytes) {
+            (DiskThread::Log, Some(LogJob::Write(job)), Some(rate)) => job.bytes() * 1_000_000 / rate,
+            _ => 0,
+        };
+        let at =
+            self.now + Pace::draw(pace, member.health.slower, &mut member.random) + Duration::from_micros(transfer);
         let life = member.life;
         let end = self.schedule(at, Scheduled::JobEnd { place, life, thread });
         if let Some(process) = &mut self.members[place].process {

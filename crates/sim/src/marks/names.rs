@@ -108,10 +108,36 @@ pub const ALL: &[(&str, &str)] = &[
     ("large request", "a client wrote more than 1 MiB at once"),
     ("many leases", "a client got more leases than a leader ends or loads in one turn"),
     ("contents compared", "two members were compared after the same entry: everything that clients can see"),
+    // The sharded store.
+    ("shards: split", "a range was split"),
+    ("shards: merge", "a range took over the keys of the one after it"),
+    ("shards: move", "a replica was taken away from a store that is not dead"),
+    ("shards: replica returned", "a store became a voter of a range that it had left before"),
+    ("shards: snapshot installed", "a store had installed a snapshot since its last start"),
+    ("shards: replica removed", "a store had removed a replica since its last start"),
+    ("shards: store stays down", "a store went down and never started again"),
+    ("shards: disk lost", "a store lost its disk, and never started again"),
+    ("shards: store damaged", "a store found its data damaged, and never started again"),
+    ("shards: replica of a dead store replaced", "a replica was taken away from such a store"),
+    ("shards: dead store removed", "the operator removed such a store from the cluster"),
+    ("shards: old bounds refused", "a write was refused because its client did not know of a split or a merge"),
+    ("shards: rows compared", "two replicas were compared after the same entry, row by row"),
+    ("shards: commit", "a commit was acknowledged"),
+    ("shards: conflict", "a transaction lost against another one"),
+    ("shards: lock waited for", "a request had waited for a lock at a store since its last start"),
+    ("shards: deadlock", "a transaction was told that its wait would be a deadlock"),
+    ("shards: client died in a commit", "a client stopped somewhere between its first prewrite and its last commit"),
+    ("shards: lock left over", "a lock was still there after the last reads, and had to be resolved"),
+    ("shards: read of the past", "all accounts were read at an earlier timestamp"),
+    ("shards: read too old", "a read before the safe point was refused"),
+    ("shards: garbage collected", "a store had removed old versions since its last start"),
 ];
 
 /// Marks with this prefix are required of the seeds of the profile `groups`, and of no others.
 pub const ASLEEP: &str = "asleep: ";
+
+/// Marks with this prefix are required of the seeds of the profile `shards`, and of no others.
+pub const SHARDS: &str = "shards: ";
 
 /// Marks that the seeds of the default profile need not reach, with the reason.
 pub const NOT_REQUIRED: &[(&str, &str)] = &[

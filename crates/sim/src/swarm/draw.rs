@@ -13,7 +13,7 @@ use crate::random::{purpose, stream};
 use crate::script::Script;
 
 /// Draws random numbers from ranges.
-pub(super) struct Dice<'a>(pub &'a mut Random);
+pub(crate) struct Dice<'a>(pub &'a mut Random);
 
 impl Dice<'_> {
     /// A number from `least` to `most`, all with the same probability.
@@ -74,7 +74,7 @@ impl Plan {
         plan
     }
 
-    fn without_faults(seed: u64, sizes: &[u64], dice: &mut Dice<'_>) -> Plan {
+    pub(super) fn without_faults(seed: u64, sizes: &[u64], dice: &mut Dice<'_>) -> Plan {
         let founders = dice.pick(sizes).unwrap_or(3);
         let spares = if dice.percent(50) { dice.between(1, 2) } else { 0 };
         Plan {

@@ -11,7 +11,7 @@ use crate::script::{
 };
 
 /// No faults occur before this time, so that the cluster can start.
-const QUIET: Duration = Duration::from_secs(3);
+pub(super) const QUIET: Duration = Duration::from_secs(3);
 
 /// The script of a plan.
 pub(super) fn script(plan: &Plan, profile: Profile) -> Script {

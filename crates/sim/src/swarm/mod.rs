@@ -7,6 +7,8 @@ mod draw;
 mod faults;
 mod groups;
 mod profile;
+#[cfg(feature = "etcd")]
+mod shards;
 
 use std::time::Duration;
 
@@ -15,6 +17,8 @@ use kontiki_engine::Settings;
 use crate::quality::{Pace, Quality};
 use crate::script::Script;
 
+#[cfg(feature = "etcd")]
+pub(crate) use draw::Dice;
 pub use groups::GroupsProfile;
 pub use profile::{Family, Profile, UnknownProfile};
 

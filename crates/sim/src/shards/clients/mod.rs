@@ -1,0 +1,8 @@
+//! The clients and the operator of a sharded cluster. All of them use the client that Rust programs use.
+
+pub mod bank;
+pub mod lists;
+pub mod operator;
+pub mod raw;
+mod transactions;
+pub mod worker;

@@ -1,0 +1,84 @@
+//! What a seed decides beyond its plan: the settings of the stores, the habits of the clients, and which store is lost.
+
+use std::time::Duration;
+
+use kontiki_shards::{Settings, Space, StoreId};
+
+use crate::random::{purpose, stream};
+use crate::swarm::{Dice, Plan};
+
+/// The habits of the stores and the clients of a run.
+#[derive(Clone, Copy, Debug)]
+pub struct Habits {
+    pub seed: u64,
+    pub stores: u64,
+    pub settings: Settings,
+    /// The only store whose disk may be damaged or lost.
+    pub victim: Option<StoreId>,
+    /// When that store goes down for good, if it does so without damage.
+    pub dies_at: Option<Duration>,
+    /// When the last store asks to join.
+    pub last_joins_at: Duration,
+    /// The set of the raw keys.
+    pub space: Space,
+    /// The longest pause of a client between two pieces of work.
+    pub pause: Duration,
+    /// The longest pause of the operator.
+    pub operator_pause: Duration,
+    /// How long the locks of a client that has died stay in the way.
+    pub lock_ttl: Duration,
+    /// The least time between a client and a store, and the most that is added.
+    pub delay: (Duration, Duration),
+    /// One in this many calls of clients has a mishap; none if this is zero.
+    pub mishaps: u64,
+}
+
+impl Habits {
+    /// Ranges are so small and so impatient that half a minute has dozens of splits, merges and moves.
+    pub fn draw(plan: &Plan) -> Habits {
+        let mut random = stream(plan.seed, purpose::CLIENTS, 0);
+        let mut dice = Dice(&mut random);
+        let settings = Settings {
+            range_bytes: dice.any_size(3 << 10, 32 << 10),
+            range_load: if dice.percent(30) { dice.between(30, 200) } else { 0 },
+            merge_after: dice.millis(1_000, 15_000),
+            dead_after: dice.millis(4_000, 16_000),
+            memory_bytes: dice.any_size(4 << 10, 128 << 10),
+            cache_bytes: dice.any_size(64 << 10, 4 << 20) as usize,
+            report_interval: Duration::from_millis(dice.between(300, 1_000)),
+            request_timeout: Duration::from_millis(dice.between(1_000, 3_000)),
+            engine: plan.settings,
+            ..Settings::default()
+        };
+        let (from, to) = (Plan::FOUNDING.as_millis() as u64, plan.duration.as_millis() as u64);
+        let mut sometime = |percent| dice.percent(percent).then(|| Duration::from_millis(dice.between(from, to)));
+        let (dies_at, last_joins_at) = (sometime(25), sometime(30).unwrap_or_default());
+        Habits {
+            seed: plan.seed,
+            stores: plan.founders,
+            settings,
+            victim: plan.damageable.first().copied().map(StoreId),
+            dies_at,
+            last_joins_at,
+            space: if dice.percent(50) { Space::Plain } else { Space::Encoded },
+            pause: dice.millis(200, 800),
+            operator_pause: dice.millis(400, 3_000),
+            lock_ttl: dice.millis(100, 3_000),
+            delay: (Duration::from_micros(50), Duration::from_micros(dice.any_size(100, 10_000))),
+            mishaps: if dice.percent(80) { dice.any_size(40, 640) } else { 0 },
+        }
+    }
+
+    /// Stores with these settings, and nothing that goes wrong.
+    pub fn calm(plan: &Plan, settings: Settings) -> Habits {
+        Habits {
+            settings,
+            victim: None,
+            dies_at: None,
+            last_joins_at: Duration::ZERO,
+            delay: (Duration::from_micros(100), Duration::ZERO),
+            mishaps: 0,
+            ..Habits::draw(plan)
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! Runs the production stores of a sharded cluster in the simulator.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use kontiki_raft::{GroupId, NodeId};
+use kontiki_shards::{Machine, Opened, Setup, Store, StoreId, StoreInfo};
+
+use super::habits::Habits;
+use super::site::{SharedStores, Site};
+use crate::cluster::Cluster;
+use crate::executor::Spawner;
+use crate::marks::SharedMarks;
+use crate::observation::{End, Violation};
+use crate::subject::{Birth, Process, StartFailure, Subject};
+use crate::swarm::Plan;
+use crate::trace::Journal;
+
+/// The store that founds the cluster.
+pub const FOUNDER: StoreId = StoreId(1);
+const CLUSTER: u64 = 7;
+
+/// The stores. Each has the number of its member.
+pub struct Shards {
+    habits: Habits,
+    stores: SharedStores,
+    journal: Journal,
+    marks: SharedMarks,
+}
+
+/// Starts all stores. They have no clients yet, and only the founder belongs to the cluster.
+pub fn start(plan: Plan, habits: Habits, marks: &SharedMarks) -> Result<(Cluster<Shards>, Arc<Site>), Violation> {
+    let (stores, is_watched) = (SharedStores::default(), plan.keep_trace);
+    let subject = Shards { habits, stores: stores.clone(), journal: Journal::default(), marks: marks.clone() };
+    let mut cluster = Cluster::new(plan, subject, Vec::new())?;
+    cluster.tell_marks(marks.clone());
+    let (spawner, journal) = (cluster.spawner().clone(), cluster.subject().journal.clone());
+    let site = Site { habits, spawner, journal, marks: marks.clone(), stores, is_watched, state: Mutex::default() };
+    Ok((cluster, Arc::new(site)))
+}
+
+/// What a store tells placement about itself.
+pub fn info(id: StoreId) -> StoreInfo {
+    let (client_url, peer_url) = (format!("http://store-{id}:2379"), format!("http://store-{id}:2380"));
+    StoreInfo { id, client_url, peer_url, token: id.0, ..StoreInfo::default() }
+}
+
+impl Shards {
+    /// Gives a store up for good, if it is the one that may be lost. Any other must come back.
+    pub fn bury(&self, member: NodeId, mark: &'static str) {
+        let id = StoreId(member.0);
+        if self.habits.victim == Some(id) && self.stores.lock().dead.replace(id).is_none() {
+            self.journal.say("dead", format!("store {id} never starts again ({mark})"));
+            self.marks.lock().reach(mark);
+        }
+    }
+
+    fn failure(&self, member: NodeId) -> Option<String> {
+        self.stores.get(StoreId(member.0))?.failure().borrow().clone()
+    }
+}
+
+impl Subject for Shards {
+    type Machine = Machine;
+
+    fn journal(&mut self, journal: &Journal) {
+        self.journal = journal.clone();
+    }
+
+    fn start(&mut self, birth: Birth) -> Result<Process<Machine>, StartFailure> {
+        let (member, id, dir) = (birth.member, StoreId(birth.member.0), PathBuf::from("/store"));
+        let made = birth.disk.create_dir_all(&dir);
+        made.map_err(|error| StartFailure { member, reason: error.to_string(), damaged: false })?;
+        let setup = Setup {
+            cluster: CLUSTER,
+            store: info(id),
+            founder: id == FOUNDER,
+            disk: birth.disk,
+            dir,
+            log: birth.log,
+            clock: birth.clock,
+            entropy: birth.entropy,
+            settings: self.habits.settings,
+        };
+        let Opened { store, engine, inbox, mut tasks } = Store::open(setup).map_err(|error| {
+            if error.damaged {
+                self.bury(member, "shards: store damaged");
+            }
+            StartFailure { member, reason: error.reason, damaged: error.damaged }
+        })?;
+        // The power may have failed during the start. Then the tasks never run, and clients must not find the store.
+        let (stores, scope) = (self.stores.clone(), birth.scope);
+        tasks.push(Box::pin(async move { drop(stores.lock().running.insert(id, (store, scope))) }));
+        Ok(Process { engine, inbox, tasks, waits_for_space: None, log_written: None })
+    }
+
+    fn gives_up(&self, member: NodeId) -> Option<String> {
+        self.failure(member)
+    }
+
+    fn ended(&mut self, member: NodeId, end: &End) {
+        // A process that stops on a disk without faults has met old damage, and would meet it again.
+        if self.failure(member).is_some() || (matches!(end, End::Itself(_)) && self.stores.lock().healed) {
+            self.bury(member, "shards: store damaged");
+        }
+        self.stores.lock().running.remove(&StoreId(member.0));
+    }
+
+    fn loses_disk(&mut self, member: NodeId) -> Option<bool> {
+        self.bury(member, "shards: disk lost");
+        Some(self.stays_down(member))
+    }
+
+    fn stays_down(&self, member: NodeId) -> bool {
+        self.stores.lock().dead == Some(StoreId(member.0))
+    }
+
+    fn begin(&mut self, _spawner: &Spawner) {}
+
+    /// The cluster follows the Raft cores of a fixed set of groups, and ranges come and go. So it follows none.
+    fn changed(&mut self, _at: Duration, _member: NodeId) -> Option<BTreeSet<GroupId>> {
+        Some(BTreeSet::new())
+    }
+
+    fn needs_periods(&self) -> bool {
+        false
+    }
+}

@@ -1,0 +1,51 @@
+//! Sharded clusters keep their promises under faults, and the same seed gives the same run.
+
+use std::time::Duration;
+
+use kontiki_sim::{Order, Report, Summary, run, shards};
+
+fn order(seed: u64, script: Option<&str>) -> Order {
+    Order { seed, profile: shards::PROFILE.to_owned(), script: script.map(str::to_owned), planted: 0 }
+}
+
+#[track_caller]
+fn holds(order: &Order) -> Report {
+    let report = run(order, None).unwrap();
+    assert_eq!(report.failure, None, "{order:?}");
+    report
+}
+
+#[test]
+fn some_seeds_hold_while_ranges_are_split_merged_and_moved() {
+    let mut summary = Summary::default();
+    (0..2).for_each(|seed| summary.add(&holds(&order(seed, None))));
+    for mark in ["shards: split", "shards: merge", "shards: move", "shards: commit", "shards: rows compared"] {
+        assert!(summary.marks.contains_key(mark), "{mark}: {summary:?}");
+    }
+}
+
+#[test]
+fn a_seed_is_the_same_run_in_another_thread_and_with_a_trace() {
+    let elsewhere = std::thread::spawn(|| holds(&order(2, None)));
+    let mut times = Vec::new();
+    let watched = run(&order(2, None), Some(&mut |line| times.push(line.at_us))).unwrap();
+    assert!(times.len() > 1_000 && times.is_sorted(), "{} lines", times.len());
+    assert_eq!(watched, elsewhere.join().unwrap());
+}
+
+#[test]
+fn the_replicas_of_a_store_that_has_lost_its_disk_are_replaced() {
+    // Only the one store loses its disk that the seed has chosen for that.
+    let script: String = (1..=6).map(|store| format!("15.0 wipe n{store}\n")).collect();
+    let report = holds(&order(3, Some(&script)));
+    for mark in ["shards: disk lost", "shards: replica of a dead store replaced", "shards: dead store removed"] {
+        assert!(report.marks.contains_key(mark), "{mark}: {report:?}");
+    }
+}
+
+#[test]
+fn twice_as_many_stores_take_far_more_writes() {
+    let [three, six] = [3, 6].map(|stores| shards::throughput(stores, Duration::from_secs(1)).unwrap());
+    assert!(2 * three.writes_per_second > three.limit, "{three:?}");
+    assert!(2 * six.writes_per_second > 3 * three.writes_per_second, "{three:?} and {six:?}");
+}
