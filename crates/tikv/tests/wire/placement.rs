@@ -141,6 +141,20 @@ async fn keyspaces_are_found_by_name() {
 }
 
 #[tokio::test]
+async fn the_raw_keys_of_a_loaded_keyspace_are_in_a_region_with_an_end() {
+    let served = Served::start(1).await;
+    let load = async || {
+        let request = LoadKeyspaceRequest { header: None, name: "DEFAULT".to_owned() };
+        served.wire.call::<LoadKeyspaceResponse>("/keyspacepb.Keyspace/LoadKeyspace", request).await.unwrap();
+    };
+    tokio::join!(load(), load(), load());
+    load().await;
+    let request = GetRegionRequest { region_key: kontiki_txn::key::encode(b"r\0\0\0key").into(), ..Default::default() };
+    let region = served.wire.pd::<GetRegionResponse>("GetRegion", request).await.region.unwrap();
+    assert_eq!(region.end_key, kontiki_txn::key::encode(b"r\0\0\x01"));
+}
+
+#[tokio::test]
 async fn settings_are_kept_through_the_api_of_etcd() {
     let served = Served::start(1).await;
     let channel =

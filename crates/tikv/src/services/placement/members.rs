@@ -6,7 +6,8 @@ use kontiki_tikv_api::metapb::{self, NodeState};
 use kontiki_tikv_api::pdpb::{self, ErrorType, Member, ServiceMode};
 use tonic::Status;
 
-use crate::services::outcome::{cluster, fresh_cluster, number};
+use crate::operator::reshape;
+use crate::services::outcome::{cluster, fresh_cluster, number, status};
 use crate::services::placement::header::{checked, failed, ours};
 use crate::shared::Server;
 
@@ -97,7 +98,12 @@ pub(crate) async fn keyspace(
     request: keyspacepb::LoadKeyspaceRequest,
 ) -> Result<keyspacepb::LoadKeyspaceResponse, Status> {
     let (header, name) = (checked(server, request.header)?, &request.name);
-    let keyspace = find(server, |cluster| cluster.keyspaces.iter().find(|it| it.name == *name).map(meta)).await?;
+    let keyspace = find(server, |cluster| cluster.keyspaces.iter().find(|it| it.name == *name).cloned()).await?;
+    if let Some(keyspace) = &keyspace {
+        // PD splits when a keyspace is created. Here it waits for a client, because DEFAULT exists even if nobody uses it.
+        reshape::split(&server.client, &[keyspace.raw_end()].into(), |_| ()).await.map_err(status)?;
+    }
+    let keyspace = keyspace.as_ref().map(meta);
     let missing = || {
         let name: String = name.chars().take(64).collect();
         let text =
