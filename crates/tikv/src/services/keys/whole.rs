@@ -1,9 +1,11 @@
 //! Requests about whole spans, regions and stores.
 
+use std::iter::once;
 use std::mem::take;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use kontiki_shards::{Error, Operation, Placement, Request, Response, Span};
 use kontiki_tikv_api::kvrpcpb::{self as pb, ApiVersion, Context};
 use kontiki_txn::{Timestamp, key};
@@ -14,6 +16,9 @@ use crate::services::keys::range_call::{RangeCall, check_cluster, span};
 use crate::services::outcome::{mismatch, status, timestamp};
 use crate::services::placement::safe_points;
 use crate::shared::Server;
+
+/// Limit for the ranges that one request clears at the same time.
+const DESTROYED_AT_ONCE: usize = 64;
 
 impl RangeCall for pb::DeleteRangeRequest {
     type Response = pb::DeleteRangeResponse;
@@ -80,18 +85,32 @@ pub(crate) async fn destroy(
             return Err(Error::Invalid("UnsafeDestroyRange needs both a start key and an end key".into()));
         }
         let span = Span::new(request.start_key, request.end_key);
-        let mut rest = span.encoded();
-        while !rest.is_empty() {
-            let (range, _) = server.client.at_key(&rest.start, |_| Operation::Destroy(span.clone())).await?;
-            if range.span.end.is_empty() {
-                break;
-            }
-            rest.start = range.span.end;
+        let whole = span.encoded();
+        if whole.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        // Clients wait only two seconds, which is too short for one range after the other.
+        let ranges = server.client.ranges(whole.clone()).await?;
+        let inner = ranges.into_iter().map(|range| range.descriptor.span.start).filter(|start| whole.contains(start));
+        let bounds: Vec<Bytes> = once(whole.start.clone()).chain(inner).chain(once(whole.end.clone())).collect();
+        let parts: Vec<_> = bounds.windows(2).map(|pair| Span::new(pair[0].clone(), pair[1].clone())).collect();
+        let steps = stream::iter(parts).map(|part| destroy_in(server, &span, part));
+        steps.buffer_unordered(DESTROYED_AT_ONCE).try_collect().await
     };
     let error = destroyed.await.err().map(|error| error.to_string()).unwrap_or_default();
     Ok(pb::UnsafeDestroyRangeResponse { error, region_error: None })
+}
+
+/// Removes the keys of `span` from all ranges that overlap `rest`, a span of encoded keys.
+async fn destroy_in(server: &Server, span: &Span, mut rest: Span) -> Result<(), Error> {
+    while !rest.is_empty() {
+        let (range, _) = server.client.at_key(&rest.start, |_| Operation::Destroy(span.clone())).await?;
+        if range.span.end.is_empty() {
+            break;
+        }
+        rest.start = range.span.end;
+    }
+    Ok(())
 }
 
 /// Every replica can read at every timestamp, because it asks its leader first.
