@@ -6,6 +6,7 @@ mod checkpoints;
 mod disks;
 mod groups;
 mod mending;
+mod orders;
 mod proposals;
 mod scrub;
 mod snapshots;

@@ -1,0 +1,85 @@
+//! Orders that depend on the state of a replica at the moment at which the engine takes them.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use kontiki_engine::{MachineError, NewGroup};
+use kontiki_raft::{Incarnation, Index, MemberChange};
+
+use super::*;
+
+fn empty(rig: &mut Rig, id: u64) -> NewGroup<Ledger> {
+    let machine = Ledger::open(Arc::new(rig.member(id).disk.clone()), Path::new("/again"));
+    NewGroup { group: GroupId(1), configuration: Arc::default(), incarnation: Some(Incarnation(77)), seed: 1, machine }
+}
+
+fn change(rig: &mut Rig, change: MemberChange) {
+    rig.post(1, Event::ChangeMembership { group: GroupId(1), id: 1, changes: vec![change] });
+    rig.pass(ms(500));
+}
+
+#[test]
+fn a_removed_replica_returns_only_as_a_new_member() {
+    let mut rig = Rig::new(3, |_| ());
+    rig.write(3);
+    change(&mut rig, MemberChange::Remove(NodeId(3)));
+    let orders = rig.member(3).engine.orders();
+    orders.remove(GroupId(1));
+    rig.until(|rig| rig.engine(3).was_removed(GroupId(1)));
+    rig.pass(ms(50));
+    orders.create(empty(&mut rig, 3));
+    rig.pass(ms(50));
+    assert!(rig.engine(3).machine(GroupId(1)).is_none());
+
+    orders.create_again(empty(&mut rig, 3));
+    change(&mut rig, MemberChange::AddLearner { id: NodeId(3), promote: true });
+    rig.until(|rig| rig.engine(1).membership(GroupId(1)).unwrap().is_voter(NodeId(3)));
+    let members = rig.engine(1).membership(GroupId(1)).unwrap();
+    assert_eq!((members.attributes(NodeId(3)).incarnation, rig.marks(3)), (Some(Incarnation(77)), rig.marks(1)));
+}
+
+#[test]
+fn a_replica_that_was_added_again_meanwhile_is_not_removed() {
+    let mut rig = Rig::new(3, |_| ());
+    change(&mut rig, MemberChange::Remove(NodeId(3)));
+    let removed_at = Index(rig.last(1));
+    change(&mut rig, MemberChange::AddLearner { id: NodeId(3), promote: false });
+    rig.member(3).engine.orders().remove_unless_changed(GroupId(1), removed_at);
+    rig.pass(ms(100));
+    assert!(!rig.engine(3).was_removed(GroupId(1)));
+
+    change(&mut rig, MemberChange::Remove(NodeId(3)));
+    let removed_at = Index(rig.last(1));
+    rig.member(3).engine.orders().remove_unless_changed(GroupId(1), removed_at);
+    rig.until(|rig| rig.engine(3).was_removed(GroupId(1)));
+}
+
+#[test]
+fn no_write_waits_for_a_hand_over_to_a_member_that_does_not_keep_up() {
+    let mut rig = Rig::new(3, |_| ());
+    rig.isolate(3);
+    rig.pass(ms(3_000));
+    let orders = rig.member(1).engine.orders();
+    orders.hand_over(GroupId(1), NodeId(3));
+    rig.pass(ms(20));
+    assert!(!rig.engine(1).node(GroupId(1)).unwrap().hands_over());
+    orders.hand_over(GroupId(1), NodeId(2));
+    rig.until(|rig| rig.leads(2));
+}
+
+#[test]
+fn a_job_runs_in_the_background_and_its_error_stops_the_engine() {
+    let (mut rig, has_run) = (Rig::new(1, |_| ()), Arc::new(AtomicBool::new(false)));
+    let (orders, flag) = (rig.member(1).engine.orders(), Arc::clone(&has_run));
+    orders.run(move || {
+        flag.store(true, Relaxed);
+        Ok(())
+    });
+    rig.until(|_| has_run.load(Relaxed));
+
+    orders.run(|| Err(MachineError { group: 1, reason: "no space".to_owned(), damaged: false }));
+    let (engine, mut desk) = (&mut rig.member(1).engine, Desk::default());
+    let now = engine.next_tick();
+    engine.turn(now, Vec::new(), &mut desk).unwrap();
+    let done = desk.jobs.drain(..).map(|(_, job)| job()).collect();
+    assert!(engine.turn(now, done, &mut desk).unwrap_err().to_string().contains("no space"));
+}
