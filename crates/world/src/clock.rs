@@ -22,8 +22,8 @@ pub trait Clock: Send + Sync + std::fmt::Debug {
         Duration::ZERO
     }
 
-    /// Milliseconds since 1970 by the wall clock, which may jump in either direction. Only for people to read; no
-    /// decision may depend on it.
+    /// Milliseconds since 1970 by the wall clock, which may jump in either direction. So no order of events may
+    /// depend on it.
     fn time_of_day_ms(&self) -> u64;
 }
 
