@@ -10,7 +10,7 @@ use prost::Message;
 use tonic::{Code, Status};
 
 use crate::raw::{get, put};
-use crate::served::Served;
+use crate::served::{Served, until};
 
 const RAW_PUT: &str = "/tikvpb.Tikv/RawPut";
 
@@ -127,5 +127,7 @@ async fn no_method_for_a_region_fails_on_empty_or_extreme_fields() {
             assert!(matches!(status.code(), Code::Ok | Code::InvalidArgument), "{method}, field {field}: {status:?}");
         }
     }
-    assert_eq!(served.wire.kv::<RawGetResponse>("RawGet", get(&context, "key")).await.region_error, None);
+    // KvDeleteRange has changed the epoch.
+    let read = async || served.wire.kv::<RawGetResponse>("RawGet", get(&served.wire.context("").await, "key")).await;
+    until(async || read().await.not_found.then_some(())).await;
 }

@@ -237,11 +237,16 @@ async fn spans_are_destroyed_in_one_region_or_in_all() {
     assert!(destroy("a", "").await.contains("needs both"));
     assert_eq!(destroy("b", "y").await, "");
     for (start, notify_only) in [("y", true), ("z", false)] {
-        let (context, start_key) = (context(wire, start).await, start.into());
-        let request = DeleteRangeRequest { context, start_key, end_key: Bytes::new(), notify_only };
-        assert_eq!(wire.kv::<DeleteRangeResponse>("KvDeleteRange", request).await, Default::default());
+        // A region that loses keys gets a new epoch, which placement learns a moment later.
+        let response = until(async || {
+            let (context, start_key) = (context(wire, start).await, start.into());
+            let request = DeleteRangeRequest { context, start_key, end_key: Bytes::new(), notify_only };
+            Some(wire.kv::<DeleteRangeResponse>("KvDeleteRange", request).await).filter(|it| it.region_error.is_none())
+        });
+        assert_eq!(response.await, Default::default());
     }
     for (key, is_gone) in [("a", false), ("b", true), ("m", true), ("x", true), ("y", false), ("z", true)] {
-        assert_eq!(get(wire, key).await.not_found, is_gone, "{key}");
+        let response = until(async || Some(get(wire, key).await).filter(|it| it.region_error.is_none())).await;
+        assert_eq!(response.not_found, is_gone, "{key}");
     }
 }
