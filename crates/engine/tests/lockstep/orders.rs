@@ -13,7 +13,8 @@ fn empty(rig: &mut Rig, id: u64) -> NewGroup<Ledger> {
 }
 
 fn change(rig: &mut Rig, change: MemberChange) {
-    rig.post(1, Event::ChangeMembership { group: GroupId(1), id: 1, changes: vec![change] });
+    let id = rig.last(1); // each change needs its own
+    rig.post(1, Event::ChangeMembership { group: GroupId(1), id, changes: vec![change] });
     rig.pass(ms(500));
 }
 
