@@ -1,6 +1,4 @@
-//! Values as bytes, and locks that survive a panic.
-
-use std::sync::{Mutex, MutexGuard, PoisonError};
+//! Values as bytes.
 
 use bytes::Bytes;
 use kontiki_txn::Fault;
@@ -24,9 +22,4 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8], what: &str) -> Result<T, Fault>
         Ok(_) => Err(Fault(format!("{what} has bytes after its end, so a newer version may have written it"))),
         Err(error) => Err(Fault(format!("{what} cannot be read, so a newer version may have written it: {error}"))),
     }
-}
-
-/// Locks a mutex. A panic of the engine stops the store, so others only need the lock to end their work.
-pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -11,6 +11,7 @@ mod bug;
 mod client;
 mod codec;
 mod command;
+mod lock;
 mod machine;
 #[cfg(unix)]
 mod node;

@@ -10,7 +10,7 @@ use kontiki_world::{Clock, Entropy};
 use tokio::sync::{Notify, watch};
 
 use crate::api::{Error, RangeId, StoreId, StoreInfo};
-use crate::codec::lock;
+use crate::lock::lock;
 use crate::placement::Table;
 use crate::replica::Replica;
 use crate::settings::Settings;

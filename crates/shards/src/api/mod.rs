@@ -11,8 +11,8 @@ pub use cluster::{ClusterStatus, Counters, Keyspace, StoreId, StoreInfo, StoreLo
 pub use error::Error;
 pub use range::{Column, Descriptor, Epoch, Plan, RangeId, RangeInfo, Target};
 pub use request::{
-    Backup, KEY_BYTES_MAX, Operation, Placement, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX, Raw, RawPut, Request, Space,
-    Steer,
+    Backup, KEY_BYTES_MAX, Operation, Placement, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX, RESTORE_MARK, Raw, RawPut,
+    Request, Space, Steer,
 };
 pub use response::{Checksum, Response, Row, Setting};
 pub use span::Span;

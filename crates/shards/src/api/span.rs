@@ -40,11 +40,7 @@ impl Span {
     /// The keys that are in both spans. `None` if there are none.
     #[must_use]
     pub fn intersect(&self, other: &Span) -> Option<Span> {
-        let end = if other.end.is_empty() || !other.ends_after(&self.end) || self.end.is_empty() {
-            if other.end.is_empty() { &self.end } else { &other.end }
-        } else {
-            &self.end
-        };
+        let end = if self.end.is_empty() || !other.ends_after(&self.end) { &other.end } else { &self.end };
         let both = Span { start: (&self.start).max(&other.start).clone(), end: end.clone() };
         (!both.is_empty()).then_some(both)
     }

@@ -29,7 +29,6 @@ impl Client {
     }
 }
 
-#[allow(clippy::missing_errors_doc, reason = "the type describes them")]
 impl RawClient {
     /// Spreads reads over all replicas. They are as fresh as those of the leader.
     #[must_use]

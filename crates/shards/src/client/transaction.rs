@@ -119,7 +119,6 @@ impl Client {
     }
 }
 
-#[allow(clippy::missing_errors_doc, reason = "TxnError describes them")]
 impl Transaction {
     /// The timestamp at which it reads.
     #[must_use]

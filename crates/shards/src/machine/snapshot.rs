@@ -12,7 +12,8 @@ use kontiki_txn::Fault;
 use serde::{Deserialize, Serialize};
 
 use crate::api::{Column, RangeId, Row};
-use crate::codec::{decode, encode, encode_after, lock};
+use crate::codec::{decode, encode, encode_after};
+use crate::lock::lock;
 use crate::record::{Bounds, Record, Usage};
 use crate::replica::Replica;
 use crate::shared::Shared;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kontiki_txn::{Fault, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::api::{Error, Keyspace, RangeId, Response, Row, Setting, StoreId, StoreInfo, StoreState};
+use crate::api::{Error, Keyspace, RESTORE_MARK, RangeId, Response, Row, Setting, StoreId, StoreInfo, StoreState};
 use crate::codec::{decode, encode};
 use crate::command::Update;
 use crate::placement::ranges::Ranges;
@@ -147,6 +147,9 @@ impl Table {
                 return Ok(Response::Number(first));
             }
             Update::TimestampLimit(limit) => globals.timestamp_limit = globals.timestamp_limit.max(limit),
+            Update::SafePoint(_) if self.settings.contains_key(RESTORE_MARK) => {
+                return invalid("a restore has not finished: raise the safe point afterwards".to_owned());
+            }
             Update::SafePoint(safe_point) => {
                 globals.safe_point = globals.safe_point.max(safe_point);
                 return Ok(Response::Timestamp(globals.safe_point));

@@ -16,7 +16,7 @@ use self::latches::{Latches, Ticket};
 use self::load::Load;
 use self::lock_waits::LockWaits;
 use crate::api::{Error, RangeId, Response, StoreId};
-use crate::codec::lock;
+use crate::lock::lock;
 use crate::question::Answer;
 use crate::record::Record;
 use crate::storage::Generation;

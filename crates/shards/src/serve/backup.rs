@@ -10,8 +10,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use crate::api::{Backup, Column, Error, RangeInfo, Response, Row};
-use crate::codec::lock;
 use crate::command::Command;
+use crate::lock::lock;
 use crate::raw_value::RawValue;
 use crate::serve::consensus::check_size;
 use crate::serve::core::{Captured, CapturedRange, Core};

@@ -12,7 +12,7 @@ use kontiki_world::before;
 use tokio::sync::Notify;
 
 use crate::api::{Counters, Descriptor, Error, RangeId, StoreId, StoreLoad};
-use crate::codec::lock;
+use crate::lock::lock;
 use crate::machine::{Machine, stop};
 use crate::question::Heard;
 use crate::replica::Replica;

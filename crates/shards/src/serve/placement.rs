@@ -7,11 +7,12 @@ use std::time::Duration;
 use kontiki_txn::Timestamp;
 
 use crate::api::{ClusterStatus, Error, Placement, Plan, RangeId, RangeInfo, Response, Span, StoreInfo, StoreStatus};
-use crate::codec::lock;
 use crate::command::{Command, Update};
+use crate::lock::lock;
 use crate::placement::Table;
 use crate::question::{Answer, Question};
 use crate::serve::core::Core;
+use crate::serve::routing::Seat;
 
 /// Limit for the timestamps of one request.
 const TIMESTAMPS_MAX: u32 = 1 << 17;
@@ -88,7 +89,7 @@ impl Core {
                 Some(Answer::Timestamps { term, last: Some(last), limit }) => {
                     if let Some(limit) = limit {
                         // This is sent at once, and nobody waits for it.
-                        let hasty = crate::serve::routing::Seat { deadline: Duration::ZERO, ..self.renewed(&seat) };
+                        let hasty = Seat { deadline: Duration::ZERO, ..self.renewed(&seat) };
                         drop(self.propose(&hasty, &Command::Placement(Update::TimestampLimit(limit)), None).await);
                     }
                     // A leader that was replaced may not know it yet, and its timestamps would be too low.

@@ -8,7 +8,7 @@ use kontiki_txn::{Fault, key};
 use crate::api::{Checksum, Column, Error, Raw, RawPut, Response, Row, Space, Span};
 use crate::command::Command;
 use crate::raw_value::RawValue;
-use crate::serve::budget::Budgeted;
+use crate::serve::budget::{Budgeted, check_apart, check_count};
 use crate::serve::consensus::check_size;
 use crate::serve::core::Core;
 use crate::serve::routing::Seat;
@@ -146,9 +146,13 @@ impl Core {
         };
         let size = |put: &RawPut| put.key.len() + put.value.len();
         Ok(Some(match request {
-            Raw::Get(keys) => return keys.iter().try_for_each(|key| checked(key).map(drop)).map(|()| None),
+            Raw::Get(keys) => {
+                check_count(keys.len())?;
+                return keys.iter().try_for_each(|key| checked(key).map(drop)).map(|()| None);
+            }
             Raw::Ttl(key) => return checked(key).map(|_| None),
-            Raw::Scan { .. } | Raw::Checksum(_) => return Ok(None),
+            Raw::Scan { spans, .. } => return check_count(spans.len()).map(|()| None),
+            Raw::Checksum(spans) => return check_apart(spans).map(|()| None),
             Raw::Put(puts) => {
                 check_size(puts.iter().map(size).sum())?;
                 self.check_quota(seat)?;

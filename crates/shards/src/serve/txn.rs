@@ -15,7 +15,7 @@ use crate::api::{Column, Error, Response, Span};
 use crate::bug::{self, planted};
 use crate::command::Command;
 use crate::question::{Answer, Question};
-use crate::serve::budget::Budgeted;
+use crate::serve::budget::{Budgeted, check_count};
 use crate::serve::consensus::{Latched, check_size};
 use crate::serve::core::Core;
 use crate::serve::routing::Seat;
@@ -41,8 +41,13 @@ fn read_keys(read: &Read) -> Option<(Timestamp, Vec<Span>)> {
 }
 
 impl Core {
-    fn check_keys<'k>(&self, seat: &Seat, keys: impl IntoIterator<Item = &'k Bytes>) -> Result<(), Error> {
+    fn check_keys<'k>(
+        &self,
+        seat: &Seat,
+        keys: impl IntoIterator<Item = &'k Bytes, IntoIter: ExactSizeIterator>,
+    ) -> Result<(), Error> {
         let mut keys = keys.into_iter().peekable();
+        check_count(keys.len())?;
         if seat.leads {
             seat.replica.state().load.count(|| keys.peek().map(|key| key::encode(key).into()));
         }

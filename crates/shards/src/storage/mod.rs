@@ -31,7 +31,7 @@ pub use self::layout::{Area, Layout, Piece, row_key};
 use self::memtable::Memtable;
 pub use self::rows::RangeRows;
 pub use self::view::View;
-use crate::codec::lock;
+use crate::lock::lock;
 
 /// Counts the tables in memory. Each checkpoint saves one.
 pub type Generation = u64;

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use crate::api::StoreLoad;
-use crate::codec::lock;
 use crate::command::Update;
+use crate::lock::lock;
 use crate::question::{Answer, Question};
 use crate::serve::core::Core;
 

@@ -8,8 +8,8 @@ use kontiki_engine::Event;
 use kontiki_raft::{Configuration, GroupId};
 
 use crate::api::{RangeId, StoreId, StoreInfo, StoreLoad, StoreState};
-use crate::codec::lock;
 use crate::command::Update;
+use crate::lock::lock;
 use crate::placement::balance::{self, Fitness};
 use crate::placement::members::{self, Step, Wanted};
 use crate::serve::core::Core;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kontiki_txn::{Timestamp, Write, find_garbage};
 
-use crate::api::Error;
+use crate::api::{Error, RESTORE_MARK};
 use crate::serve::core::Core;
 use crate::serve::routing::Seat;
 
@@ -24,7 +24,10 @@ pub async fn run(core: Arc<Core>) {
             safe_point = core.safe_point();
             done.clear();
         }
-        for replica in if safe_point > Timestamp::ZERO { core.ranges() } else { Vec::new() } {
+        if safe_point == Timestamp::ZERO || core.table().settings.contains_key(RESTORE_MARK) {
+            continue;
+        }
+        for replica in core.ranges() {
             let Some(seat) = core.own_seat(&replica).filter(|seat| done.get(&replica.id) != Some(&seat.version)) else {
                 continue;
             };

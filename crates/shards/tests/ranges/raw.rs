@@ -71,6 +71,11 @@ async fn requests_that_would_fill_the_memory_or_meet_strange_rows_fail_alone() {
     cluster.raw.put("large", vec![0; 1 << 20]).await.unwrap();
     let again_and_again = cluster.at(b"", plain(Raw::Get(vec!["large".into(); 300]))).await;
     assert!(matches!(again_and_again, Err(Error::Invalid(text)) if text.contains("ask for less")));
+    let twice = cluster.at(b"", plain(Raw::Checksum(vec![Span::new("b", ""), Span::new("a", "c")]))).await;
+    assert!(matches!(twice, Err(Error::Invalid(text)) if text.contains("overlap")));
+    let many =
+        cluster.at(b"", Operation::Read(Read::Get { keys: vec!["a".into(); 300_000], view: Default::default() })).await;
+    assert!(matches!(many, Err(Error::Invalid(text)) if text.contains("300000 keys")));
     let mutations = (0..100).map(|number| Mutation { key: key(number), ..Mutation::default() }).collect();
     let prewrite = Prewrite { mutations, primary: vec![1; 1 << 20].into(), ..Prewrite::default() };
     assert!(matches!(cluster.at(b"", Operation::Write(Write::Prewrite(prewrite))).await, Err(Error::TooLarge { .. })));

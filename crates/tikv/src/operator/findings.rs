@@ -2,8 +2,7 @@
 
 use kontiki_shards::{ClusterStatus, Descriptor, RangeInfo, StoreId, StoreState, StoreStatus};
 
-/// The key of the setting that exists while a restore has not finished. Its value names the backup.
-pub const RESTORE_MARK: &[u8] = b"/kontiki/unfinished-restore";
+pub use kontiki_shards::RESTORE_MARK;
 
 /// Something that an operator should know.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -47,6 +47,10 @@ async fn check_empty(cluster: &Cluster, head: &Head) -> Result<(), Failure> {
     if let Some(other) = cluster.status.keyspaces.iter().find(|keyspace| !head.keyspaces.contains(keyspace)) {
         return refuse(format!("this one has the keyspace {}", keys::quote(other.name.as_bytes())));
     }
+    // Locks in the backup may need commits that a later safe point would let go.
+    if cluster.status.safe_point > head.safe_point {
+        return refuse("the safe point of this one was raised beyond that of the backup".to_owned());
+    }
     let captured = Captured::take(cluster).await?;
     let first = captured.rows().try_next().await;
     captured.end().await;
@@ -58,8 +62,7 @@ async fn check_empty(cluster: &Cluster, head: &Head) -> Result<(), Failure> {
 
 async fn fill(cluster: &Cluster, backup: &Checked) -> Result<(), Failure> {
     let Head { timestamp, safe_point, keyspaces, settings, bounds, .. } = backup.head.clone();
-    // Garbage is not collected before all rows are there, or a deletion could go before the value that it hides has arrived.
-    cluster.steer(Steer::Restore { timestamp, safe_point: Default::default(), keyspaces }).await?;
+    cluster.steer(Steer::Restore { timestamp, safe_point, keyspaces }).await?;
     for (key, value) in settings {
         cluster.ask(Placement::PutSetting(key, value)).await?;
     }
@@ -75,7 +78,6 @@ async fn fill(cluster: &Cluster, backup: &Checked) -> Result<(), Failure> {
     if reader.checksum() != backup.checksum {
         return Err(Failure::error(format!("{} has changed during the restore", name(&backup.path))));
     }
-    cluster.ask(Placement::RaiseSafePoint(safe_point)).await?;
     cluster.ask(Placement::DeleteSettings(restore_mark())).await.map(drop)
 }
 

@@ -136,6 +136,7 @@ async fn a_restore_takes_only_a_whole_file_and_an_empty_cluster_and_can_be_repea
 
     target.terminal.refuses("restore large", "run the same command again").await;
     target.terminal.refuses("", "PROBLEM A restore has not finished").await;
+    target.terminal.refuses("gc --keep 0s", "a restore has not finished").await;
     target.terminal.refuses("restore small", "another backup has not finished").await;
     target.terminal.refuses("backup small", "has not finished").await;
     assert_eq!(std::fs::read(target.terminal.path("small")).unwrap(), small, "a failed backup leaves the earlier file");
@@ -147,4 +148,12 @@ async fn a_restore_takes_only_a_whole_file_and_an_empty_cluster_and_can_be_repea
     assert!(pairs.len() == 12 && pairs.iter().all(|(_, found)| *found == value));
     assert_eq!(target.terminal.json("").await["healthy"], true);
     target.terminal.refuses("restore large", "needs an empty cluster").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_refuses_a_cluster_with_a_later_safe_point() {
+    let cluster = Operated::start(1, &[]).await;
+    cluster.terminal.text("backup empty").await;
+    cluster.terminal.text("gc --keep 0s").await;
+    cluster.terminal.refuses("restore empty", "the safe point of this one was raised").await;
 }
