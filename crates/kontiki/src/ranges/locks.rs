@@ -1,14 +1,15 @@
 //! The commands about transactions: `locks`, `unlock` and `gc`.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use kontiki_shards::{Keyspace, Operation, Response, Span};
+use kontiki_shards::{Keyspace, Operation, Placement, Response, Span};
 use kontiki_tikv::operator::findings::{count, duration, list as store_list};
-use kontiki_tikv::operator::json;
 use kontiki_tikv::operator::keys::{self, Form};
 use kontiki_tikv::operator::locks::{self, Lock};
+use kontiki_tikv::operator::{holds, json};
 use kontiki_txn::{Kind, LockInfo, Read, Reply, Timestamp, key};
 use serde_json::json;
 
@@ -138,13 +139,18 @@ pub async fn unlock_expired(cluster: &Cluster) -> Result<Answer, Failure> {
 }
 
 pub async fn collect_garbage(cluster: &Cluster, keep: Duration) -> Result<Answer, Failure> {
-    let now = cluster.client.timestamp().await?.physical();
-    let wanted = Timestamp::of_millis(now.saturating_sub(u64::try_from(keep.as_millis()).unwrap_or(u64::MAX)));
-    let safe_point = cluster.client.collect_garbage(wanted).await?;
+    let now = cluster.client.timestamp().await?;
+    let millis = now.physical().saturating_sub(u64::try_from(keep.as_millis()).unwrap_or(u64::MAX));
+    let wanted = Timestamp::of_millis(millis);
+    let Response::Settings(_, entries) = cluster.ask(Placement::Settings(holds::span())).await? else {
+        return Err(super::cluster::unexpected());
+    };
+    let safe_point = cluster.client.collect_garbage(holds::allowed(&entries, wanted, now)).await?;
     let at = format!("{} ({safe_point})", time(safe_point));
-    let text = match safe_point > wanted {
-        true => format!("The safe point is at {at} already, and cannot go back."),
-        false => format!("The safe point is at {at}. The stores remove older versions in the background."),
+    let text = match safe_point.cmp(&wanted) {
+        Ordering::Greater => format!("The safe point is at {at} already, and cannot go back."),
+        Ordering::Equal => format!("The safe point is at {at}. The stores remove older versions in the background."),
+        Ordering::Less => format!("The safe point is only at {at}, because a service still needs later versions."),
     };
     Ok(Answer::new(text, json!({ "safe_point": safe_point.to_string(), "time": time(safe_point) })))
 }

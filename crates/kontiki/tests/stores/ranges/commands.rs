@@ -183,3 +183,13 @@ async fn stuck_transactions_are_shown_and_ended() {
     assert_eq!(terminal.json("gc --keep 1h").await["safe_point"], safe_point);
     assert_eq!(terminal.text("get z --txn").await, "new\n");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn garbage_collection_waits_for_a_service() {
+    let cluster = Operated::start(1, &[]).await;
+    let held = Timestamp::of_millis(cluster.client.timestamp().await.unwrap().physical() - 60_000);
+    let (key, value) = ("/kontiki/service-safe-points/export".into(), format!("{held} {}", i64::MAX).into());
+    let hold = kontiki_shards::Placement::PutSetting(key, value);
+    cluster.client.call(kontiki_shards::Request::Placement(hold)).await.unwrap();
+    assert_eq!(cluster.terminal.json("gc --keep 0s").await["safe_point"], held.to_string());
+}

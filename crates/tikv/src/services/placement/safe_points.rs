@@ -1,43 +1,16 @@
-//! The safe point of garbage collection, and the services that hold it back.
-//!
-//! The entry of a service is a setting of placement. Its value is the safe point of the service and the second at which
-//! the entry expires, in decimal and with a space between them.
+//! PD's calls about the safe point of garbage collection, and about the services that hold it back.
 
-use bytes::Bytes;
-use kontiki_shards::{Placement, Setting, Span};
+use kontiki_shards::{Placement, Span};
 use kontiki_tikv_api::pdpb;
 use kontiki_txn::Timestamp;
 use tonic::Status;
 
+use crate::operator::holds::{self, COLLECTOR, Hold, key, seconds};
 use crate::services::outcome::{ask, fresh_cluster, settings, timestamp};
 use crate::services::placement::header::checked;
 use crate::shared::Server;
 
-const PREFIX: &str = "/kontiki/service-safe-points/";
-/// The key after all that begin with the prefix.
-const PREFIX_END: &str = "/kontiki/service-safe-points0";
-/// The service that raises the safe point. Its entry is an announcement, and holds nothing back.
-const COLLECTOR: &[u8] = b"gc_worker";
 const NEVER: i64 = i64::MAX;
-
-/// The entry of a service.
-struct Hold {
-    service: Bytes,
-    safe_point: Timestamp,
-    expires: i64,
-}
-
-impl Hold {
-    fn read(setting: &Setting) -> Option<Hold> {
-        let (safe_point, expires) = str::from_utf8(&setting.value).ok()?.split_once(' ')?;
-        let service = Bytes::copy_from_slice(setting.key.strip_prefix(PREFIX.as_bytes())?);
-        Some(Hold { service, safe_point: Timestamp(safe_point.parse().ok()?), expires: expires.parse().ok()? })
-    }
-}
-
-fn key(service: &[u8]) -> Bytes {
-    [PREFIX.as_bytes(), service].concat().into()
-}
 
 async fn release(server: &Server, service: &[u8]) -> Result<(), Status> {
     let span = Span::new(key(service), [&key(service), &[0][..]].concat());
@@ -46,17 +19,12 @@ async fn release(server: &Server, service: &[u8]) -> Result<(), Status> {
 
 /// The entries that have not expired. The others are removed.
 async fn holds(server: &Server, now: Timestamp) -> Result<Vec<Hold>, Status> {
-    let (_, entries) = settings(server, Placement::Settings(Span::new(PREFIX, PREFIX_END))).await?;
-    let (live, expired): (Vec<_>, Vec<_>) =
-        entries.iter().filter_map(Hold::read).partition(|hold| hold.expires >= seconds(now));
+    let (_, entries) = settings(server, Placement::Settings(holds::span())).await?;
+    let (live, expired): (Vec<_>, Vec<_>) = entries.iter().filter_map(Hold::read).partition(|hold| hold.is_live(now));
     for hold in expired {
         release(server, &hold.service).await?;
     }
     Ok(live)
-}
-
-fn seconds(timestamp: Timestamp) -> i64 {
-    (timestamp.physical() / 1000) as i64
 }
 
 async fn present(server: &Server) -> Result<Timestamp, Status> {
@@ -70,8 +38,8 @@ pub(crate) async fn advance(server: &Server, wanted: Timestamp) -> Result<Timest
         let text = format!("the safe point {wanted} is in the future, where no transaction could begin: now is {now}");
         return Err(Status::invalid_argument(text));
     }
-    let others = holds(server, now).await?.into_iter().filter(|hold| hold.service != COLLECTOR);
-    let wanted = others.map(|hold| hold.safe_point).fold(wanted, Timestamp::min);
+    let (_, entries) = settings(server, Placement::Settings(holds::span())).await?;
+    let wanted = holds::allowed(&entries, wanted, now);
     let present = present(server).await?;
     if wanted <= present {
         return Ok(present);
