@@ -5,7 +5,7 @@
 //! `bytes` fields are [`bytes::Bytes`], so a decoded request shares the memory of the frame in which it arrived.
 
 /// The generated code. The modules have the names that its paths expect (`super::metapb::Region`).
-#[allow(missing_docs, clippy::all)]
+#[allow(missing_docs, clippy::all, reason = "the code is generated")]
 mod generated {
     /// Transactions that wait for each other.
     pub mod deadlock {

@@ -1,4 +1,4 @@
-//! A limit for the memory of the large requests of all connections together.
+//! A limit for the memory of the large requests and responses of all connections together.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};

@@ -3,21 +3,32 @@
 use bytes::Bytes;
 use tonic::Status;
 
+use crate::grpc::budget::{Budget, Charge};
+
 /// Length of the bytes before each message.
 pub(super) const PREFIX: usize = 5;
 /// gRPC's libraries cannot receive longer messages.
 const SENT_BYTES_MAX: usize = i32::MAX as usize;
 
+/// Longer responses are counted in the budget. Shorter ones are limited by the number of calls.
+const FREE_BYTES: usize = 64 << 10;
+
 /// An encoded message that is about to be sent.
 #[derive(Debug)]
-pub(crate) struct Frame(Vec<u8>);
+pub(crate) struct Frame(Vec<u8>, Option<Charge>);
+
+impl AsRef<[u8]> for Frame {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
 
 impl Frame {
     /// An empty message with room for so many bytes.
     pub(crate) fn with_capacity(bytes: usize) -> Frame {
         let mut buffer = Vec::with_capacity(PREFIX + bytes);
         buffer.extend_from_slice(&[0; PREFIX]);
-        Frame(buffer)
+        Frame(buffer, None)
     }
 
     /// Encodes a message.
@@ -25,6 +36,16 @@ impl Frame {
         let mut frame = Frame::with_capacity(message.encoded_len());
         message.encode(&mut frame.0).expect("a vector grows");
         frame
+    }
+
+    /// Counts a large response in the budget until it has been sent, because its client may read slowly.
+    pub(crate) fn charged(mut self, budget: &Budget) -> Result<Frame, Status> {
+        if self.0.len() > FREE_BYTES {
+            // The request has been carried out, and it may have been a write.
+            let dropped = |_| Status::unknown("the response was dropped, because too many large ones wait to be read");
+            self.1.insert(budget.charge()).add(self.0.len()).map_err(dropped)?;
+        }
+        Ok(self)
     }
 
     /// The message.
@@ -44,11 +65,27 @@ impl Frame {
             return Err(Status::out_of_range(format!("the response has {length} bytes: ask for less at a time")));
         }
         self.0[1..PREFIX].copy_from_slice(&(length as u32).to_be_bytes());
-        Ok(self.0.into())
+        Ok(if self.1.is_some() { Bytes::from_owner(self) } else { self.0.into() })
     }
 }
 
 /// Decodes a request.
 pub(crate) fn decode<M: prost::Message + Default>(bytes: Bytes) -> Result<M, Status> {
     M::decode(bytes).map_err(|error| Status::invalid_argument(format!("the request is malformed: {error}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_response_is_charged_until_its_bytes_are_dropped() {
+        let budget = Budget::new(150_000);
+        let large = || Frame::of(&vec![0_u8; 100_000]).charged(&budget);
+        let unsent = large().unwrap().finish().unwrap();
+        assert_eq!(large().unwrap_err().code(), tonic::Code::Unknown);
+        Frame::of(&vec![0_u8; 60_000]).charged(&budget).unwrap();
+        drop(unsent);
+        large().unwrap();
+    }
 }

@@ -27,7 +27,7 @@ pub(crate) async fn answer(server: &Server, method: Method, request: Bytes) -> R
     let began = Instant::now();
     let outcome = dispatch(server, method, request).await;
     server.calls.record(method, began.elapsed(), outcome.as_ref().map_or(true, |outcome| outcome.failed));
-    outcome.map(|outcome| outcome.frame)
+    outcome?.frame.charged(&server.budget)
 }
 
 async fn dispatch(server: &Server, method: Method, bytes: Bytes) -> Result<Outcome, Status> {

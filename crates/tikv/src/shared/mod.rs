@@ -11,7 +11,7 @@ pub(crate) use method::Method;
 
 use crate::grpc::Budget;
 
-/// Memory for the large requests of all connections.
+/// Memory for the large requests and responses of all connections.
 const LARGE_REQUESTS_BYTES: usize = 512 << 20;
 
 /// The server of one store.
@@ -24,7 +24,7 @@ pub(crate) struct Server {
     pub(crate) console: bool,
     /// Counts and times of the calls.
     pub(crate) calls: Calls,
-    /// Memory for large requests.
+    /// Memory for large requests and responses.
     pub(crate) budget: Budget,
     stop: watch::Sender<bool>,
 }
