@@ -43,6 +43,12 @@ pub struct StoreInfo {
     pub token: u64,
 }
 
+impl StoreInfo {
+    pub(crate) fn has_addresses_of(&self, other: &StoreInfo) -> bool {
+        (&self.client_url, &self.peer_url) == (&other.client_url, &other.peer_url)
+    }
+}
+
 /// What a store reports every second.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreLoad {

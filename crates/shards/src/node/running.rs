@@ -111,10 +111,11 @@ impl Node {
         &self.store
     }
 
-    /// Waits until this store is known to placement, and placement answers. That needs a majority of its voters.
+    /// Waits until placement has recorded this store with its present addresses, and answers. That needs a majority of its
+    /// voters. Only then may another store change its address: otherwise each of the two could know only the other's old one.
     pub async fn until_ready(&self) {
-        let is_known = || self.store.stores().borrow().iter().any(|store| store.id == self.store.id());
-        while !is_known() || self.store.call(Request::Placement(Placement::Locate(Bytes::new()))).await.is_err() {
+        let locate = || self.store.call(Request::Placement(Placement::Locate(Bytes::new())));
+        while locate().await.is_err() || !self.store.is_recorded() {
             tokio::time::sleep(LOOK_AGAIN).await;
         }
     }

@@ -29,6 +29,10 @@ fn options(dir: &Path, join: Option<Arc<dyn Service>>) -> NodeOptions {
     options
 }
 
+fn recorded_address(cluster: &LocalCluster, store: StoreId) -> String {
+    cluster.store(store).stores().borrow().iter().find(|known| known.id == store).unwrap().peer_url.clone()
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_store_returns_with_its_data_at_a_new_address() {
     let dir = tempfile::tempdir().unwrap();
@@ -36,11 +40,14 @@ async fn every_store_returns_with_its_data_at_a_new_address() {
     assert_eq!(cluster.ids(), [1, 2, 3].map(StoreId));
     let raw = client.raw(Space::Plain);
     for store in cluster.ids() {
+        let before = recorded_address(&cluster, store);
         cluster.stop(store).await;
+        let _taken = TcpListener::bind(before.trim_start_matches("http://")); // so that it cannot get the same port
         raw.put(store.to_string(), "while it was away").await.unwrap();
         cluster.restart(store).await.unwrap();
         assert_eq!(cluster.store(store).id(), store);
         timeout(PATIENCE, cluster.node(store).until_ready()).await.unwrap();
+        assert_ne!(recorded_address(&cluster, store), before, "it is ready before the others can find it");
     }
     assert_eq!(raw.scan(Default::default(), 10).await.unwrap().len(), 3);
 }

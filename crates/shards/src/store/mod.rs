@@ -110,6 +110,12 @@ impl Store {
         self.0.stores.subscribe()
     }
 
+    /// True if placement has recorded this store with its present addresses.
+    #[must_use]
+    pub fn is_recorded(&self) -> bool {
+        self.0.stores.borrow().iter().any(|known| known.id == self.id() && known.has_addresses_of(&self.0.own))
+    }
+
     /// Set if a reader has found the state file unusable. The process should then end with this message.
     #[must_use]
     pub fn failure(&self) -> watch::Receiver<Option<String>> {

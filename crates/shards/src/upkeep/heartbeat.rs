@@ -44,10 +44,7 @@ async fn report(core: &Core, load: StoreLoad) -> bool {
         return false;
     };
     *lock(&core.heard) = (core.now(), heard);
-    let has_moved = core
-        .table()
-        .store(own.id)
-        .is_ok_and(|known| (&known.client_url, &known.peer_url) != (&own.client_url, &own.peer_url));
+    let has_moved = core.table().store(own.id).is_ok_and(|known| !known.has_addresses_of(own));
     !has_moved || core.update(Update::Addresses(own.clone()), deadline).await.is_ok()
 }
 
