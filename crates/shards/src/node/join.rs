@@ -7,7 +7,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use kontiki_tls::Connector;
@@ -16,6 +15,7 @@ use kontiki_world::entropy;
 
 use super::directory::Directory;
 use super::error::{NodeError, io};
+use super::greeting;
 use super::identity::Identity;
 use crate::api::{Error, Placement, Request, Response, Steer, StoreId, StoreInfo, StoreState};
 use crate::service::Service;
@@ -24,8 +24,6 @@ use crate::service::Service;
 const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
 /// Time between two lines in the log that say why the store waits.
 const REMINDER: Duration = Duration::from_secs(10);
-/// Longest wait for the greeting of a store.
-const GREETING_PATIENCE: Duration = Duration::from_secs(2);
 
 /// A store that wants to join.
 pub struct Applicant<'a> {
@@ -54,11 +52,6 @@ impl From<Error> for Setback {
             other => Setback::Wait(other.to_string()),
         }
     }
-}
-
-/// What a store answers on its peer port to one that wants to join.
-pub fn greeting(cluster: u64, store: StoreId) -> Bytes {
-    format!("store {store} of cluster {cluster}").into()
 }
 
 impl Applicant<'_> {
@@ -174,8 +167,8 @@ impl Applicant<'_> {
 
     async fn reach(&self, cluster: u64, other: &StoreInfo) -> Result<(), Setback> {
         let StoreInfo { id, peer_url, .. } = other;
-        let problem = match ask(peer_url, self.connector, GREETING_PATIENCE).await {
-            Ok(answer) if answer == greeting(cluster, *id) => return Ok(()),
+        let problem = match ask(peer_url, self.connector, greeting::PATIENCE).await {
+            Ok(answer) if greeting::read(&answer, cluster, *id).is_some() => return Ok(()),
             Ok(_) => "another store or program answers there".to_owned(),
             Err(error) if is_about_certificates(&error) => {
                 return Err(refused(format!(

@@ -8,6 +8,7 @@
 
 mod directory;
 mod error;
+mod greeting;
 mod identity;
 mod join;
 mod local;

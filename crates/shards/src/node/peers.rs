@@ -2,21 +2,29 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::iter::once;
 use std::net::TcpListener;
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kontiki_engine::{Event, Inbox};
 use kontiki_raft::NodeId;
+use kontiki_tls::Connector;
 use kontiki_transport::{Identity as PeerIdentity, Listener, Options, Received, Tend, Transport};
 use kontiki_world::entropy;
 use tokio::sync::Notify;
 
 use super::directory::Directory;
+use super::greeting;
 use super::identity::Identity;
-use super::join::{greeting, save};
+use super::join::save;
 use super::options::PeerTls;
 use crate::api::{StoreId, StoreInfo, StoreState};
 use crate::{Machine, Store};
+
+/// Pause before a store that has not caught up asks for addresses.
+const ASK_AGAIN: Duration = Duration::from_millis(500);
 
 /// The port for other stores.
 pub struct PeerPort {
@@ -30,6 +38,7 @@ pub struct Peers {
     pub transport: Arc<Transport>,
     store: Store,
     identity: Identity,
+    connector: Option<Arc<Connector>>,
     /// Another store has said that this one was removed.
     expelled: Arc<Notify>,
 }
@@ -54,23 +63,27 @@ impl Peers {
         let listeners = vec![Listener { socket: port.listener, tls }];
         // The others are dialed only when this store knows its own address, which the first message contains.
         let known = identity.peers.keys().map(|peer| (NodeId(peer.0), Vec::new())).collect();
-        let transport = Transport::start(own, listeners, known, connector, deliver, Options::default())?;
+        let transport = Transport::start(own, listeners, known, connector.clone(), deliver, Options::default())?;
         let (tended, busy) = (Arc::clone(inbox), store.clone());
         transport.tend_with(Tend { turn: Box::new(move || tended.turn()), gathers: Box::new(move || busy.is_busy()) });
-        let answer = greeting(identity.cluster, store.id());
-        transport.answer_with(Arc::new(move || answer.clone()));
+        let (cluster, id, stores) = (identity.cluster, store.id(), store.stores());
+        transport.answer_with(Arc::new(move || greeting::write(cluster, id, &stores.borrow())));
         transport.set_own_addresses(vec![port.url]);
-        transport.set_peers(addresses(&identity.peers));
-        Ok(Peers { transport: Arc::new(transport), store, identity, expelled })
+        transport.set_peers(addresses(&identity.peers, &[]));
+        Ok(Peers { transport: Arc::new(transport), store, identity, connector, expelled })
     }
 
     /// Follows the stores that placement has recorded. Returns when this store has been removed.
     pub async fn follow(mut self, directory: Arc<Directory>) {
         let (mut stores, mut saved) = (self.store.stores(), self.identity.clone());
+        let (store, mut is_current) = (self.store.clone(), false);
+        let (mut catching_up, mut heard) = (pin!(store.catch_up()), Vec::new());
         loop {
-            let removed = learn(&mut self.identity, &stores.borrow_and_update());
-            self.transport.set_removed(removed);
-            self.transport.set_peers(addresses(&self.identity.peers));
+            let recorded = stores.borrow_and_update().clone();
+            self.transport.set_removed(learn(&mut self.identity, &recorded, is_current));
+            let mut others: Vec<_> = recorded.into_iter().map(|known| (known.id, known.peer_url)).collect();
+            others.extend(heard.iter().filter(|_| !is_current).cloned());
+            self.transport.set_peers(addresses(&self.identity.peers, &others));
             if saved != self.identity {
                 match save(&directory, self.identity.clone()).await {
                     Ok(identity) => saved = identity,
@@ -83,15 +96,23 @@ impl Peers {
             }
             tokio::select! {
                 Ok(()) = stores.changed() => {}
+                () = &mut catching_up, if !is_current => is_current = true,
+                addresses = self.ask_around(), if !is_current => heard = addresses,
                 () = self.expelled.notified() => self.identity.removed = true,
             }
         }
     }
+
+    /// The addresses that other stores know, after a pause in which this one may catch up by itself.
+    async fn ask_around(&self) -> Vec<(StoreId, String)> {
+        tokio::time::sleep(ASK_AGAIN).await;
+        greeting::ask_all(self.identity.cluster, &self.identity.peers, self.connector.as_deref()).await
+    }
 }
 
-/// Takes over what placement has recorded, and returns the stores that were removed. Stores that the record lacks are
-/// kept, because this store's copy of it may be older than what it heard when it joined.
-fn learn(identity: &mut Identity, stores: &[StoreInfo]) -> BTreeSet<NodeId> {
+/// Takes over what placement has recorded, and returns the stores that were removed. After a start, this store's copy of the
+/// record is as old as its last checkpoint. So stores that the record lacks are kept, and until it is current, so are addresses.
+fn learn(identity: &mut Identity, stores: &[StoreInfo], is_current: bool) -> BTreeSet<NodeId> {
     let mut removed = BTreeSet::new();
     for store in stores {
         let is_removed = store.state == StoreState::Removed;
@@ -100,15 +121,20 @@ fn learn(identity: &mut Identity, stores: &[StoreInfo]) -> BTreeSet<NodeId> {
         } else if is_removed {
             identity.peers.remove(&store.id);
             removed.insert(NodeId(store.id.0));
-        } else {
+        } else if is_current || !identity.peers.contains_key(&store.id) {
             identity.peers.insert(store.id, store.peer_url.clone());
         }
     }
     removed
 }
 
-fn addresses(peers: &BTreeMap<StoreId, String>) -> Vec<(NodeId, Vec<String>)> {
-    peers.iter().map(|(store, url)| (NodeId(store.0), vec![url.clone()])).collect()
+/// Where to dial each peer. If the identity and other sources differ, any may be the newest.
+fn addresses(peers: &BTreeMap<StoreId, String>, others: &[(StoreId, String)]) -> Vec<(NodeId, Vec<String>)> {
+    let urls = |store: StoreId, url: &String| {
+        let others: BTreeSet<_> = others.iter().filter(|other| other.0 == store && other.1 != *url).collect();
+        once(url).chain(others.into_iter().map(|(_, url)| url)).cloned().collect()
+    };
+    peers.iter().map(|(store, url)| (NodeId(store.0), urls(*store, url))).collect()
 }
 
 #[cfg(test)]
@@ -121,11 +147,17 @@ mod tests {
             |id, url: &str, state| StoreInfo { id: StoreId(id), peer_url: url.into(), state, ..Default::default() };
         let peers = [1, 2, 3].map(|id| (StoreId(id), "old".to_owned())).into();
         let mut identity = Identity { store: Some(StoreId(4)), peers, ..Identity::default() };
-        let removed = learn(&mut identity, &[info(1, "new", StoreState::Draining), info(2, "", StoreState::Removed)]);
+        let record = [info(1, "new", StoreState::Draining), info(2, "", StoreState::Removed)];
+        learn(&mut identity, &record, false);
+        assert_eq!(
+            addresses(&identity.peers, &[(StoreId(1), "new".into())])[0],
+            (NodeId(1), vec!["old".to_owned(), "new".to_owned()])
+        );
+        let removed = learn(&mut identity, &record, true);
         assert_eq!(removed, [NodeId(2)].into());
         assert_eq!(identity.peers, [(StoreId(1), "new".to_owned()), (StoreId(3), "old".to_owned())].into());
         assert!(!identity.removed);
-        learn(&mut identity, &[info(4, "own", StoreState::Removed)]);
+        learn(&mut identity, &[info(4, "own", StoreState::Removed)], false);
         assert!(identity.removed && identity.peers.len() == 2);
     }
 }

@@ -5,7 +5,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use kontiki_engine::{EngineError, Runtime};
 use kontiki_raft::NodeId;
 use kontiki_transport::{Frame, Transport};
@@ -19,10 +18,10 @@ use super::identity::Identity;
 use super::join::Applicant;
 use super::options::NodeOptions;
 use super::peers::{PeerPort, Peers};
-use crate::api::{Placement, Request, StoreId, StoreInfo, StoreState};
+use crate::api::{StoreId, StoreInfo, StoreState};
 use crate::{Machine, Opened, Setup, Store};
 
-/// Time between two looks whether the cluster answers.
+/// Time between two looks at something that is waited for.
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
 /// A running store: its threads, its connections to the other stores, and its locked data directory. It serves no
@@ -114,8 +113,8 @@ impl Node {
     /// Waits until placement has recorded this store with its present addresses, and answers. That needs a majority of its
     /// voters. Only then may another store change its address: otherwise each of the two could know only the other's old one.
     pub async fn until_ready(&self) {
-        let locate = || self.store.call(Request::Placement(Placement::Locate(Bytes::new())));
-        while locate().await.is_err() || !self.store.is_recorded() {
+        self.store.catch_up().await;
+        while !self.store.is_recorded() {
             tokio::time::sleep(LOOK_AGAIN).await;
         }
     }

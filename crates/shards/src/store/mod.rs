@@ -110,6 +110,14 @@ impl Store {
         self.0.stores.subscribe()
     }
 
+    /// Waits until this store has applied everything that placement had committed before this call.
+    pub(crate) async fn catch_up(&self) {
+        let core = &*self.0;
+        while core.refresh_table(core.deadline()).await.is_err() {
+            core.pause(core.settings.engine.tick).await;
+        }
+    }
+
     /// True if placement has recorded this store with its present addresses.
     #[must_use]
     pub fn is_recorded(&self) -> bool {
