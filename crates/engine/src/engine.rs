@@ -8,6 +8,7 @@
 //! The engine has no thread, socket or clock. [`crate::Runtime`] runs it with real ones, and a test can run a whole
 //! cluster in one thread.
 
+mod early;
 mod elections;
 mod events;
 mod groups;

@@ -336,6 +336,13 @@ impl<S: StateMachine> Group<S> {
         self.carry_out(shared, effects, NO_PAYLOADS)
     }
 
+    /// Leads a new group without an election.
+    pub fn lead_first_term(&mut self, shared: &mut Shared) -> Result<(), EngineError> {
+        let mut effects = std::mem::take(&mut shared.effects);
+        self.node.lead_first_term(&mut effects);
+        self.carry_out(shared, effects, NO_PAYLOADS)
+    }
+
     fn step(&mut self, shared: &mut Shared, input: Input, payloads: Payloads<'_>) -> Result<(), EngineError> {
         let mut effects = std::mem::take(&mut shared.effects);
         self.node.step(input, &mut effects);

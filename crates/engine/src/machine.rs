@@ -322,6 +322,13 @@ pub trait StateMachine: Send + 'static {
         None
     }
 
+    /// True if this replica of a [`NewGroup`] leads the first term without an election, which saves three syncs. This may be
+    /// true only once for the whole group, whatever crashes: for example at the member that applies a split while it still
+    /// leads the term of that entry. Otherwise two leaders could write different entries in one term.
+    fn leads_first_term(&self) -> bool {
+        false
+    }
+
     /// False while the replica must not be [removed](crate::Orders::remove), because the state machine still needs its log.
     fn may_be_removed(&self) -> bool {
         true

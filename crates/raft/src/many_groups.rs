@@ -4,7 +4,7 @@
 use crate::election::LAST_WORDS_TICKS;
 use crate::interface::Effect;
 use crate::node::Node;
-use crate::role::Role;
+use crate::role::{Role, Votes};
 use crate::types::{Incarnation, Index, NodeId, Term};
 
 impl Node {
@@ -41,6 +41,23 @@ impl Node {
             Role::Follower(_) if harmless => node.start_election(false, effects),
             Role::Follower(_) | Role::PreCandidate(_) | Role::Candidate(_) | Role::Leader(_) => node.campaign(effects),
         });
+    }
+
+    /// Leads the term in which a new group begins, without an election. Every replica of the group starts in this term, so
+    /// none ever asks for votes in it. That leaves room for one leader, which the driver must choose.
+    ///
+    /// The driver calls this at most once for the whole group, on a replica that it has just created with a durable vote
+    /// for itself. It must not call it again after a restart, because entries that were sent but not saved would be
+    /// replaced by others of the same term. Does nothing unless this is a follower that has voted for itself and knows no
+    /// leader.
+    pub fn lead_first_term(&mut self, effects: &mut Vec<Effect>) {
+        let is_chosen = self.voted_for() == Some(self.id) && self.membership.current().is_voter(self.id);
+        if is_chosen && matches!(self.role, Role::Follower(_)) && self.term_leader.get().is_none() {
+            self.stepped(effects, |node, effects| {
+                node.role = Role::Candidate(Votes::default());
+                node.become_leader(effects);
+            });
+        }
     }
 
     /// Tells a new leader with which disk a voter has replied to its request for votes. It then records the disks of all

@@ -8,6 +8,7 @@ use kontiki_raft::{GroupId, Input, NodeId};
 use kontiki_transport::{Frame, Received};
 
 use crate::engine::Engine;
+use crate::engine::early::EarlyMessage;
 use crate::error::EngineError;
 use crate::event::Event;
 use crate::machine::StateMachine;
@@ -128,7 +129,7 @@ impl<S: StateMachine> Engine<S> {
             Frame::Raft { group, message, payloads } => match self.groups.place(group) {
                 Some(place) => self.with_place(place, |group, shared| group.receive(shared, from, message, &payloads)),
                 None => {
-                    self.receive_early(group, from, message);
+                    self.receive_early(group, EarlyMessage { from, message, payloads });
                     Ok(())
                 }
             },

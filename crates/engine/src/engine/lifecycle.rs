@@ -8,9 +8,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use kontiki_log::Write;
-use kontiki_raft::{Body, GroupId, HardState, Index, Input, LogPosition, Message, Node, NodeId, Term, Ticket};
+use kontiki_raft::{GroupId, HardState, Index, Input, LogPosition, Node, NodeId, Term, Ticket};
 
 use crate::engine::Engine;
+use crate::engine::early::{Early, EarlyMessage};
 use crate::error::{EngineError, MachineError};
 use crate::group::Group;
 use crate::machine::{CheckpointJob, StateMachine};
@@ -23,8 +24,6 @@ use crate::transfer::PartJob;
 const TOMBSTONE: Term = Term(u64::MAX);
 /// The ticket of the record that creates or removes a replica. No core and no repair has it, and it is higher than theirs.
 const RECORDED: Ticket = Ticket(u64::MAX);
-/// Limit for the groups whose requests for votes are kept.
-const EARLY_MAX: usize = 50_000;
 /// Election timeouts after which a quorum should have a group that was split off.
 const SPLIT_TIMEOUTS: u32 = 5;
 
@@ -42,10 +41,7 @@ pub(super) struct Lifecycle<S: StateMachine> {
     leaving: BTreeMap<GroupId, S>,
     /// Their work for the disk.
     pub jobs: Vec<(GroupId, CheckpointJob<S::CheckpointDone>)>,
-    /// Requests for votes in groups that another member has created sooner. Without them, the first election would have
-    /// to time out.
-    early: BTreeMap<GroupId, (NodeId, Message)>,
-    early_until: VecDeque<(Duration, GroupId)>,
+    early: Early,
 }
 
 impl<S: StateMachine> Default for Lifecycle<S> {
@@ -58,8 +54,7 @@ impl<S: StateMachine> Default for Lifecycle<S> {
             postponed: BTreeMap::new(),
             leaving: BTreeMap::new(),
             jobs: Vec::new(),
-            early: BTreeMap::new(),
-            early_until: VecDeque::new(),
+            early: Early::default(),
         }
     }
 }
@@ -77,12 +72,8 @@ impl<S: StateMachine> Engine<S> {
     }
 
     pub(super) fn take_orders(&mut self) -> Result<(), EngineError> {
-        let Lifecycle { orders, early, early_until, .. } = &mut self.lifecycle;
-        while let Some((_, group)) = early_until.front().filter(|(until, _)| *until <= self.shared.now) {
-            early.remove(group);
-            early_until.pop_front();
-        }
-        let orders = orders.as_ref().map(Orders::take).unwrap_or_default();
+        self.lifecycle.early.expire(self.shared.now);
+        let orders = self.lifecycle.orders.as_ref().map(Orders::take).unwrap_or_default();
         self.warn_of_late_children();
         for order in orders {
             match order {
@@ -150,9 +141,9 @@ impl<S: StateMachine> Engine<S> {
         let configuration = self.shared.configurations.share(&configuration);
         let mut replica = Replica::new(group, Origin { configuration, incarnation, seed }, machine);
         if replica.origin.configuration.voters.is_empty() {
-            self.record(group, FIRST_STATE.term, LogPosition::START);
+            self.record(group, FIRST_STATE.term, None, LogPosition::START);
         } else if replica.machine.recovers_first_state() {
-            self.record(group, FIRST_STATE.term, FIRST_STATE);
+            self.record_first_state(group, replica.machine.leads_first_term());
         } else {
             let job = replica.machine.begin_checkpoint(FIRST_STATE, &replica.origin.configuration, &|_| None);
             let reason = "the state machine of a new group returns no checkpoint";
@@ -184,14 +175,19 @@ impl<S: StateMachine> Engine<S> {
         let saves = |arriving: &&mut Replica<S>| !arriving.origin.configuration.voters.is_empty();
         if let Some(arriving) = self.lifecycle.arriving.get_mut(&group).filter(saves) {
             arriving.machine.finish_checkpoint(done)?;
-            self.record(group, FIRST_STATE.term, FIRST_STATE);
+            let leads = arriving.machine.leads_first_term();
+            self.record_first_state(group, leads);
         }
         Ok(())
     }
 
+    fn record_first_state(&mut self, group: GroupId, leads: bool) {
+        self.record(group, FIRST_STATE.term, leads.then_some(self.shared.id), FIRST_STATE);
+    }
+
     /// Stages a log without entries for a group.
-    fn record(&mut self, group: GroupId, term: Term, after: LogPosition) {
-        let hard_state = Some(HardState { term, voted_for: None });
+    fn record(&mut self, group: GroupId, term: Term, voted_for: Option<NodeId>, after: LogPosition) {
+        let hard_state = Some(HardState { term, voted_for });
         self.shared.log.reset(group, after);
         self.shared.log.save(Write { group, ticket: RECORDED, hard_state, entries: Vec::new() });
     }
@@ -210,15 +206,16 @@ impl<S: StateMachine> Engine<S> {
         Ok(true)
     }
 
-    /// A new replica is durable, and takes part in its group. One member starts an election at once.
+    /// A new replica is durable, and takes part in its group. One member leads or starts an election at once.
     fn arrive(&mut self, mut replica: Replica<S>) -> Result<(), EngineError> {
         let id = replica.id;
         let chosen = replica.machine.starts_first_election();
         replica.machine.created(Ok(()));
-        self.start_core(replica)?; // it has no entries that could be damaged
-        let early = self.lifecycle.early.remove(&id);
+        self.start_core_as(replica, chosen)?; // it has no entries that could be damaged
+        let early = self.lifecycle.early.take(id);
         self.with(id, |group, shared| match early {
-            Some((from, request)) => group.receive(shared, from, request, &[]),
+            Some(EarlyMessage { from, message, payloads }) => group.receive(shared, from, message, &payloads),
+            None if group.node().voted_for() == Some(shared.id) => group.lead_first_term(shared),
             None if group.seeks_leader() && chosen.unwrap_or_else(|| group.cares(|id| shared.away.contains(&id))) => {
                 group.campaign(shared)
             }
@@ -245,12 +242,8 @@ impl<S: StateMachine> Engine<S> {
     }
 
     /// A message has arrived for a group that is not here, or not yet.
-    pub(super) fn receive_early(&mut self, group: GroupId, from: NodeId, message: Message) {
-        let Lifecycle { early, early_until, .. } = &mut self.lifecycle;
-        if matches!(message.body, Body::RequestVote(_)) && early_until.len() < EARLY_MAX {
-            early.insert(group, (from, message));
-            early_until.push_back((self.shared.now + self.shared.election_timeout(), group));
-        }
+    pub(super) fn receive_early(&mut self, group: GroupId, early: EarlyMessage) {
+        self.lifecycle.early.keep(group, early, self.shared.now + self.shared.election_timeout());
     }
 
     /// True if a replica must not be removed yet. Other members need it to learn of its last splits, and may need this one
@@ -293,7 +286,7 @@ impl<S: StateMachine> Engine<S> {
             (None, None) => return Ok(()),
         };
         self.release_parent(id);
-        self.record(id, TOMBSTONE, LogPosition::START);
+        self.record(id, TOMBSTONE, None, LogPosition::START);
         self.lifecycle.leaving.insert(id, replica.machine);
         Ok(())
     }

@@ -107,7 +107,17 @@ impl<S: StateMachine> Engine<S> {
 
     /// Gives a replica its core, which starts from the log. Returns the replica if it is damaged: entries are lost, or
     /// the log begins after the state.
-    pub(super) fn start_core(&mut self, mut replica: Replica<S>) -> Result<Started<S>, EngineError> {
+    pub(super) fn start_core(&mut self, replica: Replica<S>) -> Result<Started<S>, EngineError> {
+        self.start_core_as(replica, None)
+    }
+
+    /// `stands_first` says whether this replica of a new group is the one that leads or stands for election first, if that
+    /// is settled. The others leave it time, however many groups there are.
+    pub(super) fn start_core_as(
+        &mut self,
+        mut replica: Replica<S>,
+        stands_first: Option<bool>,
+    ) -> Result<Started<S>, EngineError> {
         let id = replica.id;
         let recovered = self.shared.log.recovered(id).unwrap_or(NOTHING);
         if let Some(damage) = missing_entries(&recovered, replica.applied.index) {
@@ -143,7 +153,10 @@ impl<S: StateMachine> Engine<S> {
             settings: Arc::clone(&self.shared.raft),
         });
         let place = self.groups.insert(Group::new(replica, node));
-        if !self.sleeps_until_election(place) {
+        if let Some(slot) = self.groups.at(place).filter(|_| stands_first == Some(false)) {
+            slot.rest.campaigned = Some(recovered.hard_state.term);
+        }
+        if stands_first.is_some() || !self.sleeps_until_election(place) {
             self.touch(place);
         }
         Ok(Started::Running)

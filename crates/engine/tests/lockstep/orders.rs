@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use kontiki_engine::{MachineError, NewGroup};
-use kontiki_raft::{Incarnation, Index, MemberChange};
+use kontiki_engine::{FIRST_STATE, MachineError, NewGroup};
+use kontiki_raft::{Body, Incarnation, Index, MemberChange, Term};
 
 use super::*;
 
@@ -83,4 +83,43 @@ fn a_job_runs_in_the_background_and_its_error_stops_the_engine() {
     engine.turn(now, Vec::new(), &mut desk).unwrap();
     let done = desk.jobs.drain(..).map(|(_, job)| job()).collect();
     assert!(engine.turn(now, done, &mut desk).unwrap_err().to_string().contains("no space"));
+}
+
+/// Creates group 2 at a member. Member 1 is chosen to lead it.
+fn found(rig: &mut Rig, id: u64) {
+    let mut machine = Ledger::open(Arc::new(rig.member(id).disk.clone()), Path::new("/new"));
+    (machine.content.meta.position, machine.leads_first_term) = (FIRST_STATE, id == 1);
+    let configuration = Arc::new(Configuration::of([1, 2, 3].map(NodeId)));
+    let new = NewGroup { group: GroupId(2), configuration, incarnation: None, seed: id, machine };
+    rig.member(id).engine.orders().create(new);
+    rig.settle();
+}
+
+#[test]
+fn a_chosen_leader_commits_without_an_election_as_soon_as_a_follower_has_the_group() {
+    let mut rig = Rig::new(3, |_| ());
+    found(&mut rig, 1);
+    assert_eq!(rig.engine(1).node(GroupId(2)).unwrap().commit_index(), Index(1));
+    found(&mut rig, 2); // no time passes, so nothing is sent a second time
+    let follower = rig.engine(2).node(GroupId(2)).unwrap();
+    assert_eq!((follower.leader(), follower.term(), follower.commit_index()), (Some(NodeId(1)), Term(1), Index(2)));
+    let asks = |frame: &Frame| {
+        matches!(frame, Frame::Raft { message, .. } if matches!(message.body, Body::RequestVote(_))).then_some(())
+    };
+    assert_eq!(rig.frames(1, 2, asks), []);
+}
+
+#[test]
+fn a_chosen_leader_does_not_lead_its_term_again_after_a_restart() {
+    let mut rig = Rig::new(3, |_| ());
+    found(&mut rig, 1);
+    rig.restart(1, |_| ());
+    let Member { engine, disk, .. } = rig.member(1);
+    let mut machine = Ledger::open(Arc::new(disk.clone()), Path::new("/new"));
+    machine.leads_first_term = true;
+    let (group, configuration) = (GroupId(2), Arc::default());
+    let start = GroupStart { group, configuration, incarnation: None, seed: 1, force_new_cluster: false };
+    engine.add_group(start, engine.log().recovered(group), machine).unwrap();
+    rig.pass(ms(3_000));
+    assert_eq!(rig.engine(1).node(group).unwrap().leader(), None);
 }

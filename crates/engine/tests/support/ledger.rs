@@ -63,6 +63,8 @@ pub struct Ledger {
     /// True to receive a [`Status`] with the next tick.
     pub wants_status: bool,
     pub status: Option<Status>,
+    /// True if this replica of a new group leads without an election.
+    pub leads_first_term: bool,
 }
 
 impl Content {
@@ -158,6 +160,7 @@ impl Ledger {
             answers: Vec::new(),
             wants_status: false,
             status: None,
+            leads_first_term: false,
         }
     }
 }
@@ -331,6 +334,10 @@ impl StateMachine for Ledger {
 
     fn answered(&mut self, id: u64, body: Option<Bytes>) {
         self.answers.push((id, body));
+    }
+
+    fn leads_first_term(&self) -> bool {
+        self.leads_first_term
     }
 
     fn wants_status(&self) -> bool {

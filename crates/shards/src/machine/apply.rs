@@ -149,7 +149,7 @@ impl Applying<'_, '_> {
             }
             Command::Clear(columns, span) => self.clear(&columns, &span)?,
             Command::Measured { bytes, at, expires } => self.measured(bytes, at, expires),
-            Command::Split(parts) => return Ok(self.split(parts)),
+            Command::Split(parts) => return Ok(self.split(parts, head.term)),
             Command::Freeze(bytes_max) => return Ok(self.freeze(bytes_max)),
             Command::Absorb { range, bounds, usage, rows } => return self.absorb(range, bounds, usage, rows),
             Command::Placement(update) => {

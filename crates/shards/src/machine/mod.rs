@@ -109,6 +109,9 @@ impl Machine {
         if (state.term, state.leader) != (term.0, leader) {
             (state.term, state.leader) = (term.0, leader);
             state.is_heir &= leader.is_none_or(|leader| leader == self.shared.id());
+            if state.led_by(self.shared.id()).is_some() {
+                state.is_heir = false;
+            }
             state.interrupt();
             drop(state);
             self.batches.clear();
@@ -351,6 +354,10 @@ impl StateMachine for Machine {
     fn starts_first_election(&self) -> Option<bool> {
         let state = self.replica.state();
         state.leader.map(|_| state.is_heir)
+    }
+
+    fn leads_first_term(&self) -> bool {
+        self.replica.state().is_founder
     }
 
     /// Until a checkpoint has the last split, only this replica's log has the first state of the new ranges.

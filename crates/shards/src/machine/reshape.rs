@@ -20,7 +20,7 @@ use crate::record::{Bounds, FIRST_INCARNATION, Record, Usage, first_members};
 use crate::replica::Replica;
 
 impl Applying<'_, '_> {
-    pub fn split(&mut self, parts: Vec<(Bytes, RangeId)>) -> Outcome {
+    pub fn split(&mut self, parts: Vec<(Bytes, RangeId)>, term: u64) -> Outcome {
         let Record { bounds: whole, layout, configuration, usage, .. } = self.record.clone();
         if configuration.is_joint() {
             return Err(Error::Busy); // the new ranges would not know which half has a quorum of their rows
@@ -41,7 +41,7 @@ impl Applying<'_, '_> {
             let child =
                 Record { bounds, usage, applied: FIRST_STATE, configuration: Arc::clone(&configuration), layout };
             ranges.push(child.descriptor(id));
-            self.give_birth(id, child);
+            self.give_birth(id, child, term);
             (end, next) = (start, Some(id));
         }
         let own = &mut self.record;
@@ -58,11 +58,12 @@ impl Applying<'_, '_> {
 
     /// Creates the replica of a new range. Its rows are garbage if this store is not among its members, or has come to know
     /// the range in another way.
-    fn give_birth(&mut self, id: RangeId, child: Record) {
+    fn give_birth(&mut self, id: RangeId, child: Record, term: u64) {
         let own = self.shared.id();
         let replica = Arc::new(Replica::new(id, FIRST_INCARNATION, Some(child.clone()), self.shared.now()));
         let mut state = replica.state();
         (state.leader, state.is_heir) = (self.state.leader, self.state.leader == Some(own));
+        state.is_founder = state.is_heir && self.state.term == term;
         drop(state);
         let mut registry = self.shared.registry();
         let is_known = registry.replicas.contains_key(&id) || registry.removed.contains(&id);

@@ -39,6 +39,9 @@ pub struct State {
     pub leader: Option<StoreId>,
     /// True if the range was just split off from one that this store leads, so that it will probably lead this one, too.
     pub is_heir: bool,
+    /// True if this store has applied that split in the term in which it proposed it. That happens at most once in the
+    /// whole cluster, so it can lead the new range without an election.
+    pub is_founder: bool,
     /// True if the replica was removed, or the store has stopped.
     pub is_gone: bool,
     /// True if the last turn of the engine has left committed entries to apply.

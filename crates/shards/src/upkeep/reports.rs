@@ -40,7 +40,7 @@ fn news(core: &Core, replica: &Replica) -> Option<RangeInfo> {
     let report = RangeInfo {
         descriptor: record.descriptor(replica.id),
         leader: (state.is_heir || state.led_by(core.id()).is_some()).then_some(core.id()),
-        term: state.term,
+        term: state.term.max(record.applied.term.0),
         bytes: record.usage.bytes_max(),
         load: state.load.rate,
         ..RangeInfo::default()
