@@ -40,8 +40,17 @@ pub struct Scan {
 /// How long the writes of one client took.
 #[derive(Debug, Serialize)]
 pub struct Waits {
-    pub writes: usize,
     pub splits: u64,
+    #[serde(flatten)]
+    pub all: Quantiles,
+    /// Only the writes that were the first in a new range.
+    pub first_in_range: Option<Quantiles>,
+}
+
+/// The times of so many writes.
+#[derive(Debug, Serialize)]
+pub struct Quantiles {
+    pub writes: usize,
     pub median_ms: f64,
     pub p99_ms: f64,
     pub longest_ms: f64,
@@ -80,8 +89,12 @@ impl Report {
             "\nScan of {rows} rows with values of {value_bytes} bytes, {page} in a request: {rows_per_second:.0} rows/s"
         );
         text.push_str("\nOne steady writer\n  splits   writes  median ms   p99 ms  longest ms\n");
-        for Waits { writes, splits, median_ms, p99_ms, longest_ms } in [&self.writer, &self.writer_with_splits] {
-            let _ = writeln!(text, "  {splits:>6}  {writes:>7}  {median_ms:>9.2}  {p99_ms:>7.2}  {longest_ms:>10.2}");
+        for Waits { splits, all, first_in_range } in [&self.writer, &self.writer_with_splits] {
+            let first = first_in_range.iter().map(|waits| (waits, "  only the first in each new range"));
+            for (Quantiles { writes, median_ms, p99_ms, longest_ms }, note) in [(all, "")].into_iter().chain(first) {
+                let times = format!("{median_ms:>9.2}  {p99_ms:>7.2}  {longest_ms:>10.2}");
+                let _ = writeln!(text, "  {splits:>6}  {writes:>7}  {times}{note}");
+            }
         }
         text.push_str("\nSplits\n   count  clients  in a request  seconds  until placement knows  memory afterwards\n");
         for Splits { count, at_once, clients, seconds, seconds_until_known: known, resident_bytes } in &self.splits {

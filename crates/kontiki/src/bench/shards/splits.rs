@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use kontiki_shards::{Client, Descriptor, Error, Operation, Space};
+use kontiki_shards::{Client, Descriptor, Error, Operation, Raw, RawPut, Space};
 
 use super::reads::{bound, span};
-use super::report::{Splits, Waits};
+use super::report::{Quantiles, Splits, Waits};
 
 /// Pause between two splits under the steady writer.
 const SPLIT_PAUSE: Duration = Duration::from_millis(20);
@@ -23,17 +23,20 @@ pub async fn waits(
     time: Duration,
     splitter: Option<&Client>,
 ) -> Result<Waits, Error> {
-    let (raw, key) = (client.raw(Space::Encoded), format!("{prefix}z"));
-    raw.put(&key, value).await?; // opens the connection
+    let put = RawPut { key: format!("{prefix}z").into(), value: value.clone(), ttl: None };
+    let (position, put) = (bound(&put.key), Operation::Raw(Space::Encoded, Raw::Put(vec![put])));
+    let write = async || client.at_key(&position, |_| put.clone()).await.map(|(range, _)| range.id);
+    let mut range = write().await?; // opens the connection
     let until = Instant::now() + time;
     let writing = async {
-        let mut waits = Vec::new();
-        while waits.is_empty() || Instant::now() < until {
-            let begin = Instant::now();
-            raw.put(&key, value).await?;
-            waits.push(begin.elapsed());
+        let (mut all, mut first) = (Vec::new(), Vec::new());
+        while all.is_empty() || Instant::now() < until {
+            let (begin, before) = (Instant::now(), range);
+            range = write().await?;
+            all.push(begin.elapsed());
+            first.extend(all.last().filter(|_| range != before));
         }
-        Ok(waits)
+        Ok((all, first))
     };
     let splitting = async {
         let mut splits = 0;
@@ -44,10 +47,15 @@ pub async fn waits(
         }
         Ok::<u64, Error>(splits)
     };
-    let (mut waits, splits) = tokio::try_join!(writing, splitting)?;
+    let ((all, first), splits) = tokio::try_join!(writing, splitting)?;
+    Ok(Waits { splits, all: quantiles(all), first_in_range: (!first.is_empty()).then(|| quantiles(first)) })
+}
+
+/// There must be at least one wait.
+fn quantiles(mut waits: Vec<Duration>) -> Quantiles {
     waits.sort_unstable();
     let at = |share: f64| waits[((waits.len() - 1) as f64 * share) as usize].as_secs_f64() * 1e3;
-    Ok(Waits { writes: waits.len(), splits, median_ms: at(0.5), p99_ms: at(0.99), longest_ms: at(1.0) })
+    Quantiles { writes: waits.len(), median_ms: at(0.5), p99_ms: at(0.99), longest_ms: at(1.0) }
 }
 
 /// Makes `count` splits, with up to `at_once` bounds in each request. Each client has its own part of the keys.
