@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::reply::{Kind, LockInfo};
-use crate::snapshot::Fault;
+use crate::snapshot::{Column, Fault};
 use crate::timestamp::Timestamp;
 
 /// A longer value gets a row of its own, so that the commit does not write it a second time.
@@ -80,6 +80,19 @@ impl Record {
     /// True if it records that this transaction was rolled back.
     pub fn rolls_back(&self, start: Timestamp) -> bool {
         self.commit == start && (self.kind == Kind::Rollback || self.protected)
+    }
+}
+
+/// Checks a row that comes from outside, such as from a backup.
+///
+/// # Errors
+/// If the rules could not read its key or its content.
+pub fn check_row(column: Column, row_key: &[u8], content: &Bytes) -> Result<(), Fault> {
+    decode_key(if column == Column::Lock { row_key } else { split(row_key)?.0 })?;
+    match column {
+        Column::Lock => Lock::decode(row_key, content).map(drop),
+        Column::Write => Record::decode(row_key, content).map(drop),
+        Column::Data => Ok(()),
     }
 }
 

@@ -114,15 +114,24 @@ impl Core {
         // The last row of a page may be as long as a whole request.
         check_size(rows.iter().map(|row| row.key.len() + row.value.len()).sum::<usize>() / 2)?;
         self.check_quota(seat)?;
-        for Row { column, key, value } in rows {
+        for row @ Row { key, .. } in rows {
             seat.check_key(&key.slice(..key.len().min(crate::api::KEY_BYTES_MAX)), key)?;
-            let is_readable = (*column == Column::Plain || kontiki_txn::key::decode(key).is_some())
-                && (*column > Column::Encoded || RawValue::decode(value).is_ok());
-            if !is_readable {
+            if !is_readable(row) {
                 return Err(Error::Invalid(format!("the row {key:?} of the backup has an unknown form")));
             }
         }
         let changes = rows.iter().map(|row| (row.column, row.key.clone(), Some(row.value.clone())));
         self.propose(seat, &Command::Write(changes.collect()), None).await
+    }
+}
+
+fn is_readable(Row { column, key, value }: &Row) -> bool {
+    let of_transaction = |column| kontiki_txn::check_row(column, key, value).is_ok();
+    match column {
+        Column::Plain => RawValue::decode(value).is_ok(),
+        Column::Encoded => matches!(kontiki_txn::key::decode(key), Some((_, []))) && RawValue::decode(value).is_ok(),
+        Column::Lock => of_transaction(kontiki_txn::Column::Lock),
+        Column::Write => of_transaction(kontiki_txn::Column::Write),
+        Column::Data => of_transaction(kontiki_txn::Column::Data),
     }
 }

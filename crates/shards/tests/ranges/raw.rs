@@ -80,10 +80,23 @@ async fn requests_that_would_fill_the_memory_or_meet_strange_rows_fail_alone() {
     let prewrite = Prewrite { mutations, primary: vec![1; 1 << 20].into(), ..Prewrite::default() };
     assert!(matches!(cluster.at(b"", Operation::Write(Write::Prewrite(prewrite))).await, Err(Error::TooLarge { .. })));
 
-    let strange = Row { column: Column::Lock, key: kontiki_txn::key::encode(b"k").into(), value: vec![255; 3].into() };
-    cluster.at(b"", Operation::Ingest(vec![strange])).await.unwrap();
-    assert!(matches!(cluster.at(b"", Operation::Read(Read::History("k".into()))).await, Err(Error::Storage(_))));
-    assert_eq!(*cluster.stores.store(StoreId(1)).failure().borrow(), None);
+    let (plain_key, stamp) = (kontiki_txn::key::encode(b"k"), [255; 8]);
+    let row = |column, rest: &[u8], value: &[u8]| Row {
+        column,
+        key: [&plain_key, rest].concat().into(),
+        value: value.to_vec().into(),
+    };
+    for strange in [
+        row(Column::Lock, &[], &[255; 3]),
+        row(Column::Write, &stamp, &[255; 3]),
+        row(Column::Data, &stamp[1..], b"value"),
+        row(Column::Encoded, &stamp, b"\0value"),
+        row(Column::Plain, &[], &[7]),
+    ] {
+        let refused = cluster.at(b"", Operation::Ingest(vec![strange])).await;
+        assert!(matches!(refused, Err(Error::Invalid(text)) if text.contains("unknown form")));
+    }
+    cluster.at(b"", Operation::Ingest(vec![row(Column::Data, &stamp, b"value")])).await.unwrap();
     // Writes that were worked out before the rows were destroyed have the old version, and do not count.
     let before = cluster.ranges().await.remove(0).descriptor.epoch.version;
     cluster.at(b"", Operation::Destroy(Span::default())).await.unwrap();
