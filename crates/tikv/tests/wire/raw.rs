@@ -111,6 +111,29 @@ async fn the_versions_of_the_api_have_separate_keys() {
 }
 
 #[tokio::test]
+async fn a_span_without_an_end_stays_in_its_keyspace() {
+    let Served { wire, .. } = &Served::start(1).await;
+    let context = wire.context("").await.map(|context| Context { api_version: ApiVersion::V2.into(), ..context });
+    for key in ["r\0\0\0a", "r\0\0\x01b", "r\0\0\x02c"] {
+        assert_eq!(wire.kv::<RawPutResponse>("RawPut", put(&context, key, "")).await, Default::default());
+    }
+    let scan = async |start: &'static str, end: &'static str, reverse| {
+        let (context, start_key, end_key) = (context.clone(), start.into(), end.into());
+        let request = RawScanRequest { context, start_key, end_key, limit: 9, reverse, ..Default::default() };
+        wire.kv::<RawScanResponse>("RawScan", request).await
+    };
+    assert_eq!(shown(&scan("r\0\0\x01", "", false).await.kvs), r"r\x00\x00\x01b=");
+    assert_eq!(shown(&scan("s", "r\0\0\x01", true).await.kvs), r"r\x00\x00\x01b=");
+    assert!(scan("", "", false).await.region_error.unwrap().message.contains("begin with `r`"));
+
+    let request =
+        RawDeleteRangeRequest { context: context.clone(), start_key: "r\0\0\x01".into(), ..Default::default() };
+    assert_eq!(wire.kv::<RawDeleteRangeResponse>("RawDeleteRange", request).await, Default::default());
+    assert_eq!(shown(&scan("r\0\0\x01", "", false).await.kvs), "");
+    assert_eq!(shown(&scan("r\0\0\x02", "", false).await.kvs), r"r\x00\x00\x02c=");
+}
+
+#[tokio::test]
 async fn another_column_family_is_an_error_also_where_the_response_has_no_text() {
     let Served { wire, .. } = &Served::start(1).await;
     let (context, cf) = (wire.context("").await, "write".to_owned());

@@ -250,3 +250,20 @@ async fn spans_are_destroyed_in_one_region_or_in_all() {
         assert_eq!(response.not_found, is_gone, "{key}");
     }
 }
+
+#[tokio::test]
+async fn scans_and_deletions_stay_in_their_keyspace() {
+    let Served { wire, .. } = &Served::start(1).await;
+    written(wire, &["x\0\0\x01a", "x\0\0\x02b"]).await;
+    let second = async || context(wire, "").await.map(|context| Context { api_version: 2, ..context });
+    let scan = async |start: &'static str| {
+        let (context, version) = (second().await, wire.timestamp().await);
+        let request = ScanRequest { context, start_key: start.into(), version, limit: 9, ..Default::default() };
+        wire.kv::<ScanResponse>("KvScan", request).await
+    };
+    assert_eq!(scan("x\0\0\x01").await.pairs.len(), 1);
+    let request = DeleteRangeRequest { context: second().await, start_key: "x\0\0\x01".into(), ..Default::default() };
+    assert_eq!(wire.kv::<DeleteRangeResponse>("KvDeleteRange", request).await, Default::default());
+    let found = async |start| until(async || Some(scan(start).await).filter(|scan| scan.region_error.is_none())).await;
+    assert_eq!((found("x\0\0\x01").await.pairs.len(), found("x\0\0\x02").await.pairs.len()), (0, 1));
+}

@@ -10,7 +10,8 @@ use kontiki_tikv_api::kvrpcpb::{
 use kontiki_txn::{Acquire, Acquired, CheckStatus, Reply, Secondaries, Status, Timestamp, Write};
 
 use crate::convert;
-use crate::services::keys::range_call::{RangeCall, check_prefix, first, optional, refusals, reply};
+use crate::services::keys::keyspace::check_prefix;
+use crate::services::keys::range_call::{RangeCall, first, optional, refusals, reply};
 
 /// The longest wait for a lock, as in TiKV. The client then looks whether the lock has expired, and asks again.
 const WAIT_MS_MAX: u64 = 1000;

@@ -1,5 +1,6 @@
 //! The service `tikvpb.Tikv`: raw keys and transactions.
 
+mod keyspace;
 mod locks;
 mod range_call;
 mod raw;

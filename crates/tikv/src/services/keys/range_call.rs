@@ -84,22 +84,6 @@ pub(super) fn check_cluster(server: &Server, context: &Context) -> Result<(), Er
     }
 }
 
-/// In API version 2, a key begins with a letter for its kind, and three bytes for its keyspace.
-pub(super) fn check_prefix<'k>(
-    context: &Context,
-    letter: u8,
-    keys: impl IntoIterator<Item = &'k Bytes>,
-) -> Result<(), Error> {
-    if context.api_version() != ApiVersion::V2 {
-        return Ok(());
-    }
-    let Some(key) = keys.into_iter().find(|key| key.len() < 4 || key[0] != letter) else { return Ok(()) };
-    let (key, letter) = (key.slice(..key.len().min(32)), char::from(letter));
-    Err(Error::Invalid(format!(
-        "in API version 2 this request needs keys that begin with `{letter}` and a keyspace, but one begins with {key:?}"
-    )))
-}
-
 /// In a reverse scan, clients name the upper bound first.
 pub(super) fn span(start: &Bytes, end: &Bytes, reverse: bool) -> Span {
     let (start, end) = if reverse { (end, start) } else { (start, end) };

@@ -6,20 +6,23 @@ use bytes::Bytes;
 use kontiki_shards::{Error, Operation, Raw, RawPut, Response, Space};
 use kontiki_tikv_api::kvrpcpb::{self as pb, ApiVersion, ChecksumAlgorithm, Context, KvPair};
 
-use crate::services::keys::range_call::{RangeCall, check_prefix, span};
+use crate::services::keys::keyspace::{check_prefix, confine};
+use crate::services::keys::range_call::{RangeCall, span};
 
 /// Checks what all raw requests have in common, and chooses their set of keys.
-fn operation(context: &Context, family: &str, raw: Raw) -> Result<Operation, Error> {
+fn operation(context: &Context, family: &str, mut raw: Raw) -> Result<Operation, Error> {
     if !family.is_empty() && family != "default" {
         let family: String = family.chars().take(32).collect();
         return Err(Error::Invalid(format!("there is no column family {family:?}: raw keys are all in `default`")));
     }
-    match &raw {
-        Raw::Get(keys) | Raw::Delete(keys) => check_prefix(context, b'r', keys)?,
-        Raw::Ttl(key) | Raw::Swap { put: RawPut { key, .. }, .. } => check_prefix(context, b'r', [key])?,
+    match &mut raw {
+        Raw::Get(keys) | Raw::Delete(keys) => check_prefix(context, b'r', &*keys)?,
+        Raw::Ttl(key) | Raw::Swap { put: RawPut { key, .. }, .. } => check_prefix(context, b'r', [&*key])?,
         Raw::Put(puts) => check_prefix(context, b'r', puts.iter().map(|put| &put.key))?,
-        // Clients cut spans at the bounds of regions, which may be anywhere. A span finds only raw keys of its version.
-        Raw::Scan { .. } | Raw::Checksum(_) | Raw::DeleteSpan(_) => {}
+        Raw::Scan { spans, .. } | Raw::Checksum(spans) => {
+            spans.iter_mut().try_for_each(|span| confine(context, b'r', span))?;
+        }
+        Raw::DeleteSpan(span) => confine(context, b'r', span)?,
     }
     let space = if context.api_version() == ApiVersion::V2 { Space::Encoded } else { Space::Plain };
     Ok(Operation::Raw(space, raw))

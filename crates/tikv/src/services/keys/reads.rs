@@ -8,7 +8,8 @@ use kontiki_tikv_api::kvrpcpb::{self as pb, Context, IsolationLevel, KvPair};
 use kontiki_txn::{Isolation, Pair, Read, Reply, Timestamp, View};
 
 use crate::convert;
-use crate::services::keys::range_call::{RangeCall, check_prefix, first, refused_read, reply, span};
+use crate::services::keys::keyspace::{check_prefix, confine};
+use crate::services::keys::range_call::{RangeCall, first, refused_read, reply, span};
 
 fn view(context: &Context, version: u64) -> View {
     let timestamps = |numbers: &[u64]| numbers.iter().copied().map(Timestamp).collect();
@@ -80,7 +81,9 @@ impl RangeCall for pb::ScanRequest {
 
     fn operation(&mut self, context: &Context) -> Result<Operation, Error> {
         let Self { reverse, key_only: keys_only, .. } = *self;
-        let Span { start, end } = span(&self.start_key, &self.end_key, reverse);
+        let mut span = span(&self.start_key, &self.end_key, reverse);
+        confine(context, b'x', &mut span)?;
+        let Span { start, end } = span;
         let (limit, view) = (self.limit.saturating_mul(self.sample_step.max(1)), view(context, self.version));
         Ok(Operation::Read(Read::Scan { start, end, limit, reverse, keys_only, view }))
     }

@@ -12,6 +12,7 @@ use kontiki_txn::{Timestamp, key};
 use tonic::Status;
 
 use crate::convert;
+use crate::services::keys::keyspace::confine;
 use crate::services::keys::range_call::{RangeCall, check_cluster, span};
 use crate::services::outcome::{mismatch, status, timestamp};
 use crate::services::placement::safe_points;
@@ -23,10 +24,11 @@ const DESTROYED_AT_ONCE: usize = 64;
 impl RangeCall for pb::DeleteRangeRequest {
     type Response = pb::DeleteRangeResponse;
 
-    fn operation(&mut self, _: &Context) -> Result<Operation, Error> {
+    fn operation(&mut self, context: &Context) -> Result<Operation, Error> {
+        let mut span = span(&self.start_key, &self.end_key, false);
+        confine(context, b'x', &mut span)?;
         // A mere notice is for TiKV's column store. As an empty span, it still gets the errors of its region.
-        let span = if self.notify_only { Span::new("\0", "\0") } else { span(&self.start_key, &self.end_key, false) };
-        Ok(Operation::Destroy(span))
+        Ok(Operation::Destroy(if self.notify_only { Span::new("\0", "\0") } else { span }))
     }
 
     fn respond(&self, response: Response) -> Option<Self::Response> {

@@ -8,7 +8,8 @@ use kontiki_tikv_api::kvrpcpb::{self as pb, Assertion, AssertionLevel, Context, 
 use kontiki_txn::{Guard, KeyError, Mutation, MutationKind, Prewrite, Reply, Timestamp, Write};
 
 use crate::convert;
-use crate::services::keys::range_call::{RangeCall, check_prefix, first, optional, refusals, reply};
+use crate::services::keys::keyspace::check_prefix;
+use crate::services::keys::range_call::{RangeCall, first, optional, refusals, reply};
 
 fn mutation(mutation: pb::Mutation) -> Result<Mutation, Error> {
     let kind = match Op::try_from(mutation.op) {
