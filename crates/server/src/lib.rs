@@ -33,6 +33,7 @@ mod serve;
 mod services;
 mod shared;
 mod traces;
+mod traffic;
 mod web;
 
 pub use connection::raise_open_files_limit;

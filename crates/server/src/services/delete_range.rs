@@ -6,6 +6,7 @@ use tonic::Status;
 
 use crate::services::propose::{mismatch, propose};
 use crate::shared::Server;
+use crate::traffic::Usage;
 use crate::{convert, errors};
 
 /// Deletes a key or a range.
@@ -13,6 +14,7 @@ pub(crate) async fn delete_range(
     server: &Server,
     request: rpc::DeleteRangeRequest,
 ) -> Result<rpc::DeleteRangeResponse, Status> {
+    server.traffic.note(Usage::Write, &request.key, &request.range_end);
     let request = convert::delete_range_request(request);
     check_delete_range(&request).map_err(errors::operation)?;
     let applied = propose(server, Command::DeleteRange(request)).await?;

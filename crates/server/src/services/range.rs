@@ -8,6 +8,7 @@ use tonic::Status;
 
 use crate::services::long_range::{self, Ranged};
 use crate::shared::Server;
+use crate::traffic::Usage;
 use crate::{convert, errors};
 
 /// Ranges of up to this many keys are read by the connection's own task; longer ones get their own task.
@@ -62,6 +63,7 @@ pub(crate) async fn readable(server: &Server, request: rpc::RangeRequest) -> Res
     if linearizable && server.store.is_learner() {
         return Err(errors::learner());
     }
+    server.traffic.note(Usage::Read, &request.key, &request.range_end);
     let request = convert::range_request(request).map_err(errors::operation)?;
     if linearizable {
         server.store.read_barrier().await.map_err(errors::store)?;

@@ -16,6 +16,7 @@ const SHORT: i64 = 1_000;
 
 /// Reads and writes atomically. A transaction that only reads needs no log entry.
 pub(crate) async fn txn(server: &Server, request: rpc::TxnRequest) -> Result<rpc::TxnResponse, Status> {
+    server.traffic.note_txn(&request);
     let (reads, short) = (Reads::of(&request), keys_max(&request) <= SHORT);
     let request = convert::txn_request(request, server.settings.txn_ops_max).map_err(errors::operation)?;
     check(&request, server.settings.txn_ops_max).map_err(errors::operation)?;

@@ -10,6 +10,7 @@ use kontiki_store::{SharedEvent, WatchCreate, WatchKind, WatchResponse, WatchStr
 use crate::access;
 use crate::convert;
 use crate::shared::Server;
+use crate::traffic::Usage;
 
 /// Responses are joined up to this number of events.
 const JOINED_EVENTS_MAX: usize = 1000;
@@ -43,6 +44,7 @@ impl<'f> WatchSession<'f> {
     pub(crate) async fn request(&mut self, request: WatchRequest) {
         match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
+                self.server.traffic.note(Usage::Watch, &create.key, &create.range_end);
                 self.creating.push_back(create.fragment);
                 match access::watch(self.server, &create).await {
                     Ok(()) => self.stream.create(creation(create)),
@@ -113,7 +115,10 @@ impl<'f> WatchSession<'f> {
             WatchKind::Canceled { .. } => {
                 self.fragmenting.remove(&response.watch_id);
             }
-            WatchKind::Events(_) | WatchKind::Progress => {}
+            WatchKind::Events(events) => {
+                self.server.traffic.note_all(Usage::Event, events.iter().map(|event| (&event.kv.key[..], &[][..])));
+            }
+            WatchKind::Progress => {}
         }
     }
 }

@@ -23,6 +23,7 @@ use crate::metrics::Metrics;
 use crate::options::{Console, Feature, Limits, Versions};
 use crate::origins::Origins;
 use crate::traces::Traces;
+use crate::traffic::Traffic;
 
 /// The shared state. Each identified caller has its own copy, with its name in it.
 #[derive(Clone)]
@@ -40,6 +41,8 @@ pub(crate) struct Server {
     pub(crate) turns: Arc<Turns>,
     /// Checksums that were reported to clients.
     pub(crate) hashes: Arc<Hashes>,
+    /// Counts the use of keys while somebody asks for it.
+    pub(crate) traffic: Arc<Traffic>,
     /// Becomes true when the server stops. Streams then end.
     pub(crate) stopping: watch::Receiver<bool>,
     leadership: watch::Receiver<Leadership>,
@@ -133,6 +136,7 @@ impl Server {
             websockets,
             turns,
             hashes,
+            traffic: Arc::default(),
             stopping,
             leadership,
             caught_up,

@@ -14,6 +14,7 @@ pub(crate) mod page;
 mod probes;
 mod reading;
 mod responses;
+mod sample;
 mod websocket;
 
 use std::sync::Arc;
@@ -74,6 +75,9 @@ where
         ("/version", ListenerKind::Clients | ListenerKind::Http) => only_get(request.method(), || version(server)),
         (path, _) if path.starts_with("/livez") || path.starts_with("/readyz") => {
             probes::checks(server, request.method(), path, request.uri().query().unwrap_or("")).await
+        }
+        ("/debug/traffic", ListenerKind::Clients | ListenerKind::Http) => {
+            sample::serve(server, request.method(), request.headers()).await
         }
         // As in etcd, the variables are always available, and the profiles only with --enable-pprof.
         (path, ListenerKind::Clients | ListenerKind::Http)

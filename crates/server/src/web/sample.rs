@@ -1,0 +1,65 @@
+//! `POST /debug/traffic`: counts for one second which keys this member's clients read, write and watch most. It shows
+//! the names of any keys, so the caller must be allowed to read all of them.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use http::{HeaderMap, Method, Response, StatusCode, header};
+use kontiki_api::rpc::RangeRequest;
+use serde_json::{Value, json};
+use tonic::Status;
+
+use super::body::Body;
+use super::gateway_error;
+use super::responses::{json as json_response, text};
+use crate::shared::Server;
+use crate::traffic::Ranking;
+use crate::{access, grpc, methods};
+
+const DURATION: Duration = Duration::from_secs(1);
+/// Number of keys that are reported for each kind of use.
+const TOP: usize = 10;
+
+/// Responds to the request.
+pub(super) async fn serve(server: &Arc<Server>, method: &Method, headers: &HeaderMap) -> Response<Body> {
+    // Browsers send an origin with every POST. So no web page learns keys here, even if the gateway is switched off.
+    if method != Method::POST || headers.contains_key(header::ORIGIN) {
+        return text(StatusCode::BAD_REQUEST, "this path needs a POST, and is not for web pages\n");
+    }
+    match sample(server, headers).await {
+        Ok(sample) => json_response(StatusCode::OK, sample.to_string()),
+        Err(status) => gateway_error::response(&status),
+    }
+}
+
+async fn sample(server: &Arc<Server>, headers: &HeaderMap) -> Result<Value, Status> {
+    let caller = server.called(access::gateway_caller(grpc::token(headers)));
+    let all = Bytes::from_static(&[0]);
+    let all_keys = RangeRequest { key: all.clone(), range_end: all, ..RangeRequest::default() };
+    let pass = access::admit(&caller, methods::Method::Range, &all_keys).await?;
+    let sample = server.traffic.sample().ok_or_else(|| Status::resource_exhausted("too many samples are running"))?;
+    let began = Instant::now();
+    tokio::time::sleep(DURATION).await;
+    let [reads, writes, watches, events] = sample.finish().map(ranked);
+    let seconds = began.elapsed().as_secs_f64();
+    pass.confirm(server)?;
+    Ok(json!({
+        "version": env!("CARGO_PKG_VERSION"),
+        "seconds": seconds,
+        "reads": reads,
+        "writes": writes,
+        "watches": watches,
+        "events": events,
+    }))
+}
+
+/// Keys are written as in the gateway, in Base64.
+fn ranked(ranking: Ranking) -> Value {
+    let total = ranking.total;
+    let top = ranking.top(TOP).into_iter().map(|((key, range_end), count)| {
+        let range = RangeRequest { key: key.into(), range_end: range_end.into(), ..RangeRequest::default() };
+        json!({ "range": range, "count": count })
+    });
+    json!({ "total": total, "top": top.collect::<Vec<_>>() })
+}
