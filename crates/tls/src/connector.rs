@@ -19,6 +19,9 @@ use crate::{HandshakeError, Role, TlsError, TlsFiles, ciphers, files};
 /// A TLS connection that was opened with a [`Connector`].
 pub type ClientStream<IO> = tokio_rustls::client::TlsStream<IO>;
 
+/// The protocols that are offered in the handshake (ALPN).
+type Protocols = &'static [&'static [u8]];
+
 /// Opens TLS connections.
 pub struct Connector {
     config: Reloading<Arc<ClientConfig>>,
@@ -71,7 +74,7 @@ impl Connector {
             insecure_skip_verify: insecure,
             server_name,
         };
-        Connector::new(Role::Peer, given, files.clone())
+        Connector::new(Role::Peer, given, files.clone(), &[])
     }
 
     /// For the command line.
@@ -79,17 +82,25 @@ impl Connector {
     /// # Errors
     /// What is wrong, with the flag and the file.
     pub fn for_command_line(files: ConnectorFiles) -> Result<Connector, TlsError> {
-        Connector::new(Role::CommandLine, files, TlsFiles::default())
+        Connector::new(Role::CommandLine, files, TlsFiles::default(), &[b"h2"])
     }
 
-    fn new(role: Role, given: ConnectorFiles, files: TlsFiles) -> Result<Connector, TlsError> {
+    /// The same for requests in HTTP/1.1 instead of gRPC.
+    ///
+    /// # Errors
+    /// What is wrong, with the flag and the file.
+    pub fn for_http1(files: ConnectorFiles) -> Result<Connector, TlsError> {
+        Connector::new(Role::CommandLine, files, TlsFiles::default(), &[])
+    }
+
+    fn new(role: Role, given: ConnectorFiles, files: TlsFiles, protocols: Protocols) -> Result<Connector, TlsError> {
         let server_name = given.server_name.clone().map(ServerName::try_from).transpose();
         let server_name =
             server_name.map_err(|_| TlsError::new("server-name", "is neither a host name nor an address"))?;
         let watched = [&given.ca_file, &given.cert_file, &given.key_file, &files.crl_file];
         let watched: Vec<PathBuf> = watched.into_iter().flatten().cloned().collect();
         let shown = given.cert_file.as_ref().map(|file| format!("{} (--{})", file.display(), role.client_cert_flag()));
-        let config = Reloading::new(watched, move || config(role, &given, &files).map(Arc::new))?;
+        let config = Reloading::new(watched, move || config(role, &given, &files, protocols).map(Arc::new))?;
         Ok(Connector { config, server_name, shown })
     }
 
@@ -118,7 +129,12 @@ impl std::fmt::Debug for Connector {
     }
 }
 
-fn config(role: Role, given: &ConnectorFiles, files: &TlsFiles) -> Result<ClientConfig, TlsError> {
+fn config(
+    role: Role,
+    given: &ConnectorFiles,
+    files: &TlsFiles,
+    protocols: Protocols,
+) -> Result<ClientConfig, TlsError> {
     let trust = if given.insecure_skip_verify {
         None
     } else {
@@ -148,8 +164,6 @@ fn config(role: Role, given: &ConnectorFiles, files: &TlsFiles) -> Result<Client
         }
     };
     config.resumption = Resumption::disabled();
-    if role == Role::CommandLine {
-        config.alpn_protocols = vec![b"h2".to_vec()];
-    }
+    config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
     Ok(config)
 }

@@ -57,7 +57,7 @@ fn is_certificate(block: &Block) -> bool {
 }
 
 /// All certificates of a PEM file, in order; at least one.
-fn certificates(flag: &'static str, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+pub(crate) fn certificates(flag: &'static str, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let found = blocks(flag, path)?.into_iter().filter(is_certificate);
     let found: Vec<_> = found.map(|block| CertificateDer::from(block.der)).collect();
     if found.is_empty() {

@@ -22,6 +22,7 @@ mod rules;
 mod san;
 mod self_signed;
 mod socket;
+mod validity;
 mod x509;
 
 use std::path::PathBuf;
@@ -35,6 +36,7 @@ pub use plain::PlainSocket;
 pub use role::Role;
 pub use self_signed::self_signed;
 pub use socket::TlsSocket;
+pub use validity::Validity;
 
 /// The TLS flags for the client port or the peer port of a member (etcd's `--…` and `--peer-…`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -20,8 +20,8 @@ pub(crate) struct Certificate<'a> {
     /// The subject's name, in DER.
     pub(super) subject: &'a [u8],
     /// In seconds since 1970.
-    pub(super) not_before: i64,
-    pub(super) not_after: i64,
+    pub(crate) not_before: i64,
+    pub(crate) not_after: i64,
     pub(crate) key: PublicKey<'a>,
     pub(crate) extensions: Extensions<'a>,
 }
