@@ -19,6 +19,7 @@ mod ctl;
 mod demo;
 mod discovery;
 mod dns;
+mod doctor;
 mod dump;
 mod flags;
 mod import;
@@ -73,6 +74,8 @@ enum Command {
     Snapshot(Box<ctl::SnapshotArgs>),
     /// Copy the data of a running etcd into a cluster of Kontiki
     Import(Box<import::ImportArgs>),
+    /// Examine a machine and a cluster, and report what to do. Exit status: 0 if nothing was found, 1 if something was
+    Doctor(Box<doctor::DoctorArgs>),
     /// Check the data directory of a stopped member. Exit status: 0 if it is intact, 1 if it is damaged, 2 if it cannot
     /// be checked
     Check(check::CheckArgs),
@@ -120,6 +123,7 @@ fn run(command: Command) -> ExitCode {
         Command::Ctl(args) => ctl::run(*args, Arguments::command),
         Command::Snapshot(args) => ctl::run(args.into(), Arguments::command),
         Command::Import(args) => import::run(&args),
+        Command::Doctor(args) => doctor::run(*args),
         Command::Check(args) => check::run(&args),
         Command::Dump(args) => dump::run(&args),
         Command::Sim(args) => sim::run(&args),

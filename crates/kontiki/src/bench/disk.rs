@@ -29,10 +29,15 @@ pub struct Disk {
 
 /// Repeatedly appends to a file in the directory and syncs it. The file is removed at the end.
 pub fn measure(directory: &Path, bytes: usize) -> Result<Disk, BadInput> {
+    probe(directory, bytes)
+        .map_err(|error| BadInput::Disk { path: directory.display().to_string(), reason: error.to_string() })
+}
+
+/// The same, with the error of the system.
+pub fn probe(directory: &Path, bytes: usize) -> std::io::Result<Disk> {
     let bytes = bytes.clamp(1, BYTES_MAX);
     let start = Instant::now();
-    let latencies = append(directory, &vec![b'k'; bytes])
-        .map_err(|error| BadInput::Disk { path: directory.display().to_string(), reason: error.to_string() })?;
+    let latencies = append(directory, &vec![b'k'; bytes])?;
     let took = start.elapsed().as_secs_f64();
     let milliseconds = |nanoseconds: u64| nanoseconds as f64 / 1e6;
     Ok(Disk {

@@ -12,7 +12,7 @@
 
 mod args;
 mod arrivals;
-mod disk;
+pub mod disk;
 mod environment;
 mod groups;
 mod hgrm;

@@ -119,6 +119,12 @@ impl Connection {
         self.token.0.lock().expect("nobody panics with the token in hand").is_some()
     }
 
+    /// The token that is sent with each call, for requests that do not use this connection.
+    pub fn token(&self) -> Option<String> {
+        let token = self.token.0.lock().expect("nobody panics with the token in hand");
+        token.as_ref()?.to_str().ok().map(str::to_owned)
+    }
+
     /// Logs in. It is not an error if authentication is disabled in the cluster.
     pub async fn authenticate(&self, name: &str, password: &str) -> Result<(), Failure> {
         let request = AuthenticateRequest { name: name.into(), password: password.into() };

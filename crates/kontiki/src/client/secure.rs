@@ -61,6 +61,11 @@ impl TlsChoice {
         self.files.ca_file.is_some() || self.files.cert_file.is_some() || self.files.key_file.is_some()
     }
 
+    /// The files and switches from the flags.
+    pub fn files(&self) -> &ConnectorFiles {
+        &self.files
+    }
+
     /// True if there is a client certificate.
     pub fn has_certificate(&self) -> bool {
         self.files.cert_file.is_some()

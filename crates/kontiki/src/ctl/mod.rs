@@ -36,7 +36,7 @@ pub mod show;
 mod snapshot;
 mod snapshot_save;
 mod snapshot_show;
-mod status;
+pub mod status;
 mod txn;
 mod user;
 mod version;

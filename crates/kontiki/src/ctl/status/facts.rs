@@ -1,6 +1,9 @@
 //! Collects what the members report.
 
-use futures_util::future::join_all;
+use std::time::Duration;
+
+use futures_util::future::{join, join_all};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use kontiki_api::rpc::{AlarmMember, Member, MemberListRequest, StatusRequest, StatusResponse};
 use tonic::Status;
 
@@ -9,6 +12,9 @@ use super::super::endpoint::confirmed_read;
 use crate::client::Address;
 use crate::client::trouble::Trouble;
 use crate::client::{Connection, Context};
+
+/// Time after which the next endpoint is asked, too.
+const HEAD_START: Duration = Duration::from_millis(200);
 
 /// The collected reports.
 #[derive(Clone, Debug)]
@@ -41,20 +47,25 @@ pub async fn gather(context: &Context) -> Facts {
     let endpoints = different(given.iter().chain(urls));
     let answers = join_all(endpoints.iter().map(|endpoint| status_of(context, endpoint))).await;
     let alive = || answers.iter().filter(|answer| answer.status.is_ok()).map(|answer| &answer.endpoint);
-    let alarms = first_answer(context, alive(), alarm::list).await.map(|answer| answer.alarms);
-    let quorum = first_answer(context, alive(), confirmed_read).await;
-    Facts { members, answers, alarms, quorum }
+    let (alarms, quorum) =
+        join(first_answer(context, alive(), alarm::list), first_answer(context, alive(), confirmed_read)).await;
+    Facts { members, alarms: alarms.map(|answer| answer.alarms), quorum, answers }
 }
 
-/// Asks one endpoint after the other until one responds.
+/// Asks one endpoint after the other until one responds. It does not wait long for members that hang.
 async fn first_answer<'a, T>(
     context: &Context,
     endpoints: impl Iterator<Item = &'a String>,
     ask: impl AsyncFn(&Connection) -> Result<T, Status>,
 ) -> Result<T, Trouble> {
+    let attempt = async |(position, endpoint): (u32, &String)| {
+        tokio::time::sleep(HEAD_START * position).await;
+        context.ask_only(endpoint, &ask).await
+    };
+    let mut attempts: FuturesUnordered<_> = (0..).zip(endpoints).map(|numbered| attempt(numbered)).collect();
     let mut outcome = Err(Trouble::away("no member answers"));
-    for endpoint in endpoints {
-        outcome = context.ask_only(endpoint, &ask).await;
+    while let Some(answer) = attempts.next().await {
+        outcome = answer;
         if outcome.is_ok() {
             break;
         }

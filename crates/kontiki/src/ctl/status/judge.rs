@@ -84,6 +84,7 @@ impl Votes {
         let Votes { voters, reachable, quorum, are_known } = *self;
         if voters > 0 && reachable < quorum && writable == Some(false) {
             return Some(Finding::problem(
+                "no-quorum",
                 format!("{reachable} of {voters} voters answer, {quorum} are needed: nothing can be written"),
                 "first try to start the missing members with their data directories. Only if more than half of the \
                  members are permanently lost, restore a snapshot (`kontiki snapshot restore`)",
@@ -91,6 +92,7 @@ impl Votes {
         }
         (are_known && reachable == quorum && voters > 2).then(|| {
             Finding::note(
+                "quorum-at-risk",
                 "if one more voter fails, nothing can be written".to_string(),
                 "start or replace the missing member before you change anything else",
             )
@@ -116,11 +118,12 @@ fn not_asked(answer: &Answer) -> Option<Finding> {
     let what = format!("{} could not be reached: {trouble}", answer.endpoint);
     Some(match trouble.cause {
         Cause::Away => Finding::problem(
+            "unreachable",
             what,
             "start a member there, or give the addresses of running members with --endpoints (or ETCDCTL_ENDPOINTS)",
         ),
-        Cause::Alone => Finding::problem(what, OTHERS_MISSING),
-        Cause::Name | Cause::Settings | Cause::Refused => Finding::unknown(what, way_out(trouble)),
+        Cause::Alone => Finding::problem("no-quorum", what, OTHERS_MISSING),
+        Cause::Name | Cause::Settings | Cause::Refused => Finding::unknown("cannot-check", what, way_out(trouble)),
     })
 }
 
@@ -153,11 +156,16 @@ fn known_members(
         _ if answered.is_empty() => {} // reported for each endpoint
         // etcd's proxy lists only itself, without an ID.
         Ok(_) => findings.push(Finding::note(
+            "proxy",
             "this is a proxy, which does not list the members behind it, so only one of them was checked".to_string(),
             "give the addresses of the members themselves with --endpoints to check all of them",
         )),
         Err(why) => {
-            findings.push(Finding::unknown(format!("the list of members could not be read: {why}"), way_out(why)));
+            findings.push(Finding::unknown(
+                "cannot-check",
+                format!("the list of members could not be read: {why}"),
+                way_out(why),
+            ));
         }
     }
     let member = |(id, status): (&u64, &&StatusResponse)| Member {
@@ -176,6 +184,7 @@ fn agreed_leader(answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<F
     match leaders.first() {
         None if !answered.is_empty() => {
             findings.push(Finding::problem(
+                "no-leader",
                 "there is no leader".to_string(),
                 "an election takes about a second. If there is still no leader after that, too few voters can reach \
                  each other: check the unreachable members, the network between the peer URLs, and the speed of the \
@@ -187,6 +196,7 @@ fn agreed_leader(answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<F
             let without = answered.values().filter(|status| status.leader == 0).count();
             if without > 0 {
                 findings.push(Finding::problem(
+                    "member-cut-off",
                     format!("{without} of the members that respond know no leader"),
                     "they are cut off from the others: check the network between the peer URLs",
                 ));
@@ -195,6 +205,7 @@ fn agreed_leader(answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<F
         }
         Some(leader) => {
             findings.push(Finding::note(
+                "leaders-differ",
                 "members report different leaders".to_string(),
                 "either the leader has just changed, or the endpoints belong to two clusters: try again",
             ));
@@ -239,10 +250,14 @@ fn unreachable(
 ) {
     for member in members.iter().filter(|member| !answered.contains_key(&member.id)) {
         if member.client_urls.is_empty() {
-            findings.push(Finding::problem(
-                format!("member {:x} was added and never started ({})", member.id, member.peer_urls.join(",")),
-                "start it with --initial-cluster-state=existing, or remove it with `ctl member remove`",
-            ));
+            findings.push(
+                Finding::problem(
+                    "member-never-started",
+                    format!("member {:x} was added and never started ({})", member.id, member.peer_urls.join(",")),
+                    "start it with --initial-cluster-state=existing, or remove it with `ctl member remove`",
+                )
+                .about(member.id),
+            );
             continue;
         }
         let why = trouble_with(member, facts);
@@ -250,14 +265,17 @@ fn unreachable(
         let urls = member.client_urls.join(",");
         findings.push(match why {
             Some(trouble) if trouble.is_on_this_side() => Finding::unknown(
+                "cannot-check",
                 format!("{place} could not be checked at {urls}: {trouble}"),
                 format!("the member itself may be healthy: {}", way_out(trouble)),
             ),
             _ => Finding::problem(
+                "member-down",
                 format!("{place} cannot be reached at {urls}: {}", why.map_or("", |trouble| &trouble.text)),
                 "start it with its data directory. If that is lost, remove the member with `ctl member remove` and \
                  add a new one",
-            ),
+            )
+            .about(member.id),
         });
     }
 }
@@ -267,6 +285,7 @@ fn one_cluster(answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<Fin
     if ids.len() > 1 {
         let ids: Vec<String> = ids.iter().map(|id| format!("{id:x}")).collect();
         findings.push(Finding::problem(
+            "clusters-differ",
             format!("the endpoints belong to different clusters: {}", ids.join(", ")),
             "give only endpoints of one cluster. If they should be one cluster, a member was started with another \
              --initial-cluster-token or with an old data directory",
@@ -280,6 +299,7 @@ fn versions(rows: &[Row], findings: &mut Vec<Finding>) {
     if versions.len() > 1 {
         let versions: Vec<&str> = versions.into_iter().collect();
         findings.push(Finding::note(
+            "versions-differ",
             format!("members run different versions: {}", versions.join(", ")),
             "finish the upgrade, one member at a time",
         ));
@@ -291,10 +311,14 @@ fn lagging(rows: &[Row], leader: u64, findings: &mut Vec<Finding>) {
     for row in rows.iter().filter(|row| row.role != Role::Unreachable) {
         let behind = front.saturating_sub(row.applied);
         if behind > LAG {
-            findings.push(Finding::problem(
-                format!("{} is {behind} log entries behind the leader", row.name),
-                "if the number becomes smaller, the member is catching up. If not, check its disk and its network",
-            ));
+            findings.push(
+                Finding::problem(
+                    "member-lagging",
+                    format!("{} is {behind} log entries behind the leader", row.name),
+                    "if the number becomes smaller, the member is catching up. If not, check its disk and its network",
+                )
+                .about(row.id),
+            );
         }
     }
 }
@@ -305,10 +329,14 @@ fn own_words(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: 
         // There are separate and more detailed findings for alarms and for a missing leader.
         let own = status.errors.iter().filter(|error| !error.contains("no leader") && !error.contains("alarm"));
         for error in own {
-            findings.push(Finding::problem(
-                format!("{} reports: {error}", row.name),
-                "see its log for details. If the disk fails, replace the member and its disk",
-            ));
+            findings.push(
+                Finding::problem(
+                    "member-error",
+                    format!("{} reports: {error}", row.name),
+                    "see its log for details. If the disk fails, replace the member and its disk",
+                )
+                .about(row.id),
+            );
         }
     }
 }
@@ -319,6 +347,7 @@ fn space(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: &mut
         if percent >= NEARLY_FULL {
             let size = |bytes: i64| gotext::size(u64::try_from(bytes).unwrap_or_default());
             findings.push(Finding::note(
+                "quota-nearly-full",
                 format!("{} has used {percent}% of its quota ({} of {})", row.name, size(row.db_size), size(row.quota)),
                 "delete keys that are not needed and run `ctl compaction` and `ctl defrag`, or raise \
                  --quota-backend-bytes",
@@ -331,26 +360,32 @@ fn alarms(facts: &Facts, members: &[Member], findings: &mut Vec<Finding>) {
     let alarms = match &facts.alarms {
         Ok(alarms) => alarms,
         Err(why) => {
-            return findings.push(Finding::unknown(format!("the alarms could not be read: {why}"), way_out(why)));
+            return findings.push(Finding::unknown(
+                "cannot-check",
+                format!("the alarms could not be read: {why}"),
+                way_out(why),
+            ));
         }
     };
     for alarm in alarms {
         let name = members.iter().find(|member| member.id == alarm.member_id).map(|member| member.name.clone());
         let name = name.unwrap_or_else(|| format!("{:x}", alarm.member_id));
-        let (what, advice) = match alarm.alarm() {
+        let (id, what, advice) = match alarm.alarm() {
             AlarmType::Nospace => (
+                "alarm-nospace",
                 format!("alarm NOSPACE at {name}: only reads and deletions are served"),
                 "free space (`ctl del`, `ctl compaction`, `ctl defrag`) or raise --quota-backend-bytes, then run `ctl \
                  alarm disarm`",
             ),
             AlarmType::Corrupt => (
+                "alarm-corrupt",
                 format!("alarm CORRUPT at {name}: its data differs from that of the other members"),
                 "compare the members with `ctl endpoint hashkv --cluster`, replace the one that differs, then run \
                  `ctl alarm disarm`",
             ),
             AlarmType::None => continue,
         };
-        findings.push(Finding::problem(what, advice));
+        findings.push(Finding::problem(id, what, advice).about(alarm.member_id));
     }
 }
 

@@ -2,9 +2,9 @@
 //! what to do about problems. If something could not be checked, it is reported as not known. etcdctl has no such
 //! command.
 
-mod facts;
-mod judge;
-mod report;
+pub mod facts;
+pub mod judge;
+pub mod report;
 mod screen;
 
 use std::io::{IsTerminal, stdout};

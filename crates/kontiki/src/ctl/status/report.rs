@@ -75,25 +75,34 @@ pub enum Weight {
 /// A finding, and what to do about it.
 #[derive(Debug)]
 pub struct Finding {
+    /// The kind of finding, as `doctor` prints it.
+    pub id: &'static str,
+    /// The member that it is about.
+    pub member: Option<u64>,
     pub weight: Weight,
     pub what: String,
     pub advice: String,
 }
 
 impl Finding {
+    /// The same finding, about one member.
+    pub fn about(self, member: u64) -> Finding {
+        Finding { member: Some(member), ..self }
+    }
+
     /// Something is wrong.
-    pub fn problem(what: String, advice: impl Into<String>) -> Finding {
-        Finding { weight: Weight::Problem, what, advice: advice.into() }
+    pub fn problem(id: &'static str, what: String, advice: impl Into<String>) -> Finding {
+        Finding { id, member: None, weight: Weight::Problem, what, advice: advice.into() }
     }
 
     /// Something could not be checked.
-    pub fn unknown(what: String, advice: impl Into<String>) -> Finding {
-        Finding { weight: Weight::Unknown, what, advice: advice.into() }
+    pub fn unknown(id: &'static str, what: String, advice: impl Into<String>) -> Finding {
+        Finding { id, member: None, weight: Weight::Unknown, what, advice: advice.into() }
     }
 
     /// Worth knowing.
-    pub fn note(what: String, advice: impl Into<String>) -> Finding {
-        Finding { weight: Weight::Note, what, advice: advice.into() }
+    pub fn note(id: &'static str, what: String, advice: impl Into<String>) -> Finding {
+        Finding { id, member: None, weight: Weight::Note, what, advice: advice.into() }
     }
 }
 

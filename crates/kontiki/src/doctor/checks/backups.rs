@@ -1,0 +1,51 @@
+//! Whether scheduled backups happen.
+
+use super::super::finding::{Finding, Found};
+use super::super::words::span;
+use super::case::Case;
+
+/// Seconds that a backup may take, beyond two intervals.
+const GRACE: f64 = 600.0;
+/// Seconds for which changes may wait to be saved.
+const PENDING_MAX: f64 = 300.0;
+
+const ADVICE: &str = "the leader's log says why: usually the place of --backup-to is full, cannot be reached, or \
+                      refuses the credentials. Until that is mended, save a backup by hand";
+
+/// Checks the metrics of backups. Only some members may know the newest backup.
+pub fn check(case: &Case<'_>, found: &mut Found) {
+    let visits = &case.cluster.visits;
+    let highest = |name| visits.iter().filter_map(|visit| visit.value(name)).fold(0.0, f64::max);
+    let interval = highest("kontiki_backup_interval_seconds");
+    if interval <= 0.0 {
+        return found
+            .gap("backups", "no member reports a schedule (--backup-to). Make sure that something else saves them");
+    }
+    let finding = |id, what: String| Finding::new(id, what, ADVICE).run([case.command("backup now", "--to=backups")]);
+    let (newest, failures) =
+        (highest("kontiki_backup_last_success_timestamp_seconds"), highest("kontiki_backup_failures_total"));
+    let uptime = visits.iter().filter_map(|visit| visit.uptime(case.now)).fold(0.0, f64::max);
+    let (age, allowed, every) = (case.now - newest, 2.0 * interval + GRACE, span(interval));
+    if newest > 0.0 && age > allowed {
+        found.add(finding(
+            "backup-old",
+            format!("the newest backup is {} old, but one is due every {every}", span(age)),
+        ));
+    } else if newest <= 0.0 && uptime > allowed {
+        found.add(finding(
+            "backup-old",
+            format!("there is no backup after {}, but one is due every {every}", span(uptime)),
+        ));
+    }
+    // Failures before the last success are over.
+    let fails_now = visits.iter().any(|visit| visit.rate("kontiki_backup_failures_total", "") > 0.0);
+    if fails_now || failures > 0.0 && age > 1.5 * interval {
+        let last =
+            if newest > 0.0 { format!("the last good one is {} old", span(age)) } else { "none has succeeded".into() };
+        found.add(finding("backup-failing", format!("backups fail (attempts: {failures}), and {last}")));
+    }
+    let pending = highest("kontiki_backup_changes_pending_seconds");
+    if pending > PENDING_MAX {
+        found.add(finding("backup-behind", format!("the changes of the last {} are in no backup", span(pending))));
+    }
+}
