@@ -38,7 +38,7 @@
 //!
 //! | folder | what it does | read first |
 //! |---|---|---|
-//! | (top) | [`Kv`] and [`Reader`], the two ways into the crate | `kv.rs` |
+//! | (top) | [`Kv`] and [`Reader`], the two ways into the crate; [`Loader`] for states of other stores | `kv.rs` |
 //! | `whole` | snapshots, checksums and checks of the whole state | `snapshot.rs` |
 //! | `apply` | what each command does | `entry.rs` |
 //! | `read` | ranges, counts and history | `view.rs` |
@@ -67,6 +67,7 @@ mod rows;
 mod table;
 #[cfg(test)]
 mod tests;
+mod transfer;
 mod whole;
 mod wire;
 
@@ -94,6 +95,7 @@ pub use request::{
     SortOrder, SortTarget, TokenDigest, TxnReply, TxnRequest,
 };
 pub use table::Table;
+pub use transfer::{Accounts, LoadError, Loader, Written};
 pub use whole::hash::HashKv;
 pub use whole::inspect::{Inspection, StateReport, check as check_state};
 pub use whole::refound::{Founded, Refounding, refound};

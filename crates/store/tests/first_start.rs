@@ -88,7 +88,7 @@ async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
 async fn no_store_begins_where_another_program_left_its_data() {
     let log = "member/wal/0000000000000000-0000000000000000.wal";
     for (files, expected) in [
-        (&["member/snap/db", log][..], "kontiki import --from"),
+        (&["member/snap/db", log][..], "kontiki import --data-dir"),
         (&["member/snap/db"], "the data of etcd"),
         (&[log], "the data of etcd"),
         (&["member/snap/0000000000000002-0000000000000005.snap"], "the data of etcd"),

@@ -104,7 +104,8 @@ impl Hello {
         if theirs.cluster_id != ours.cluster_id {
             return Some(format!(
                 "cluster id mismatch: this member belongs to cluster {:x}, the peer at {address} says {:x}; check \
-                 --initial-cluster-token and --initial-cluster",
+                 --initial-cluster-token and --initial-cluster. If both were taken over from etcd, they had different \
+                 data: see `kontiki import --help`",
                 ours.cluster_id, theirs.cluster_id
             ));
         }

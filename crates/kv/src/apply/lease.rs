@@ -54,6 +54,23 @@ pub(crate) fn grant(state: &mut State, id: i64, ttl: i64) -> Result<Reply, Failu
     Ok(Reply::LeaseGrant { id, ttl })
 }
 
+/// Creates a lease that comes from another store. It has its full time.
+pub(crate) fn load(state: &mut State, id: i64, ttl: i64) {
+    state.write_row(Table::Leases, &key::lease(id), Some(LeaseRow { ttl, granted: state.index, left: None }.encode()));
+}
+
+/// The leases that have keys but do not exist. Only a state from another store can have any.
+pub(crate) fn missing(view: &View) -> Result<Vec<i64>, KvError> {
+    let (mut missing, mut last) = (Vec::new(), None);
+    for attached in RowScan::all(view, Table::LeaseKeys) {
+        let id = key::split_lease(Table::LeaseKeys, &attached?.0)?.0;
+        if last.replace(id) != Some(id) && row(view, id)?.is_none() {
+            missing.push(id);
+        }
+    }
+    Ok(missing)
+}
+
 /// Records how much time leases have left. A lease that was granted after entry `applied` is skipped: it only has the
 /// same ID.
 pub(crate) fn checkpoint(state: &mut State, applied: u64, leases: &[(i64, Option<i64>)]) -> Result<Reply, Failure> {

@@ -35,6 +35,32 @@ impl<'s> RevisionWriter<'s> {
         RevisionWriter { state, recorder, main, sub: 0 }
     }
 
+    /// A writer whose next change has this place, for a history that comes from elsewhere.
+    pub(crate) fn at(state: &'s mut State, recorder: &'s mut Recorder, (main, sub): (i64, u32)) -> RevisionWriter<'s> {
+        RevisionWriter { state, recorder, main, sub }
+    }
+
+    /// Writes a version with the numbers that it has, and no event. True if a command would have given it the same.
+    pub(crate) fn load(&mut self, kv: &KeyValue, deleted: bool) -> Result<bool, KvError> {
+        let (prefix, place) = (key::prefix(&kv.key), (self.main, self.sub));
+        let (previous, in_file) = self.replaced(&prefix, false)?;
+        let attached = previous.as_ref().map_or(0, |previous| previous.lease);
+        if deleted {
+            self.write(&kv.key, &prefix, StoredVersion::new(place, record::tombstone()), in_file, (attached, 0));
+            if previous.is_some() {
+                self.state.fences.deleted(&kv.key);
+            }
+            return Ok(previous.is_some());
+        }
+        let stored = self.state.arena.put(place, kv.create_revision, kv.version, kv.lease, &kv.value);
+        self.write(&kv.key, &prefix, stored, in_file, (attached, kv.lease));
+        if previous.is_none() {
+            self.state.fences.created(&kv.key);
+        }
+        let expected = previous.map_or((self.main, 1), |previous| (previous.create_revision, previous.version + 1));
+        Ok((kv.create_revision, kv.version) == expected)
+    }
+
     /// Makes this the store's revision, if anything changed.
     pub(crate) fn finish(self) -> Result<(), KvError> {
         if self.sub > 0 {

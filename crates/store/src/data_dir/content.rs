@@ -93,10 +93,9 @@ fn refusal(data_dir: &Path, places: &Places, left: Left) -> StartError {
     let dir = data_dir.display();
     StartError::Configuration(match left {
         Left::Etcd(path) => format!(
-            "data directory {dir} holds the data of etcd ({}), which Kontiki cannot read. Nothing was changed. To \
-             copy the data: start etcd on this directory again, start Kontiki with an empty --data-dir and its own \
-             ports, and run `kontiki import --from http://ETCD:2379 --to http://KONTIKI:2379`. If the data is not \
-             needed any more, move {} away and start again",
+            "data directory {dir} holds the data of etcd ({}). Nothing was changed. To take it over, stop etcd, run \
+             `kontiki import --data-dir {dir}` (with etcd's --wal-dir, if it has one) and start again. `kontiki import \
+             --from` copies a running etcd instead. If the data is not needed any more, move {} away and start again",
             path.display(),
             if path.starts_with(&places.member) { places.member.display() } else { places.log.display() }
         ),

@@ -13,5 +13,5 @@ pub use content::{check, etcds_file};
 pub use identity::{FirstMember, Identity, added_id, log_identity, member_id};
 pub use kept::KeptFiles;
 pub use places::{Places, UNFINISHED, lock, refuse_unfinished};
-pub use prepare::{make_familiar, prepare_directory};
+pub use prepare::{keep_etcd_out, make_familiar, prepare_directory};
 pub use state_file::StateDir;

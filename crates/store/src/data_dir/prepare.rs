@@ -28,7 +28,11 @@ pub fn prepare_directory(data_dir: &Path, wal_dir: Option<&Path>) -> Result<(), 
 /// Creates two things that only others look for: the directory `member/snap`, which backup and health scripts of etcd's
 /// users expect, and a file that keeps etcd from taking this directory for an empty one. A member works without them.
 pub fn make_familiar(options: &Options) {
-    let places = Places::of(options);
+    keep_etcd_out(&Places::of(options));
+}
+
+/// The same for a member that has not started yet.
+pub fn keep_etcd_out(places: &Places) {
     let (snap, not_etcds) = (places.member.join("snap"), places.log.join(content::NOT_ETCDS));
     let made = RealDisk.create_dir_all(&snap).map_err(|error| (&snap, error));
     let made = made.and(RealDisk.open(&not_etcds, OpenMode::ExistingOrNew).map_err(|error| (&not_etcds, error)));

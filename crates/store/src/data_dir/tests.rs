@@ -96,10 +96,9 @@ fn found(files: &[&str], wal: Option<&str>) -> String {
 fn what_was_left_is_named_by_its_owner_in_this_order() {
     let etcd = |file: &str, away: &str| {
         format!(
-            "data directory data holds the data of etcd ({file}), which Kontiki cannot read. Nothing was changed. To copy the \
-         data: start etcd on this directory again, start Kontiki with an empty --data-dir and its own ports, and run \
-         `kontiki import --from http://ETCD:2379 --to http://KONTIKI:2379`. If the data is not needed any more, move \
-         {away} away and start again"
+            "data directory data holds the data of etcd ({file}). Nothing was changed. To take it over, stop etcd, run \
+         `kontiki import --data-dir data` (with etcd's --wal-dir, if it has one) and start again. `kontiki import \
+         --from` copies a running etcd instead. If the data is not needed any more, move {away} away and start again"
         )
     };
     let member = |file: &str| {

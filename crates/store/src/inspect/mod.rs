@@ -137,9 +137,8 @@ impl StoppedMember {
 fn of_etcd(dir: &Path, file: &Path) -> InspectError {
     let (dir, file) = (dir.display(), file.display());
     InspectError::Identity(StartError::Configuration(format!(
-        "this is etcd's data directory: {dir} holds {file}, which Kontiki does not read. Use etcd's own tools to \
-         inspect it (etcdutl). To copy the data, start etcd on this directory and run `kontiki import --from \
-         http://ETCD:2379 --to http://KONTIKI:2379`"
+        "this is etcd's data directory: {dir} holds {file}. Use etcd's own tools to inspect it (etcdutl). `kontiki \
+         import --data-dir {dir}` takes it over, and `kontiki import --from` copies a running etcd"
     )))
 }
 

@@ -114,8 +114,8 @@ pub enum SnapshotError {
 pub enum HeaderProblem {
     /// It is a bbolt file.
     #[error(
-        "this is a bbolt file, such as a snapshot of etcd, and not a snapshot of Kontiki: restore it with etcdutl, \
-         start etcd on the restored directory, and copy everything from there with `kontiki import`"
+        "this is a bbolt file, such as a snapshot of etcd, and not a snapshot of Kontiki: restore it with `kontiki \
+         snapshot restore`, or with etcdutl"
     )]
     Etcds,
     /// It is something else.

@@ -168,6 +168,6 @@ fn digests(file: &File, bytes: u64, progress: &mut dyn FnMut(u64)) -> io::Result
     Ok([expected, digest.finalize().into()])
 }
 
-fn hexadecimal(bytes: [u8; DIGEST_BYTES]) -> String {
+pub(super) fn hexadecimal(bytes: [u8; DIGEST_BYTES]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

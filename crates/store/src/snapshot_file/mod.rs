@@ -4,22 +4,28 @@
 //! everything before it. [`SnapshotStream`] writes them, [`SnapshotFile`] reads them, [`restore`] creates a data
 //! directory from them, and [`offline_snapshot`] takes a snapshot of a stopped member.
 
+mod adopt;
 mod error;
 mod file;
 mod header;
 mod offline;
+mod replay;
 mod restore;
 mod stream;
 #[cfg(test)]
 mod tests;
+mod verify;
 
+pub use adopt::{Adoption, adopt};
 pub use error::SnapshotError;
 pub use file::{SnapshotFile, SnapshotSummary};
 pub use header::{SnapshotHeader, SnapshotOrigin};
 pub use offline::offline_snapshot;
-pub use restore::{RestoreOptions, Restored, restore};
+pub use replay::{RecordedRevision, RecordedRevisions};
+pub use restore::{RestoreOptions, Restored, restore, restore_state, restore_with_changes};
 pub(crate) use stream::Hold;
 pub use stream::{SnapshotBlob, SnapshotStream};
+pub use verify::{VerifiedSnapshot, verify_snapshot};
 
 /// Length of the digest at the end.
 const DIGEST_BYTES: usize = 32;

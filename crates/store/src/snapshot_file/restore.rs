@@ -10,17 +10,30 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use kontiki_engine::encode_configuration;
-use kontiki_kv::{KvError, Refounding, SnapshotSink, refound};
+use kontiki_kv::{Founded, Kv, KvError, Refounding, SnapshotSink, SnapshotSource, refound};
 use kontiki_log::{Log, Options as LogOptions, Write};
-use kontiki_raft::{HardState, Incarnation, Index, LogPosition, Term, Ticket};
+use kontiki_raft::{Configuration, HardState, Incarnation, Index, LogPosition, Term, Ticket};
 use kontiki_world::{DirectoryLock, Disk, OpenMode, RealDisk, entropy};
+use sha2::{Digest, Sha256};
 
 use super::error::SnapshotError;
 use super::file::SnapshotFile;
+use super::replay::{RecordedRevisions, ReplayError, replay};
 use crate::data_dir::{Identity, Places, StateDir, UNFINISHED, lock, log_identity};
 use crate::entry::GROUP;
 use crate::error::StartError;
 use crate::options::InitialMember;
+
+/// The length of the pieces in which a state is copied.
+const PIECE_BYTES: usize = 128 << 10;
+
+/// What a new member begins with.
+pub(super) enum Contents<'f> {
+    /// A snapshot file, and perhaps revisions that followed it.
+    File(&'f SnapshotFile, Option<RecordedRevisions<'f>>),
+    /// A state that is open.
+    State(Box<SnapshotSource>),
+}
 
 /// Options of [`restore`], named after etcdutl's flags.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,12 +76,57 @@ pub fn restore(
     options: &RestoreOptions,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Restored, SnapshotError> {
+    create(snapshot, None, options, progress)
+}
+
+/// As [`restore`], and then applies revisions that followed the snapshot. The ID of the new cluster also depends on the
+/// resulting state, so members that were restored to different states refuse each other.
+///
+/// # Errors
+/// As [`restore`], and if the revisions cannot be read or do not belong to the snapshot.
+pub fn restore_with_changes(
+    snapshot: &SnapshotFile,
+    changes: RecordedRevisions<'_>,
+    options: &RestoreOptions,
+    progress: &mut dyn FnMut(u64),
+) -> Result<Restored, SnapshotError> {
+    create(snapshot, Some(changes), options, progress)
+}
+
+fn create(
+    snapshot: &SnapshotFile,
+    changes: Option<RecordedRevisions<'_>>,
+    options: &RestoreOptions,
+    progress: &mut dyn FnMut(u64),
+) -> Result<Restored, SnapshotError> {
+    let changes = changes.map(|changes| -> RecordedRevisions<'_> { changes }); // for a shorter lifetime
+    let restored = found(Contents::File(snapshot, changes), options, progress)?;
+    Ok(Restored { same_cluster: restored.cluster_id == snapshot.header().cluster_id, ..restored })
+}
+
+/// As [`restore`], from a state instead of a file.
+///
+/// # Errors
+/// As for [`restore`].
+pub fn restore_state(
+    state: SnapshotSource,
+    options: &RestoreOptions,
+    progress: &mut dyn FnMut(u64),
+) -> Result<Restored, SnapshotError> {
+    found(Contents::State(Box::new(state)), options, progress)
+}
+
+fn found(
+    contents: Contents<'_>,
+    options: &RestoreOptions,
+    progress: &mut dyn FnMut(u64),
+) -> Result<Restored, SnapshotError> {
     let incarnation = Incarnation(entropy().max(1));
     let (name, token) = (&options.name, &options.initial_cluster_token);
-    let identity = Identity::founded(name, &options.initial_cluster, token, incarnation)?;
+    let mut identity = Identity::founded(name, &options.initial_cluster, token, incarnation)?;
     refuse_existing(options)?;
     let unfinished = options.data_dir.join(UNFINISHED);
-    let made = build(snapshot, options, &identity, &unfinished, progress);
+    let made = build(contents, options, &mut identity, &unfinished, progress);
     let revision = match made {
         Ok(revision) => revision,
         Err(error) => {
@@ -77,12 +135,7 @@ pub fn restore(
             return Err(error);
         }
     };
-    Ok(Restored {
-        cluster_id: identity.cluster_id,
-        member_id: identity.member_id,
-        revision,
-        same_cluster: identity.cluster_id == snapshot.header().cluster_id,
-    })
+    Ok(Restored { cluster_id: identity.cluster_id, member_id: identity.member_id, revision, same_cluster: false })
 }
 
 /// Refuses directories that exist, except for an empty data directory.
@@ -113,72 +166,125 @@ fn remove(dir: &Path) {
     }
 }
 
+fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> SnapshotError + use<> {
+    let path = path.to_owned();
+    move |source| SnapshotError::Io { action, path, source }
+}
+
 fn build(
-    snapshot: &SnapshotFile,
+    contents: Contents<'_>,
     options: &RestoreOptions,
-    identity: &Identity,
+    identity: &mut Identity,
     unfinished: &Path,
     progress: &mut dyn FnMut(u64),
 ) -> Result<i64, SnapshotError> {
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let places = Places::at(unfinished.to_owned(), options.wal_dir.clone());
-    let io = |action, path: &Path| {
-        let path = path.to_owned();
-        move |source| SnapshotError::Io { action, path, source }
-    };
     for dir in [&places.member, &places.log] {
-        disk.create_dir_all(dir).map_err(io("make", dir))?;
+        RealDisk.create_dir_all(dir).map_err(io("make", dir))?;
     }
     places.make_private(&options.data_dir)?;
-    let lock = Arc::new(lock(&*disk, &options.data_dir, &places.member)?);
-    let revision = write_state(snapshot, options, identity, &disk, &places, &lock, progress)?;
-    let header = snapshot.header();
-    let position = LogPosition { term: Term(header.term), index: Index(header.index) };
-    write_log(&disk, &places, identity, position)?;
-    disk.open(&places.started, OpenMode::New).map_err(io("make", &places.started))?;
-    identity.write(&*disk, &places.member, &places.identity)?;
+    let configuration = identity.configuration();
+    let (revision, _lock) = write_member(contents, identity, &configuration, options.bump_revision, &places, progress)?;
     let member = options.data_dir.join("member");
-    disk.rename(&places.member, &member).map_err(io("rename", &places.member))?;
-    disk.sync_dir(&options.data_dir).map_err(io("sync", &options.data_dir))?;
+    RealDisk.rename(&places.member, &member).map_err(io("rename", &places.member))?;
+    RealDisk.sync_dir(&options.data_dir).map_err(io("sync", &options.data_dir))?;
     Ok(revision)
 }
 
-fn write_state(
-    snapshot: &SnapshotFile,
-    options: &RestoreOptions,
-    identity: &Identity,
-    disk: &Arc<dyn Disk>,
+/// Writes all files of a member, durably. Returns its revision, and the lock of its directory.
+pub(super) fn write_member(
+    mut contents: Contents<'_>,
+    identity: &mut Identity,
+    configuration: &Configuration,
+    bump_revision: u64,
     places: &Places,
-    lock: &Arc<DirectoryLock>,
     progress: &mut dyn FnMut(u64),
-) -> Result<i64, SnapshotError> {
-    let state = StateDir::open(disk.clone(), &places.state, lock.clone());
-    let io = |action, source| SnapshotError::Io { action, path: places.state.clone(), source };
-    let state = state.map_err(|source| io("make", source))?;
+) -> Result<(i64, Arc<DirectoryLock>), SnapshotError> {
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    for dir in [&places.member, &places.log] {
+        disk.create_dir_all(dir).map_err(io("make", dir))?;
+    }
+    let lock = Arc::new(lock(&*disk, places.member.parent().unwrap_or(&places.member), &places.member)?);
+    let mut opaque = BytesMut::new();
+    encode_configuration(configuration, &mut opaque);
+    // The revision is raised last, because changes continue the revisions of the snapshot.
+    let has_changes = matches!(contents, Contents::File(_, Some(_)));
+    let mut refounding =
+        Refounding { opaque: opaque.freeze(), bump_revision: if has_changes { 0 } else { bump_revision } };
+    let state = StateDir::open(disk.clone(), &places.state, lock.clone()).map_err(io("make", &places.state))?;
+    let mut founded = write_state(&mut contents, &refounding, &state, places, progress)?;
+    if let Contents::File(snapshot, Some(changes)) = contents {
+        let digest = apply_changes(snapshot, changes, &state)?;
+        refounding.bump_revision = bump_revision;
+        let file = state.open_current().map_err(io("open", &state.current()))?;
+        founded = refound(file, &refounding).map_err(|source| SnapshotError::Kv { path: state.current(), source })?;
+        let numbers = [identity.cluster_id, digest, founded.applied.0, founded.revision.cast_unsigned()];
+        let hash = Sha256::digest(numbers.map(u64::to_be_bytes).as_flattened());
+        identity.cluster_id = hash.iter().take(8).fold(0, |id, byte| id << 8 | u64::from(*byte));
+    }
+    let Founded { applied: (index, term), revision } = founded;
+    write_log(&disk, places, identity, LogPosition { term: Term(term), index: Index(index) })?;
+    disk.open(&places.started, OpenMode::New).map_err(io("make", &places.started))?;
+    identity.write(&*disk, &places.member, &places.identity)?;
+    Ok((revision, lock))
+}
+
+/// Applies revisions to the state of a snapshot. Returns the digest of the result.
+fn apply_changes(
+    snapshot: &SnapshotFile,
+    changes: RecordedRevisions<'_>,
+    state: &StateDir,
+) -> Result<u64, SnapshotError> {
+    let failed = |source| SnapshotError::Kv { path: state.current(), source };
+    let file = state.open_current().map_err(io("open", &state.current()))?;
+    let kv = Kv::open(file, kontiki_kv::Options::default()).map_err(failed)?;
+    replay(kv, changes).map_err(|error| match error {
+        ReplayError::Kv(source) => failed(source),
+        ReplayError::Changes(what) => io("apply the changes after", snapshot.path())(io::Error::other(what)),
+    })
+}
+
+fn write_state(
+    contents: &mut Contents<'_>,
+    refounding: &Refounding,
+    state: &StateDir,
+    places: &Places,
+    progress: &mut dyn FnMut(u64),
+) -> Result<Founded, SnapshotError> {
     state.close(); // a full disk is an error here, because nothing would wait for space
     let kv = |source| SnapshotError::Kv { path: state.current(), source };
-    let file = state.create_incoming().map_err(|source| io("make a file in", source))?;
+    let file = state.create_incoming().map_err(io("make a file in", &places.state))?;
     let mut sink = SnapshotSink::create(file, entropy()).map_err(kv)?;
-    let mut last = 0;
-    let unfit = |offset, error| match error {
-        KvError::Snapshot { .. } => snapshot.damaged(offset, error),
-        error => kv(error),
-    };
-    snapshot.pieces(&mut |offset, piece| {
-        last = offset;
-        progress(piece.len() as u64);
-        sink.write(&piece).map_err(|error| unfit(offset, error))
-    })?;
-    sink.finish().map_err(|error| unfit(last, error))?;
-    let mut opaque = BytesMut::new();
-    encode_configuration(&identity.configuration(), &mut opaque);
-    let refounding = Refounding { opaque: opaque.freeze(), bump_revision: options.bump_revision };
-    let file = state.install_incoming().map_err(|source| io("put the state in force in", source))?;
-    let founded = refound(file, &refounding).map_err(kv)?;
-    if founded.applied != (snapshot.header().index, snapshot.header().term) {
-        return Err(snapshot.damaged(0, "the header describes another state than the one that follows"));
+    match contents {
+        Contents::File(snapshot, _) => {
+            let mut last = 0;
+            let unfit = |offset, error| match error {
+                KvError::Snapshot { .. } => snapshot.damaged(offset, error),
+                error => kv(error),
+            };
+            snapshot.pieces(&mut |offset, piece| {
+                last = offset;
+                progress(piece.len() as u64);
+                sink.write(&piece).map_err(|error| unfit(offset, error))
+            })?;
+            sink.finish().map_err(|error| unfit(last, error))?;
+        }
+        Contents::State(source) => {
+            while let Some(piece) = source.next_rows(PIECE_BYTES).map_err(kv)? {
+                progress(piece.len() as u64);
+                sink.write(&piece).map_err(kv)?;
+            }
+            sink.finish().map_err(kv)?;
+        }
     }
-    Ok(founded.revision)
+    let file = state.install_incoming().map_err(io("put the state in force in", &places.state))?;
+    let founded = refound(file, refounding).map_err(kv)?;
+    match contents {
+        Contents::File(snapshot, _) if founded.applied != (snapshot.header().index, snapshot.header().term) => {
+            Err(snapshot.damaged(0, "the header describes another state than the one that follows"))
+        }
+        Contents::File(..) | Contents::State(_) => Ok(founded),
+    }
 }
 
 /// Creates a log that begins after the snapshot, as after one from a leader.

@@ -37,7 +37,9 @@ impl Identity {
             return false;
         }
         let founded = || Identity::founded(&self.name, &options.initial_cluster, &self.token, self.incarnation);
-        !given.initial_cluster || founded().is_ok_and(|flags| flags.cluster_id == self.cluster_id)
+        // The ID of a cluster that was restored from a backup does not follow from its members alone.
+        let agree = |flags: Identity| flags.cluster_id == self.cluster_id || flags.members == self.members;
+        !given.initial_cluster || founded().is_ok_and(agree)
     }
 
     /// Accepts a new name.
@@ -129,7 +131,8 @@ impl FirstFlags {
     /// The flags that are ignored, each with the value that counts instead.
     fn ignored(&self, identity: &Identity, directory: &MemberList, resolved: &Resolved) -> Vec<String> {
         let mut ignored = Vec::new();
-        if self.given.initial_cluster_token && self.token != identity.token {
+        // The token of a cluster that was taken over from etcd is not known.
+        if self.given.initial_cluster_token && !identity.token.is_empty() && self.token != identity.token {
             ignored.push(format!(
                 "--initial-cluster-token={} (the cluster was founded with {})",
                 self.token, identity.token

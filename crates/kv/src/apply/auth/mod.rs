@@ -34,7 +34,7 @@ pub use access::{Access, Need, Proposer, Subject, needs_of};
 pub(crate) use access::{authorize, permit_all, user_to_check};
 pub use ranges::Grants;
 pub use records::{ROOT, Role, User};
-pub(crate) use rules::apply;
+pub(crate) use rules::{apply, end_earlier_tokens, load};
 pub use tokens::Token;
 pub(crate) use tokens::Tokens;
 

@@ -12,7 +12,7 @@ use super::records::{ROOT, Role, User};
 use super::tokens::Token;
 use crate::apply::state::State;
 use crate::error::OperationError;
-use crate::request::{AuthCommand, AuthReply, KeyRange, PasswordHash, Permission, TokenDigest};
+use crate::request::{AuthCommand, AuthReply, KeyRange, PasswordHash, Permission, PermissionKind, TokenDigest};
 use crate::table::Table;
 
 /// Applies a change. If it is refused, nothing has changed.
@@ -34,6 +34,41 @@ pub(crate) fn apply(state: &mut State, command: &AuthCommand) -> Result<AuthRepl
         AuthCommand::ExpireTokens { digests } => digests.iter().for_each(|digest| drop_token(state, digest)),
     }
     Ok(AuthReply::Done)
+}
+
+/// Writes users and roles that come from another store into a state that has none.
+pub(crate) fn load(
+    state: &mut State,
+    enabled: bool,
+    revision: u64,
+    users: &[(String, Option<PasswordHash>, Vec<String>)],
+    roles: &[(String, Vec<Permission>)],
+) {
+    for (name, given) in roles {
+        let mut permissions = given.clone();
+        permissions.sort_by(|a, b| (&a.range.key, &a.range.range_end).cmp(&(&b.range.key, &b.range.range_end)));
+        // etcd can have a range twice, and then grants both.
+        permissions.dedup_by(|later, kept| {
+            if later.range == kept.range && later.kind != kept.kind {
+                kept.kind = PermissionKind::ReadWrite;
+            }
+            later.range == kept.range
+        });
+        write_role(state, Role { name: Arc::from(&**name), permissions });
+    }
+    for (name, password, roles) in users {
+        let (name, roles) = (Arc::from(&**name), roles.iter().map(|role| Arc::from(&**role)).collect());
+        write_user(state, User { name, password: password.clone(), since: 0, roles, grants: Arc::default() });
+    }
+    (state.auth.enabled, state.auth.revision) = (enabled, revision);
+    write_state(state);
+}
+
+/// Makes tokens of earlier auth revisions invalid, as if every password had just been set.
+pub(crate) fn end_earlier_tokens(state: &mut State) {
+    for user in state.auth.users.values().cloned().collect::<Vec<_>>() {
+        write_user(state, User { since: state.auth.revision, ..User::clone(&user) });
+    }
 }
 
 fn enable(state: &mut State) -> Result<(), OperationError> {
