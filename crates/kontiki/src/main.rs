@@ -21,6 +21,8 @@ mod discovery;
 mod dns;
 mod doctor;
 mod dump;
+mod etcd;
+mod export;
 mod flags;
 mod import;
 mod logging;
@@ -72,8 +74,10 @@ enum Command {
     Ctl(Box<ctl::CtlArgs>),
     /// Save, check and restore snapshots
     Snapshot(Box<ctl::SnapshotArgs>),
-    /// Copy the data of a running etcd into a cluster of Kontiki
+    /// Take over the files of a stopped etcd, or copy the data of a running one
     Import(Box<import::ImportArgs>),
+    /// Write a snapshot that etcd's own tools restore
+    Export(Box<export::ExportArgs>),
     /// Examine a machine and a cluster, and report what to do. Exit status: 0 if nothing was found, 1 if something was
     Doctor(Box<doctor::DoctorArgs>),
     /// Check the data directory of a stopped member. Exit status: 0 if it is intact, 1 if it is damaged, 2 if it cannot
@@ -123,6 +127,7 @@ fn run(command: Command) -> ExitCode {
         Command::Ctl(args) => ctl::run(*args, Arguments::command),
         Command::Snapshot(args) => ctl::run(args.into(), Arguments::command),
         Command::Import(args) => import::run(&args),
+        Command::Export(args) => export::run(*args),
         Command::Doctor(args) => doctor::run(*args),
         Command::Check(args) => check::run(&args),
         Command::Dump(args) => dump::run(&args),

@@ -29,6 +29,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("txn", 0),
     ("tikv-api", 0),
     ("pages", 0),
+    ("etcd-files", 0),
 ];
 
 /// Arrows that tests need and the plan forbids, each with its reason.

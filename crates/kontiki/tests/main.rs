@@ -14,6 +14,7 @@ mod damaged_state;
 mod data_directory;
 mod demo;
 mod disk_faults;
+mod etcd_files;
 mod faults;
 mod first_answers;
 mod import;

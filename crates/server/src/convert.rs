@@ -47,7 +47,9 @@ pub(crate) fn range_request(request: rpc::RangeRequest) -> Result<kv::RangeReque
     })
 }
 
-pub(crate) fn put_request(request: rpc::PutRequest) -> kv::PutRequest {
+/// Converts a put.
+#[must_use]
+pub fn put_request(request: rpc::PutRequest) -> kv::PutRequest {
     kv::PutRequest {
         key: request.key,
         value: request.value,
@@ -58,7 +60,9 @@ pub(crate) fn put_request(request: rpc::PutRequest) -> kv::PutRequest {
     }
 }
 
-pub(crate) fn delete_range_request(request: rpc::DeleteRangeRequest) -> kv::DeleteRangeRequest {
+/// Converts a deletion.
+#[must_use]
+pub fn delete_range_request(request: rpc::DeleteRangeRequest) -> kv::DeleteRangeRequest {
     kv::DeleteRangeRequest { range: key_range(request.key, request.range_end), prev_kv: request.prev_kv }
 }
 
@@ -68,10 +72,7 @@ pub(crate) fn delete_range_request(request: rpc::DeleteRangeRequest) -> kv::Dele
 ///
 /// # Errors
 /// `TooManyOps`, `KeyNotFound` for an operation without content, and the errors of each operation.
-pub(crate) fn txn_request(
-    request: rpc::TxnRequest,
-    operations_max: usize,
-) -> Result<kv::TxnRequest, kv::OperationError> {
+pub fn txn_request(request: rpc::TxnRequest, operations_max: usize) -> Result<kv::TxnRequest, kv::OperationError> {
     let largest = request.compare.len().max(request.success.len()).max(request.failure.len());
     let left = operations_max.checked_sub(largest).ok_or(kv::OperationError::TooManyOps)?;
     if request.compare.iter().any(|compare| compare.key.is_empty()) {

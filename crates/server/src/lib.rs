@@ -37,6 +37,7 @@ mod traffic;
 mod web;
 
 pub use connection::raise_open_files_limit;
+pub use convert::{delete_range_request, put_request, txn_request};
 pub use listener::{ListenSocket, Listener};
 pub use methods::calls;
 pub use metrics::registry::{MetricFamily, MetricKind, metric_families};

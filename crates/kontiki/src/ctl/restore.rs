@@ -3,10 +3,12 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use kontiki_etcd_files::Database;
 use kontiki_store::{InitialMember, RestoreOptions, Restored, SnapshotFile, restore};
 
 use super::show::print;
 use super::snapshot::only_file;
+use super::snapshot_etcd;
 use crate::client::failure::Failure;
 use crate::config::founders;
 use crate::progress::Progress;
@@ -14,9 +16,22 @@ use crate::progress::Progress;
 /// Arguments and flags of `snapshot restore`.
 #[derive(Args, Debug)]
 pub struct RestoreArgs {
-    /// The snapshot file. Restore every member of the new cluster from the same one
+    /// The snapshot file, of Kontiki or of etcd. Restore every member of the new cluster from the same one
     #[arg(num_args = 0..)]
     file: Vec<PathBuf>,
+    #[command(flatten)]
+    member: MemberFlags,
+    /// Skip the check of the hash at the end of the file
+    #[arg(long)]
+    skip_hash_check: bool,
+    /// Setting of etcdutl for mapping its file into memory. It has no effect here
+    #[arg(long, hide = true)]
+    initial_memory_map_size: Option<u64>,
+}
+
+// The member that a restore creates.
+#[derive(Args, Debug)]
+pub struct MemberFlags {
     /// The data directory to create. It must be empty, or not exist yet [default: NAME.etcd]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
@@ -35,43 +50,48 @@ pub struct RestoreArgs {
     /// Addresses at which the other members can reach this one, separated by commas
     #[arg(long, default_value = "http://localhost:2380", value_name = "URLS")]
     initial_advertise_peer_urls: String,
-    /// Skip the check of the hash at the end of the file
-    #[arg(long)]
-    skip_hash_check: bool,
     /// Raise the revision by N, so that clients never see the same revision twice
     #[arg(long, default_value_t = 0, hide_default_value = true, value_name = "N")]
     bump_revision: u64,
     /// Mark all revisions before the raised one as compacted, so that older watches are canceled and must start again
     #[arg(long)]
     mark_compacted: bool,
-    /// Setting of etcdutl for mapping its file into memory. It has no effect here
-    #[arg(long, hide = true)]
-    initial_memory_map_size: Option<u64>,
+}
+
+impl MemberFlags {
+    /// Checks the flags.
+    pub fn options(&self) -> Result<RestoreOptions, Failure> {
+        if (self.bump_revision > 0) != self.mark_compacted {
+            return Err(Failure::arguments(
+                "--mark-compacted is required if --bump-revision is above 0, and not allowed otherwise: give both or neither",
+            ));
+        }
+        let urls = &self.initial_advertise_peer_urls;
+        let members = founders(&self.name, &self.initial_cluster_token, self.initial_cluster.as_deref(), urls);
+        let members = members.map_err(|error| Failure::error(error.to_string()))?;
+        let member = |member: &crate::config::InitialMember| InitialMember {
+            name: member.name.clone(),
+            peer_urls: member.peer_urls.iter().map(ToString::to_string).collect(),
+        };
+        Ok(RestoreOptions {
+            data_dir: self.data_dir.clone().unwrap_or_else(|| PathBuf::from(format!("{}.etcd", self.name))),
+            wal_dir: self.wal_dir.clone(),
+            name: self.name.clone(),
+            initial_cluster: members.iter().map(member).collect(),
+            initial_cluster_token: self.initial_cluster_token.clone(),
+            bump_revision: self.bump_revision,
+        })
+    }
 }
 
 /// Creates the data directory.
 pub fn run(args: RestoreArgs) -> Result<(), Failure> {
     let path = only_file("restore", &args.file)?;
-    if (args.bump_revision > 0) != args.mark_compacted {
-        return Err(Failure::arguments(
-            "--mark-compacted is required if --bump-revision is above 0, and not allowed otherwise: give both or neither",
-        ));
+    let options = args.member.options()?;
+    if Database::is_one(path) {
+        let restored = snapshot_etcd::restore(path, !args.skip_hash_check, &options)?;
+        return print(report(&restored, &options).as_bytes());
     }
-    let urls = &args.initial_advertise_peer_urls;
-    let members = founders(&args.name, &args.initial_cluster_token, args.initial_cluster.as_deref(), urls);
-    let members = members.map_err(|error| Failure::error(error.to_string()))?;
-    let member = |member: &crate::config::InitialMember| InitialMember {
-        name: member.name.clone(),
-        peer_urls: member.peer_urls.iter().map(ToString::to_string).collect(),
-    };
-    let options = RestoreOptions {
-        data_dir: args.data_dir.clone().unwrap_or_else(|| PathBuf::from(format!("{}.etcd", args.name))),
-        wal_dir: args.wal_dir.clone(),
-        name: args.name,
-        initial_cluster: members.iter().map(member).collect(),
-        initial_cluster_token: args.initial_cluster_token,
-        bump_revision: args.bump_revision,
-    };
     let length = path.metadata().map_or(0, |metadata| metadata.len());
     let failed = |error: kontiki_store::SnapshotError| Failure::error(error.to_string());
     let progress = Progress::of_bytes("checking", length);
@@ -84,7 +104,8 @@ pub fn run(args: RestoreArgs) -> Result<(), Failure> {
     print(report(&restored.map_err(failed)?, &options).as_bytes())
 }
 
-fn report(restored: &Restored, options: &RestoreOptions) -> String {
+/// Describes the new member.
+pub fn report(restored: &Restored, options: &RestoreOptions) -> String {
     let mut text = format!(
         "Restored member {} ({:x}) of the new cluster {:x} at revision {} in {}\n",
         options.name,

@@ -5,10 +5,12 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use kontiki_api::rpc::SnapshotRequest;
+use kontiki_etcd_files::Database;
 use kontiki_store::{SnapshotFile, offline_snapshot};
 
 use super::restore::{self, RestoreArgs};
 use super::show::print;
+use super::snapshot_etcd::{self, EtcdState};
 use super::snapshot_save::Saving;
 use super::snapshot_show::State;
 use crate::client::Context;
@@ -22,7 +24,7 @@ pub enum SnapshotCommand {
     Save(SaveArgs),
     /// Check a snapshot file and summarize its contents.
     Status {
-        /// The file
+        /// The file, of Kontiki or of etcd
         #[arg(num_args = 0..)]
         file: Vec<PathBuf>,
     },
@@ -129,6 +131,9 @@ fn save_stopped(data_dir: &Path, path: &Path) -> Result<(), Failure> {
 }
 
 fn status(context: &Context, path: &Path) -> Result<(), Failure> {
+    if Database::is_one(path) {
+        return context.printer::<EtcdState>()?.print(&snapshot_etcd::status(path)?);
+    }
     let printer = context.printer::<State>()?;
     let length = path.metadata().map_or(0, |metadata| metadata.len());
     // The file is read twice: for the hash, and for the contents.

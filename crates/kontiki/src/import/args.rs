@@ -15,18 +15,24 @@ use crate::output::Form;
 /// At the end of the help.
 const EXAMPLES: &str = "\
 Examples:
+  kontiki import --data-dir /var/lib/etcd
   kontiki import --from http://etcd-0:2379 --to http://kontiki-0:2379 --follow
   kontiki import --from https://etcd-0:2379 --from-cacert ca.crt --from-user root --passwords passwords.txt \\
       --to http://kontiki-0:2379
 
-The file of --passwords has a line user:password for each user.";
+The file of --passwords has a line user:password for each user.
+
+To take over a cluster, stop the clients and all members of etcd, and import each member's directory. All must print
+the same cluster ID. If they differ, start etcd again on its old files, wait until the members have caught up, and
+repeat. Or choose the member whose log ends with the highest term and, within it, the highest index, and make the
+directories of the others from its files: --data-dir DIR --into NEW_DIR --member NAME.";
 
 /// The command line of `kontiki import`.
 #[derive(Args, Debug)]
 #[command(args_override_self = true, after_help = EXAMPLES)]
 pub struct ImportArgs {
     /// Addresses of the etcd members to read from, separated by commas
-    #[arg(long, required = true, value_delimiter = ',', value_name = "ENDPOINTS", value_parser = endpoint)]
+    #[arg(long, required_unless_present = "data_dir", value_delimiter = ',', value_name = "ENDPOINTS", value_parser = endpoint)]
     pub from: Vec<String>,
     #[command(flatten)]
     source: Source,
@@ -35,29 +41,39 @@ pub struct ImportArgs {
     pub to: Vec<String>,
     #[command(flatten)]
     target: Target,
-    /// Instead of writing to a running cluster, create the data directory for the first member of a new one
+    /// Without --from: the data directory of a stopped etcd, which is taken over in place. With --from: the data
+    /// directory to create for the first member of a new cluster, instead of writing to a running one
     #[arg(long, value_name = "DIR", conflicts_with = "to")]
     pub data_dir: Option<PathBuf>,
-    /// Name of that member
-    #[arg(long, default_value = "default", requires = "data_dir")]
+    /// The --wal-dir of the stopped etcd, if it has one
+    #[arg(long, value_name = "DIR", requires = "data_dir", conflicts_with = "from")]
+    pub wal_dir: Option<PathBuf>,
+    /// Leave the directory of the stopped etcd as it is, and create this data directory instead
+    #[arg(long, value_name = "NEW_DIR", requires = "data_dir", conflicts_with = "from")]
+    pub into: Option<PathBuf>,
+    /// Create the directory of --into for another member of the same cluster, by its name or ID
+    #[arg(long, value_name = "NAME", requires = "into")]
+    pub member: Option<String>,
+    /// With --from and --data-dir: name of the new member
+    #[arg(long, default_value = "default", requires_all = ["data_dir", "from"])]
     pub name: String,
     /// Address at which other members can reach that member
-    #[arg(long, default_value = "http://localhost:2380", requires = "data_dir", value_name = "URL")]
+    #[arg(long, default_value = "http://localhost:2380", requires_all = ["data_dir", "from"], value_name = "URL")]
     pub initial_advertise_peer_urls: String,
     /// A text that differs between clusters, so that they cannot mix
-    #[arg(long, default_value = "etcd-cluster", requires = "data_dir", value_name = "TOKEN")]
+    #[arg(long, default_value = "etcd-cluster", requires_all = ["data_dir", "from"], value_name = "TOKEN")]
     pub initial_cluster_token: String,
     /// After the first copy, keep copying changes until interrupted (Ctrl-C), so that clients can switch over quickly
-    #[arg(long)]
+    #[arg(long, requires = "from")]
     pub follow: bool,
     /// Continue an interrupted import: write only what differs
-    #[arg(long)]
+    #[arg(long, requires = "from")]
     pub resume: bool,
     /// Like --resume, but also delete keys that etcd does not have
-    #[arg(long)]
+    #[arg(long, requires = "from")]
     pub force: bool,
     /// File with a line user:password for each user, because passwords cannot be read from etcd
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", requires = "from")]
     pub passwords: Option<PathBuf>,
     /// Number of etcd's revisions to write in one transaction. More than 1 is faster, but the keys of one transaction
     /// then have the same revision

@@ -1,4 +1,5 @@
 //! `kontiki import`: copies the data of a running etcd (3.4 or later), through the API of both clusters.
+//! Without `--from`, it takes over the files of a stopped one instead: see [`takeover`].
 //!
 //! 1. [`spool`]: reads all keys at one revision, page by page, into a temporary file.
 //! 2. [`leases`]: grants the leases with the same IDs, and renews them as long as they exist in the source.
@@ -18,6 +19,9 @@ mod passwords;
 mod report;
 mod spool;
 mod sum;
+mod switch;
+mod takeover;
+mod takeover_report;
 mod target;
 mod write;
 
@@ -42,11 +46,14 @@ use write::{Cut, Written};
 
 /// Runs the import, and reports an error on standard error.
 pub fn run(args: &ImportArgs) -> ExitCode {
-    let outcome = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::io(format!("cannot start the program's threads: {error}")))
-        .and_then(|runtime| runtime.block_on(import(args)));
+    let outcome = match &args.data_dir {
+        Some(dir) if args.from.is_empty() => takeover::run(args, dir),
+        Some(_) | None => tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .map_err(|error| Failure::io(format!("cannot start the program's threads: {error}")))
+            .and_then(|runtime| runtime.block_on(import(args))),
+    };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),
