@@ -26,6 +26,7 @@ mod export;
 mod flags;
 mod import;
 mod logging;
+mod man;
 mod output;
 #[cfg(feature = "playground")]
 mod playground;
@@ -98,6 +99,8 @@ enum Command {
         /// The shell
         shell: clap_complete::Shell,
     },
+    /// Write the manual pages of all commands to a directory
+    Man(man::ManArgs),
     /// Print the version
     Version,
 }
@@ -136,6 +139,7 @@ fn run(command: Command) -> ExitCode {
         Command::Playground(args) => playground::run(&args),
         Command::Bench(args) => bench::run(&args),
         Command::Completion { shell } => start::print(&start::completion(shell, Arguments::command())),
+        Command::Man(args) => man::run(&args, Arguments::command()),
         Command::Version => start::print(version::text().as_bytes()),
     }
 }

@@ -20,6 +20,7 @@ mod first_answers;
 mod import;
 mod ledger;
 mod lost_disks;
+mod man;
 mod peer_urls;
 mod released;
 mod released_items;

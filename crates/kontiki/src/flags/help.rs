@@ -8,7 +8,8 @@ use super::{Effect, Flag, Kind, table, unused};
 const TEXT_COLUMN: usize = 38;
 const WIDTH: usize = 112;
 
-const USAGE: &str = "\
+/// The text in front of the flags.
+pub const USAGE: &str = "\
 Run one member of a cluster.
 
 Usage: kontiki server [FLAGS]      (the word `server` can be left out)
@@ -38,9 +39,13 @@ pub fn help() -> String {
 /// The text of `--help-all`.
 pub fn help_all() -> String {
     let mut text = USAGE.to_owned();
-    let groups = table::GROUPS.iter().chain(unused::GROUPS);
-    groups.for_each(|(title, flags)| group(&mut text, title, flags));
+    groups().for_each(|(title, flags)| group(&mut text, title, flags));
     text
+}
+
+/// All flags in their groups, each with its title. Those without an effect come last.
+pub fn groups() -> impl Iterator<Item = &'static (&'static str, &'static [Flag])> {
+    table::GROUPS.iter().chain(unused::GROUPS)
 }
 
 fn group(text: &mut String, title: &str, flags: &[Flag]) {
@@ -72,7 +77,8 @@ pub fn takes(flag: &Flag) -> &'static str {
     }
 }
 
-fn explanation(flag: &Flag) -> String {
+/// What a flag does, with its default.
+pub fn explanation(flag: &Flag) -> String {
     let text = match flag.effect {
         Effect::Used => flag.help.to_owned(),
         Effect::Own => format!("{}. Not in etcd", flag.help),
