@@ -1,0 +1,44 @@
+{{/* The name of the StatefulSet and of the service for clients. */}}
+{{- define "kontiki.name" -}}
+{{ .Release.Name }}{{ if not (contains "kontiki" .Release.Name) }}-kontiki{{ end }}
+{{- end }}
+
+{{- define "kontiki.selector" -}}
+app.kubernetes.io/name: kontiki
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "kontiki.labels" -}}
+{{ include "kontiki.selector" . }}
+app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service | quote }}
+{{- end }}
+
+{{/* The domain that contains the host names of the members. */}}
+{{- define "kontiki.domain" -}}
+{{ include "kontiki.name" . }}-members.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{- define "kontiki.clientScheme" -}}
+http{{ if .Values.tls.client.secretName }}s{{ end }}
+{{- end }}
+
+{{- define "kontiki.peerScheme" -}}
+http{{ if .Values.tls.peer.secretName }}s{{ end }}
+{{- end }}
+
+{{- define "kontiki.clientUrl" -}}
+{{ include "kontiki.clientScheme" . }}://$(POD_NAME).{{ include "kontiki.domain" . }}:2379
+{{- end }}
+
+{{/* The peer URL of a member, with POD in place of its name. */}}
+{{- define "kontiki.peerUrl" -}}
+{{ include "kontiki.peerScheme" . }}://POD.{{ include "kontiki.domain" . }}:2380
+{{- end }}
+
+{{/* A flag from a name and a user's value. Kubernetes would expand $(NAME), and Helm would write large numbers as 1e+09. */}}
+{{- define "kontiki.flag" -}}
+{{- $value := index . 1 -}}
+{{- $text := ternary $value (toJson $value) (kindIs "string" $value) -}}
+{{ printf "--%s=%s" (index . 0) (replace "$" "$$" $text) | toJson }}
+{{- end }}

@@ -1,0 +1,64 @@
+{{/* Refuses values that cannot work, or that would break the cluster. */}}
+{{- define "kontiki.refusals" -}}
+{{- $name := include "kontiki.name" . }}
+{{- $replicas := int .Values.replicas }}
+{{- $confirmed := eq $replicas (int .Values.confirmReplicas) }}
+
+{{- if not .Values.image.repository }}
+  {{- fail "image.repository is not set. Build the image with `packaging/build image`, push it to your registry, and set image.repository to its name." }}
+{{- end }}
+{{- if not (regexMatch "^[a-z][-a-z0-9]{0,51}$" $name) }}
+  {{- fail (printf "%s cannot be the name of a StatefulSet and a service. Choose a release name that begins with a letter, has no dots, and has at most 44 characters." $name) }}
+{{- end }}
+{{- if and .Values.backup.to .Values.backup.claimName }}
+  {{- fail "backup.to and backup.claimName are both set. Backups go to one place: remove one of them." }}
+{{- end }}
+{{- if and .Values.restore.enabled (not (or .Values.backup.to .Values.backup.claimName)) }}
+  {{- fail "restore.enabled needs the place of the backups: set backup.to or backup.claimName." }}
+{{- end }}
+{{- range $label := list "app.kubernetes.io/name" "app.kubernetes.io/instance" }}
+  {{- if hasKey ($.Values.podLabels | default dict) $label }}
+    {{- fail (printf "podLabels must not contain %s, because the services find the members by this label." $label) }}
+  {{- end }}
+{{- end }}
+
+{{- $flags := keys (.Values.settings | default dict) }}
+{{- range .Values.env }}
+  {{- if hasPrefix "ETCD_" .name }}
+    {{- $flags = append $flags (.name | trimPrefix "ETCD_" | lower | replace "_" "-") }}
+  {{- end }}
+{{- end }}
+{{- range $flags }}
+  {{- if eq . "force-new-cluster" }}
+    {{- fail "force-new-cluster would turn every member into a cluster of its own. Remove it; to restore a backup, see `restore` in values.yaml." }}
+  {{- end }}
+  {{- if regexMatch "^(name|config-file|(data|wal)-dir|initial-cluster(-state)?|(listen|advertise|initial-advertise)-.*urls|discovery.*|(peer-)?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls)|backup-(to|interval|retention))$" . }}
+    {{- fail (printf "%s cannot be set in `settings` or `env`, because the chart decides about names, addresses, directories, TLS and backups. Use the values in values.yaml." .) }}
+  {{- end }}
+{{- end }}
+
+{{- /* Empty at the installation, and if Helm does not talk to a cluster. */}}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $peerUrl := include "kontiki.peerUrl" . }}
+{{- $formerUrl := dig "metadata" "annotations" "kontiki/peer-url" $peerUrl $running }}
+{{- $former := dig "metadata" "annotations" "kontiki/members" $replicas $running | int }}
+{{- if and $running .Values.restore.enabled }}
+  {{- fail "A backup can be restored only into a new installation. If this one has been restored, upgrade with --set restore.enabled=false." }}
+{{- end }}
+{{- if ne $formerUrl $peerUrl }}
+  {{- fail (printf "The members know each other as %s, and would lose contact as %s. Keep tls.peer and clusterDomain as they were, or restore a backup into a new release." $formerUrl $peerUrl) }}
+{{- end }}
+{{- if or (gt $replicas (add1 $former)) (lt $replicas (sub $former 1)) }}
+  {{- fail (printf "replicas cannot change from %d to %d at once. Add or remove one member at a time." $former $replicas) }}
+{{- end }}
+{{- if and (gt $replicas $former) (not (and $confirmed (eq .Values.initialClusterState "existing"))) }}
+  {{- $pod := printf "%s-%d" $name $former }}
+  {{- fail (printf "The cluster must know a new member before it starts. Run `kontiki ctl member add %s --peer-urls %s`, then upgrade with --set replicas=%d,confirmReplicas=%d,initialClusterState=existing." $pod (replace "POD" $pod $peerUrl) $replicas $replicas) }}
+{{- end }}
+{{- if and (lt $replicas $former) (not $confirmed) }}
+  {{- fail (printf "The cluster would count %s-%d as a failed member. Remove it with `kontiki ctl member remove ID`, then upgrade with --set replicas=%d,confirmReplicas=%d." $name $replicas $replicas $replicas) }}
+{{- end }}
+{{- if and (eq (mod $replicas 2) 0) (not $confirmed) }}
+  {{- fail (printf "%d members survive no more failures than %d. Choose an odd number of replicas, or set confirmReplicas=%d." $replicas (sub $replicas 1) $replicas) }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,32 @@
+# For clients: leads to the members that are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "kontiki.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "kontiki.labels" . | nindent 4 }}
+  {{- with .Values.service.annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
+spec:
+  type: {{ .Values.service.type }}
+  selector: {{- include "kontiki.selector" . | nindent 4 }}
+  ports:
+    - { name: client, port: 2379, targetPort: client }
+---
+# Gives each member its host name. The members must find each other before they can become ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "kontiki.name" . }}-members
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "kontiki.labels" . | nindent 4 }}
+    app.kubernetes.io/component: members
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{- include "kontiki.selector" . | nindent 4 }}
+  ports:
+    - { name: client, port: 2379, targetPort: client }
+    - { name: peer, port: 2380, targetPort: peer }
+    - { name: metrics, port: 2381, targetPort: metrics }

@@ -1,0 +1,176 @@
+{{- include "kontiki.refusals" . }}
+{{- $name := include "kontiki.name" . }}
+{{- $client := .Values.tls.client }}
+{{- $peer := .Values.tls.peer }}
+{{- $backup := .Values.backup }}
+{{- $any := ternary "[::]" "0.0.0.0" (.Values.ipv6 | default false) }}
+{{- $place := $backup.to | default "/var/backups/kontiki" }}
+{{- $peerUrl := include "kontiki.peerUrl" . | replace "POD" "$(POD_NAME)" -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "kontiki.labels" . | nindent 4 }}
+  # The next upgrade compares its values with these.
+  annotations:
+    kontiki/members: {{ int .Values.replicas | quote }}
+    kontiki/peer-url: {{ include "kontiki.peerUrl" . | quote }}
+spec:
+  replicas: {{ int .Values.replicas }}
+  serviceName: {{ $name }}-members
+  # No member becomes ready alone, so they start together. Updates still replace one after another.
+  podManagementPolicy: Parallel
+  updateStrategy:
+    type: RollingUpdate
+  selector:
+    matchLabels: {{- include "kontiki.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{ merge (include "kontiki.selector" . | fromYaml) (.Values.podLabels | default dict) | toJson }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
+    spec:
+      automountServiceAccountToken: false
+      # The variables for a service with a name like etcd would look like settings.
+      enableServiceLinks: false
+      # After SIGTERM, a leader hands over to another member. The whole stop takes at most ten seconds.
+      terminationGracePeriodSeconds: 30
+      securityContext: {{ .Values.podSecurityContext | default dict | toJson }}
+      {{- with .Values.image.pullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - name: {{ toJson . }}
+        {{- end }}
+      {{- end }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ toJson . }}
+      {{- end }}
+      {{- with .Values.nodeSelector }}
+      nodeSelector: {{ toJson . }}
+      {{- end }}
+      {{- with .Values.tolerations }}
+      tolerations: {{ toJson . }}
+      {{- end }}
+      {{- $members := dict "matchLabels" (include "kontiki.selector" . | fromYaml) }}
+      {{- $apart := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $members }}
+      affinity:
+        podAntiAffinity:
+          {{- if eq .Values.antiAffinity "required" }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - {{ toJson $apart }}
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm: {{ toJson $apart }}
+          {{- end }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector: {{ toJson $members }}
+      {{- if .Values.restore.enabled }}
+      initContainers:
+        - name: restore
+          {{- include "kontiki.container" . | nindent 10 }}
+          args:
+            - backup
+            - restore
+            - {{ include "kontiki.flag" (list "from" $place) }}
+            - --data-dir=$(ETCD_DATA_DIR)
+            - --name=$(POD_NAME)
+            - --initial-cluster=$(ETCD_INITIAL_CLUSTER)
+            - --initial-advertise-peer-urls={{ $peerUrl }}
+            {{- range $flag, $value := .Values.restore.flags }}
+            {{- if not (kindIs "bool" $value) }}
+            - {{ include "kontiki.flag" (list $flag $value) }}
+            {{- else if $value }}
+            - --{{ $flag }}
+            {{- end }}
+            {{- end }}
+      {{- end }}
+      containers:
+        - name: kontiki
+          {{- include "kontiki.container" . | nindent 10 }}
+          args:
+            - server
+            - --name=$(POD_NAME)
+            - --listen-client-urls={{ include "kontiki.clientScheme" . }}://{{ $any }}:2379
+            - --listen-peer-urls={{ include "kontiki.peerScheme" . }}://{{ $any }}:2380
+            - --listen-metrics-urls=http://{{ $any }}:2381
+            - --advertise-client-urls={{ include "kontiki.clientUrl" . }}
+            - --initial-advertise-peer-urls={{ $peerUrl }}
+            {{- if $client.secretName }}
+            - --cert-file=/etc/kontiki/client/tls.crt
+            - --key-file=/etc/kontiki/client/tls.key
+            {{- if $client.requireCertificate }}
+            - --trusted-ca-file=/etc/kontiki/client/ca.crt
+            - --client-cert-auth
+            {{- end }}
+            {{- end }}
+            {{- if $peer.secretName }}
+            - --peer-cert-file=/etc/kontiki/peer/tls.crt
+            - --peer-key-file=/etc/kontiki/peer/tls.key
+            - --peer-trusted-ca-file=/etc/kontiki/peer/ca.crt
+            - --peer-client-cert-auth
+            {{- end }}
+            {{- /* A new backup would change what the members that are still restoring find. */}}
+            {{- if and (or $backup.to $backup.claimName) (not .Values.restore.enabled) }}
+            - {{ include "kontiki.flag" (list "backup-to" $place) }}
+            - --backup-interval={{ $backup.interval }}
+            - --backup-retention={{ $backup.retention }}
+            {{- end }}
+            {{- range $flag, $value := .Values.settings }}
+            - {{ include "kontiki.flag" (list $flag $value) }}
+            {{- end }}
+          ports:
+            - { name: client, containerPort: 2379 }
+            - { name: peer, containerPort: 2380 }
+            - { name: metrics, containerPort: 2381 }
+          # /livez does not depend on the other members, so a cluster without a majority is not restarted on top of that.
+          startupProbe:
+            httpGet: { path: /livez, port: metrics }
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 900
+          livenessProbe:
+            httpGet: { path: /livez, port: metrics }
+            periodSeconds: 10
+            timeoutSeconds: 10
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { path: /readyz, port: metrics }
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 3
+          {{- if semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version }}
+          # Gives the service time to stop sending new connections to this member.
+          lifecycle:
+            preStop:
+              sleep: { seconds: 3 }
+          {{- end }}
+      {{- if or $client.secretName $peer.secretName $backup.claimName }}
+      volumes:
+        {{- range $side, $tls := .Values.tls }}
+        {{- if $tls.secretName }}
+        - name: {{ $side }}-tls
+          secret: { secretName: {{ toJson $tls.secretName }}, defaultMode: 288 } # 0440
+        {{- end }}
+        {{- end }}
+        {{- with $backup.claimName }}
+        - name: backups
+          persistentVolumeClaim: { claimName: {{ toJson . }} }
+        {{- end }}
+      {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ toJson . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ .Values.storage.size | quote }}

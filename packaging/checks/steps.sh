@@ -1,0 +1,54 @@
+# shellcheck shell=bash
+# What the checks share. packaging/check gives them an empty directory in `work`.
+set -euo pipefail
+here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+# shellcheck source=packaging/common.sh
+. "$here/../common.sh"
+cd "${work:?run this through packaging/check}"
+unset "${!ETCD@}" "${!AWS_@}" KUBECONFIG {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
+
+show_logs() {
+    local log
+    for log in "$work"/*.log; do
+        [ ! -s "$log" ] || { echo "--- ${log##*/}"; tail -n 12 "$log"; } >&2
+    done
+}
+trap '[ $? -eq 0 ] || show_logs' EXIT
+
+step() { printf '%4d s  %s\n' "$SECONDS" "$1"; }
+
+# prints TEXT COMMAND…: the command succeeds and prints exactly this.
+prints() {
+    local output
+    output=$("${@:2}") || fail "${*:2} failed: $output"
+    [ "$output" = "$1" ] || fail "${*:2} printed '$output' instead of '$1'"
+}
+
+# mentions TEXT COMMAND…: the command succeeds, and the text is part of its output.
+mentions() {
+    local output
+    output=$("${@:2}" 2>&1) || fail "${*:2} failed: $output"
+    [[ $output == *"$1"* ]] || fail "${*:2} did not print '$1', but: $output"
+}
+
+# refuses TEXT COMMAND…: the command fails, and the text is part of its output.
+refuses() {
+    local output
+    ! output=$("${@:2}" 2>&1) || fail "${*:2} should have failed: $output"
+    [[ $output == *"$1"* ]] || fail "${*:2} did not fail with '$1', but: $output"
+}
+
+# eventually COMMAND…: repeats the command until it succeeds.
+eventually() {
+    local limit=$((SECONDS + 180)) output
+    until output=$("$@" 2>&1); do
+        [ "$SECONDS" -lt "$limit" ] || fail "waited in vain for $*: $output"
+        sleep 0.3
+    done
+}
+
+# child_of PID NAME: waits until the process has a child of this name, and prints its ID.
+child_of() {
+    eventually pgrep -P "$1" "$2"
+    pgrep -o -P "$1" "$2"
+}
