@@ -199,3 +199,42 @@ groups:
         annotations:
           summary: "Data of this member was damaged, and the other members repaired it."
           description: "Job {{ $labels.job }}, member {{ $labels.instance }}: the damage comes from the disk or the memory. Replace the disk if it happens again."
+      # The interval is zero on members without --backup-to, so these rules are quiet there. Any member's backup counts for its job.
+      - alert: kontikiBackupTooOld
+        expr: |
+          time() - max by (job) (kontiki_backup_last_success_timestamp_seconds{job!=""} > 0)
+            > 2 * max by (job) (kontiki_backup_interval_seconds{job!=""} > 0) + 600
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The newest good backup is older than two intervals."
+          description: "Job {{ $labels.job }}: it is {{ $value | humanizeDuration }} old. The log of the leader gives the reason."
+      - alert: kontikiBackupMissing
+        expr: |
+          max by (job) (kontiki_backup_last_success_timestamp_seconds{job!=""}) == 0
+          and max by (job) (kontiki_backup_interval_seconds{job!=""}) > 0
+        for: 30m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Backups are configured, but no member sees a good one."
+          description: "Job {{ $labels.job }}: look at the log of the leader, and check that all members have --backup-to."
+      - alert: kontikiBackupFailing
+        expr: |
+          sum by (job) (increase(kontiki_backup_failures_total{job!=""}[30m])) > 3
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Backups, or the changes between them, cannot be saved."
+          description: "Job {{ $labels.job }}: {{ $value | humanize }} failures in 30 minutes. The log of the leader gives the reason."
+      - alert: kontikiBackupBehind
+        expr: |
+          kontiki_backup_changes_pending_seconds{job!=""} > 300
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The newest changes are not saved beside the backups."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: a restore would lose the last {{ $value | humanizeDuration }}. Check the place of the backups."

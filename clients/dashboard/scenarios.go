@@ -77,6 +77,10 @@ func healthy() map[string]shape {
 		`kontiki_disk_full`:                                      always(0),
 		`kontiki_disk_stalled`:                                   always(0),
 		`kontiki_mended_total`:                                   always(1),
+		`kontiki_backup_interval_seconds`:                        always(0),
+		`kontiki_backup_last_success_timestamp_seconds`:          always(0),
+		`kontiki_backup_failures_total`:                          always(0),
+		`kontiki_backup_changes_pending_seconds`:                 always(0),
 		`up{job="web"}`:                                          always(0),
 		`grpc_server_handled_total{job="web",grpc_service="shop.Cart",grpc_method="Buy",grpc_type="unary",grpc_code="Internal"}`: rising(50),
 	}
@@ -102,6 +106,21 @@ func gone(count int, up shape) map[string]shape {
 	}
 	found["up"] = up
 	return found
+}
+
+// backups are made every hour, and the newest is this many minutes old. Only the first member sees it.
+func backups(age int, failures, pending shape) map[string]shape {
+	return map[string]shape{
+		"kontiki_backup_interval_seconds": always(3600),
+		"kontiki_backup_last_success_timestamp_seconds": func(member, minute int) float64 {
+			if member > 0 || age < 0 {
+				return 0
+			}
+			return float64(time.Now().Unix() - int64(minutes-minute+age)*60)
+		},
+		"kontiki_backup_failures_total":          failures,
+		"kontiki_backup_changes_pending_seconds": pending,
+	}
 }
 
 func scenarios() []scenario {
@@ -144,6 +163,11 @@ func scenarios() []scenario {
 		{"a disk is full", one("kontiki_disk_full", late(1, always(0), always(1))), []string{"kontikiDiskFull critical"}},
 		{"a disk does not answer", one("kontiki_disk_stalled", late(1, always(0), always(1))), []string{"kontikiDiskStalled critical"}},
 		{"a member was repaired", one("kontiki_mended_total", late(1, always(1), always(2))), []string{"kontikiMended warning"}},
+		{"backups are made, after failures long ago", backups(70, always(9), always(4)), nil},
+		{"the newest backup is three hours old", backups(180, always(0), always(0)), []string{"kontikiBackupTooOld critical"}},
+		{"no backup was ever made", backups(-1, always(0), always(0)), []string{"kontikiBackupMissing critical"}},
+		{"backups fail", backups(70, rising(0.2), always(0)), []string{"kontikiBackupFailing warning"}},
+		{"changes are not saved", backups(10, always(0), late(1, always(0), always(900))), []string{"kontikiBackupBehind warning"}},
 	}
 }
 

@@ -42,6 +42,7 @@
 //! `link.rs` contains what the handle and the state machine share: mainly the clients that wait for something.
 
 mod auth;
+mod backups;
 mod bug;
 mod calls;
 mod current_reader;
@@ -69,6 +70,7 @@ mod upkeep;
 mod watch;
 
 pub use auth::{AuthOptions, TokenText, VERIFY_ONLY};
+pub use backups::BackupFigures;
 pub use data_dir::{member_id, prepare_directory};
 pub use entry::{GROUP, decode_entry};
 pub use error::{StartError, StopReason, StoreError};

@@ -14,6 +14,7 @@ use kontiki_world::Clock;
 use tokio::sync::{Semaphore, oneshot, watch};
 
 use crate::auth::{AuthOptions, TokenClock};
+use crate::backups::BackupFigures;
 use crate::current_reader::CurrentReader;
 use crate::error::{StopReason, StoreError};
 use crate::leases::Renewals;
@@ -111,6 +112,7 @@ pub struct Link {
     pub hub: Arc<Hub>,
     pub counters: Counters,
     pub slow: SlowApplies,
+    pub backups: BackupFigures,
 }
 
 /// If a lock is poisoned, a thread has panicked. In release builds that ends the process. The data under these locks is
@@ -163,6 +165,7 @@ impl Link {
             hub: Arc::new(hub),
             counters: Counters::default(),
             slow: SlowApplies::default(),
+            backups: BackupFigures::default(),
         }
     }
 

@@ -2,9 +2,10 @@
 
 use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::{Duration, UNIX_EPOCH};
 
 use kontiki_kv::{KeyRange, RangeRequest};
-use kontiki_store::{HistogramSnapshot, Statistics, Status, Store};
+use kontiki_store::{BackupFigures, HistogramSnapshot, Statistics, Status, Store};
 use tonic::Code;
 
 use super::process;
@@ -34,6 +35,7 @@ pub(crate) fn render(sources: &Sources<'_>) -> String {
     proposals(&mut text, &status, &statistics);
     text.value("etcd_server_slow_apply_total", store.slow_applies().count());
     disk(&mut text, &statistics);
+    backups(&mut text, store.backups());
     mvcc(&mut text, metrics, store, &statistics);
     leases(&mut text, &statistics);
     network(&mut text, metrics, status.member_id, &statistics);
@@ -109,6 +111,16 @@ fn disk(text: &mut Text, statistics: &Statistics) {
     snapshot(text, "etcd_disk_wal_fsync_duration_seconds", &statistics.log_sync);
     snapshot(text, "etcd_disk_backend_commit_duration_seconds", &statistics.checkpoint);
     text.value("kontiki_log_bytes", statistics.log_bytes);
+}
+
+fn backups(text: &mut Text, figures: &BackupFigures) {
+    let time = |milliseconds: &AtomicU64| Duration::from_millis(milliseconds.load(Relaxed));
+    text.value("kontiki_backup_interval_seconds", time(&figures.interval_ms).as_secs_f64());
+    text.value("kontiki_backup_last_success_timestamp_seconds", time(&figures.last_success_ms).as_secs_f64());
+    text.value("kontiki_backup_failures_total", figures.failures.load(Relaxed));
+    let since = Some(time(&figures.pending_since_ms)).filter(|since| !since.is_zero());
+    let pending = since.and_then(|since| (UNIX_EPOCH + since).elapsed().ok()).unwrap_or_default();
+    text.value("kontiki_backup_changes_pending_seconds", pending.as_secs_f64());
 }
 
 fn mvcc(text: &mut Text, metrics: &Metrics, store: &Store, statistics: &Statistics) {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use super::Store;
+use crate::backups::BackupFigures;
 use crate::error::StoreError;
 use crate::snapshot_file::{Hold, SnapshotHeader, SnapshotOrigin, SnapshotStream};
 
@@ -13,6 +14,21 @@ use crate::snapshot_file::{Hold, SnapshotHeader, SnapshotOrigin, SnapshotStream}
 const PATIENCE: Duration = Duration::from_secs(60);
 
 impl Store {
+    /// The state of this member's backups, for the metrics.
+    #[must_use]
+    pub fn backups(&self) -> &BackupFigures {
+        &self.0.link.backups
+    }
+
+    /// The random numbers of the members' data directories, as far as they are known, beginning with this member's. A
+    /// cluster that was restored from a snapshot has none of its former numbers, even if it has the same ID. `None` if
+    /// the replica takes no part in its group now.
+    pub async fn incarnations(&self) -> Option<Vec<u64>> {
+        let configuration = self.raft_status().await?.configuration;
+        let known = configuration.members().into_iter().filter_map(|id| configuration.attributes(id).incarnation);
+        Some([self.0.identity.incarnation].into_iter().chain(known).map(|incarnation| incarnation.0).collect())
+    }
+
     /// Creates a snapshot that contains everything that was acknowledged before the call. If there is no leader, it
     /// contains the state of this member. That is how the data of a broken cluster can be saved. The header tells which
     /// of the two it is.

@@ -225,6 +225,25 @@ pub(super) static OURS: &[MetricFamily] = &[
         &[],
         "How often damaged data of this member was repaired with data of other members.",
     ),
+    same(
+        "kontiki_backup_interval_seconds",
+        Gauge,
+        &[],
+        "The time between two backups, or 0 if this member makes none.",
+    ),
+    same(
+        "kontiki_backup_last_success_timestamp_seconds",
+        Gauge,
+        &[],
+        "When the newest verified backup that this member sees was taken, or 0 if there is none.",
+    ),
+    same("kontiki_backup_failures_total", Counter, &[], "How often a backup or a file of changes could not be saved."),
+    same(
+        "kontiki_backup_changes_pending_seconds",
+        Gauge,
+        &[],
+        "The age of the oldest change that this member still has to save beside the backups.",
+    ),
     same("kontiki_log_bytes", Gauge, &[], "Size of the log on disk in bytes."),
     same(
         "kontiki_door_connections_total",
