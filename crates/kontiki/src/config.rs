@@ -9,6 +9,7 @@ use kontiki_server::Console;
 use kontiki_store::Given;
 use kontiki_tls::TlsFiles;
 
+use crate::backup::settings::BackupSettings;
 use crate::discovery::Discovery;
 use crate::flags::{ConfigError, Settings, bounded, choice, value_error};
 use crate::logging::LogSettings;
@@ -118,6 +119,8 @@ pub struct ServerConfig {
     pub auth: AuthSettings,
     /// Removal of old revisions.
     pub auto_compaction: AutoCompaction,
+    /// Where and when backups are made, if at all.
+    pub backups: Option<BackupSettings>,
     /// Features that are on or off.
     pub gates: FeatureGates,
     /// Time between progress reports to watches without events.
@@ -204,6 +207,7 @@ impl ServerConfig {
             strict_reconfig_check: settings.switch("strict-reconfig-check"),
             auth: AuthSettings::settle(settings, &mut warnings)?,
             auto_compaction: AutoCompaction::settle(settings)?,
+            backups: BackupSettings::settle(settings, &mut warnings)?,
             gates,
             progress_notify_interval: progress_notify_interval(settings),
             metrics_extensive: choice(settings, "metrics", &["basic", "extensive"])? == "extensive",

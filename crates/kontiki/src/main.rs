@@ -7,6 +7,8 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 
+mod backup;
+mod backup_commands;
 mod bench;
 #[cfg(any(feature = "console", feature = "playground"))]
 mod browser;
@@ -75,6 +77,8 @@ enum Command {
     Ctl(Box<ctl::CtlArgs>),
     /// Save, check and restore snapshots
     Snapshot(Box<ctl::SnapshotArgs>),
+    /// Make, list, verify and restore backups in a folder or in S3-compatible storage
+    Backup(Box<backup_commands::BackupArgs>),
     /// Take over the files of a stopped etcd, or copy the data of a running one
     Import(Box<import::ImportArgs>),
     /// Write a snapshot that etcd's own tools restore
@@ -129,6 +133,7 @@ fn run(command: Command) -> ExitCode {
         Command::Demo(args) => demo::run(&args),
         Command::Ctl(args) => ctl::run(*args, Arguments::command),
         Command::Snapshot(args) => ctl::run(args.into(), Arguments::command),
+        Command::Backup(args) => backup_commands::run(*args),
         Command::Import(args) => import::run(&args),
         Command::Export(args) => export::run(*args),
         Command::Doctor(args) => doctor::run(*args),

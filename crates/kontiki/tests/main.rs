@@ -2,6 +2,7 @@
 //! build each one.
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
+mod backups;
 mod bench;
 mod certificates;
 mod check_and_dump;

@@ -26,6 +26,7 @@ pub const GROUPS: &[(&str, &[Flag])] = &[
     ("Starting a new cluster, or joining one", BOOTSTRAP),
     ("Running a cluster", CLUSTER),
     ("Storage", STORAGE),
+    ("Backups", BACKUPS),
     ("TLS for clients", CLIENT_TLS),
     ("TLS between members", PEER_TLS),
     ("TLS for both", TLS),
@@ -258,6 +259,33 @@ const STORAGE: &[Flag] = &[
         "5000",
         "Number of log entries to keep for members that are disconnected for a short time",
     ),
+];
+
+const BACKUPS: &[Flag] = &[
+    own("backup-to", Text, "", "Make backups in this folder, or in s3://BUCKET/PREFIX. Give it to all members"),
+    own("backup-interval", Text, "1h", "Time between two backups"),
+    own("backup-retention", Text, "7d", "How long backups and changes are kept. 0 keeps all"),
+    own(
+        "backup-changes-interval",
+        Text,
+        "5s",
+        "How often the changes between backups are saved, so that any moment can be restored. 0 saves none",
+    ),
+    own(
+        "backup-by",
+        Text,
+        "leader",
+        "Who makes backups: the \"leader\", or \"all\" members if each has a folder of its own",
+    ),
+    own("backup-s3-endpoint", Text, "", "URL of the storage. Without it: AWS_ENDPOINT_URL, or that of Amazon S3"),
+    own("backup-s3-region", Text, "", "Region of the bucket. Without it: AWS_REGION, or us-east-1"),
+    own(
+        "backup-s3-style",
+        Text,
+        "auto",
+        "Where the bucket's name is in a URL: path, host, or auto for host with Amazon S3 and path otherwise",
+    ),
+    own("backup-s3-ca-file", Text, "", "Certificate authorities of the storage. Without it: the system's"),
 ];
 
 const CLIENT_TLS: &[Flag] = &[

@@ -9,9 +9,10 @@ use kontiki_store::{
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
+use crate::backup::service::BackupService;
 use crate::config::ServerConfig;
 use crate::config::compaction::AutoCompaction;
-use crate::flags::ConfigError;
+use crate::flags::{ConfigError, value_error};
 use crate::server::ports::Ports;
 use crate::traces::Collected;
 use crate::url::Url;
@@ -34,6 +35,7 @@ pub struct Member {
     close_door: oneshot::Sender<()>,
     door_failed: watch::Receiver<Option<String>>,
     traces: Option<Arc<Collected>>,
+    backups: Option<BackupService>,
 }
 
 impl Member {
@@ -44,6 +46,8 @@ impl Member {
         let options = Options { peer_connector: connector, ..store_options(config, peer) };
         let store = Store::start_from(options, config.local_address).await?;
         store.slow_applies().set_limit(config.slow_apply);
+        let backups = config.backups.as_ref().map(|settings| BackupService::start(settings, &store)).transpose();
+        let backups = backups.map_err(|error| value_error("backup-to", format!("cannot start a thread: {error}")))?;
         let (close_door, closing) = oneshot::channel();
         let (report, door_failed) = watch::channel(None);
         let traced = traces.clone().map(|traces| traces as Arc<dyn Traces>);
@@ -56,7 +60,7 @@ impl Member {
                 report.send_replace(Some(format!("clients can no longer be served: {error}")));
             }
         });
-        Ok(Member { store, door, close_door, door_failed, traces })
+        Ok(Member { store, door, close_door, door_failed, traces, backups })
     }
 
     /// Waits until this member has caught up with its cluster. From then on, it serves clients.
@@ -77,6 +81,9 @@ impl Member {
     pub async fn stop(self) {
         let _ = self.close_door.send(()); // a server that has failed is closed already
         let _ = self.door.await;
+        if let Some(backups) = self.backups {
+            backups.stop().await;
+        }
         self.store.stop().await;
         if let Some(traces) = self.traces {
             traces.stop().await;

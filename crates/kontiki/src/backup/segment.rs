@@ -1,0 +1,166 @@
+//! A segment is a file with the changes of consecutive revisions. `docs/formats/backups.md` describes its bytes.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use kontiki_kv::{Event, EventKind, KeyValue, Reader};
+use kontiki_store::RecordedRevision;
+use prost::Message;
+use sha2::{Digest, Sha256};
+
+use super::names::{SegmentName, Timeline};
+use super::shelf::Shelf;
+
+const MAGIC: &[u8; 16] = b"kontiki-changes\n";
+const FORMAT: u32 = 1;
+/// A segment ends with the revision that makes it longer than this.
+pub const SEGMENT_BYTES: usize = 4 << 20;
+
+#[derive(Message)]
+struct Body {
+    #[prost(fixed64, tag = "1")]
+    cluster: u64,
+    #[prost(string, tag = "2")]
+    timeline: String,
+    /// Each is a [`Record`].
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    records: Vec<Bytes>,
+}
+
+/// One revision.
+#[derive(Clone, PartialEq, Message)]
+pub struct Record {
+    /// The revision.
+    #[prost(int64, tag = "1")]
+    pub revision: i64,
+    /// When the member saw it.
+    #[prost(uint64, tag = "2")]
+    pub time: u64,
+    /// True if the member read it later from its history. It was then made at some moment before `time`.
+    #[prost(bool, tag = "3")]
+    pub is_late: bool,
+    #[prost(message, repeated, tag = "4")]
+    changes: Vec<Change>,
+    #[prost(message, repeated, tag = "5")]
+    leases: Vec<Lease>,
+    #[prost(int64, tag = "6")]
+    compacted: i64,
+}
+
+/// A put, or a deletion if the version is zero.
+#[derive(Clone, PartialEq, Message)]
+struct Change {
+    #[prost(bytes = "bytes", tag = "1")]
+    key: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    value: Bytes,
+    #[prost(int64, tag = "3")]
+    create_revision: i64,
+    #[prost(int64, tag = "4")]
+    version: i64,
+    #[prost(int64, tag = "5")]
+    lease: i64,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Lease {
+    #[prost(int64, tag = "1")]
+    id: i64,
+    #[prost(int64, optional, tag = "2")]
+    ttl: Option<i64>,
+}
+
+/// A record in bytes.
+#[derive(Clone, Debug)]
+pub struct Encoded {
+    /// Its revision.
+    pub revision: i64,
+    /// Its time.
+    pub time: u64,
+    /// Its bytes.
+    pub bytes: Bytes,
+}
+
+impl Record {
+    /// The records for events of whole revisions. The leases are looked up in `reader`.
+    pub fn all_of(events: &[&Event], reader: &Reader, time: u64, is_late: bool) -> Vec<Record> {
+        let compacted = reader.compacted().max(0);
+        let change = |event: &&Event| {
+            let KeyValue { key, value, create_revision, version, lease, .. } = event.kv.clone();
+            Change { key, value, create_revision, version, lease }
+        };
+        let record = |events: &[&Event]| {
+            let ids: BTreeSet<i64> = events.iter().map(|event| event.kv.lease).filter(|id| *id != 0).collect();
+            let leases = ids.into_iter().map(|id| Lease { id, ttl: reader.lease(id).ok().flatten() }).collect();
+            let (revision, changes) = (events[0].kv.mod_revision, events.iter().map(change).collect());
+            Record { revision, time, is_late, changes, leases, compacted }
+        };
+        events.chunk_by(|one, next| one.kv.mod_revision == next.kv.mod_revision).map(record).collect()
+    }
+
+    /// Its bytes.
+    pub fn encoded(&self) -> Encoded {
+        Encoded { revision: self.revision, time: self.time, bytes: self.encode_to_vec().into() }
+    }
+
+    /// True if both have the same changes, whoever recorded them and when.
+    pub fn is_same(&self, other: &Record) -> bool {
+        (self.revision, &self.changes) == (other.revision, &other.changes)
+    }
+
+    /// The form that a restore needs.
+    pub fn recorded(self) -> RecordedRevision {
+        let Record { revision, changes, leases, compacted, .. } = self;
+        let event = |Change { key, value, create_revision, version, lease }| Event {
+            kind: if version == 0 { EventKind::Delete } else { EventKind::Put },
+            kv: KeyValue { key, create_revision, mod_revision: revision, version, value, lease },
+            prev_kv: None,
+        };
+        let leases = leases.into_iter().map(|lease| (lease.id, lease.ttl)).collect();
+        RecordedRevision { revision, events: changes.into_iter().map(event).collect(), leases, compacted }
+    }
+}
+
+/// Writes consecutive records, of which there is at least one, and reads them back.
+pub fn write(shelf: &Shelf, timeline: Timeline, records: &[Encoded]) -> Result<SegmentName, String> {
+    let until = records.iter().map(|record| record.time).max().unwrap_or(0);
+    let name = SegmentName { timeline, first: records[0].revision, last: records[records.len() - 1].revision, until };
+    let records = records.iter().map(|record| record.bytes.clone()).collect();
+    let body = Body { cluster: shelf.cluster, timeline: timeline.to_string(), records };
+    let mut file = [&MAGIC[..], &FORMAT.to_be_bytes(), &body.encode_to_vec()].concat();
+    file.extend_from_slice(&Sha256::digest(&file));
+    let path = shelf.segment_path(&name);
+    shelf.place.write(&path, &mut &file[..])?;
+    if shelf.place.read_all(&path)? != file {
+        shelf.place.remove(&path)?;
+        return Err(format!("{} differs from what was written", shelf.place.show(&path)));
+    }
+    Ok(name)
+}
+
+/// Reads a segment, and checks that it is whole and contains what its name says.
+pub fn read(shelf: &Shelf, name: &SegmentName) -> Result<Vec<Record>, String> {
+    let path = shelf.segment_path(name);
+    let file = Bytes::from(shelf.place.read_all(&path)?);
+    decode(&file, shelf.cluster, name).map_err(|problem| format!("{} {problem}", shelf.place.show(&path)))
+}
+
+fn decode(file: &Bytes, cluster: u64, name: &SegmentName) -> Result<Vec<Record>, String> {
+    let damaged = || "is damaged: it does not match its checksum".to_owned();
+    let (content, digest) = file.split_last_chunk::<32>().ok_or_else(damaged)?;
+    if Sha256::digest(content)[..] != digest[..] {
+        return Err(damaged());
+    }
+    let foreign = || "does not contain the changes that its name says".to_owned();
+    let (format, body) = content.strip_prefix(MAGIC).and_then(<[u8]>::split_first_chunk).ok_or_else(foreign)?;
+    match u32::from_be_bytes(*format) {
+        FORMAT => {}
+        format => return Err(format!("has format {format}: use a newer version of Kontiki")),
+    }
+    let body = Body::decode(file.slice_ref(body)).map_err(|_| foreign())?;
+    let records: Result<Vec<Record>, _> = body.records.into_iter().map(Record::decode).collect();
+    let records = records.map_err(|_| foreign())?;
+    let fits = (body.cluster, body.timeline) == (cluster, name.timeline.to_string())
+        && records.iter().map(|record| record.revision).eq(name.first..=name.last);
+    if fits { Ok(records) } else { Err(foreign()) }
+}

@@ -1,0 +1,160 @@
+//! As much of S3 as the backups use, in memory, with faults. It does not check signatures: `clients/backups.sh` does
+//! that with a real server.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use percent_encoding::percent_decode_str;
+
+const SPACE: &str = r#"xmlns="http://s3.amazonaws.com/doc/2006-03-01/""#;
+/// Entries in a page of a list.
+const PAGE: usize = 2;
+
+#[derive(Default)]
+pub struct Bucket {
+    pub objects: BTreeMap<String, Vec<u8>>,
+    /// The parts of unfinished uploads, by key.
+    pub uploads: BTreeMap<String, BTreeMap<u32, Vec<u8>>>,
+    /// The second part of an upload gets no response.
+    pub stalls: bool,
+    /// The connections that wait because of that.
+    pub stalled: Vec<TcpStream>,
+    /// The next requests that fail with status 503.
+    pub busy: usize,
+    /// Snapshots are stored with a wrong bit.
+    pub flips: bool,
+    /// The response to every request: status, further headers, and the code of the error.
+    pub refusal: Option<(u16, &'static str, &'static str)>,
+}
+
+pub struct Mock {
+    pub endpoint: String,
+    bucket: Arc<Mutex<Bucket>>,
+}
+
+struct Request {
+    method: String,
+    key: String,
+    query: BTreeMap<String, String>,
+    headers: BTreeMap<String, String>,
+    body: Vec<u8>,
+}
+
+type Response = (u16, String, Vec<u8>);
+
+impl Mock {
+    pub fn start() -> Mock {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mock = Mock { endpoint: format!("http://{}", listener.local_addr().unwrap()), bucket: Arc::default() };
+        let bucket = mock.bucket.clone();
+        std::thread::spawn(move || listener.incoming().flatten().for_each(|stream| serve(stream, &bucket)));
+        mock
+    }
+
+    pub fn bucket(&self) -> MutexGuard<'_, Bucket> {
+        self.bucket.lock().unwrap()
+    }
+}
+
+fn serve(mut stream: TcpStream, bucket: &Mutex<Bucket>) {
+    let Some(request) = read(&stream) else { return }; // the client was killed
+    let mut bucket = bucket.lock().unwrap();
+    if bucket.stalls && request.query.get("partNumber").is_some_and(|number| number == "2") {
+        return bucket.stalled.push(stream);
+    }
+    let (status, headers, body) = bucket.respond(request);
+    let head = format!("HTTP/1.1 {status} X\r\n{headers}Content-Length: {}\r\nConnection: close\r\n\r\n", body.len());
+    let _ = stream.write_all(&[head.as_bytes(), &body].concat());
+}
+
+fn read(stream: &TcpStream) -> Option<Request> {
+    let mut reader = BufReader::new(stream);
+    let lines: Vec<String> = (&mut reader).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+    let (method, rest) = lines.first()?.split_once(' ')?;
+    let (path, query) = rest.split_once(' ')?.0.split_once('?')?;
+    let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+    let query = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+    let headers = lines.iter().filter_map(|line| line.split_once(": "));
+    let headers: BTreeMap<_, _> = headers.map(|(name, value)| (name.to_lowercase(), value.to_owned())).collect();
+    let mut body = vec![0; headers.get("content-length").map_or(0, |length| length.parse().unwrap())];
+    reader.read_exact(&mut body).ok()?;
+    let query = query.map(|(name, value)| (name.to_owned(), decode(value))).collect();
+    Some(Request { method: method.to_owned(), key: decode(path.strip_prefix("/bucket/")?), query, headers, body })
+}
+
+fn error(status: u16, headers: &str, code: &str, message: &str) -> Response {
+    (status, headers.to_owned(), format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>").into())
+}
+
+fn ok(body: String) -> Response {
+    (200, "ETag: \"tag\"\r\n".to_owned(), body.into())
+}
+
+impl Bucket {
+    fn respond(&mut self, Request { method, key, query, headers, body }: Request) -> Response {
+        if let Some((status, headers, code)) = self.refusal {
+            return error(status, headers, code, &format!("not for {}", query["X-Amz-Credential"]));
+        }
+        if self.busy > 0 {
+            self.busy -= 1;
+            return error(503, "", "SlowDown", "later");
+        }
+        match (method.as_str(), query.contains_key("uploadId")) {
+            ("GET", _) if query.contains_key("list-type") => return self.list(&query),
+            ("GET", _) => return self.get(&key, headers.get("range")),
+            ("PUT", false) => self.store(key, body),
+            ("DELETE", false) => drop(self.objects.remove(&key)),
+            ("POST", false) => {
+                self.uploads.insert(key.clone(), BTreeMap::new());
+                let name = "InitiateMultipartUploadResult";
+                return ok(format!("<{name} {SPACE}><UploadId>{key}</UploadId></{name}>"));
+            }
+            (_, true) if !self.uploads.contains_key(&query["uploadId"]) => return error(404, "", "NoSuchUpload", ""),
+            ("PUT", true) => {
+                drop(self.uploads.get_mut(&key).unwrap().insert(query["partNumber"].parse().unwrap(), body))
+            }
+            ("POST", true) => {
+                let parts: Vec<_> = self.uploads.remove(&key).unwrap().into_values().collect();
+                self.store(key, parts.concat());
+            }
+            ("DELETE", true) => drop(self.uploads.remove(&key)),
+            _ => return error(405, "", "MethodNotAllowed", ""),
+        }
+        ok(String::new())
+    }
+
+    fn store(&mut self, key: String, mut body: Vec<u8>) {
+        if self.flips && key.ends_with(".db") {
+            body[200] ^= 1;
+        }
+        self.objects.insert(key, body);
+    }
+
+    fn get(&self, key: &str, range: Option<&String>) -> Response {
+        let Some(object) = self.objects.get(key) else { return error(404, "", "NoSuchKey", "") };
+        let Some(range) = range else { return (200, String::new(), object.clone()) };
+        let (first, last) = range.strip_prefix("bytes=").unwrap().split_once('-').unwrap();
+        let (first, last) = (first.parse().unwrap(), last.parse::<usize>().unwrap().min(object.len() - 1));
+        (206, format!("Content-Range: bytes {first}-{last}/{}\r\n", object.len()), object[first..=last].to_vec())
+    }
+
+    fn list(&self, query: &BTreeMap<String, String>) -> Response {
+        let prefix = &query["prefix"];
+        let entry = |(key, object): (&String, &Vec<u8>)| {
+            Some(match key.strip_prefix(prefix)?.split_once('/') {
+                Some((name, _)) => {
+                    (name.to_owned(), format!("<CommonPrefixes><Prefix>{prefix}{name}/</Prefix></CommonPrefixes>"))
+                }
+                None => (key.clone(), format!("<Contents><Key>{key}</Key><Size>{}</Size></Contents>", object.len())),
+            })
+        };
+        let mut entries: BTreeMap<String, String> = self.objects.iter().filter_map(entry).collect();
+        entries.retain(|name, _| query.get("continuation-token").is_none_or(|first| name >= first));
+        let next =
+            entries.keys().nth(PAGE).map(|name| format!("<NextContinuationToken>{name}</NextContinuationToken>"));
+        let page: String = entries.into_values().take(PAGE).collect();
+        ok(format!("<ListBucketResult {SPACE}>{page}{}</ListBucketResult>", next.unwrap_or_default()))
+    }
+}

@@ -1,0 +1,126 @@
+//! Backups: made by members and by `backup now`, in a folder and in a mock of S3, and restored to chosen moments.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use kontiki_api::rpc::{PutRequest, RangeRequest};
+use serde_json::Value;
+
+use crate::support::{Cluster, PATIENCE, http_get, run};
+
+mod mock;
+mod moments;
+mod s3;
+mod schedule;
+
+/// Changes are saved often, so that the tests wait little.
+const OFTEN: &str = "--backup-changes-interval=100ms";
+
+/// Waits until `found` returns something.
+async fn until<T>(what: &str, mut found: impl AsyncFnMut() -> Option<T>) -> T {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        if let Some(found) = found().await {
+            return found;
+        }
+        assert!(Instant::now() < deadline, "this did not happen: {what}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// Writes a key, again if the leader changes meanwhile, and returns the revision.
+async fn put(cluster: &Cluster, index: usize, key: &str, value: &str) -> i64 {
+    let request = PutRequest { key: key.to_owned().into(), value: value.to_owned().into(), ..PutRequest::default() };
+    let response = until("a put", async || cluster.kv(index).put(request.clone()).await.ok()).await;
+    response.into_inner().header.unwrap().revision
+}
+
+/// All keys with their values, revisions, versions and leases, and the store's revision.
+async fn state(cluster: &Cluster, index: usize) -> (Vec<String>, i64) {
+    let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..RangeRequest::default() };
+    let found = until("a get", async || cluster.kv(index).range(all.clone()).await.ok()).await.into_inner();
+    (found.kvs.iter().map(|kv| format!("{kv:?}")).collect(), found.header.unwrap().revision)
+}
+
+async fn metric(cluster: &Cluster, index: usize, name: &str) -> f64 {
+    let text = http_get(cluster.client_port(index), "/metrics").await.unwrap();
+    text.lines().find_map(|line| line.strip_prefix(&format!("kontiki_backup_{name} "))).unwrap().parse().unwrap()
+}
+
+/// The flags of a member that a restore needs, too.
+fn member_flags(cluster: &Cluster, index: usize) -> Vec<String> {
+    let wanted = |flag: &String| ["--name=", "--data-dir=", "--initial-"].iter().any(|start| flag.starts_with(start));
+    cluster.flags(index).into_iter().filter(wanted).collect()
+}
+
+async fn start_all(cluster: &mut Cluster) {
+    (0..cluster.size()).for_each(|index| cluster.spawn(index));
+    for index in 0..cluster.size() {
+        cluster.wait_ready(index).await;
+    }
+}
+
+/// A folder for backups.
+struct Folder {
+    directory: tempfile::TempDir,
+    path: PathBuf,
+}
+
+impl Folder {
+    fn new() -> Folder {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("my backups");
+        std::fs::create_dir(&path).unwrap();
+        Folder { directory, path }
+    }
+
+    fn flag(&self) -> String {
+        format!("--backup-to={}", self.path.display())
+    }
+
+    /// Runs a command of `backup`. Returns its output, or if it fails, its output and its errors.
+    fn command(&self, command: &str, words: &[&str]) -> Result<String, String> {
+        let flag = if command == "now" { "--to" } else { "--from" };
+        let words = [&["backup", command, flag, self.path.to_str().unwrap()], words].concat();
+        let (status, out, error) = run(self.directory.path(), &words);
+        assert!(!error.contains("panicked"), "{error}");
+        if status.success() { Ok(out) } else { Err(out + &error) }
+    }
+
+    /// What `list` shows about the first cluster.
+    fn list(&self) -> Value {
+        serde_json::from_str::<Value>(&self.command("list", &["-w", "json"]).unwrap()).unwrap()["clusters"][0].clone()
+    }
+
+    fn numbers(&self) -> Vec<u64> {
+        let backups = self.list()["backups"].as_array().cloned().unwrap_or_default();
+        backups.iter().map(|backup| backup["number"].as_u64().unwrap()).collect()
+    }
+
+    /// Waits until a revision can be restored, and returns its range.
+    async fn reaches(&self, revision: i64) -> Value {
+        let last = async || self.list()["restorable"].as_array()?.last().cloned();
+        until("the changes are saved", async || last().await.filter(|range| range["to_revision"] == revision)).await
+    }
+
+    fn restore(&self, cluster: &Cluster, index: usize, extra: &[&str]) -> Result<String, String> {
+        let flags = member_flags(cluster, index);
+        self.command("restore", &flags.iter().map(String::as_str).chain(extra.iter().copied()).collect::<Vec<_>>())
+    }
+
+    /// The files of the first cluster in `backups` or `changes`, in order.
+    fn files(&self, kind: &str) -> Vec<PathBuf> {
+        files_in(&self.path.join(self.list()["cluster"].as_str().unwrap()).join(kind))
+    }
+}
+
+fn files_in(folder: &Path) -> Vec<PathBuf> {
+    let mut files: Vec<_> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    files.sort();
+    files
+}
+
+#[track_caller]
+fn has(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is not in:\n{text}");
+}

@@ -1,0 +1,142 @@
+//! Backups in a mock of S3.
+
+use std::fs::File;
+use std::process::{Child, Command, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+
+use super::mock::Mock;
+use super::{OFTEN, has, member_flags, put, start_all, state, until};
+use crate::support::{Cluster, kontiki};
+
+const KEY: &str = "key-of-the-test";
+const SECRET: &str = "secret-of-the-test";
+const PLACE: &str = "s3://bucket/a prefix";
+
+/// The program with the test's keys, and none of this machine.
+fn with_keys() -> Command {
+    let mut command = kontiki();
+    command.env_clear().env("AWS_ACCESS_KEY_ID", KEY).env("AWS_SECRET_ACCESS_KEY", SECRET).stdin(Stdio::null());
+    command
+}
+
+fn outcome(command: &mut Command) -> Result<String, String> {
+    let output = command.output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!([KEY, SECRET, "X-Amz", "panicked"].iter().all(|hidden| !text.contains(hidden)), "{text}");
+    if output.status.success() { Ok(text) } else { Err(text) }
+}
+
+fn backup(mock: &Mock, command: &str, words: &[&str]) -> Result<String, String> {
+    let flag = if command == "now" { "--to" } else { "--from" };
+    outcome(with_keys().args(["backup", command, flag, PLACE, "--s3-endpoint", &mock.endpoint]).args(words))
+}
+
+fn list(mock: &Mock) -> Value {
+    serde_json::from_str::<Value>(&backup(mock, "list", &["-w", "json"]).unwrap()).unwrap()["clusters"][0].clone()
+}
+
+/// A member that is killed when it is dropped.
+struct Member(Child);
+
+impl Member {
+    fn start(cluster: &Cluster, mock: &Mock) -> Member {
+        let log = File::options().create(true).append(true).open(cluster.directory().join("m0.log")).unwrap();
+        let flags = ["--backup-to", PLACE, "--backup-s3-endpoint", &mock.endpoint, "--log-level=debug", OFTEN];
+        Member(with_keys().args(cluster.arguments(0)).args(flags).stderr(log).spawn().unwrap())
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[tokio::test]
+async fn a_backup_that_is_interrupted_never_counts_and_is_cleaned_up() {
+    let mock = Mock::start();
+    let mut cluster = Cluster::start(1, &[]).await;
+    for number in 0..9 {
+        put(&cluster, 0, &format!("large/{number}"), &number.to_string().repeat(1 << 20)).await;
+    }
+    cluster.kill(0);
+    mock.bucket().stalls = true;
+    let stalls =
+        async |times| until("the upload stalls", async || (mock.bucket().stalled.len() >= times).then_some(())).await;
+
+    // A place that does not respond delays neither clients nor a stop.
+    let mut member = Member::start(&cluster, &mock);
+    stalls(1).await;
+    put(&cluster, 0, "meanwhile", "1").await;
+    kill_process(Pid::from_child(&member.0), Signal::TERM).unwrap();
+    until("the member stops", async || member.0.try_wait().unwrap()).await;
+    has(&cluster.log(0), "not waiting for the backup");
+
+    let before = mock.bucket().stalled.len();
+    let member = Member::start(&cluster, &mock);
+    stalls(before + 1).await;
+    drop(member); // kill -9
+    assert_eq!((list(&mock)["backups"].as_array().unwrap().len(), mock.bucket().uploads.len()), (0, 1));
+    has(&backup(&mock, "verify", &[]).unwrap_err(), "there is no complete backup");
+
+    mock.bucket().stalls = false;
+    let _member = Member::start(&cluster, &mock);
+    until("a backup counts", async || list(&mock)["backups"].get(0).cloned()).await;
+    let revision = put(&cluster, 0, "after", "1").await;
+    until("the change is saved", async || (list(&mock)["restorable"][0]["to_revision"] == revision).then_some(()))
+        .await;
+    assert_eq!((list(&mock)["unfinished"].as_u64(), mock.bucket().uploads.len()), (Some(0), 0));
+    assert!([KEY, SECRET, "X-Amz"].iter().all(|hidden| !cluster.log(0).contains(hidden)));
+
+    let mut restored = Cluster::prepare(1, &[]);
+    backup(&mock, "restore", &member_flags(&restored, 0).iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
+    start_all(&mut restored).await;
+    let hash = async |cluster: &Cluster| cluster.hash_kv(0, revision).await.unwrap().hash;
+    assert_eq!(hash(&restored).await, hash(&cluster).await);
+}
+
+#[tokio::test]
+async fn requests_are_repeated_and_a_backup_that_reads_back_wrong_is_removed() {
+    let mock = Mock::start();
+    let cluster = Cluster::start(1, &[]).await;
+    put(&cluster, 0, "k", "v").await;
+    let now = ["--endpoints", &cluster.client_url(0), "--command-timeout=60s", "--dial-timeout=60s"];
+    mock.bucket().flips = true;
+    has(&backup(&mock, "now", &now).unwrap_err(), "s3://bucket/a prefix/");
+    assert!(mock.bucket().objects.is_empty());
+    *mock.bucket() = super::mock::Bucket { busy: 2, ..Default::default() };
+    (0..3).for_each(|_| drop(backup(&mock, "now", &now).unwrap()));
+    assert_eq!(backup(&mock, "verify", &["--all"]).unwrap().matches("ok: ").count(), 3, "from three pages");
+    assert_eq!(list(&mock)["backups"][2]["revision"], state(&cluster, 0).await.1);
+}
+
+#[test]
+fn refusals_say_what_to_do() {
+    let mock = Mock::start();
+    for (refusal, advice) in [
+        ((403, "", "InvalidAccessKeyId"), "Check the access key"),
+        ((403, "", "SignatureDoesNotMatch"), "Check the secret key"),
+        ((404, "", "NoSuchBucket"), "Create the bucket"),
+        (
+            (403, "Date: Sat, 01 Jan 2000 00:00:00 GMT\r\n", "AccessDenied"),
+            "The clocks of this machine and of the storage",
+        ),
+        ((301, "x-amz-bucket-region: eu-west-1\r\n", "PermanentRedirect"), "region eu-west-1: set --s3-region"),
+        ((200, "", "Html"), "the response is not one of S3"),
+    ] {
+        mock.bucket().refusal = Some(refusal);
+        has(&backup(&mock, "list", &[]).unwrap_err(), advice);
+    }
+    mock.bucket().refusal = None;
+    let home = tempfile::tempdir().unwrap();
+    let words = ["backup", "list", "--from", PLACE, "--s3-endpoint", &mock.endpoint];
+    let list = || outcome(kontiki().env_clear().env("HOME", home.path()).args(words));
+    has(&list().unwrap_err(), "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY");
+    std::fs::create_dir(home.path().join(".aws")).unwrap();
+    let file = format!("[default]\r\naws_access_key_id = {KEY}\r\naws_secret_access_key = {SECRET}\r\n");
+    std::fs::write(home.path().join(".aws/credentials"), file).unwrap();
+    has(&list().unwrap(), "There are no backups");
+}

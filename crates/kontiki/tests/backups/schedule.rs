@@ -1,0 +1,117 @@
+//! When backups are made and removed.
+
+use super::{Folder, OFTEN, files_in, has, metric, put, start_all, state, until};
+use crate::support::{Cluster, run};
+
+#[tokio::test]
+async fn another_leader_continues_the_changes_without_another_backup() {
+    let folder = Folder::new();
+    let mut cluster = Cluster::start(3, &[&folder.flag(), OFTEN]).await;
+    put(&cluster, 0, "k", "first").await;
+    folder.reaches(put(&cluster, 0, "k", "second").await).await;
+    let (leader, numbers) = (cluster.wait_leader().await, folder.numbers());
+    let other = (leader + 1) % 3;
+    put(&cluster, leader, "k", "perhaps not saved").await;
+    cluster.kill(leader);
+    let last = put(&cluster, other, "k", "last").await;
+    folder.reaches(last).await;
+    assert_eq!(folder.numbers(), numbers);
+    cluster.spawn(leader);
+    cluster.wait_ready(leader).await;
+    let sees_it = async || (metric(&cluster, leader, "last_success_timestamp_seconds").await > 1e9).then_some(());
+    until("a follower reports the backup", sees_it).await;
+    assert_eq!(metric(&cluster, leader, "interval_seconds").await, 3600.0);
+
+    let mut restored = Cluster::prepare(1, &[]);
+    folder.restore(&restored, 0, &["--revision", &last.to_string()]).unwrap();
+    start_all(&mut restored).await;
+    assert_eq!(state(&restored, 0).await.0, state(&cluster, other).await.0);
+}
+
+#[tokio::test]
+async fn every_member_can_have_a_folder_of_its_own() {
+    let folders = [Folder::new(), Folder::new()];
+    let mut cluster = Cluster::prepare(2, &["--backup-by=all", OFTEN]);
+    (0..2).for_each(|index| cluster.add_flag(index, folders[index].flag()));
+    start_all(&mut cluster).await;
+    let revision = put(&cluster, 0, "k", "v").await;
+    for folder in &folders {
+        folder.reaches(revision).await;
+        assert_eq!(folder.numbers(), [1]);
+    }
+}
+
+#[tokio::test]
+async fn only_expired_files_of_this_cluster_are_removed() {
+    let folder = Folder::new();
+    let mut cluster = Cluster::start(1, &[&folder.flag(), OFTEN]).await;
+    folder.reaches(1).await;
+    folder.reaches(put(&cluster, 0, "k", "v").await).await;
+    let now = ["--endpoints", &cluster.client_url(0), "--command-timeout=60s", "--dial-timeout=60s", "--keep=1"];
+    (0..2).for_each(|_| has(&folder.command("now", &now).unwrap(), "Saved and verified a backup of revision 2"));
+    assert_eq!(folder.numbers(), [1, 3]);
+    cluster.kill(0);
+
+    let (first, changes) = (folder.files("backups").remove(0), folder.files("changes").remove(0));
+    let other = folder.path.join("ffffffffffffffff/backups");
+    std::fs::create_dir_all(&other).unwrap();
+    let foreign =
+        [first.with_extension("db.copy"), changes.with_file_name("notes"), other.join(first.file_name().unwrap())];
+    foreign.iter().for_each(|path| std::fs::write(path, "not ours").unwrap());
+    ["--backup-interval=1s", "--backup-retention=1s"].iter().for_each(|flag| cluster.add_flag(0, (*flag).to_owned()));
+    start_all(&mut cluster).await;
+    until("the first backup expires", async || (!first.exists() && !changes.exists()).then_some(())).await;
+    cluster.kill(0);
+    let numbers = folder.numbers();
+    assert!(numbers.len() >= 3 && numbers[0] == 3, "that of `backup now`, and at least two: {numbers:?}");
+    assert!(foreign.iter().all(|path| path.exists()));
+    folder.command("verify", &["--all"]).unwrap();
+}
+
+#[tokio::test]
+async fn a_member_serves_while_its_place_fails_and_then_catches_up() {
+    let folder = Folder::new();
+    std::fs::remove_dir(&folder.path).unwrap();
+    std::fs::write(&folder.path, "a file instead of a folder").unwrap();
+    let cluster = Cluster::start(1, &[&folder.flag(), OFTEN]).await;
+    until("a failure is counted", async || (metric(&cluster, 0, "failures_total").await > 0.0).then_some(())).await;
+    let revision = put(&cluster, 0, "k", "v").await;
+    assert_eq!(metric(&cluster, 0, "last_success_timestamp_seconds").await, 0.0);
+    std::fs::remove_file(&folder.path).unwrap();
+    until("the folder is made", async || folder.path.is_dir().then_some(())).await;
+    folder.reaches(revision).await;
+    assert_eq!(files_in(&folder.path).len(), 1);
+}
+
+#[test]
+fn wrong_settings_are_refused_by_the_check() {
+    let directory = tempfile::tempdir().unwrap();
+    let check = |words: &[&str]| run(directory.path(), &[&["server", "--check-config"], words].concat());
+    let local = "--backup-s3-endpoint=http://127.0.0.1:1";
+    for (words, expected) in [
+        (&["--backup-to=b", "--backup-interval=often"][..], "--backup-interval"),
+        (&["--backup-to=b", "--backup-interval=0"], "at least 1s"),
+        (&["--backup-to=b", "--backup-retention=7"], "--backup-retention"),
+        (&["--backup-to=b", "--backup-by=me"], "leader or all"),
+        (&["--backup-to=http://127.0.0.1:1/b"], "belongs in --backup-s3-endpoint"),
+        (&["--backup-to=s3://", local], "s3://BUCKET/PREFIX"),
+        (&["--backup-to=s3://b", local, "--backup-s3-style=dns"], "auto, path or host"),
+        (&["--backup-to=s3://b", "--backup-s3-endpoint=127.0.0.1:1"], "must be a URL"),
+        (
+            &["--backup-to=s3://b", "--backup-s3-endpoint=https://127.0.0.1:1", "--backup-s3-ca-file=no"],
+            "--backup-s3-ca-file",
+        ),
+    ] {
+        let (status, _, error) = check(words);
+        assert!(!status.success(), "{words:?}");
+        has(&error, expected);
+    }
+    std::fs::write(
+        directory.path().join("k.yaml"),
+        "backup-to: b\r\nbackup-retention: 2w\r\nbackup-changes-interval: 0\r\n",
+    )
+    .unwrap();
+    has(&check(&["--config-file=k.yaml"]).1, "backup-retention: \"2w\"\nbackup-to: b\n");
+    assert!(!directory.path().join("b").exists());
+    has(&check(&["--backup-interval=5m"]).2, "--backup-interval has no effect");
+}
