@@ -14,10 +14,13 @@ mod words;
 use std::io::{IsTerminal as _, stdout};
 use std::process::ExitCode;
 
+use clap::{Args as _, Command};
+
 pub use args::DoctorArgs;
 
 use self::checks::Audience;
-use crate::client::{Address, Context};
+use crate::client::settings::Settings;
+use crate::client::{Address, Context, variables};
 use crate::output::print;
 
 /// The exit code if the doctor itself could not do its work.
@@ -57,6 +60,9 @@ async fn examine(args: DoctorArgs) -> Result<bool, String> {
         look::config::complete(&mut settings, config, has_endpoints);
     }
     if !options.machine_only {
+        for warning in variables::warnings(variables::environment(), &Settings::augment_args(Command::new("doctor"))) {
+            eprintln!("WARNING: {}", words::printable(&warning));
+        }
         settings.discover().await.map_err(|failure| failure.in_one_line())?;
     }
     let context = Context::offline(settings);

@@ -19,10 +19,13 @@ pub fn json(found: &Found) -> String {
 pub fn text(found: &Found, colours: bool) -> String {
     let paint = |colour: &str, text: &str| if colours { format!("{colour}{text}{PLAIN}") } else { text.to_owned() };
     let mut text: String = found.examined.iter().map(|line| wrapped("", line)).collect();
-    let names = found.members.iter().map(|member| printable(&member.name).chars().count()).max().unwrap_or_default();
+    let width = |text: &str| text.chars().count();
+    let names = found.members.iter().map(|member| width(&member.name)).max().unwrap_or_default();
+    let places = found.members.iter().filter_map(|member| member.endpoint.as_deref()).map(width).max().unwrap_or(1);
     for member in &found.members {
         let (program, endpoint) = (member.program.as_deref().unwrap_or("-"), member.endpoint.as_deref().unwrap_or("-"));
-        let line = format!("  {:names$}  {:>16}  {:11}  {endpoint}  {program}", member.name, member.id, member.role);
+        let line =
+            format!("  {:names$}  {:>16}  {:11}  {endpoint:places$}  {program}", member.name, member.id, member.role);
         text += &(printable(&line) + "\n");
     }
     // Findings with the same advice, such as one for each member, are printed together.

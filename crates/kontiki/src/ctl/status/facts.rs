@@ -36,6 +36,14 @@ pub struct Answer {
     pub status: Result<StatusResponse, Trouble>,
 }
 
+impl Answer {
+    /// True if the response is from this address, in any spelling.
+    pub fn is_from(&self, url: &str) -> bool {
+        let place = |endpoint| Address::parse(endpoint).ok().map(|address| address.place);
+        self.endpoint == url || place(&self.endpoint).is_some_and(|own| Some(own) == place(url))
+    }
+}
+
 /// Asks the given endpoints and the client URLs of all members.
 pub async fn gather(context: &Context) -> Facts {
     let given = &context.settings.endpoints;
@@ -58,11 +66,12 @@ async fn first_answer<'a, T>(
     endpoints: impl Iterator<Item = &'a String>,
     ask: impl AsyncFn(&Connection) -> Result<T, Status>,
 ) -> Result<T, Trouble> {
-    let attempt = async |(position, endpoint): (u32, &String)| {
+    let ask = &ask;
+    let attempt = |(position, endpoint): (u32, &'a String)| async move {
         tokio::time::sleep(HEAD_START * position).await;
-        context.ask_only(endpoint, &ask).await
+        context.ask_only(endpoint, ask).await
     };
-    let mut attempts: FuturesUnordered<_> = (0..).zip(endpoints).map(|numbered| attempt(numbered)).collect();
+    let mut attempts: FuturesUnordered<_> = (0..).zip(endpoints).map(attempt).collect();
     let mut outcome = Err(Trouble::away("no member answers"));
     while let Some(answer) = attempts.next().await {
         outcome = answer;

@@ -238,7 +238,7 @@ fn row(member: &Member, status: Option<&StatusResponse>, leader: u64) -> Row {
 
 /// Why a member could not be reached at its own addresses.
 fn trouble_with<'a>(member: &Member, facts: &'a Facts) -> Option<&'a Trouble> {
-    let answers = facts.answers.iter().filter(|answer| member.client_urls.contains(&answer.endpoint));
+    let answers = facts.answers.iter().filter(|answer| member.client_urls.iter().any(|url| answer.is_from(url)));
     answers.filter_map(|answer| answer.status.as_ref().err()).next()
 }
 

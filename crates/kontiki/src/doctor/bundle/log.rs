@@ -12,6 +12,8 @@ use super::scrub::{self, LEFT_OUT};
 
 /// So much of the end of the log is taken.
 const BYTES_MAX: usize = 4 << 20;
+/// So much is read from a pipe to find its end.
+const READ_MAX: u64 = 1 << 30;
 
 /// Fields with text that are kept: those with these names, and those whose names end with them after a dash.
 const HARMLESS: [&str; 30] = [
@@ -25,6 +27,7 @@ pub fn end(mut file: File) -> io::Result<String> {
     let skipped = file.metadata()?.len().saturating_sub(BYTES_MAX as u64);
     let mut is_cut = skipped > 0 && file.seek(SeekFrom::Start(skipped)).is_ok();
     let (mut kept, mut piece) = (VecDeque::new(), vec![0; 1 << 16]);
+    let mut file = file.take(READ_MAX);
     loop {
         let length = file.read(&mut piece)?;
         if length == 0 {
@@ -33,6 +36,9 @@ pub fn end(mut file: File) -> io::Result<String> {
         kept.extend(&piece[..length]);
         is_cut |= kept.len() > BYTES_MAX;
         kept.drain(..kept.len().saturating_sub(BYTES_MAX));
+    }
+    if file.limit() == 0 {
+        return Err(io::Error::other("it has not ended after a gigabyte. Pass on only its end"));
     }
     let text = String::from_utf8_lossy(kept.make_contiguous());
     // The rest of a line could begin in the middle of a secret.

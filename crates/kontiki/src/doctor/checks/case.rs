@@ -71,16 +71,25 @@ impl<'a> Case<'a> {
         self.cluster.visits.iter().filter_map(|visit| Some(self.status(visit)?.header?.revision)).max()
     }
 
-    /// A command of `kontiki ctl` for the members that respond.
+    /// A command of `kontiki ctl` for one member that responds.
     pub fn ctl(&self, words: &str) -> String {
         self.command("ctl", words)
     }
 
-    /// A command of the program, with the flags that reach the members that respond.
+    /// A command of `kontiki ctl` for each member that responds.
+    pub fn ctl_for_each(&self, words: &str) -> String {
+        let endpoints: Vec<&str> = self.usable().map(|visit| visit.endpoint.as_str()).collect();
+        self.command_at("ctl", &endpoints.join(","), words)
+    }
+
+    fn usable(&self) -> impl Iterator<Item = &'a Visit> {
+        self.cluster.visits.iter().filter(|visit| self.status(visit).is_some_and(|status| !status.is_learner))
+    }
+
+    /// A command of the program, with the flags that reach a member. The leader is the best one.
     pub fn command(&self, command: &str, words: &str) -> String {
-        let usable = self.cluster.visits.iter().filter(|visit| self.status(visit).is_some_and(|s| !s.is_learner));
-        let endpoints: Vec<&str> = usable.map(|visit| visit.endpoint.as_str()).collect();
-        let endpoints = if endpoints.is_empty() { self.settings.endpoints.join(",") } else { endpoints.join(",") };
+        let best = self.usable().min_by_key(|visit| visit.id != Some(self.report.leader));
+        let endpoints = best.map_or_else(|| self.settings.endpoints.join(","), |visit| visit.endpoint.clone());
         self.command_at(command, &endpoints, words)
     }
 
@@ -114,7 +123,7 @@ impl<'a> Case<'a> {
     /// The commands that delete the history and free its space.
     pub fn compaction(&self) -> Vec<String> {
         let compact = self.revision().map(|revision| self.ctl(&format!("compaction {revision}")));
-        compact.into_iter().chain([self.ctl("defrag")]).collect()
+        compact.into_iter().chain([self.ctl_for_each("defrag")]).collect()
     }
 
     /// A key for a sentence.

@@ -124,6 +124,8 @@ fn storm(case: &Case<'_>, visit: &Visit, found: &mut Found) {
     let changes = ["etcd_mvcc_put_total", "etcd_mvcc_delete_total"].map(|counter| visit.rate(counter, ""));
     let changes: f64 = changes.iter().sum();
     let created = rate(|traffic| &traffic.watches).unwrap_or(visit.rate("grpc_server_msg_received_total", WATCH_CALLS));
+    // One deletion of a range also causes many events, but for few watches.
+    let has_many_watches = visit.value("etcd_debugging_mvcc_watcher_total").is_some_and(|all| all >= STORM_FAN_OUT);
     if created >= STORM_WATCHES {
         found.add(Finding::new(
             "watch-storm",
@@ -131,7 +133,7 @@ fn storm(case: &Case<'_>, visit: &Visit, found: &mut Found) {
             "after a restart this ends by itself. Otherwise a client repeats a watch that fails, often at a compacted \
              revision: it must read the keys again, and pause between attempts",
         ));
-    } else if visit.metrics.is_ok() && events >= STORM_EVENTS.max(STORM_FAN_OUT * changes) {
+    } else if has_many_watches && events >= STORM_EVENTS.max(STORM_FAN_OUT * changes) {
         let most = most(|traffic| &traffic.events);
         found.add(Finding::new(
             "watch-storm",

@@ -44,6 +44,7 @@ fn describe(case: &Case<'_>, found: &mut Found) {
         program: case.visit(row.id).and_then(|visit| program(case, visit)),
         endpoint: case.visit(row.id).map(|visit| visit.endpoint.clone()).or(row.client_urls.first().cloned()),
     }));
+    found.members.sort_by(|a, b| a.name.cmp(&b.name));
 }
 
 /// In its status, Kontiki reports the version of etcd that it replaces.
@@ -70,11 +71,15 @@ fn adopt(case: &Case<'_>, finding: &report::Finding, found: &mut Found) {
         // There are more precise findings for these.
         "versions-differ" => return,
         "member-error" if has("kontiki_disk_full") || has("kontiki_disk_stalled") => return,
+        "no-quorum" if case.report.voters > 0 => Finding::new(id, what, REGAIN_QUORUM),
         "member-down" | "member-never-started" => missing(case, finding),
+        "quota-nearly-full" if case.report.findings.iter().any(|other| other.id == "alarm-nospace") => {
+            return found.add(Finding::new(id, what, "see alarm-nospace"));
+        }
         "quota-nearly-full" => Finding::new(id, what, format!("{MAKE_ROOM}. At 100%, the cluster refuses writes")),
         "alarm-nospace" => Finding::new(id, what, format!("{MAKE_ROOM}. Then end the alarm")),
-        "alarm-corrupt" => Finding::new(id, what, advice).run([case.ctl("endpoint hashkv -w table")]),
-        "member-lagging" => Finding::new(id, what, advice).run([case.ctl("endpoint status -w table")]),
+        "alarm-corrupt" => Finding::new(id, what, advice).run([case.ctl_for_each("endpoint hashkv -w table")]),
+        "member-lagging" => Finding::new(id, what, advice).run([case.ctl_for_each("endpoint status -w table")]),
         _ => Finding::new(id, what, advice),
     };
     found.add(match *id {
@@ -84,6 +89,9 @@ fn adopt(case: &Case<'_>, finding: &report::Finding, found: &mut Found) {
     });
 }
 
+const REGAIN_QUORUM: &str = "start the missing members with their data directories, and check the network between them: \
+                             then nothing is lost. Only if the data of most members is gone for good, restore a backup, \
+                             or start one remaining member once with --force-new-cluster";
 const MAKE_ROOM: &str = "delete keys that are not needed, compact (which deletes all history) and defragment; or restart \
                          the members one by one with a higher --quota-backend-bytes";
 

@@ -25,7 +25,7 @@ pub fn check(case: &Case<'_>, found: &mut Found) {
             let (unused, all) = (size(unused.unsigned_abs()), size(status.db_size.unsigned_abs()));
             let what = format!("{} does not use {unused} of its {all}", case.name(visit));
             let advice = "defragment if you need the space. A member of etcd serves no requests meanwhile";
-            found.add(Finding::new("fragmented", what, advice).run([case.ctl("defrag")]));
+            found.add(Finding::new("fragmented", what, advice).run([case.ctl_for_each("defrag")]));
         }
     }
     large_keys(case, found);

@@ -58,7 +58,7 @@ pub fn in_files(context: &Context, config: Option<&Settings>) -> Vec<Certificate
 /// Fetches the certificates from all ports with TLS, except those of members that are down.
 pub async fn presented(context: &Context, facts: &Facts) -> Vec<Certificates> {
     let is_down = |url: &String| {
-        let mut answers = facts.answers.iter().filter(|answer| answer.endpoint == *url);
+        let mut answers = facts.answers.iter().filter(|answer| answer.is_from(url));
         answers.any(|answer| answer.status.as_ref().is_err_and(|why| matches!(why.cause, Cause::Away | Cause::Name)))
     };
     let members = facts.members.iter().flatten().filter(|member| !member.client_urls.iter().all(is_down));

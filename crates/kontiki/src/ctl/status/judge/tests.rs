@@ -188,3 +188,10 @@ fn alarms_clusters_and_new_members() {
     assert!(problems.iter().any(|text| text.starts_with("member 4 was added and never started")), "{problems:?}");
     assert_eq!(report.voters, 3, "a learner has no vote");
 }
+
+#[test]
+fn the_reason_is_found_at_an_endpoint_in_another_spelling() {
+    let report =
+        judge(&facts(vec![answer(1, |_| ()), answer(2, |_| ()), Answer { endpoint: "c:3".into(), ..gone(3) }]));
+    assert!(report.findings[0].what.ends_with("Connection refused"), "{:?}", report.findings);
+}
