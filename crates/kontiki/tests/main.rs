@@ -16,6 +16,7 @@ mod data_directory;
 mod demo;
 mod disk_faults;
 mod etcd_files;
+mod doctor;
 mod faults;
 mod first_answers;
 mod import;
