@@ -15,8 +15,6 @@ mod log;
 mod members;
 pub mod schema;
 mod snap;
-#[cfg(test)]
-mod tests;
 
 pub use bolt::{Database, DatabaseWriter};
 pub use directory::Directory;

@@ -19,14 +19,14 @@ const FILE_BYTES: u64 = 64_000_000;
 /// The longest record that is read.
 const RECORD_BYTES_MAX: u64 = 1 << 30;
 
-pub(crate) const METADATA: i64 = 1;
-pub(crate) const ENTRY: i64 = 2;
-pub(crate) const STATE: i64 = 3;
-pub(crate) const CHECKSUM: i64 = 4;
-pub(crate) const SNAPSHOT: i64 = 5;
+const METADATA: i64 = 1;
+const ENTRY: i64 = 2;
+const STATE: i64 = 3;
+const CHECKSUM: i64 = 4;
+const SNAPSHOT: i64 = 5;
 
 #[derive(Message)]
-pub(crate) struct Record {
+struct Record {
     #[prost(int64, tag = "1")]
     pub kind: i64,
     /// The CRC-32C of the data of all records up to this one.
@@ -38,7 +38,7 @@ pub(crate) struct Record {
 
 /// The data of three kinds of records: member and cluster; term, vote and commit index; index and term of a snapshot.
 #[derive(Message)]
-pub(crate) struct Pair {
+struct Pair {
     #[prost(uint64, tag = "1")]
     pub first: u64,
     #[prost(uint64, tag = "2")]
@@ -46,7 +46,7 @@ pub(crate) struct Pair {
 }
 
 #[derive(Message)]
-pub(crate) struct HardState {
+struct HardState {
     #[prost(uint64, tag = "1")]
     pub term: u64,
     #[prost(uint64, tag = "3")]

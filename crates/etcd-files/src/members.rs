@@ -44,7 +44,7 @@ pub struct Members {
 }
 
 #[derive(Message)]
-pub(crate) struct Change {
+struct Change {
     /// Add, remove, update, add a learner.
     #[prost(int32, tag = "2")]
     pub kind: i32,

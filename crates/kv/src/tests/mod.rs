@@ -24,7 +24,6 @@ mod pages;
 mod pending;
 mod rules;
 mod shrinking;
-mod transfer;
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -4,12 +4,25 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use kontiki_etcd_files::schema::{KEYS, META, Meta};
+use kontiki_etcd_files::{Database, DatabaseWriter, Directory, Entry, Error, Log};
 use prost::Message;
 
-use crate::log::{CHECKSUM, ENTRY, HardState, METADATA, Pair, Record, SNAPSHOT, STATE};
-use crate::members::Change;
-use crate::schema::{KEYS, META, Meta};
-use crate::{Database, DatabaseWriter, Directory, Entry, Error, Log, Members};
+const METADATA: u64 = 1;
+const ENTRY: u64 = 2;
+const STATE: u64 = 3;
+const CHECKSUM: u64 = 4;
+const SNAPSHOT: u64 = 5;
+
+/// A message of protobuf with numbers in its first fields, and bytes in the next one.
+fn message(numbers: &[u64], data: &[u8]) -> Vec<u8> {
+    let mut out = Vec::new();
+    for (field, number) in (1u8..).zip(numbers.iter().chain((!data.is_empty()).then_some(&(data.len() as u64)))) {
+        out.push(field << 3 | if usize::from(field) > numbers.len() { 2 } else { 0 });
+        prost::encode_length_delimiter(*number as usize, &mut out).unwrap();
+    }
+    [&out[..], data].concat()
+}
 
 type Rows = Vec<(Bytes, Bytes)>;
 
@@ -107,12 +120,12 @@ struct Written {
 impl Written {
     fn next_file(mut self) -> Written {
         self.files.push(Vec::new());
-        self.record(CHECKSUM, Vec::new()).record(METADATA, Pair { first: 7, second: 9 }.encode_to_vec())
+        self.record(CHECKSUM, Vec::new()).record(METADATA, message(&[7, 9], &[]))
     }
 
-    fn record(mut self, kind: i64, data: Vec<u8>) -> Written {
+    fn record(mut self, kind: u64, data: Vec<u8>) -> Written {
         self.checksum = crc32c::crc32c_append(self.checksum, &data);
-        let record = Record { kind, checksum: self.checksum, data: data.into() }.encode_to_vec();
+        let record = message(&[kind, self.checksum.into()], &data);
         let padding = record.len().next_multiple_of(8) - record.len();
         let word = record.len() as u64 | if padding > 0 { (0x80 | padding as u64) << 56 } else { 0 };
         self.files.last_mut().unwrap().extend([&word.to_le_bytes()[..], &record, &vec![0; padding]].concat());
@@ -125,7 +138,7 @@ impl Written {
     }
 
     fn snapshot(self, index: u64, term: u64) -> Written {
-        self.record(SNAPSHOT, Pair { first: index, second: term }.encode_to_vec())
+        self.record(SNAPSHOT, message(&[index, term], &[]))
     }
 
     fn save(&self, dir: &Path) -> Vec<PathBuf> {
@@ -171,7 +184,7 @@ fn an_interrupted_write_is_told_from_damage() {
     let mut hole = whole();
     hole.files[0][512..1024].fill(0);
     assert!(hole.read().unwrap_err().to_string().contains("is damaged"));
-    let lost = whole().record(STATE, HardState { term: 1, commit: 13 }.encode_to_vec());
+    let lost = whole().record(STATE, message(&[1, 0, 13], &[]));
     assert!(lost.read().unwrap_err().to_string().contains("entry 13 is committed"));
 }
 
@@ -206,8 +219,8 @@ fn the_log_continues_the_database_that_came_from_the_leader() {
     assert!(refusal().contains("the database ends at entry 2, but the log begins after entry 8"));
     write_database(&snap.join("0000000000000008.snap.db"), &Rows::new(), 9);
     assert!(refusal().contains("lists the members is missing"));
-    let store = [&[0x0a, 2][..], b"{}"].concat();
-    let envelope = [&[0x08][..], &varint(crc32c::crc32c(&store)), &[0x12, 4], &store].concat();
+    let store = message(&[], b"{}");
+    let envelope = message(&[crc32c::crc32c(&store).into()], &store);
     std::fs::write(snap.join("0000000000000002-0000000000000008.snap"), envelope).unwrap();
     let mut replayed = Vec::new();
     let each = |entry: &Entry| {
@@ -218,16 +231,10 @@ fn the_log_continues_the_database_that_came_from_the_leader() {
     assert_eq!(replayed, [10, 11]);
 }
 
-fn varint(number: u32) -> Vec<u8> {
-    let mut out = Vec::new();
-    prost::encode_length_delimiter(number as usize, &mut out).unwrap();
-    out
-}
-
 #[test]
 fn changes_of_members_are_refused_as_by_etcd() {
-    let mut members = Members::default();
-    for (kind, member, context) in [
+    let mut log = begun();
+    for (index, (kind, member, context)) in (1..).zip([
         (0, 1, r#"{"name":"a","peerURLs":["http://a"]}"#),
         (0, 2, r#"{"peerURLs":["http://a"]}"#), // the URL is taken
         (3, 3, r#"{"peerURLs":["http://c"],"isLearner":true}"#),
@@ -236,9 +243,16 @@ fn changes_of_members_are_refused_as_by_etcd() {
         (2, 3, r#"{"peerURLs":["http://moved"]}"#),
         (1, 1, ""),
         (0, 1, r#"{"peerURLs":["http://again"]}"#), // it was removed
-    ] {
-        members.change(&Change { kind, member, context: context.into() }.encode_to_vec()).unwrap();
+    ]) {
+        log = log.record(ENTRY, message(&[1, 1, index], &message(&[0, kind, member], context.as_bytes())));
     }
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::create_dir(dir.path().join("snap")).unwrap();
+    write_database(&dir.path().join("snap/db"), &Rows::new(), 8);
+    log.save(dir.path());
+    let mut directory = Directory::open(dir.path(), dir.path()).unwrap();
+    directory.replay::<Error>(|_| panic!("there are no requests")).unwrap();
+    let members = directory.members;
     let found: Vec<_> = members.present.iter().map(|(id, one)| (*id, &*one.peer_urls[0], one.is_learner)).collect();
     assert_eq!(found, [(3, "http://moved", false), (4, "http://d", true)]);
 }
