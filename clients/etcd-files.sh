@@ -46,8 +46,8 @@ start() {
     for ((one = 0; one < members; one++)); do cluster+=("m$one=$(peer "$one")"); done
     "$1" --name "m$n" --data-dir "$case$n" --listen-client-urls "$(client "$n")" --advertise-client-urls "$(client "$n")" \
         --listen-peer-urls "$(peer "$n")" --initial-advertise-peer-urls "$(peer "$n")" --initial-cluster-token files \
-        --initial-cluster "$(IFS=, && echo "${cluster[*]}")" --heartbeat-interval 50 --election-timeout 500 "${@:3}" \
-        >>"m$n.log" 2>&1 &
+        --initial-cluster "$(IFS=, && echo "${cluster[*]}")" --heartbeat-interval 50 --election-timeout 500 \
+        --bcrypt-cost 4 "${@:3}" >>"m$n.log" 2>&1 &
     pids[n]=$!
 }
 
@@ -169,10 +169,13 @@ kill_under_load() {
     wait "${writers[@]}" || true
 }
 
-none_is_lost() {
+# lost_at_most NUMBER
+lost_at_most() {
+    local lost
     ctl get --prefix app/ --keys-only | sort >served.txt
-    [ -z "$(sort acknowledged.* | comm -23 - served.txt)" ] || fail 'acknowledged writes are missing'
-    echo "  all $(cat acknowledged.* | wc -l) acknowledged writes are there"
+    lost=$(sort acknowledged.* | comm -23 - served.txt | wc -l)
+    echo "  $lost of $(cat acknowledged.* | wc -l) acknowledged writes are missing"
+    [ "$lost" -le "$1" ] || fail 'writes were lost'
 }
 
 # etcd writes its database as seldom as it can here, so that most requests are only in the log.
@@ -180,13 +183,13 @@ killed() {
     members=1 user=
     start "$etcd" 0 --wal-dir killed-log --backend-batch-interval 1h; ready 0
     fill $((keys / 10)); users
-    ctl user passwd machine --interactive=false <<<other >/dev/null 2>&1 || true
     kill_under_load 0
     timed import "$kontiki" import --data-dir killed0 --wal-dir killed-log
     grep -q 'only in the log: [1-9]' import.log || fail 'no request was only in the log'
     grep ' log ' import.log
     start "$kontiki" 0 --wal-dir killed-log; ready 0
-    none_is_lost
+    # A single member of an old etcd responds before it has written its log, and can lose each client's last write itself.
+    lost_at_most 4
     everything >kontiki.txt
     stop TERM 0
     # The way back. etcd itself makes the same of its files.
@@ -217,7 +220,7 @@ cluster() {
     for n in 0 1 2; do "$kontiki" import --data-dir "cluster${best##* }" --into "all$n" --member "m$n" >/dev/null; done
     for n in 0 1 2; do start "$kontiki" "$n" --data-dir "all$n"; done
     for n in 0 1 2; do ready "$n"; done
-    at=2 none_is_lost
+    at=2 lost_at_most 0
     stop TERM 0 1 2
 
     # Back to etcd, and then the usual way: the members catch up, stop, and are imported in place.
