@@ -67,7 +67,7 @@ mkdir storage
     -master.port "${port[0]}" -master.port.grpc "${port[1]}" -volume.port "${port[2]}" -volume.port.grpc "${port[3]}" \
     -filer.port "${port[4]}" -filer.port.grpc "${port[5]}" -filer.localSocket "$work/filer.sock" \
     -s3 -s3.config s3.json -s3.port "${port[6]}" -s3.port.grpc "${port[7]}" -s3.port.https "${port[8]}" -s3.port.iceberg 0 \
-    -s3.localSocket "$work/s3.sock" -s3.cert.file s3.crt -s3.key.file s3.key -s3.domainName localhost >weed.log 2>&1 &
+    -s3.localSocket "$work/s3.sock" -s3.cert.file s3.crt -s3.key.file s3.key >weed.log 2>&1 &
 pids+=($!)
 plain=http://127.0.0.1:${port[6]} secure=https://127.0.0.1:${port[8]} place='s3://trial/a prefix+ü'
 signed() { curl -fsS --noproxy '*' --aws-sigv4 aws:amz:us-east-1:s3 --user "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" "$@"; }

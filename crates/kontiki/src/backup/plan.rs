@@ -87,11 +87,10 @@ pub fn plan(target: Target, bases: &[Backup], backups: &[Backup], segments: &[Se
     };
     let chain = match target {
         Target::Revision(revision) => {
-            let earlier = bases.iter().rev().filter(|base| base.name.revision <= revision);
-            let mut chains = earlier.map(|base| Chain::of(*base, segments));
-            let nearest = chains.next().ok_or_else(too_early)?;
-            let reaches = |chain: &Chain| chain.last() >= revision;
-            if reaches(&nearest) { nearest } else { chains.find(reaches).unwrap_or(nearest) }
+            let earlier = bases.iter().filter(|base| base.name.revision <= revision);
+            let mut chains = earlier.clone().rev().map(|base| Chain::of(*base, segments));
+            let reaching = chains.find(|chain| chain.last() >= revision);
+            reaching.or_else(|| furthest(earlier, segments)).ok_or_else(too_early)?
         }
         Target::Time(time) => {
             furthest(bases.iter().filter(|base| base.name.time <= time), segments).ok_or_else(too_early)?

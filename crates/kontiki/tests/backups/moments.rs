@@ -1,9 +1,12 @@
 //! Restores to moments between backups.
 
+use kontiki_api::rpc::alarm_request::AlarmAction;
 use kontiki_api::rpc::lease_client::LeaseClient;
+use kontiki_api::rpc::maintenance_client::MaintenanceClient;
 use kontiki_api::rpc::request_op::Request;
 use kontiki_api::rpc::{
-    CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest, RequestOp, TxnRequest,
+    AlarmRequest, AlarmType, CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseTimeToLiveRequest,
+    PutRequest, RequestOp, TxnRequest,
 };
 
 use super::{Folder, OFTEN, has, put, start_all, state, until};
@@ -175,4 +178,37 @@ async fn a_cluster_that_went_back_in_time_does_not_continue_its_former_changes()
     folder.restore(&restored, 0, &[]).unwrap();
     start_all(&mut restored).await;
     assert_eq!(state(&restored, 0).await, state(&cluster, 0).await);
+}
+
+#[tokio::test]
+async fn users_and_an_alarm_in_the_backup_do_not_keep_its_changes_out() {
+    let folder = Folder::new();
+    let mut old = Cluster::start(1, &["--bcrypt-cost=4"]).await;
+    let ctl = |cluster: &Cluster, line: &str| {
+        let first = ["ctl", "--endpoints", &cluster.client_url(0), "--command-timeout=60s", "--dial-timeout=60s"];
+        let (status, out, error) =
+            run(cluster.directory(), &[&first[..], &line.split(' ').collect::<Vec<_>>()].concat());
+        assert!(status.success(), "{line}: {error}");
+        out
+    };
+    let member_id = old.status(0).await.unwrap().header.unwrap().member_id;
+    let (action, alarm) = (AlarmAction::Activate.into(), AlarmType::Nospace.into());
+    MaintenanceClient::new(old.channel(0)).alarm(AlarmRequest { action, member_id, alarm }).await.unwrap();
+    for line in ["user add root:pw", "user grant-role root root", "auth enable"] {
+        ctl(&old, line);
+    }
+    old.kill(0);
+    [folder.flag(), OFTEN.to_owned()].into_iter().for_each(|flag| old.add_flag(0, flag));
+    old.spawn(0);
+    folder.reaches(1).await;
+    for line in ["alarm disarm", "user add late:pw", "put k v"] {
+        ctl(&old, &format!("--user=root:pw {line}"));
+    }
+    folder.reaches(2).await;
+
+    let mut new = Cluster::prepare(1, &[]);
+    folder.restore(&new, 0, &[]).unwrap();
+    start_all(&mut new).await;
+    assert_eq!(ctl(&new, "--user=root:pw get k"), "k\nv\n");
+    assert_eq!(ctl(&new, "--user=root:pw user list"), "root\n");
 }

@@ -8,16 +8,17 @@ use std::time::Duration;
 use ::http::{Method, StatusCode};
 use bytes::{Buf, Bytes};
 use rusty_s3::actions::{CreateMultipartUpload, ListObjectsV2};
-use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
+use rusty_s3::{Bucket, Credentials, S3Action};
 
 use super::{Listing, PART, Place, Wrong};
 
+mod address;
 mod credentials;
 mod http;
 mod refusal;
 
 use self::http::{Client, Request, Response};
-use credentials::variable;
+pub use address::S3Options;
 
 /// The length of a part. It grows after every thousand parts, because a file can have only ten thousand.
 const PART_BYTES: u64 = 8 << 20;
@@ -25,19 +26,6 @@ const PART_BYTES: u64 = 8 << 20;
 const VALID: Duration = Duration::from_secs(15 * 60);
 /// The pauses before a request is repeated.
 const PAUSES: [Duration; 3] = [Duration::from_millis(100), Duration::from_millis(500), Duration::from_secs(2)];
-
-/// How to reach the storage. An empty text means the default.
-#[derive(Clone, Debug, Default)]
-pub struct S3Options {
-    /// Its URL.
-    pub endpoint: String,
-    /// Its region.
-    pub region: String,
-    /// `auto`, `path` or `host`.
-    pub style: String,
-    /// A file with the authorities that its certificate may come from.
-    pub ca_file: String,
-}
 
 /// A prefix in a bucket.
 #[derive(Debug)]
@@ -53,45 +41,13 @@ pub struct S3 {
 impl S3 {
     /// `address` is `BUCKET/PREFIX`.
     pub fn open(address: &str, options: &S3Options, flags: &'static str) -> Result<S3, Wrong> {
+        let (bucket, prefix) = address::read(address, options)?;
         let wrong = |flag, problem: &str| Wrong { flag, problem: problem.to_owned() };
-        let (name, prefix) = address.split_once('/').unwrap_or((address, ""));
-        let is_name = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
-        if !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !is_name(name) {
-            return Err(wrong(None, "must have the form s3://BUCKET/PREFIX, without keys or a port"));
-        }
-        let steps: Vec<&str> = prefix.split('/').filter(|step| !step.is_empty()).collect();
-        if steps.iter().any(|step| [".", ".."].contains(step)) {
-            return Err(wrong(None, "must not have . or .. in its prefix"));
-        }
-        let given = |flag: &str, variables: [&str; 2]| {
-            Some(flag.trim().to_owned())
-                .filter(|text| !text.is_empty())
-                .or_else(|| variables.into_iter().find_map(variable))
-        };
-        let region = given(&options.region, ["AWS_REGION", "AWS_DEFAULT_REGION"]).unwrap_or("us-east-1".to_owned());
-        if !is_name(&region) {
-            return Err(wrong(Some("s3-region"), &format!("{region:?} is not a region such as eu-central-1")));
-        }
-        let endpoint = given(&options.endpoint, ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]);
-        let style = match options.style.trim().to_lowercase().as_str() {
-            "" | "auto" if endpoint.is_none() && !name.contains('.') => UrlStyle::VirtualHost,
-            "" | "auto" | "path" => UrlStyle::Path,
-            "host" => UrlStyle::VirtualHost,
-            _ => return Err(wrong(Some("s3-style"), "must be auto, path or host")),
-        };
-        let endpoint = endpoint.unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
-        let url =
-            format!("{}/", endpoint.trim_end_matches('/')).parse().ok().filter(|_| !endpoint.contains(['@', '?', '#']));
-        let bucket = url.and_then(|url| Bucket::new(url, style, name.to_owned(), region).ok()).ok_or_else(|| {
-            let problem = "must be a URL such as https://storage.example.org:9000, without keys. For the style \"host\" \
-                           it needs a host name";
-            wrong(Some("s3-endpoint"), problem)
-        })?;
         let ca_file = Some(options.ca_file.trim()).filter(|path| !path.is_empty()).map(PathBuf::from);
         let client = Client::new(bucket.base_url().scheme() == "https", ca_file, flags);
         let client = client.map_err(|problem| wrong(Some("s3-ca-file"), &problem))?;
         credentials::find().map_err(|problem| wrong(None, &problem))?;
-        Ok(S3 { bucket, prefix: steps.iter().map(|step| format!("{step}/")).collect(), client, flags })
+        Ok(S3 { bucket, prefix, client, flags })
     }
 
     /// Sends a request, and repeats it after errors that may pass. The credentials are read each time, because they
