@@ -41,7 +41,8 @@ impl Store {
         }
     }
 
-    /// Transfers the leadership, unless no other member is connected.
+    /// Transfers the leadership, unless no other member is connected. Then waits a moment: until a follower hears of the
+    /// new leader, it forwards proposals to this member, and they are lost unless this member passes them on.
     pub(super) async fn hand_over(&self) {
         let alone = async {
             while self.0.peers.statistics().values().any(|peer| peer.connected) {
@@ -51,8 +52,10 @@ impl Store {
         tokio::select! {
             biased;
             () = alone => {}
-            moved = self.move_leader(None) => if let Err(error) = moved {
-                tracing::warn!(%error, "could not transfer the leadership before stopping");
+            moved = self.move_leader(None) => match moved {
+                // By default more than two heartbeats, which are about one round trip apart.
+                Ok(()) => self.0.sleep(self.0.election_timeout / 4).await,
+                Err(error) => tracing::warn!(%error, "could not transfer the leadership before stopping"),
             },
         }
     }

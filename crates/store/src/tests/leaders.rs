@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::cluster::{Cluster, put};
+use super::cluster::{Cluster, poll, put};
 use crate::StoreError;
 
 #[tokio::test]
@@ -52,6 +52,28 @@ async fn a_leader_that_stops_hands_over_if_somebody_is_there() {
     }
     let (_, time) = alone.timed(alone.store(leader).stop()).await;
     assert!(time < Duration::from_millis(100), "nobody could take over: {time:?}");
+}
+
+#[tokio::test]
+async fn a_leader_that_stops_passes_on_what_a_follower_still_sends_to_it() {
+    let mut cluster = Cluster::of(3).await;
+    let (leader, late) = (cluster.leader(), cluster.follower());
+    let (store, late_store) = (cluster.store(leader), cluster.store(late));
+    cluster.lives.get_mut(&late).unwrap().lags = true;
+    cluster.run(store.propose(put("first", "v"))).await.unwrap();
+    let mut stopping = std::pin::pin!(store.stop());
+    while store.leadership().borrow().leader.is_none_or(|now| now == leader) {
+        assert!(poll(&mut stopping).is_pending());
+        cluster.turn().await;
+    }
+    assert!(poll(&mut stopping).is_pending());
+    assert_eq!(late_store.leadership().borrow().leader, Some(leader), "it has not heard of the new leader");
+
+    let mut proposed = std::pin::pin!(late_store.propose(put("second", "v")));
+    assert!(poll(&mut proposed).is_pending());
+    cluster.run(stopping).await;
+    cluster.lives.get_mut(&late).unwrap().lags = false;
+    cluster.run(proposed).await.unwrap();
 }
 
 #[tokio::test]
