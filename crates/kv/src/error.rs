@@ -172,7 +172,10 @@ pub enum KvError {
         what: &'static str,
     },
     /// The file has another format.
-    #[error("the state file has format {found}, this program reads {supported}; use the version that wrote it")]
+    #[error(
+        "the state file has format {found}, this program reads {supported}; use the version that wrote it. To change \
+         to this version, remove the member from its cluster, empty its data directory and add it again"
+    )]
     Format {
         /// The format of the file.
         found: u32,

@@ -144,6 +144,12 @@ impl Kv {
         self.reader().size().0
     }
 
+    /// The format of the state file at the last checkpoint. Large stores have a newer one than small ones.
+    #[must_use]
+    pub fn file_format(&self) -> u32 {
+        read(&self.state).view.base.format()
+    }
+
     /// Freezes what is in memory, so that it can be written out together with `opaque`. None while another checkpoint
     /// is running, or if nothing was applied since the last one.
     pub fn begin_checkpoint(&mut self, opaque: Bytes) -> Option<Checkpoint> {

@@ -278,7 +278,15 @@ impl StateMachine for StoreMachine {
     }
 
     fn finish_checkpoint(&mut self, done: Done) -> Result<(), MachineError> {
+        let format_before = self.kv.file_format();
         (self.options.discard)(self.kv.finish_checkpoint(done.kv));
+        if self.kv.file_format() > format_before {
+            tracing::warn!(
+                format = self.kv.file_format(),
+                "the state file now has the format of large stores, which version 0.1.0 cannot read: to go back to \
+                 that version, remove this member from its cluster, empty its data directory and add it again"
+            );
+        }
         self.checkpointed = done.meta;
         self.lost = false;
         self.link.stateless.store(false, Relaxed);

@@ -39,7 +39,10 @@ pub(crate) enum HandshakeError {
     NotKontiki,
     #[error("the other side uses TLS; are the URLs https where they should be http, or the reverse?")]
     Tls,
-    #[error("peer protocol version {0} is not spoken by this release, which speaks version {VERSION}")]
+    #[error(
+        "peer protocol version {0} is not spoken by this release, which speaks version {VERSION}; run the same release \
+         on both members, and read in the changelog of the newer one how to upgrade"
+    )]
     Version(u16),
     #[error("handshake is damaged: {0}")]
     Damaged(&'static str),

@@ -332,6 +332,11 @@ impl Base {
         self.pending.is_some()
     }
 
+    /// The number of the file's format.
+    pub(crate) fn format(&self) -> u32 {
+        if self.has_pending() { FORMAT_PENDING } else { FORMAT }
+    }
+
     pub(crate) fn file(&self) -> &Arc<File> {
         &self.file
     }

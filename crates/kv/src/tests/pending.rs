@@ -14,6 +14,7 @@ fn has_pending(machine: &Machine) -> bool {
     let base = Base::pin(Arc::new(File::open(machine.disk.after_crash(), 1 << 20, 0).unwrap())).unwrap();
     let format = base.get(Table::Meta, b"format").unwrap().unwrap();
     assert_eq!(&format[..], &(if base.has_pending() { 4_u32 } else { 3 }).to_be_bytes());
+    assert_eq!(&format[..], &base.format().to_be_bytes());
     base.has_pending()
 }
 
