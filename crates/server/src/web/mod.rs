@@ -137,6 +137,10 @@ fn exposition_of(server: &Server, headers: &HeaderMap) -> Response<Body> {
     }
     let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
     response.headers_mut().insert(header::CONTENT_TYPE, kind);
+    // The doctor compares clocks by this header. After the clock was set back, hyper would keep sending its former date.
+    if let Ok(date) = HeaderValue::try_from(httpdate::fmt_http_date(std::time::SystemTime::now())) {
+        response.headers_mut().insert(header::DATE, date);
+    }
     response
 }
 
