@@ -26,6 +26,8 @@ mod man;
 mod peer_urls;
 mod released;
 mod released_items;
+#[cfg(target_os = "linux")]
+mod runbooks;
 mod sim;
 mod snapshots;
 mod stores;

@@ -36,6 +36,7 @@ pub struct Cluster {
 /// A member's settings, and its process while it runs.
 struct Member {
     arguments: Vec<String>,
+    variables: Vec<(&'static str, PathBuf)>,
     client_port: u16,
     log: PathBuf,
     process: Option<Child>,
@@ -84,7 +85,8 @@ impl Cluster {
                 format!("--initial-cluster-token={token}"),
             ];
             arguments.extend(extra.iter().map(|flag| (*flag).to_owned()));
-            Member { arguments, client_port, log: directory.path().join(format!("m{index}.log")), process: None }
+            let log = directory.path().join(format!("m{index}.log"));
+            Member { arguments, variables: Vec::new(), client_port, log, process: None }
         };
         let members = (0..members).map(member).collect();
         Cluster { directory, members }
@@ -105,6 +107,16 @@ impl Cluster {
         self.members[index].arguments.push(flag);
     }
 
+    /// Sets a variable to a path in a member's environment, for its next start.
+    pub fn set_variable(&mut self, index: usize, name: &'static str, path: PathBuf) {
+        self.members[index].variables.push((name, path));
+    }
+
+    /// True if a member was started, and has not been stopped or waited for since.
+    pub fn is_started(&self, index: usize) -> bool {
+        self.members[index].process.is_some()
+    }
+
     /// The number of members, running or not.
     pub fn size(&self) -> usize {
         self.members.len()
@@ -116,6 +128,7 @@ impl Cluster {
         assert!(member.process.is_none(), "member {index} runs already");
         let log = File::options().create(true).append(true).open(&member.log).unwrap();
         let mut command = kontiki();
+        command.envs(member.variables.iter().cloned());
         command.args(&member.arguments).stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
         member.process = Some(command.spawn().unwrap());
     }

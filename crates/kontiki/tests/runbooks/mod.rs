@@ -1,0 +1,10 @@
+//! Carries out the runbooks of `docs/operate.md`. Each test causes a trouble with real processes, checks the signs that
+//! the page names, and runs the commands that it reads from the page.
+
+mod data;
+mod load;
+mod machine;
+mod members;
+mod night;
+mod page;
+mod shell;

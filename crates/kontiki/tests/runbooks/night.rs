@@ -1,0 +1,228 @@
+//! A cluster as the Debian package sets it up, with a directory for each machine, and an operator who follows the page.
+//!
+//! The commands run as they are written, with three changes: words in capitals and the package's paths are replaced,
+//! `sudo` is left out, and the test does the work of `systemctl`, `journalctl` and `chronyc`.
+
+use std::path::PathBuf;
+
+use serde_json::Value;
+
+use super::page::Section;
+use super::shell::{Shell, eventually};
+use crate::support::Cluster;
+
+const READY: &str = "ready to serve client requests";
+/// The package's directories, which are below each machine's own here.
+const PLACES: [&str; 3] = ["/etc/kontiki", "/var/lib/kontiki", "/var/backups/kontiki"];
+
+/// Values for the words in capitals.
+pub type Words<'a> = &'a [(&'a str, &'a str)];
+
+pub struct Night {
+    pub cluster: Cluster,
+    pub shell: Shell,
+    pub client_urls: Vec<String>,
+    peer_urls: Vec<String>,
+}
+
+impl Night {
+    /// Starts members with these further lines in their settings.
+    pub fn start(members: usize, settings: &str) -> Night {
+        let mut night = Night::prepare(members, "http", settings);
+        night.start_all();
+        night
+    }
+
+    /// Writes the settings of the members without starting them.
+    pub fn prepare(members: usize, scheme: &str, settings: &str) -> Night {
+        let cluster = Cluster::prepare(members, &[]);
+        let urls = |flag: &str| -> Vec<String> {
+            let url = |index| cluster.arguments(index).iter().find_map(|word| word.strip_prefix(flag)).unwrap();
+            (0..members).map(|index| url(index).replace("http", scheme)).collect()
+        };
+        let (client_urls, peer_urls) = (urls("--listen-client-urls="), urls("--listen-peer-urls="));
+        let mut shell = Shell::new(cluster.directory());
+        shell.variables.push(("ETCDCTL_ENDPOINTS", client_urls.join(",")));
+        let mut night = Night { cluster, shell, client_urls, peer_urls };
+        (0..members).for_each(|machine| night.install(machine, settings));
+        night
+    }
+
+    fn install(&mut self, machine: usize, settings: &str) {
+        for place in PLACES {
+            std::fs::create_dir_all(self.path(machine, place)).unwrap();
+        }
+        let text = format!(
+            "name: NAME\ndata-dir: /var/lib/kontiki/data\ninitial-cluster: MEMBERS\nbcrypt-cost: 4\n\
+             listen-client-urls: CLIENT_URL\nadvertise-client-urls: CLIENT_URL\n\
+             listen-peer-urls: PEER_URL\ninitial-advertise-peer-urls: PEER_URL\n{settings}\n"
+        );
+        let file = self.path(machine, "/etc/kontiki/kontiki.yaml");
+        std::fs::write(&file, self.filled(machine, &text, &[])).unwrap();
+        self.cluster.set_flags(machine, vec!["server".to_owned(), format!("--config-file={}", file.display())]);
+    }
+
+    pub fn start_all(&mut self) {
+        (0..self.cluster.size()).for_each(|machine| self.cluster.spawn(machine));
+        self.healthy();
+    }
+
+    /// Where a path of a machine is.
+    pub fn path(&self, machine: usize, path: &str) -> PathBuf {
+        self.cluster.directory().join(format!("machine{machine}{path}"))
+    }
+
+    /// A text of the page as it is typed on a machine.
+    pub fn filled(&self, machine: usize, text: &str, words: Words<'_>) -> String {
+        assert!(!text.contains("10.0.0."), "a command has an address of the examples: {text}");
+        let name = format!("m{machine}");
+        let members: Vec<String> = self.peer_urls.iter().enumerate().map(|(at, url)| format!("m{at}={url}")).collect();
+        let members = members.join(",");
+        let (peer, client) = (&*self.peer_urls[machine], &*self.client_urls[machine]);
+        let own = [("NAME", &*name), ("PEER_URL", peer), ("CLIENT_URL", client), ("MEMBERS", &*members)];
+        let mut text = text.replace("sudo -u kontiki ", "");
+        for place in PLACES {
+            text = text.replace(place, &self.path(machine, place).display().to_string());
+        }
+        let is_border = |sign: char| !sign.is_ascii_alphanumeric() && sign != '_';
+        let fill = |piece: &str| {
+            let word = piece.trim_end_matches(is_border);
+            let value = words.iter().chain(&own).find(|(name, _)| *name == word);
+            format!("{}{}", value.map_or(word, |(_, value)| value), &piece[word.len()..])
+        };
+        text.split_inclusive(is_border).map(fill).collect()
+    }
+
+    /// Runs a block of commands on a machine. All must succeed. Returns what they have printed.
+    pub fn on(&mut self, machine: usize, commands: &str, words: Words<'_>) -> String {
+        let (succeeded, output) = self.attempt(machine, commands, words);
+        assert!(succeeded, "{commands}\nhas failed:\n{output}");
+        output
+    }
+
+    /// Runs a block of commands until one fails. Returns true if none did, and what they have printed.
+    pub fn attempt(&mut self, machine: usize, commands: &str, words: Words<'_>) -> (bool, String) {
+        let commands = self.filled(machine, commands, words);
+        let lines: Vec<&str> = commands.lines().map(str::trim).collect();
+        let is_system =
+            |line: &str| ["systemctl ", "journalctl ", "chronyc "].iter().any(|name| line.starts_with(name));
+        let mut output = String::new();
+        for part in lines.chunk_by(|one, next| !is_system(one) && !is_system(next)) {
+            if is_system(part[0]) {
+                output += &self.system(machine, part[0]);
+                continue;
+            }
+            let (succeeded, printed) = self.shell.start(&part.join("\n")).end();
+            output += &printed;
+            if !succeeded {
+                return (false, output);
+            }
+        }
+        (true, output)
+    }
+
+    /// Does what a program of the operating system would do.
+    fn system(&mut self, machine: usize, command: &str) -> String {
+        match command {
+            "systemctl stop kontiki" => self.stop(machine),
+            "systemctl start --no-block kontiki" => self.cluster.spawn(machine),
+            "systemctl start kontiki" => self.start_and_wait(machine),
+            "systemctl restart kontiki" => {
+                self.stop(machine);
+                self.start_and_wait(machine);
+            }
+            "journalctl -u kontiki -n 20" => {
+                let log = self.cluster.log(machine);
+                let lines: Vec<&str> = log.split_inclusive('\n').collect();
+                return lines[lines.len().saturating_sub(20)..].concat();
+            }
+            "chronyc makestep" => std::fs::remove_file(self.path(machine, "/clock-ahead")).unwrap(),
+            _ => panic!("the test cannot do the work of `{command}`"),
+        }
+        String::new()
+    }
+
+    /// Stops a member if it was started, and waits for its end.
+    fn stop(&mut self, machine: usize) {
+        if self.cluster.exited(machine).is_some() {
+            self.cluster.kill(machine); // only forgets the process
+        } else if self.cluster.is_started(machine) {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+            runtime.block_on(self.cluster.terminate(machine));
+        }
+    }
+
+    fn start_and_wait(&mut self, machine: usize) {
+        let before = self.cluster.log(machine).len();
+        self.cluster.spawn(machine);
+        eventually(|| {
+            let has_ended = self.cluster.exited(machine).is_some();
+            let log = self.cluster.log(machine).split_off(before);
+            assert!(!has_ended, "m{machine} has ended:\n{log}");
+            if log.contains(READY) { Ok(()) } else { Err(format!("m{machine} is not ready:\n{log}")) }
+        });
+    }
+
+    /// Waits until a member has logged these words.
+    pub fn logs(&self, machine: usize, words: &str) {
+        eventually(|| {
+            let log = self.cluster.log(machine);
+            if log.contains(words) { Ok(()) } else { Err(format!("m{machine} does not log {words}:\n{log}")) }
+        });
+    }
+
+    /// Waits until the cluster is healthy, and all machines have a member with a vote.
+    pub fn healthy(&self) {
+        let all = format!("{0} of {0} voters answer", self.cluster.size());
+        self.shell.until("kontiki ctl status", |succeeded, output| succeeded && output.contains(&all));
+    }
+
+    /// Writes a key, with as many attempts as necessary.
+    pub fn put(&self, key: &str, value: &str) {
+        self.shell.until(&format!("kontiki ctl put {key} {value}"), |succeeded, _| succeeded);
+    }
+
+    /// Reads a key at a machine's member. Empty if it does not exist.
+    pub fn get(&self, machine: usize, key: &str) -> String {
+        let get = format!("kontiki ctl --endpoints {} get {key} --print-value-only", self.client_urls[machine]);
+        self.shell.until(&get, |succeeded, _| succeeded).trim_end().to_owned()
+    }
+
+    /// A number among the fields that a command of `ctl` prints at a machine's member.
+    pub fn field(&self, machine: usize, command: &str, name: &str) -> u64 {
+        let script = format!("kontiki ctl --endpoints {} {command} -w fields", self.client_urls[machine]);
+        field(&self.shell.until(&script, |succeeded, _| succeeded), name)
+    }
+
+    /// The ID of a machine's member, as commands take it.
+    pub fn id(&self, machine: usize) -> String {
+        format!("{:x}", self.field(machine, "endpoint status", "MemberID"))
+    }
+
+    /// Waits until the doctor reports a finding that the section names, about something with these words.
+    pub fn doctor_finds(&self, section: &Section, id: &str, words: &str) {
+        let id = section.quotes(id);
+        self.doctor_until(|findings| findings.iter().any(|(found, what)| *found == id && what.contains(words)));
+    }
+
+    /// Waits until the doctor can check the cluster and no longer reports a finding.
+    pub fn doctor_misses(&self, id: &str) {
+        let hiding = [id, "unreachable", "cannot-check", "member-down"];
+        self.doctor_until(|findings| !findings.iter().any(|(found, _)| hiding.contains(found)));
+    }
+
+    fn doctor_until(&self, is_wanted: impl Fn(&[(&str, &str)]) -> bool) {
+        self.shell.until("ETCDCTL_COMMAND_TIMEOUT= kontiki doctor -w json", |_, output| {
+            let report: Value = serde_json::from_str(output).unwrap_or_else(|_| panic!("no report: {output}"));
+            let findings = report["findings"].as_array().unwrap().iter();
+            let pairs = findings.map(|finding| (finding["id"].as_str().unwrap(), finding["what"].as_str().unwrap()));
+            is_wanted(&pairs.collect::<Vec<_>>())
+        });
+    }
+}
+
+/// A number in output of the form `fields`.
+pub fn field(output: &str, name: &str) -> u64 {
+    let value = output.lines().find_map(|line| line.strip_prefix(&format!("\"{name}\" : ")));
+    value.unwrap_or_else(|| panic!("no field {name} in {output}")).parse().unwrap()
+}
