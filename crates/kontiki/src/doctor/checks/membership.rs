@@ -68,6 +68,9 @@ fn adopt(case: &Case<'_>, finding: &report::Finding, found: &mut Found) {
         "cannot-check" if what.starts_with("the alarms") && case.report.writable == Some(false) => {
             return found.gap("alarms", "they can be read only with a quorum");
         }
+        "cannot-check" if what.ends_with("did not respond to the login") => {
+            Finding::new(id, what, "a login needs a quorum: make sure that most members run, then try again")
+        }
         // There are more precise findings for these.
         "versions-differ" => return,
         "member-error" if has("kontiki_disk_full") || has("kontiki_disk_stalled") => return,
