@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -21,6 +22,8 @@ type cluster struct {
 	directory string
 	members   []*member
 	hasUsers  bool
+	// application is the client of the load, while there is one.
+	application *clientv3.Client
 	// ctx ends with the scenario.
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -139,7 +142,18 @@ func (c *cluster) lead(m *member) {
 // change restarts a member with another build, as docs/operate.md describes it.
 func (c *cluster) change(m *member, to build) {
 	m.stop()
-	m.spawn(to, c.initialCluster())
+	c.start(m, to)
+}
+
+// start starts a stopped member and waits until it is ready. The release accepts writes before it can forward them, and loses
+// some. So the load keeps away from it meanwhile, as docs/operate.md says.
+func (c *cluster) start(m *member, b build, flags ...string) {
+	if b.isRelease && c.application != nil {
+		all := c.application.Endpoints()
+		c.application.SetEndpoints(slices.DeleteFunc(slices.Clone(all), func(url string) bool { return url == m.clientURL })...)
+		defer c.application.SetEndpoints(all...)
+	}
+	m.spawn(b, append(flags, c.initialCluster())...)
 	m.ready()
 }
 
@@ -152,8 +166,7 @@ func (c *cluster) bySnapshot(m, leader *member, l *load) {
 		l.progress()
 		c.checkpoint(leader) // after which its log is cut
 		l.progress()
-		m.spawn(m.build, c.initialCluster())
-		m.ready()
+		c.start(m, m.build)
 		return m.logged("installing a snapshot") && strings.Count(leader.log(), "sending a snapshot") > sent
 	})
 }
@@ -165,8 +178,7 @@ func (c *cluster) replace(m *member, id uint64, with build, through *member) {
 	must(client.MemberRemove(c.ctx, id))
 	fine(os.RemoveAll(m.dataDir))
 	must(client.MemberAdd(c.ctx, []string{m.peerURL}))
-	m.spawn(with, c.initialCluster(), "--initial-cluster-state=existing")
-	m.ready()
+	c.start(m, with, "--initial-cluster-state=existing")
 	until(m.name+" has a vote", func() bool { return !c.status(m).IsLearner })
 }
 

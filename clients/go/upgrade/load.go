@@ -52,6 +52,7 @@ type load struct {
 func startLoad(c *cluster) *load {
 	l := &load{cluster: c, attempts: &attempts{failed: map[string]int{}}, acknowledged: map[int64]write{}, watched: map[int64]write{}}
 	l.client = connect("app", c.members, grpc.WithStatsHandler(l.attempts))
+	c.application = l.client
 	l.ctx, l.cancel = context.WithCancel(c.ctx)
 	l.lease = must(l.client.Grant(l.ctx, leaseSeconds)).ID
 	l.prefix = fmt.Sprintf("app/%x/", l.lease)
@@ -67,6 +68,7 @@ func startLoad(c *cluster) *load {
 
 func (l *load) close() {
 	l.stopping.Store(true)
+	l.cluster.application = nil
 	l.cancel()
 	l.client.Close()
 }

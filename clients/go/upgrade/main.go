@@ -13,7 +13,10 @@ import (
 const patience = 2 * time.Minute
 
 // build is one of the two programs.
-type build struct{ name, path string }
+type build struct {
+	name, path string
+	isRelease  bool
+}
 
 func main() {
 	oldPath := flag.String("old", "", "the released program")
@@ -24,7 +27,7 @@ func main() {
 		flag.Usage()
 		os.Exit(2)
 	}
-	released, today := build{"old", *oldPath}, build{"new", *newPath}
+	released, today := build{"old", *oldPath, true}, build{"new", *newPath, false}
 	var passed bool
 	if *large {
 		passed = part("large store", released, today, largeStore)
@@ -69,7 +72,7 @@ func thereAndBack(c *cluster, released, today build) {
 	defer l.close()
 	// As docs/operate.md says: the release can lose a write that is on its way to it when it stops as the leader.
 	changeLeader := func(m, next *member, to build) {
-		if m.build == released {
+		if m.build.isRelease {
 			c.lead(next)
 			l.progress()
 		}
