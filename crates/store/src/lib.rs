@@ -87,12 +87,12 @@ pub use options::{
     Upkeep,
 };
 pub use slow::SlowApplies;
+pub use snapshot_file::{Adoption, adopt, restore_state};
+pub use snapshot_file::{RecordedRevision, RecordedRevisions, VerifiedSnapshot, restore_with_changes, verify_snapshot};
 pub use snapshot_file::{
     RestoreOptions, Restored, SnapshotBlob, SnapshotError, SnapshotFile, SnapshotHeader, SnapshotOrigin,
     SnapshotStream, SnapshotSummary, offline_snapshot, restore,
 };
-pub use snapshot_file::{RecordedRevision, RecordedRevisions, VerifiedSnapshot, restore_with_changes, verify_snapshot};
-pub use snapshot_file::{Adoption, adopt, restore_state};
 pub use start::{MemberParts, Opened, open};
 pub use status::{HistogramSnapshot, Leadership, PeerStatistics, Statistics, Status};
 pub use store::{Caller, ChangeAuth, DowngradeAction, FEATURE_LEVEL, LeaseTimeToLive, MemberChanged, Store};
