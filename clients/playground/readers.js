@@ -56,6 +56,7 @@ export async function keyboard(page) {
   assert.ok(await there.getByLabel('Cut').isChecked());
   assert.ok(await link.getByRole('group', { name: 'n3 to n2' }).getByLabel('Good').isChecked());
   await keys.press('Escape');
+  await tab.locator('.popover').waitFor({ state: 'detached' }); // until then, the menu may take the next key
   await keys.press('2');
   await tab.getByRole('button', { name: 'Link to n3, cut' }).waitFor();
 }
