@@ -12,6 +12,7 @@ mod early;
 mod elections;
 mod events;
 mod groups;
+mod histories;
 mod lifecycle;
 mod repair;
 mod sleeping;
@@ -28,6 +29,7 @@ use crate::disk::room::Room;
 use crate::disk::scrubbing::Scrubbing;
 use crate::disk::stall::Stall;
 use crate::engine::groups::Groups;
+use crate::engine::histories::Histories;
 use crate::engine::lifecycle::Lifecycle;
 use crate::error::EngineError;
 use crate::event::Event;
@@ -62,6 +64,7 @@ pub struct Engine<S: StateMachine> {
     /// Damaged replicas, which have no core. A group is never in both maps.
     mending: BTreeMap<GroupId, Mending<S>>,
     lifecycle: Lifecycle<S>,
+    histories: Histories,
     scrubbing: Scrubbing,
     /// Groups with events in this turn, or with remaining work.
     touched: Vec<Place>,
@@ -114,6 +117,7 @@ impl<S: StateMachine> Engine<S> {
             groups: Groups::default(),
             mending: BTreeMap::new(),
             lifecycle: Lifecycle::default(),
+            histories: Histories::default(),
             scrubbing: Scrubbing::new(now),
             touched: Vec::new(),
             backlog: VecDeque::new(),
@@ -313,6 +317,7 @@ impl<S: StateMachine> Engine<S> {
             }
             self.tick_groups()?;
             self.tick_mending()?;
+            self.review_histories();
             self.release_segments()?;
         }
         Ok(())

@@ -9,6 +9,7 @@ mod checkpoints;
 mod damage;
 mod entries;
 mod gathering;
+mod guarding;
 mod packed;
 mod proposing;
 mod resting;
@@ -27,6 +28,7 @@ use crate::error::EngineError;
 use crate::group::changes::Change;
 use crate::group::checkpoints::Unsaved;
 use crate::group::entries::{NO_PAYLOADS, Payloads, Sizes};
+use crate::group::guarding::Seals;
 use crate::held::Held;
 use crate::machine::{Progress, StateMachine};
 use crate::replica::Replica;
@@ -66,6 +68,7 @@ pub(crate) struct Group<S: StateMachine> {
     checkpoint_now: bool,
     /// When entries were applied that no checkpoint has begun to save.
     unsaved: Option<Unsaved>,
+    seals: Seals,
     /// Whether it relies on the leader's process, or others on this one.
     reliance: Reliance,
     /// On a leader: whether its followers rely on it.
@@ -101,6 +104,7 @@ impl<S: StateMachine> Group<S> {
             receiving: None,
             checkpoint_now: false,
             unsaved: None,
+            seals: Seals::default(),
             reliance: Reliance::None,
             agreement: Agreement::Open,
             misses_leader: false,
@@ -162,6 +166,9 @@ impl<S: StateMachine> Group<S> {
         let leads = self.node.role() == RoleKind::Leader && able && !self.node.hands_over();
         let own = self.replica.machine.tick(shared.now, leads);
         self.propose_own(shared, own)?;
+        if leads {
+            self.seal(shared)?;
+        }
         if let Some(id) = self.reads.expired(shared.now, shared.settings.read_retry) {
             self.replica.machine.reads_again(id);
         }
@@ -310,7 +317,8 @@ impl<S: StateMachine> Group<S> {
     /// the core returns the messages that it has collected.
     pub fn flush(&mut self, shared: &mut Shared) -> Result<(), EngineError> {
         let leads = self.node.role() == RoleKind::Leader;
-        if !self.replica.parked.is_empty() && (leads || self.reachable_leader(shared).is_some()) {
+        if !self.replica.parked.is_empty() && (leads && !self.is_founding() || self.reachable_leader(shared).is_some())
+        {
             let waiting = self.replica.parked.take();
             self.propose(shared, waiting, None)?;
         }
@@ -425,6 +433,9 @@ impl<S: StateMachine> Group<S> {
             tracing::debug!(group, %to, "dropped a message about entries that are no longer in the log");
             return Ok(());
         };
+        if let Body::AppendEntries(append) = &message.body {
+            self.send_sample(shared, to, append.entries.prev.index);
+        }
         shared.send(to, Frame::Raft { group: self.replica.id, message, payloads });
         Ok(())
     }
@@ -458,7 +469,10 @@ impl<S: StateMachine> Group<S> {
             self.replica.applied = LogPosition { term: entry.term, index: entry.index };
             let mut entry = entries::decode_committed(id, &entry)?;
             entry.configuration = entry.configuration.map(|members| shared.configurations.share(&members));
-            self.in_use |= entry.command.is_some();
+            if entry.command.is_some() {
+                self.in_use = true;
+                self.seals.command_applied(shared.now);
+            }
             committed.push(entry);
         }
         let configurations: Vec<_> =

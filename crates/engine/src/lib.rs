@@ -131,6 +131,7 @@ mod error;
 mod event;
 mod group;
 mod held;
+mod history;
 mod machine;
 mod mending;
 mod not_taken;
@@ -151,6 +152,7 @@ pub use entry::{COMMAND, Payload, PayloadError, decode as decode_payload, decode
 pub use error::{EngineError, MachineError};
 pub use event::Event;
 pub use held::Held;
+pub use history::{Divergence, HistoryConflict, HistoryGuard};
 pub use machine::{
     ChangeOutcome, CheckpointJob, Committed, InLog, Mend, Progress, ReceiveJob, ScrubStateJob, ScrubbedState,
     SnapshotSource, StateMachine,

@@ -10,6 +10,7 @@ use kontiki_raft::{
 };
 
 use crate::error::{EngineError, MachineError};
+use crate::history::{HistoryConflict, HistoryGuard};
 use crate::not_taken::NotTaken;
 use crate::orders::{NewGroup, NotCreated};
 
@@ -273,6 +274,15 @@ pub trait StateMachine: Send + 'static {
 
     /// This replica is not a member, or no longer one. It takes part in nothing, and should be stopped.
     fn excluded(&mut self, exclusion: Exclusion);
+
+    /// What the engine does if an operator's mistake has given the group a second history. All members should agree on
+    /// the kind. Called for each message.
+    fn history_guard(&self) -> HistoryGuard {
+        HistoryGuard::Off
+    }
+
+    /// The members that belong to another history have changed. `None` if there are none any more.
+    fn history_conflict(&mut self, _conflict: Option<&HistoryConflict>) {}
 
     /// Time has passed. Returns payloads that the state machine itself wants to propose; they count only if `leading`
     /// is true. They are appended here or [dropped](StateMachine::dropped), and never forwarded to another leader. The

@@ -219,6 +219,12 @@ impl Node {
         if self.follows { self.term_leader.get().map(NodeId) } else { None }
     }
 
+    /// The leader of the current term, also if this replica no longer believes that it works.
+    #[must_use]
+    pub fn leader_of_term(&self) -> Option<NodeId> {
+        self.term_leader.get().map(NodeId)
+    }
+
     /// The last index that is known to be committed.
     #[must_use]
     pub fn commit_index(&self) -> Index {

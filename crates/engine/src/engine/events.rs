@@ -11,6 +11,7 @@ use crate::engine::Engine;
 use crate::engine::early::EarlyMessage;
 use crate::error::EngineError;
 use crate::event::Event;
+use crate::history::note::Note;
 use crate::machine::StateMachine;
 use crate::mending::respond::RepairRequest;
 use crate::requests::proposals::Proposals;
@@ -99,7 +100,10 @@ impl<S: StateMachine> Engine<S> {
     fn receive(&mut self, news: Received, proposals: &mut BTreeMap<GroupId, Proposals>) -> Result<(), EngineError> {
         match news {
             Received::Frame { from, frame } => self.receive_frame(from, frame, proposals),
-            Received::Suspect(peer) => self.suspect(peer),
+            Received::Suspect(peer) => {
+                self.doubt_lineages(peer);
+                self.suspect(peer)
+            }
             Received::Connected(peer) => {
                 self.mending.values_mut().for_each(|mending| mending.connected(&self.shared, peer));
                 if let Some(sleep) = &mut self.sleep {
@@ -117,10 +121,17 @@ impl<S: StateMachine> Engine<S> {
         frame: Frame,
         proposals: &mut BTreeMap<GroupId, Proposals>,
     ) -> Result<(), EngineError> {
-        if self.sleep.is_some()
-            && let Frame::Call { group: PROCESS, body, .. } = &frame
-        {
-            return self.receive_note(from, body);
+        if let Frame::Call { group: PROCESS, body, .. } = &frame {
+            if let Some((group, note)) = Note::decode(from, body) {
+                let held = self.receive_history_note(from, group, note);
+                return held.map_or(Ok(()), |frame| self.receive_frame(from, frame, proposals));
+            }
+            if self.sleep.is_some() {
+                return self.receive_note(from, body);
+            }
+        }
+        if !self.admits(from, &frame) {
+            return Ok(());
         }
         if self.mending.contains_key(&frame.group()) {
             return self.receive_mending(from, frame);

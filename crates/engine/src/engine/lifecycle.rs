@@ -286,6 +286,7 @@ impl<S: StateMachine> Engine<S> {
             (None, None) => return Ok(()),
         };
         self.release_parent(id);
+        self.forget_history(id);
         self.record(id, TOMBSTONE, None, LogPosition::START);
         self.lifecycle.leaving.insert(id, replica.machine);
         Ok(())

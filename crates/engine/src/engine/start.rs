@@ -49,8 +49,14 @@ pub(super) enum Started<S: StateMachine> {
     Damaged(Box<Replica<S>>, Damage),
 }
 
-/// The configurations in a log with their indexes, oldest first.
-type Configurations = Vec<(Index, Arc<Configuration>)>;
+/// What a start must know about the entries in a log.
+#[derive(Default)]
+struct Scanned {
+    /// The configurations with their indexes, oldest first.
+    configurations: Vec<(Index, Arc<Configuration>)>,
+    /// The last empty entry that is not the first of its term, or zero.
+    seal: Index,
+}
 
 impl<S: StateMachine> Engine<S> {
     /// Adds a replica with its recovered log and the checkpoint of its state machine. A damaged replica takes no part
@@ -129,8 +135,8 @@ impl<S: StateMachine> Engine<S> {
         {
             replica.applied = LogPosition { term, index: before };
         }
-        let configurations = match self.configurations_behind(id, recovered.compacted.index, recovered.last) {
-            Ok(configurations) => configurations,
+        let Scanned { configurations, seal } = match self.scan(id, recovered.compacted.index, recovered.last) {
+            Ok(scanned) => scanned,
             Err(error) => {
                 let damage = error.damage().ok_or(error)?;
                 if let Damage::Entries(first, last) = damage {
@@ -152,7 +158,7 @@ impl<S: StateMachine> Engine<S> {
             seed: replica.origin.next_seed(),
             settings: Arc::clone(&self.shared.raft),
         });
-        let place = self.groups.insert(Group::new(replica, node));
+        let place = self.groups.insert(Group::new(replica, node).with_seal(seal));
         if let Some(slot) = self.groups.at(place).filter(|_| stands_first == Some(false)) {
             slot.rest.campaigned = Some(recovered.hard_state.term);
         }
@@ -162,20 +168,19 @@ impl<S: StateMachine> Engine<S> {
         Ok(Started::Running)
     }
 
-    fn configurations_behind(
-        &self,
-        group: GroupId,
-        compacted: Index,
-        last: Index,
-    ) -> Result<Configurations, EngineError> {
-        let mut found = Vec::new();
+    /// Reads the entries after `compacted`.
+    fn scan(&self, group: GroupId, compacted: Index, last: Index) -> Result<Scanned, EngineError> {
+        let (mut found, mut term) = (Scanned::default(), None);
         let mut next = compacted.next();
         while next <= last {
             for entry in self.shared.log.entries(group, next, last, self.shared.settings.apply_bytes_max)? {
                 next = entry.index.next();
-                if let Ok(Payload::Configuration(configuration)) = entry::decode(&entry.payload) {
-                    found.push((entry.index, Arc::new(configuration)));
+                match entry::decode(&entry.payload) {
+                    Ok(Payload::Configuration(members)) => found.configurations.push((entry.index, Arc::new(members))),
+                    Ok(Payload::Blank) if term == Some(entry.term) => found.seal = entry.index,
+                    Ok(Payload::Blank | Payload::Command(_)) | Err(_) => {}
                 }
+                term = Some(entry.term);
             }
         }
         Ok(found)
@@ -195,8 +200,8 @@ impl<S: StateMachine> Engine<S> {
                 Some((first, _)) => first.previous(),
                 None => last,
             };
-            match self.configurations_behind(group, next.previous(), until) {
-                Ok(found) => newest = found.into_iter().next_back().map(|(_, configuration)| configuration).or(newest),
+            match self.scan(group, next.previous(), until) {
+                Ok(mut found) => newest = found.configurations.pop().map(|(_, configuration)| configuration).or(newest),
                 Err(error) => tracing::debug!(group = group.0, %error, "some configurations cannot be read"),
             }
             next = until.next();

@@ -35,6 +35,10 @@ impl<S: StateMachine> Group<S> {
             }
             return Ok(());
         }
+        if self.is_founding() {
+            self.replica.park(shared, proposals);
+            return Ok(());
+        }
         let proposals = self.refuse_what_takes_space(shared, proposals);
         if proposals.is_empty() {
             return Ok(());

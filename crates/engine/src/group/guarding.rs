@@ -1,0 +1,91 @@
+//! What a leader does so that others can tell its history from another one ([`crate::history`]).
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_raft::{Incarnation, Index, Input, NodeId, PaceKind};
+
+use crate::error::EngineError;
+use crate::group::Group;
+use crate::group::entries::Payloads;
+use crate::history::HistoryGuard;
+use crate::history::fork::Sample;
+use crate::history::note::Note;
+use crate::machine::StateMachine;
+use crate::orders::FIRST_STATE;
+use crate::shared::Shared;
+
+/// A leader appends a seal when it has applied no command for this many heartbeats.
+const SEAL_HEARTBEATS: u32 = 2;
+
+/// A *seal* is an empty entry that is not the first of its term. It says that all entries before it are committed.
+///
+/// A replica that starts knows only of its checkpoint that it is committed. It would let a leader from an older copy of
+/// the directories replace everything after that. So groups that do not make a checkpoint when they are quiet get seals.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Seals {
+    /// The last one in the log when the core started.
+    found: Index,
+    /// When the last command was applied, unless this replica has appended a seal since.
+    wanted_since: Option<Duration>,
+}
+
+impl Seals {
+    pub fn command_applied(&mut self, now: Duration) {
+        self.wanted_since = Some(now);
+    }
+}
+
+impl<S: StateMachine> Group<S> {
+    pub fn incarnation(&self) -> Option<Incarnation> {
+        self.replica.origin.incarnation
+    }
+
+    /// The log has a seal at this index.
+    pub fn with_seal(self, found: Index) -> Group<S> {
+        Group { seals: Seals { found, ..self.seals }, ..self }
+    }
+
+    /// The last entry that is known to be committed, by the core or by a seal.
+    pub fn known_committed(&self) -> Index {
+        self.node.commit_index().max(self.seals.found.previous())
+    }
+
+    /// Appends a seal if that is due. Called with each tick of a leader that can write.
+    pub(super) fn seal(&mut self, shared: &mut Shared) -> Result<(), EngineError> {
+        let Some(since) = self.seals.wanted_since else { return Ok(()) };
+        let pause = shared.settings.tick * shared.raft.heartbeat_interval_ticks * SEAL_HEARTBEATS;
+        let is_wanted = shared.settings.checkpoint_quiet == Duration::MAX
+            && self.replica.machine.history_guard() != HistoryGuard::Off
+            && !self.may_sleep(shared);
+        if !is_wanted || shared.now < since + pause || self.node.commit_index() < self.node.last_index() {
+            return Ok(());
+        }
+        self.seals.wanted_since = None;
+        self.step(shared, Input::Propose { count: 1, bytes: 0 }, Payloads::proposed(&[Bytes::new()]))?;
+        self.refusal = None; // then the next command brings one
+        Ok(())
+    }
+
+    /// True until the configuration records the first disks, which identify the history. Commands wait for that, so that
+    /// a replica that has one can always tell which history it belongs to.
+    pub(super) fn is_founding(&self) -> bool {
+        self.incarnation().is_some()
+            && matches!(self.replica.machine.history_guard(), HistoryGuard::Full { .. })
+            && self.members().attributes.iter().all(|(_, attributes)| attributes.incarnation.is_none())
+    }
+
+    /// While this leader looks for the last entry that it has in common with a member, it sends a sample ahead. The member
+    /// then notices if the entries up to `prev` only seem to be the same as its own.
+    pub(super) fn send_sample(&self, shared: &mut Shared, to: NodeId, prev: Index) {
+        let is_guarded = self.replica.machine.history_guard() != HistoryGuard::Off && prev > FIRST_STATE.index;
+        let Some(disk) = self.incarnation().filter(|_| is_guarded) else { return };
+        if self.node.peers().any(|peer| peer.id == to && peer.pace == PaceKind::Probe) {
+            let sample = Sample::of(&shared.log, self.replica.id, &self.node, disk, prev);
+            // Thousands of idle groups that start together have better things to send.
+            if sample.command.is_some() || !shared.crowded {
+                shared.send(to, Note::Sample(sample).frame(self.replica.id));
+            }
+        }
+    }
+}
