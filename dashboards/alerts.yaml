@@ -190,6 +190,15 @@ groups:
         annotations:
           summary: "A disk of this member does not answer."
           description: "Job {{ $labels.job }}, member {{ $labels.instance }}: look at the disk, and at the messages of the system."
+      - alert: kontikiHistoryConflict
+        expr: |
+          kontiki_history_conflict{job!=""} > 0
+        for: 0m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Members of this cluster have different histories: it was founded twice, or only some members were restored."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: delete nothing. `kontiki ctl status` says how to go on with either history."
       - alert: kontikiMended
         expr: |
           increase(kontiki_mended_total{job!=""}[1h]) > 0

@@ -168,6 +168,18 @@ impl Method {
         matches!(self, Method::Status | Method::Range | Method::Snapshot)
     }
 
+    /// True if the method reads or changes keys or leases. The others are what an operator needs for a repair.
+    pub(crate) fn shows_data(self) -> bool {
+        use Method as M;
+        let of_keys =
+            matches!(self, M::Range | M::RangeStream | M::Put | M::Txn | M::DeleteRange | M::Compact | M::Watch);
+        let of_leases =
+            matches!(self, M::LeaseGrant | M::LeaseRevoke | M::LeaseKeepAlive | M::LeaseTimeToLive | M::LeaseLeases);
+        let of_locks =
+            matches!(self, M::Lock | M::Unlock | M::Campaign | M::Proclaim | M::Leader | M::Observe | M::Resign);
+        of_keys || of_leases || of_locks
+    }
+
     /// The method at a gRPC path.
     pub(crate) fn at_path(path: &str) -> Option<&'static MethodInfo> {
         METHODS.iter().find(|info| info.path == path)

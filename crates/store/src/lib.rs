@@ -71,7 +71,7 @@ mod watch;
 
 pub use auth::{AuthOptions, TokenText, VERIFY_ONLY};
 pub use backups::BackupFigures;
-pub use data_dir::{member_id, prepare_directory};
+pub use data_dir::{HistoryId, member_id, prepare_directory};
 pub use entry::{GROUP, decode_entry};
 pub use error::{StartError, StopReason, StoreError};
 pub use inspect::{
@@ -94,7 +94,7 @@ pub use snapshot_file::{
     SnapshotStream, SnapshotSummary, offline_snapshot, restore,
 };
 pub use start::{MemberParts, Opened, open};
-pub use status::{HistogramSnapshot, Leadership, PeerStatistics, Statistics, Status};
+pub use status::{Conflict, HISTORY_CONFLICT, HistogramSnapshot, Leadership, PeerStatistics, Statistics, Status};
 pub use store::{Caller, ChangeAuth, DowngradeAction, FEATURE_LEVEL, LeaseTimeToLive, MemberChanged, Store};
 pub use surroundings::{Peers, Surroundings, Work};
 pub use watch::{SharedEvent, WatchBacklog, WatchBounds, WatchCreate, WatchKind, WatchResponse, WatchStream};

@@ -16,11 +16,12 @@ use tokio::sync::{Semaphore, oneshot, watch};
 use crate::auth::{AuthOptions, TokenClock};
 use crate::backups::BackupFigures;
 use crate::current_reader::CurrentReader;
+use crate::data_dir::HistoryName;
 use crate::error::{StopReason, StoreError};
 use crate::leases::Renewals;
 use crate::membership::ChangeRequests;
 use crate::slow::SlowApplies;
-use crate::status::{Counters, Leadership};
+use crate::status::{Conflict, Counters, Leadership};
 use crate::watch::{Hub, OnError, WatchStream};
 
 /// Most snapshots that are sent to clients at the same time. Each keeps an old version of the state on the disk.
@@ -87,6 +88,13 @@ pub struct Link {
     /// True if the state could not be read at the start, and is not complete again. Readers see an empty or partial
     /// state.
     pub stateless: AtomicBool,
+    /// The members of other histories.
+    pub conflict: watch::Sender<Option<Conflict>>,
+    /// [`Conflict::isolated`], for every call.
+    pub isolated: AtomicBool,
+    /// True if the alarm CORRUPT names this member, or nobody.
+    pub accused: AtomicBool,
+    history_name: Mutex<Option<HistoryName>>,
     /// A client waits until everything up to this revision that was compacted is also gone from the file.
     pub sweep_wanted: AtomicI64,
     /// How many callers wait for a checkpoint.
@@ -151,6 +159,10 @@ impl Link {
             stop_reason: watch::Sender::new(None),
             shrink_wanted: AtomicBool::new(false),
             stateless: AtomicBool::new(false),
+            conflict: watch::Sender::new(None),
+            isolated: AtomicBool::new(false),
+            accused: AtomicBool::new(false),
+            history_name: Mutex::default(),
             sweep_wanted: AtomicI64::new(0),
             awaiting_checkpoint: AtomicUsize::new(0),
             renewals: Renewals::default(),
@@ -177,6 +189,17 @@ impl Link {
     /// Reads again if authentication is enabled.
     pub fn follow_auth(&self) {
         self.auth_enabled.store(self.reader().auth_status().0, Relaxed);
+    }
+
+    /// The name of the history, if it is known.
+    pub fn history_name(&self) -> Option<HistoryName> {
+        *lock(&self.history_name)
+    }
+
+    /// Takes a name for the history, unless an earlier one is known.
+    pub fn hear_history_name(&self, heard: Option<HistoryName>) {
+        let mut name = lock(&self.history_name);
+        *name = name.iter().copied().chain(heard).min();
     }
 
     /// Makes the member stop. Only the first reason counts.

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use kontiki_engine::{
-    ChangeOutcome, CheckpointJob, Committed, EngineError, InLog, MachineError, Mend, NotTaken, Progress, ReceiveJob,
-    ScrubStateJob, ScrubbedState, SnapshotSource, StateMachine, decode_configuration, encode_configuration,
+    ChangeOutcome, CheckpointJob, Committed, EngineError, HistoryConflict, HistoryGuard, InLog, MachineError, Mend,
+    NotTaken, Progress, ReceiveJob, ScrubStateJob, ScrubbedState, SnapshotSource, StateMachine, decode_configuration,
+    encode_configuration,
 };
 use kontiki_kv::{
     CheckpointDone, Command, Kv, KvError, LogPart, OperationError, Options as KvOptions, Proposer, Retired, Scrub,
@@ -51,6 +52,8 @@ pub type Discard = Box<dyn Fn(Retired) + Send>;
 /// Options of the state machine.
 pub struct MachineOptions {
     pub member_id: u64,
+    /// See [`HistoryGuard::Full`].
+    pub origin: u64,
     pub data_dir: PathBuf,
     pub state: StateDir,
     pub kv: KvOptions,
@@ -153,7 +156,7 @@ impl StoreMachine {
         if !checkpointed.configuration.voters.is_empty() {
             link.configuration.send_replace(checkpointed.configuration.clone());
         }
-        Ok(StoreMachine {
+        let machine = StoreMachine {
             options,
             kv,
             checkpointed,
@@ -174,7 +177,9 @@ impl StoreMachine {
             generation: StateGeneration::default(),
             shown: None,
             published,
-        })
+        };
+        machine.follow_alarms();
+        Ok(machine)
     }
 
     /// The index of the last applied entry, and a digest of everything that was applied. Members that have applied the
@@ -396,6 +401,7 @@ impl StateMachine for StoreMachine {
         }
         self.corruption.replaced(&self.kv);
         self.link.configuration.send_replace(meta.configuration.clone());
+        self.follow_alarms();
         if self.catches_up() {
             self.link.replace_reader(self.kv.reader());
             self.link.hub.jump(self.kv.revision());
@@ -505,6 +511,10 @@ impl StateMachine for StoreMachine {
                 self.corruption.reported(report.member, report.marks);
                 LeaseAnswer::NONE.encode()
             }
+            Some(Call::History(name)) => {
+                self.link.hear_history_name(name);
+                Call::History(self.link.history_name()).encode()
+            }
             None => LeaseAnswer { ttl: -1, granted_ttl: 0 }.encode(),
         }
     }
@@ -524,6 +534,14 @@ impl StateMachine for StoreMachine {
             Exclusion::Removed { .. } => self.link.remove(StopReason::Removed { member, dir }),
             Exclusion::Stranger { .. } => self.link.fail(StopReason::Bootstrapped { member, dir }),
         }
+    }
+
+    fn history_guard(&self) -> HistoryGuard {
+        HistoryGuard::Full { origin: self.options.origin }
+    }
+
+    fn history_conflict(&mut self, conflict: Option<&HistoryConflict>) {
+        self.note_conflict(conflict);
     }
 
     fn tick(&mut self, now: Duration, leading: bool) -> Vec<Bytes> {
@@ -576,6 +594,7 @@ impl SnapshotSource for Rows {
 }
 
 mod apply;
+mod conflict;
 mod duties;
 mod receiving;
 mod rests;

@@ -13,7 +13,7 @@ use kontiki_transport::{Identity as PeerIdentity, Options as TransportOptions, R
 use kontiki_world::{DirectoryLock, Disk, RealDisk};
 
 use crate::auth;
-use crate::data_dir::{self, Identity, Places, StateDir, log_identity};
+use crate::data_dir::{self, HistoryFile, Identity, Places, StateDir, log_identity};
 use crate::entry::GROUP;
 use crate::error::{StartError, StopReason};
 use crate::link::Link;
@@ -83,6 +83,7 @@ pub struct Opened {
     options: Options,
     auth: auth::Settings,
     identity: Identity,
+    history: HistoryFile,
     boot: u64,
     lock: Arc<DirectoryLock>,
     marker: Option<StartedMarker>,
@@ -193,7 +194,12 @@ fn open_as(options: Options, joined: Option<Joined>, surroundings: Surroundings)
     let waits = SpaceWaits(state.clone());
     let aside = aside.clone();
     let discard: Discard = Box::new(move |retired| aside(Box::new(move || drop(retired))));
-    let (machine, link, boot) = open_state(state, &options, &identity, discard, &surroundings)?;
+    let mut history = HistoryFile::read(&**disk, &places).map_err(io("read", &places.history))?;
+    let (machine, link, boot) = open_state(state, &options, &identity, history.origin, discard, &surroundings)?;
+    if options.force_new_cluster && link.configuration.borrow().members() != [NodeId(identity.member_id)] {
+        claim::begin_history(&surroundings, &places, &mut identity, &mut history)?;
+    }
+    link.hear_history_name(history.name);
     let mut engine = Engine::new(NodeId(identity.member_id), log, settings(&options), clock.now());
     let start = GroupStart {
         group: GROUP,
@@ -207,7 +213,7 @@ fn open_as(options: Options, joined: Option<Joined>, surroundings: Surroundings)
         identity.take_name(&options, &member_list(&engine, &link, &identity, &options)?)?;
         claim::rename(disk, &places, &identity);
     }
-    Ok(Opened { options, auth, identity, boot, lock, marker, engine, link, surroundings, waits })
+    Ok(Opened { options, auth, identity, history, boot, lock, marker, engine, link, surroundings, waits })
 }
 
 /// The members, by everything that is known before the start.
@@ -226,6 +232,7 @@ fn open_state(
     state: StateDir,
     options: &Options,
     identity: &Identity,
+    origin: u64,
     discard: Discard,
     surroundings: &Surroundings,
 ) -> Result<(StoreMachine, Arc<Link>, u64), StartError> {
@@ -255,6 +262,7 @@ fn open_state(
     let link = Arc::new(link.with_token_ttl(options.auth.token_ttl));
     let machine_options = MachineOptions {
         member_id: identity.member_id,
+        origin,
         data_dir: options.data_dir.clone(),
         state,
         kv: kv_options,
@@ -369,8 +377,10 @@ impl Opened {
             (self.link.clone(), self.surroundings.clock.clone(), self.options.data_dir.clone());
         let flags = FirstFlags::of(&self.options);
         let founders = self.other_founders();
+        let (history, places) = (self.history, Places::of(&self.options));
         let parts = self.assemble(transport.clone(), inbox);
         let MemberParts { engine, inbox, store, mut tasks, timings, waits, lock } = parts;
+        tasks.push(Box::pin(upkeep::naming::name_history(store.clone(), history, places, lock.clone())));
         tasks.push(Box::pin(flags.tell_ignored(store.clone())));
         tasks.push(Box::pin(etcd_probe::yield_to_etcd(store.clone(), founders, dialing)));
         let told = Arc::downgrade(&store.0); // weak, because the store holds the transport

@@ -45,6 +45,19 @@ pub struct Status {
     pub errors: Vec<String>,
 }
 
+/// Begins the entry of [`Status::errors`] about members of another history, so that programs can find it.
+pub const HISTORY_CONFLICT: &str = "HISTORY CONFLICT";
+
+/// Members of this cluster belong to another history than this one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Conflict {
+    /// True if this member cannot be part of a quorum any more, and serves nothing.
+    pub isolated: bool,
+    /// What has happened, and how to go on with either history.
+    pub text: String,
+}
+
 /// Counters and gauges that the store keeps as it works.
 #[derive(Debug, Default)]
 pub struct Counters {

@@ -12,6 +12,7 @@ mod alarms;
 mod compactor;
 mod configuration;
 mod connections;
+pub(crate) mod naming;
 mod publishing;
 mod removal;
 mod renewals;

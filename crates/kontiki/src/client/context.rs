@@ -221,8 +221,8 @@ impl Context {
             Limits { send: at_most(self.settings.max_request_bytes), receive: at_most(self.settings.max_recv_bytes) };
         let connection = Connection::over(channel, limits, names, endpoint);
         match connection.prove().await {
-            Ok(answered) if answered || !probe::is_alone(&address, tls.as_ref()).await => Ok(connection),
-            Ok(_) => Err(Trouble::alone()),
+            Ok(true) => Ok(connection),
+            Ok(false) => probe::why_alone(&address, tls.as_ref()).await.map_or(Ok(connection), Err),
             Err(status) => {
                 let trouble = refused_at_first(&status, names);
                 Err(self.explain(trouble, &address, speaks_tls).await)

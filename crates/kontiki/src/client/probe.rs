@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use kontiki_store::HISTORY_CONFLICT;
 use kontiki_tls::{Connector, ConnectorFiles, HandshakeError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
 use super::dial::{Address, Wire};
 use super::secure::ClientTls;
+use super::trouble::Trouble;
 
 /// Longest time for one probe.
 const PATIENCE: Duration = Duration::from_millis(700);
@@ -17,7 +19,7 @@ const OPENING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 /// A request for the health of a member, and the response of a member that knows no leader.
 const HEALTH: &[u8] = b"GET /health HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
 const ANSWER_BYTES_MAX: u64 = 4096;
-const NO_LEADER: &[u8] = b"RAFT NO LEADER";
+const NO_LEADER: &str = "RAFT NO LEADER";
 /// The type of an HTTP/2 SETTINGS frame, and its position in the frame.
 const SETTINGS: (usize, u8) = (3, 4);
 /// The first byte of a TLS alert.
@@ -46,17 +48,20 @@ pub async fn look(address: &Address) -> Option<Spoken> {
     }
 }
 
-/// True if a member reports over HTTP/1 that it knows no leader. After its start, a member responds to calls only when
-/// it has found a leader.
-pub async fn is_alone(address: &Address, tls: Option<&ClientTls>) -> bool {
-    let Ok(Ok(mut wire)) = timeout(PATIENCE, address.open(tls)).await else { return false };
+/// The reason, if a member reports over HTTP/1 that it knows no leader. After its start, a member responds to calls only
+/// when it has found a leader.
+pub async fn why_alone(address: &Address, tls: Option<&ClientTls>) -> Option<Trouble> {
+    let mut wire = timeout(PATIENCE, address.open(tls)).await.ok()?.ok()?;
     let mut answer = Vec::new();
     let asked = timeout(PATIENCE, async {
         wire.write_all(HEALTH).await?;
         wire.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await
     });
     let _ = asked.await; // the part that has arrived by then is checked
-    answer.windows(NO_LEADER.len()).any(|words| words == NO_LEADER)
+    let answer = String::from_utf8_lossy(&answer);
+    let health: serde_json::Value = serde_json::from_str(answer.get(answer.find('{')?..=answer.rfind('}')?)?).ok()?;
+    let detail = health["reason"].as_str()?.strip_prefix(NO_LEADER)?.trim_start_matches(": ");
+    Some(if detail.starts_with(HISTORY_CONFLICT) { Trouble::other_history(detail) } else { Trouble::alone() })
 }
 
 /// The first bytes that come back.

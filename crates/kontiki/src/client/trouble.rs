@@ -26,6 +26,8 @@ pub enum Cause {
     Away,
     /// The member is running, but does not serve clients before it has reached a majority of its cluster.
     Alone,
+    /// The member is running, but serves nothing because the others have another history. The text says what to do.
+    OtherHistory,
     /// The name of the endpoint cannot be resolved. That may change soon if names are created together with members.
     Name,
     /// The settings do not fit the server, so trying again does not help.
@@ -45,6 +47,11 @@ impl Trouble {
         let text = "the member is running, but has not reached a majority of its cluster since it started. Until \
                     then, it does not serve clients";
         Trouble { text: text.into(), cause: Cause::Alone }
+    }
+
+    /// The member has another history than the others.
+    pub fn other_history(text: impl Into<String>) -> Trouble {
+        Trouble { text: text.into(), cause: Cause::OtherHistory }
     }
 
     /// The name cannot be resolved.
@@ -86,7 +93,7 @@ impl Trouble {
     pub fn is_lasting(&self) -> bool {
         match self.cause {
             Cause::Settings | Cause::Refused => true,
-            Cause::Away | Cause::Alone | Cause::Name => false,
+            Cause::Away | Cause::Alone | Cause::OtherHistory | Cause::Name => false,
         }
     }
 
@@ -94,7 +101,7 @@ impl Trouble {
     pub fn is_on_this_side(&self) -> bool {
         match self.cause {
             Cause::Settings | Cause::Name | Cause::Refused => true,
-            Cause::Away | Cause::Alone => false,
+            Cause::Away | Cause::Alone | Cause::OtherHistory => false,
         }
     }
 }

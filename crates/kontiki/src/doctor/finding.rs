@@ -26,6 +26,7 @@ pub const KINDS: &[(&str, Severity)] = &[
     ("no-leader", Critical),
     ("unreachable", Critical),
     ("clusters-differ", Critical),
+    ("two-histories", Critical),
     ("alarm-corrupt", Critical),
     ("alarm-nospace", Critical),
     ("member-error", Critical),

@@ -5,7 +5,7 @@ use super::page::Section;
 use super::shell::eventually;
 
 /// Follows "Add a member" for a machine without data.
-fn add(night: &mut Night, machine: usize) {
+pub fn add(night: &mut Night, machine: usize) {
     let mut page = Section::named("Add a member");
     let announce = night.filled(machine, &page.commands(), &[]);
     let printed = night.shell.until(&announce, |_, printed| !printed.contains(page.quotes("unhealthy cluster")));

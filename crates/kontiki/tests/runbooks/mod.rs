@@ -2,6 +2,7 @@
 //! the page names, and runs the commands that it reads from the page.
 
 mod data;
+mod histories;
 mod load;
 mod machine;
 mod members;

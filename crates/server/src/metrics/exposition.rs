@@ -33,6 +33,7 @@ pub(crate) fn render(sources: &Sources<'_>) -> String {
     role(&mut text, &status);
     build(&mut text, versions, features);
     proposals(&mut text, &status, &statistics);
+    text.value("kontiki_history_conflict", store.history_conflict().map_or(0, |found| 1 + u8::from(found.isolated)));
     text.value("etcd_server_slow_apply_total", store.slow_applies().count());
     disk(&mut text, &statistics);
     backups(&mut text, store.backups());

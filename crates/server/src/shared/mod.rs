@@ -193,6 +193,11 @@ impl Server {
         if self.store.is_learner() && !info.method.is_for_learners() {
             return Err(errors::learner());
         }
+        if let Err(differs) = self.store.check_agreement()
+            && info.method.shows_data()
+        {
+            return Err(errors::store(differs));
+        }
         if metadata.needs_leader && !self.has_leader() {
             return Err(no_leader());
         }

@@ -33,6 +33,9 @@ pub(crate) async fn health(server: &Server, method: &Method, query: &str) -> Res
 
 /// The first problem, if there is one.
 async fn problem(server: &Server, serializable: bool, query: &str) -> Option<String> {
+    if let Some(reason) = isolation(server) {
+        return Some(format!("RAFT NO LEADER: {reason}"));
+    }
     let alarms = match server.store.reader().alarms() {
         Ok(alarms) => alarms,
         Err(error) => return Some(format!("RANGE ERROR:{}", server.read_failed(error.into()).message())),
@@ -50,6 +53,11 @@ async fn problem(server: &Server, serializable: bool, query: &str) -> Option<Str
         return Some("RAFT NO LEADER".into());
     }
     read(server, serializable).await.err().map(|error| format!("RANGE ERROR:{error}"))
+}
+
+/// Why this member serves nothing, if the others have another history.
+fn isolation(server: &Server) -> Option<String> {
+    server.store.history_conflict().filter(|conflict| conflict.isolated).map(|conflict| conflict.text)
 }
 
 /// Reads any key. Errors have the text that clients expect.
@@ -115,7 +123,7 @@ async fn run(server: &Server, check: Check) -> Result<(), String> {
             if alarms.into_iter().any(|(_, alarm)| alarm == Alarm::Corrupt) {
                 Err("alarm activated: CORRUPT".into())
             } else {
-                Ok(())
+                isolation(server).map_or(Ok(()), Err)
             }
         }
         Check::SerializableRead => read(server, true).await,

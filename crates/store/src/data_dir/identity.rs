@@ -185,12 +185,9 @@ impl Identity {
         if !disk.exists(path).map_err(|source| io("look for", source))? {
             return Ok(None);
         }
-        let file = disk.open(path, OpenMode::Existing).map_err(|source| io("open", source))?;
-        let length = file.len().map_err(|source| io("read", source))?.min(1 << 20);
-        let mut bytes = vec![0; usize::try_from(length).unwrap_or(0)];
-        file.read_exact_at(&mut bytes, 0).map_err(|source| io("read", source))?;
         let damaged = |reason: String| StartError::Damaged { path: path.to_owned(), reason };
-        let text = String::from_utf8(bytes).map_err(|_| damaged("the identity file is not text; restore it".into()))?;
+        let text = read_text(disk, path).map_err(|source| io("read", source))?;
+        let text = text.ok_or_else(|| damaged("the identity file is not text; restore it".into()))?;
         Identity::parse(&text).map(Some).map_err(damaged)
     }
 
@@ -278,21 +275,31 @@ impl Identity {
         for member in &self.members {
             body += &format!("\nfirst {:x} {} {}", member.id, member.peer_urls.join(","), member.name);
         }
-        let text = format!("{body}\n{}\n", checksum(&body));
-        let new = path.with_extension("new");
-        let write = || -> std::io::Result<()> {
-            let file = disk.open(&new, OpenMode::ExistingOrNew)?;
-            file.set_len(0)?;
-            file.write_all_at(text.as_bytes(), 0)?;
-            file.sync_data()?;
-            disk.rename(&new, path)?;
-            disk.sync_dir(dir)
-        };
-        write().map_err(|source| StartError::Io { action: "write", path: path.to_owned(), source })
+        let failed = |source| StartError::Io { action: "write", path: path.to_owned(), source };
+        replace_text(disk, dir, path, &body).map_err(failed)
     }
 }
 
-fn checksum(body: &str) -> String {
+/// Reads a small file. `None` if it is no text.
+pub(super) fn read_text(disk: &dyn Disk, path: &Path) -> std::io::Result<Option<String>> {
+    let file = disk.open(path, OpenMode::Existing)?;
+    let mut bytes = vec![0; usize::try_from(file.len()?.min(1 << 20)).unwrap_or(0)];
+    file.read_exact_at(&mut bytes, 0)?;
+    Ok(String::from_utf8(bytes).ok())
+}
+
+/// Replaces a file in `dir` with these lines and their checksum, atomically and durably.
+pub(super) fn replace_text(disk: &dyn Disk, dir: &Path, path: &Path, body: &str) -> std::io::Result<()> {
+    let new = path.with_extension("new");
+    let file = disk.open(&new, OpenMode::ExistingOrNew)?;
+    file.set_len(0)?;
+    file.write_all_at(format!("{body}\n{}\n", checksum(body)).as_bytes(), 0)?;
+    file.sync_data()?;
+    disk.rename(&new, path)?;
+    disk.sync_dir(dir)
+}
+
+pub(super) fn checksum(body: &str) -> String {
     let mut hash = Sha1::new();
     hash.update(body);
     format!("sha1 {:016x}", first_eight(hash.finalize()))

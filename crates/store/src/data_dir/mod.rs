@@ -1,6 +1,7 @@
 //! The files of a data directory: which member it belongs to, and the state.
 
 mod content;
+mod history;
 mod identity;
 mod kept;
 mod places;
@@ -10,6 +11,7 @@ mod state_file;
 mod tests;
 
 pub use content::{check, etcds_file};
+pub use history::{HistoryFile, HistoryId, HistoryName};
 pub use identity::{FirstMember, Identity, added_id, log_identity, member_id};
 pub use kept::KeptFiles;
 pub use places::{Places, UNFINISHED, lock, refuse_unfinished};

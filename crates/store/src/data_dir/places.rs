@@ -20,6 +20,7 @@ pub const UNFINISHED: &str = "member.restoring";
 pub struct Places {
     pub member: PathBuf,
     pub identity: PathBuf,
+    pub history: PathBuf,
     pub started: PathBuf,
     pub state: PathBuf,
     pub log: PathBuf,
@@ -34,6 +35,7 @@ impl Places {
     pub fn at(member: PathBuf, wal_dir: Option<PathBuf>) -> Places {
         Places {
             identity: member.join("identity"),
+            history: member.join("history"),
             started: member.join("started"),
             state: member.join("state"),
             log: wal_dir.unwrap_or_else(|| member.join("wal")),

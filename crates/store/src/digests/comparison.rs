@@ -16,7 +16,7 @@ use super::marks::{Mark, Marks};
 pub const EVERY: Duration = Duration::from_secs(5);
 
 /// The member in the alarm if nobody can say which state is right.
-const NOBODY: u64 = 0;
+pub const NOBODY: u64 = 0;
 
 /// What the leader knows about the states of the others.
 #[derive(Debug, Default)]

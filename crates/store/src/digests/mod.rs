@@ -4,5 +4,6 @@ mod comparison;
 mod corruption_check;
 mod marks;
 
+pub use comparison::NOBODY;
 pub use corruption_check::CorruptionCheck;
 pub use marks::Mark;

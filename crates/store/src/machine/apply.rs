@@ -153,7 +153,8 @@ impl StoreMachine {
             }
             Command::Auth(command) => self.follow_tokens(command, outcome),
             Command::MemberAttributes(_) | Command::Membership(_) => self.link.note_members(),
-            Command::Compact { .. } | Command::Alarm { .. } | Command::ClusterVersion(_) | Command::Downgrade(_) => {}
+            Command::Alarm { .. } => self.follow_alarms(),
+            Command::Compact { .. } | Command::ClusterVersion(_) | Command::Downgrade(_) => {}
         }
         Counters::add(&counters.events, outcome.events.len() as u64);
     }

@@ -31,6 +31,7 @@ fn member(id: u64) -> Member {
     let configuration = Arc::new(Configuration::of(MEMBERS.map(NodeId)));
     let link = Arc::new(Link::new(kv.reader(), 1, Hub::new(kv.revision(), WatchBounds::default()), configuration));
     let options = MachineOptions {
+        origin: 0,
         member_id: id,
         data_dir: dir.path().to_owned(),
         state,
@@ -407,6 +408,7 @@ fn damaged() -> (StoreMachine, tempfile::TempDir) {
     let configuration = Arc::new(Configuration::of(MEMBERS.map(NodeId)));
     let link = Arc::new(Link::new(kv.reader(), 1, Hub::new(kv.revision(), WatchBounds::default()), configuration));
     let options = MachineOptions {
+        origin: 0,
         member_id: 1,
         data_dir: dir.path().to_owned(),
         state: state.clone(),

@@ -19,7 +19,7 @@ use sha2::{Digest, Sha256};
 use super::error::SnapshotError;
 use super::file::SnapshotFile;
 use super::replay::{RecordedRevisions, ReplayError, replay};
-use crate::data_dir::{Identity, Places, StateDir, UNFINISHED, lock, log_identity};
+use crate::data_dir::{HistoryFile, Identity, Places, StateDir, UNFINISHED, lock, log_identity};
 use crate::entry::GROUP;
 use crate::error::StartError;
 use crate::options::InitialMember;
@@ -184,11 +184,30 @@ fn build(
     }
     places.make_private(&options.data_dir)?;
     let configuration = identity.configuration();
-    let (revision, _lock) = write_member(contents, identity, &configuration, options.bump_revision, &places, progress)?;
+    let (revision, lock) = write_member(contents, identity, &configuration, options.bump_revision, &places, progress)?;
+    write_origin(&places, &lock)?;
     let member = options.data_dir.join("member");
     RealDisk.rename(&places.member, &member).map_err(io("rename", &places.member))?;
     RealDisk.sync_dir(&options.data_dir).map_err(io("sync", &options.data_dir))?;
     Ok(revision)
+}
+
+/// Records with which state the new member begins. The cluster's ID does not show that, so members that were restored from
+/// different states would otherwise take each other for equal.
+fn write_origin(places: &Places, lock: &Arc<DirectoryLock>) -> Result<(), SnapshotError> {
+    let state = StateDir::open(Arc::new(RealDisk), &places.state, lock.clone()).map_err(io("open", &places.state))?;
+    let file = state.open_current().map_err(io("open", &state.current()))?;
+    let kv = Kv::open(file, kontiki_kv::Options::default());
+    let kv = kv.map_err(|source| SnapshotError::Kv { path: state.current(), source })?;
+    let ((index, term), (_, digest)) = (kv.applied(), kv.digest());
+    let origin = mix([index, term, digest, kv.revision().cast_unsigned()]).max(1);
+    HistoryFile { origin, name: None }.write(&RealDisk, places).map_err(io("write", &places.history))
+}
+
+/// A number that depends on all of these.
+fn mix(numbers: [u64; 4]) -> u64 {
+    let hash = Sha256::digest(numbers.map(u64::to_be_bytes).as_flattened());
+    hash.iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
 /// Writes all files of a member, durably. Returns its revision, and the lock of its directory.
@@ -218,9 +237,7 @@ pub(super) fn write_member(
         refounding.bump_revision = bump_revision;
         let file = state.open_current().map_err(io("open", &state.current()))?;
         founded = refound(file, &refounding).map_err(|source| SnapshotError::Kv { path: state.current(), source })?;
-        let numbers = [identity.cluster_id, digest, founded.applied.0, founded.revision.cast_unsigned()];
-        let hash = Sha256::digest(numbers.map(u64::to_be_bytes).as_flattened());
-        identity.cluster_id = hash.iter().take(8).fold(0, |id, byte| id << 8 | u64::from(*byte));
+        identity.cluster_id = mix([identity.cluster_id, digest, founded.applied.0, founded.revision.cast_unsigned()]);
     }
     let Founded { applied: (index, term), revision } = founded;
     write_log(&disk, places, identity, LogPosition { term: Term(term), index: Index(index) })?;

@@ -3,14 +3,15 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use kontiki_kv::Alarm;
+use kontiki_kv::{Alarm, OperationError};
 use kontiki_raft::NodeId;
 use tokio::sync::oneshot;
 
 use super::Store;
+use crate::data_dir::HistoryId;
 use crate::error::StoreError;
 use crate::slow::SlowApplies;
-use crate::status::{HistogramSnapshot, PeerStatistics, Statistics, Status};
+use crate::status::{Conflict, HistogramSnapshot, PeerStatistics, Statistics, Status};
 
 /// A replica describes itself with its next tick, unless it is damaged or its disk does not respond.
 const DESCRIBED_WITHIN: Duration = Duration::from_secs(1);
@@ -35,6 +36,7 @@ impl Store {
         if leadership.leader.is_none() {
             errors.push(StoreError::NoLeader.to_string());
         }
+        errors.extend(self.history_conflict().map(|conflict| conflict.text));
         if parts.link.counters.low_space.load(Relaxed) {
             errors.push("kontiki: a disk of this member is full".to_owned());
         }
@@ -70,6 +72,37 @@ impl Store {
             quota: parts.quota.max(0),
             errors,
         }
+    }
+
+    /// The name of the history that this member belongs to. `None` for a moment after a founding, and until a member of
+    /// this version has led a cluster that an older one founded.
+    #[must_use]
+    pub fn history(&self) -> Option<HistoryId> {
+        self.0.link.history_name().map(|name| name.id)
+    }
+
+    /// Says if members of this cluster belong to another history.
+    #[must_use]
+    pub fn history_conflict(&self) -> Option<Conflict> {
+        self.0.link.conflict.borrow().clone()
+    }
+
+    /// Checks that this member is not known to differ from the others. If it is, clients must not see its data.
+    ///
+    /// # Errors
+    /// If it is isolated by a conflict of histories, or if the alarm CORRUPT concerns it.
+    pub fn check_agreement(&self) -> Result<(), StoreError> {
+        let link = &self.0.link;
+        if link.isolated.load(Relaxed)
+            && let Some(conflict) = self.history_conflict()
+        {
+            return Err(StoreError::Storage(conflict.text));
+        }
+        // A member that is alone differs from nobody.
+        if link.accused.load(Relaxed) && link.configuration.borrow().members().len() > 1 {
+            return Err(StoreError::Operation(OperationError::Corrupt));
+        }
+        Ok(())
     }
 
     /// This member's name.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kontiki_api::rpc::{AlarmMember, AlarmType, Member, StatusResponse};
+use kontiki_store::HISTORY_CONFLICT;
 
 use super::facts::{Answer, Facts};
 use super::report::{Finding, Report, Role, Row};
@@ -19,6 +20,10 @@ const NEARLY_FULL: i64 = 80;
 /// What to do if a member is running but reaches too few others.
 const OTHERS_MISSING: &str = "start the other members with their data directories, and check that members can reach \
                               each other at their peer URLs. The log of this member names those that it cannot reach";
+
+/// What to do first if members have different histories.
+const KEEP_BOTH: &str = "delete nothing, and decide which history is to go on. `kontiki dump --keys` shows the keys in the data \
+                         directory of a stopped member";
 
 /// Evaluates the reports.
 pub fn judge(facts: &Facts) -> Report {
@@ -123,8 +128,15 @@ fn not_asked(answer: &Answer) -> Option<Finding> {
             "start a member there, or give the addresses of running members with --endpoints (or ETCDCTL_ENDPOINTS)",
         ),
         Cause::Alone => Finding::problem("no-quorum", what, OTHERS_MISSING),
+        Cause::OtherHistory => two_histories(&answer.endpoint, &trouble.text),
         Cause::Name | Cause::Settings | Cause::Refused => Finding::unknown("cannot-check", what, way_out(trouble)),
     })
+}
+
+/// A member reports that another one belongs to another history. Its text says how to go on.
+fn two_histories(member: &str, text: &str) -> Finding {
+    let text = text.trim_start_matches(HISTORY_CONFLICT).trim_start_matches(": ");
+    Finding::problem("two-histories", format!("{member} reports: {text}"), KEEP_BOTH)
 }
 
 /// What to do about a problem that is not the member's.
@@ -133,6 +145,7 @@ fn way_out(trouble: &Trouble) -> String {
         Cause::Refused => advice(&trouble.text, Names::Ctl).unwrap_or_else(|| "log in with --user".to_string()),
         Cause::Name => "use a name that this machine can resolve, or an IP address".to_string(),
         Cause::Alone => OTHERS_MISSING.to_string(),
+        Cause::OtherHistory => KEEP_BOTH.to_string(),
         Cause::Settings | Cause::Away => {
             "correct the command line or the ETCDCTL_ variables as described there, and try again".to_string()
         }
@@ -249,6 +262,10 @@ fn unreachable(
     findings: &mut Vec<Finding>,
 ) {
     for member in members.iter().filter(|member| !answered.contains_key(&member.id)) {
+        // A member of another history has never told this one its addresses.
+        if member.client_urls.is_empty() && answered.values().any(is_in_conflict) {
+            continue;
+        }
         if member.client_urls.is_empty() {
             findings.push(
                 Finding::problem(
@@ -264,6 +281,9 @@ fn unreachable(
         let place = format!("{} ({:x})", member.name, member.id);
         let urls = member.client_urls.join(",");
         findings.push(match why {
+            Some(trouble) if trouble.cause == Cause::OtherHistory => {
+                two_histories(&place, &trouble.text).about(member.id)
+            }
             Some(trouble) if trouble.is_on_this_side() => Finding::unknown(
                 "cannot-check",
                 format!("{place} could not be checked at {urls}: {trouble}"),
@@ -278,6 +298,10 @@ fn unreachable(
             .about(member.id),
         });
     }
+}
+
+fn is_in_conflict(status: &&StatusResponse) -> bool {
+    status.errors.iter().any(|error| error.starts_with(HISTORY_CONFLICT))
 }
 
 fn one_cluster(answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<Finding>) {
@@ -327,8 +351,10 @@ fn own_words(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: 
     for row in rows {
         let Some(status) = answered.get(&row.id) else { continue };
         // There are separate and more detailed findings for alarms and for a missing leader.
-        let own = status.errors.iter().filter(|error| !error.contains("no leader") && !error.contains("alarm"));
-        for error in own {
+        let (conflicts, others): (Vec<_>, Vec<_>) =
+            status.errors.iter().partition(|error| error.starts_with(HISTORY_CONFLICT));
+        findings.extend(conflicts.into_iter().map(|text| two_histories(&row.name, text).about(row.id)));
+        for error in others.into_iter().filter(|error| !error.contains("no leader") && !error.contains("alarm")) {
             findings.push(
                 Finding::problem(
                     "member-error",

@@ -220,6 +220,12 @@ pub(super) static OURS: &[MetricFamily] = &[
         "1 if a write to the log has taken longer than an election timeout and is not finished.",
     ),
     same(
+        "kontiki_history_conflict",
+        Gauge,
+        &[],
+        "1 if another member belongs to another history; 2 if this member serves nothing because of that.",
+    ),
+    same(
         "kontiki_mended_total",
         Counter,
         &[],

@@ -1,0 +1,117 @@
+//! Nights in which members come to have different histories.
+
+use super::members::add;
+use super::night::Night;
+use super::page::Section;
+
+const DATA: &str = "/var/lib/kontiki/data";
+const STOP: &str = "systemctl stop kontiki";
+const START: &str = "systemctl start --no-block kontiki";
+
+/// Runs commands on these machines.
+fn on(night: &mut Night, machines: &[usize], commands: &str) {
+    machines.iter().for_each(|machine| drop(night.on(*machine, commands, &[])));
+}
+
+/// Writes a key at a machine's member, and waits until all of these have it.
+fn put(night: &Night, machines: &[usize], key: &str) {
+    let put = format!("kontiki ctl --endpoints {} put {key} there", night.client_urls[machines[0]]);
+    night.shell.until(&put, |succeeded, _| succeeded);
+    machines.iter().for_each(|machine| assert_eq!(night.get(*machine, key), "there"));
+}
+
+/// The first member serves nothing, the two others go on, and both sides give this reason.
+fn first_stays_out(night: &Night, reason: &str) {
+    night.logs(0, reason);
+    night.shell.until("kontiki ctl status", |healthy, text| !healthy && text.contains("goes on without it"));
+    for consistency in ["l", "s"] {
+        let get = format!("kontiki ctl --endpoints {} get old --consistency {consistency}", night.client_urls[0]);
+        night.shell.until(&get, |succeeded, text| !succeeded && text.contains("This member serves nothing"));
+    }
+    put(night, &[1, 2], "later");
+    assert!([1, 2].iter().any(|machine| night.cluster.log(*machine).contains(reason)));
+}
+
+/// The name of the history in a data directory, once it is there.
+fn name(night: &Night, machine: usize) -> String {
+    let read = night.filled(machine, &format!("grep '^id ' {DATA}/member/history"), &[]);
+    night.shell.until(&read, |succeeded, text| succeeded && !text.contains("0000000000000000"))
+}
+
+#[test]
+fn two_of_three_start_on_empty_volumes() {
+    let mut page = Section::named("Members have different histories");
+    let mut night = Night::start(3, "");
+    put(&night, &[0, 1, 2], "old");
+    let first_name = name(&night, 0);
+    assert_eq!([name(&night, 1), name(&night, 2)], [first_name.clone(), first_name.clone()]);
+    on(&mut night, &[0, 1, 2], STOP);
+    on(&mut night, &[1, 2], &format!("rm -r {DATA}\n{START}"));
+    put(&night, &[1, 2], "new");
+    assert_ne!(name(&night, 1), first_name);
+    on(&mut night, &[0], START);
+    first_stays_out(&night, "founded twice");
+    night.logs(0, page.quotes("HISTORY CONFLICT"));
+    night.doctor_finds(&page, "two-histories", "m1");
+
+    let look = page.commands();
+    on(&mut night, &[2], STOP);
+    let (minority, majority) = (night.on(0, &look, &[]), night.on(1, &look, &[]));
+    assert!(minority.contains("old") && !minority.contains("new"), "{minority}");
+    assert!(majority.contains("new") && !majority.contains("old"), "{majority}");
+    on(&mut night, &[1, 2], &format!("mv {DATA} {DATA}-other"));
+    night.on(0, &Section::named("Quorum lost").commands(), &[]);
+    for machine in [1, 2] {
+        add(&mut night, machine);
+        let voters = format!("{0} of {0} voters answer", machine + 1);
+        night.shell.until("kontiki ctl status", |_, text| text.contains(&voters));
+    }
+    night.healthy();
+    assert_eq!([night.get(2, "old"), night.get(2, "new")], ["there", ""]);
+    assert!(name(&night, 2) == name(&night, 0) && name(&night, 0) != first_name);
+}
+
+#[test]
+fn members_are_restored_from_different_files() {
+    let mut night = Night::start(3, "");
+    for key in ["old", "new"] {
+        put(&night, &[0], key);
+        night.on(0, &format!("kontiki snapshot save {key}.db --endpoints CLIENT_URL"), &[]);
+    }
+    let mut page = Section::named("Restore a cluster");
+    on(&mut night, &[0, 1, 2], &page.commands());
+    let restore = page.commands();
+    for (machine, file) in ["new.db", "old.db", "old.db"].into_iter().enumerate() {
+        night.on(machine, &restore, &[("FILE", file), ("TOKEN", "restored"), ("BUMP", "1000")]);
+    }
+    first_stays_out(&night, "restored from different states");
+
+    // The majority's history goes on.
+    let id = std::fs::read_to_string(night.path(0, DATA).join("member/identity")).unwrap();
+    let id = id.lines().find_map(|line| line.strip_prefix("member ")).unwrap();
+    let mut replace = Section::named("Replace a member");
+    let remove = night.filled(0, &replace.commands(), &[("ID", id)]);
+    night.shell.until(&remove, |succeeded, _| succeeded);
+    night.on(0, &replace.commands(), &[("ID", id)]);
+    add(&mut night, 0);
+    night.healthy();
+    assert_eq!([night.get(0, "later"), night.get(0, "new")], ["there", ""]);
+}
+
+#[test]
+fn two_of_three_are_put_back_from_an_older_time() {
+    let mut night = Night::start(3, "");
+    put(&night, &[0, 1, 2], "old");
+    on(&mut night, &[0, 1, 2], STOP);
+    on(&mut night, &[1, 2], &format!("cp -a {DATA} {DATA}-copy"));
+    night.start_all();
+    put(&night, &[0, 1, 2], "since");
+    night.on(0, "kontiki snapshot save checkpoint.db --endpoints CLIENT_URL", &[]); // needs a checkpoint
+    on(&mut night, &[0, 1, 2], STOP);
+    on(&mut night, &[1, 2], &format!("rm -r {DATA}\nmv {DATA}-copy {DATA}\n{START}"));
+    put(&night, &[1, 2], "new");
+    on(&mut night, &[0], START);
+    first_stays_out(&night, "put back from an older time");
+    let kept = night.on(0, &format!("{STOP}\nkontiki dump --keys {DATA}"), &[]);
+    assert!(kept.contains("since") && !kept.contains("new"), "{kept}");
+}

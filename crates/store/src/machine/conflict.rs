@@ -1,0 +1,51 @@
+//! What a member says and does when it is known to differ from others: by its history, or by its state.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use kontiki_engine::HistoryConflict;
+use kontiki_kv::Alarm;
+
+use super::StoreMachine;
+use crate::digests::NOBODY;
+use crate::status::{Conflict, HISTORY_CONFLICT};
+
+impl StoreMachine {
+    /// The members of other histories have changed.
+    pub(super) fn note_conflict(&self, conflict: Option<&HistoryConflict>) {
+        let conflict = conflict.map(|conflict| Conflict { isolated: conflict.isolated, text: self.explain(conflict) });
+        match &conflict {
+            Some(Conflict { text, .. }) => tracing::error!("{text}"),
+            None => tracing::info!("no member of another history is left"),
+        }
+        self.link.isolated.store(conflict.as_ref().is_some_and(|conflict| conflict.isolated), Relaxed);
+        self.link.conflict.send_replace(conflict);
+    }
+
+    fn explain(&self, conflict: &HistoryConflict) -> String {
+        let known = self.link.reader().members().unwrap_or_default();
+        let name = |id: u64| match known.iter().find(|member| member.id == id && !member.name.is_empty()) {
+            Some(member) => format!("{} ({id:x})", member.name),
+            None => format!("member {id:x}"),
+        };
+        let others = conflict.members.keys().map(|id| name(id.0)).collect::<Vec<_>>().join(" and ");
+        let why = conflict.members.values().next().map(ToString::to_string).unwrap_or_default();
+        let (state, majority, minority) = if conflict.isolated {
+            ("This member serves nothing", "the other", "this member")
+        } else {
+            ("This member goes on without it", "this", "that member")
+        };
+        format!(
+            "{HISTORY_CONFLICT}: this member has another history than {others}: {why}. {state}, and both keep their \
+             data. To go on with {majority} history, move the data directory of {minority} aside, remove the member and \
+             add it again. To go on with the history of {minority}, stop all members, start it once with \
+             --force-new-cluster, and add the others with empty data directories"
+        )
+    }
+
+    /// Reads again whether the alarm CORRUPT concerns this member. If it names nobody, any member may be the wrong one.
+    pub(super) fn follow_alarms(&self) {
+        let alarms = self.kv.reader().alarms().unwrap_or_default(); // clients get the error of a damaged state
+        let is_named = [self.options.member_id, NOBODY].iter().any(|id| alarms.contains(&(*id, Alarm::Corrupt)));
+        self.link.accused.store(is_named, Relaxed);
+    }
+}
