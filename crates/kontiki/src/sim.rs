@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
-use kontiki_sim::{GroupsProfile, Order, Profile, shards};
+use kontiki_sim::{GroupsProfile, Order, Profile, mistakes, shards};
 
 /// A run failed.
 const FAILED: u8 = 1;
@@ -91,7 +91,10 @@ pub fn run(args: &SimArgs) -> ExitCode {
     }
     if args.profiles {
         let of_store = Profile::ALL.map(|profile| (profile.name(), profile.about()));
-        let all = of_store.iter().chain(GroupsProfile::NAMES).chain(&[(shards::PROFILE, shards::ABOUT)]);
+        let all = of_store
+            .iter()
+            .chain(GroupsProfile::NAMES)
+            .chain(&[(mistakes::PROFILE, mistakes::ABOUT), (shards::PROFILE, shards::ABOUT)]);
         let lines: String = all.map(|(name, about)| format!("{name:<12} {about}\n")).collect();
         return ending(crate::output::print(lines.as_bytes()).map(|()| true));
     }

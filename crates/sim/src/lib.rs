@@ -51,6 +51,7 @@ mod lesson;
 #[cfg(feature = "etcd")]
 mod many;
 pub mod marks;
+pub mod mistakes;
 mod observation;
 #[cfg(feature = "etcd")]
 mod order;

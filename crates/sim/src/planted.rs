@@ -111,4 +111,6 @@ pub const PLANTED: &[Planted] = &[
     Planted { number: 92, profile: "shards", breaks: &[] },
     Planted { number: 93, profile: "shards", breaks: &[] },
     Planted { number: 94, profile: "shards", breaks: &[] },
+    Planted { number: 100, profile: "operator", breaks: &[] },
+    Planted { number: 101, profile: "operator", breaks: &[] },
 ];

@@ -11,9 +11,10 @@ use kontiki_store::GROUP;
 use crate::checkers;
 use crate::cluster::Cluster;
 use crate::etcd::checks::{self, Limits};
-use crate::etcd::{EtcdSubject, History, LEASE_ERROR, Mix, Replay};
+use crate::etcd::{EtcdSubject, EtcdWitness, History, LEASE_ERROR, Mix, Replay};
 use crate::many;
 use crate::marks::SharedMarks;
+use crate::mistakes;
 use crate::observation::Violation;
 use crate::order::{Failure, Order, OrderError, Report};
 use crate::quality::Quality;
@@ -65,6 +66,7 @@ fn plan(order: &Order) -> Result<Plan, OrderError> {
     let mut plan = match GroupsProfile::named(&order.profile) {
         Some(profile) => Plan::draw_for_groups(order.seed, profile),
         None if order.profile == shards::PROFILE => Plan::draw_for_shards(order.seed),
+        None if order.profile == mistakes::PROFILE => mistakes::plan(order.seed),
         None => Plan::draw(order.seed, order.profile.parse()?),
     };
     plan.settings.raft.check_quorum = true; // the store always needs it to renew leases safely
@@ -97,6 +99,9 @@ pub fn run(order: &Order, on_line: Option<&mut dyn FnMut(&Line)>) -> Result<Repo
         let ((report, outcome), profile) = (shards::run(plan, on_line), order.profile.clone());
         return Ok(Report { seed: order.seed, profile, failure: outcome.err().map(failure), ..report });
     }
+    if order.profile == mistakes::PROFILE {
+        return Ok(run_mistakes(order, plan, on_line));
+    }
     let mix = if order.profile == Profile::Storm.name() { Mix::storm(order.seed) } else { Mix::drawn(order.seed) };
     let marks = SharedMarks::default();
     let subject = EtcdSubject::new(mix).tell_marks(marks.clone());
@@ -118,6 +123,19 @@ pub fn run(order: &Order, on_line: Option<&mut dyn FnMut(&Line)>) -> Result<Repo
     report.search_given_up = run.search_given_up;
     report.note_marks(&marks);
     Ok(Report { failure: outcome.err().map(failure), ..report })
+}
+
+fn run_mistakes(order: &Order, plan: Plan, on_line: Option<&mut dyn FnMut(&Line)>) -> Report {
+    let mut report =
+        Report { seed: order.seed, profile: order.profile.clone(), members: plan.founders, ..Report::default() };
+    let outcome = Cluster::new(plan, EtcdWitness::default(), Vec::new()).and_then(|mut cluster| {
+        let outcome = mistakes::run(&mut cluster);
+        on_line.into_iter().for_each(|on_line| cluster.take_lines().iter().for_each(on_line));
+        report.note(&cluster, 0);
+        cluster.drop_tasks();
+        outcome
+    });
+    Report { failure: outcome.err().map(failure), ..report }
 }
 
 fn failure(Violation { property, at, what }: Violation) -> Failure {

@@ -8,6 +8,7 @@ mod cluster;
 mod etcd;
 mod idle;
 mod lessons;
+mod mistakes;
 mod seeds;
 mod shards;
 mod shrink;

@@ -85,6 +85,28 @@ impl SimDisk {
         SimDisk { state: Arc::new(Mutex::new(state)) }
     }
 
+    /// A new disk with the files that are seen here now, as a copy of a volume has them. All of them are durable there.
+    ///
+    /// # Errors
+    /// If this disk has lost its power.
+    pub fn copy(&self, seed: u64) -> io::Result<SimDisk> {
+        let copy = SimDisk::new(seed);
+        let names = |(dir, found): (&PathBuf, &Directory)| (dir.clone(), found.seen.keys().cloned().collect());
+        let directories: Vec<(PathBuf, Vec<String>)> = lock(&self.state).directories.iter().map(names).collect();
+        for (dir, names) in directories {
+            copy.create_dir_all(&dir)?;
+            for path in names.iter().map(|name| self.join(&dir, name)) {
+                let (from, to) = (self.open(&path, OpenMode::Existing)?, copy.open(&path, OpenMode::New)?);
+                let mut bytes = vec![0; from.len()? as usize];
+                from.read_exact_at(&mut bytes, 0)?;
+                to.write_all_at(&bytes, 0)?;
+                to.sync_data()?;
+            }
+            copy.sync_dir(&dir)?;
+        }
+        Ok(copy)
+    }
+
     /// Simulates a power failure. Each unsynced write survives completely, not at all, or in some of its sectors. Of
     /// the unsynced changes to names, the first ones survive, up to a random point. Files that were opened before
     /// return errors from now on.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use kontiki_sim::{Failure, GroupsProfile, Order, Summary, UnknownProfile, VariedSeeds, marks, shards};
+use kontiki_sim::{Failure, GroupsProfile, Order, Summary, UnknownProfile, VariedSeeds, marks, mistakes, shards};
 
 use super::worker::{self, Worker};
 use super::{MINUTES_DEFAULT, SimArgs, one, replay};
@@ -88,7 +88,8 @@ pub fn run(args: &SimArgs, order: &Order) -> Result<bool, String> {
 /// Seeds for a run that ends with its time. They are chosen by their faults, unless a script gives all of them the same, or
 /// the profile has many groups.
 fn endless(first: u64, order: &Order) -> Result<Seeds, String> {
-    if order.script.is_some() || GroupsProfile::named(&order.profile).is_some() || order.profile == shards::PROFILE {
+    let is_own_kind = [shards::PROFILE, mistakes::PROFILE].contains(&order.profile.as_str());
+    if order.script.is_some() || GroupsProfile::named(&order.profile).is_some() || is_own_kind {
         return Ok(Box::new(first..u64::MAX));
     }
     let profile = order.profile.parse().map_err(|error: UnknownProfile| error.to_string())?;
@@ -148,7 +149,7 @@ fn conclude(args: &SimArgs, order: &Order, summary: &Summary, took: Duration) ->
     let is_sharded = order.profile == shards::PROFILE;
     let names = marks::ALL.iter().map(|(name, _)| *name).filter(|name| name.starts_with(marks::SHARDS) == is_sharded);
     let missed: Vec<&str> = names.filter(|name| !summary.marks.contains_key(*name)).collect();
-    if !missed.is_empty() {
+    if !missed.is_empty() && order.profile != mistakes::PROFILE {
         text += &format!("not reached: {}\n", missed.join(", "));
     }
     for (seed, failure) in summary.failures.iter().take(FAILURES_SHOWN) {
@@ -162,6 +163,7 @@ fn conclude(args: &SimArgs, order: &Order, summary: &Summary, took: Duration) ->
     let required: Vec<&str> = match GroupsProfile::named(&order.profile) {
         Some(_) => marks::required_of_groups().collect(),
         None if is_sharded => marks::required_of_shards().collect(),
+        None if order.profile == mistakes::PROFILE => Vec::new(),
         None => marks::required().collect(),
     };
     let lacking: Vec<&str> = required.into_iter().filter(|name| !summary.marks.contains_key(*name)).collect();

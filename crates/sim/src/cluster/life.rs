@@ -104,7 +104,9 @@ impl<S: Subject> Cluster<S> {
         member.life += 1;
         let mut random = stream(plan.seed, purpose::LIFE, member.id.0 << 32 | member.life);
         member.clock.begin(Duration::from_millis(random.below(1_000)));
-        let founders = if member.waits_to_join {
+        let founders = if member.founds_alone {
+            Configuration::of([member.id])
+        } else if member.waits_to_join {
             Configuration::default()
         } else {
             Configuration::of((1..=plan.founders).map(NodeId))

@@ -28,6 +28,8 @@ pub(super) struct Member<M: StateMachine> {
     pub disks: u64,
     /// True if the member does not belong to the group, and waits until it is added.
     pub waits_to_join: bool,
+    /// True if the operator has forgotten to tell it so.
+    pub founds_alone: bool,
     pub process: Option<Running<M>>,
     pub health: Health,
     /// Random numbers for the timing of its disk.

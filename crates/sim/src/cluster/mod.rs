@@ -19,6 +19,7 @@ mod shadow;
 mod silence;
 mod turn;
 mod view;
+mod volumes;
 mod work;
 
 use std::collections::BTreeMap;
@@ -168,6 +169,7 @@ impl<S: Subject> Cluster<S> {
             life: 0,
             disks: 0,
             waits_to_join: id.0 > plan.founders,
+            founds_alone: false,
             process: None,
             health: Health { slower: 1, ..Health::default() },
             random,

@@ -15,6 +15,7 @@ mod replay;
 mod requests;
 mod subject;
 mod subscription;
+mod witness;
 mod words;
 mod workload;
 
@@ -26,4 +27,5 @@ pub use probe::Probe;
 pub use replay::{Replay, Step};
 pub use subject::EtcdSubject;
 pub(crate) use subject::LEASE_ERROR;
+pub(crate) use witness::EtcdWitness;
 pub use workload::Mix;

@@ -124,18 +124,10 @@ impl Subject for EtcdSubject {
         if birth.force_new_cluster {
             self.committed.fork();
         }
-        let surroundings = Surroundings {
-            disk: birth.disk.clone(),
-            clock: birth.clock.clone(),
-            entropy: birth.entropy.clone(),
-            aside: Arc::new(|work| work()),
-            cores: 2,
-        };
         self.recorder.history().lives.push((member, birth.spawner.now()));
         (self.settings, self.log) = (birth.settings, birth.log);
-        let opened = kontiki_store::open(options(&birth, self.mix.watch), surroundings)
-            .map_err(|error| refusal(member, &error))?;
-        Ok(self.live(member, birth.life, opened))
+        let opened = open(&birth, options(&birth, self.mix.watch))?;
+        Ok(process(&self.directory, member, birth.life, opened))
     }
 
     fn gives_up(&self, member: NodeId) -> Option<String> {
@@ -196,22 +188,6 @@ impl Subject for EtcdSubject {
 }
 
 impl EtcdSubject {
-    fn live(&mut self, member: NodeId, life: u64, opened: Opened) -> Process<StoreMachine> {
-        let parts = opened.assemble(Arc::new(Nobody), Arc::default());
-        let waits_for_space = parts.hold();
-        // The other parts are dropped here. One of them would let a thread wait until a full disk has space, which is
-        // impossible with a single thread.
-        let MemberParts { engine, inbox, store, tasks, timings, .. } = parts;
-        self.directory.began(member, life, store);
-        Process {
-            engine,
-            inbox,
-            tasks,
-            waits_for_space: Some(Box::new(waits_for_space)),
-            log_written: Some(Box::new(move |time| timings.log_write.observe(time))),
-        }
-    }
-
     /// Members that have applied the same entries show their clients the same. This is checked from time to time, and at
     /// the end of the run.
     fn check_content(&mut self, at: Duration, member: NodeId, index: Index, at_end: bool) -> Result<(), Violation> {
@@ -273,8 +249,37 @@ fn unreadable(at: Duration, member: NodeId, error: &dyn std::error::Error) -> Vi
     Violation { property: "equal states", at, what: format!("member {member} cannot read its state: {error}") }
 }
 
+/// Opens the files of a member.
+pub(super) fn open(birth: &Birth, options: Options) -> Result<Opened, StartFailure> {
+    let surroundings = Surroundings {
+        disk: birth.disk.clone(),
+        clock: birth.clock.clone(),
+        entropy: birth.entropy.clone(),
+        aside: Arc::new(|work| work()),
+        cores: 2,
+    };
+    kontiki_store::open(options, surroundings).map_err(|error| refusal(birth.member, &error))
+}
+
+/// Lets a member run.
+pub(super) fn process(directory: &Directory, member: NodeId, life: u64, opened: Opened) -> Process<StoreMachine> {
+    let parts = opened.assemble(Arc::new(Nobody), Arc::default());
+    let waits_for_space = parts.hold();
+    // The other parts are dropped here. One of them would let a thread wait until a full disk has space, which is
+    // impossible with a single thread.
+    let MemberParts { engine, inbox, store, tasks, timings, .. } = parts;
+    directory.began(member, life, store);
+    Process {
+        engine,
+        inbox,
+        tasks,
+        waits_for_space: Some(Box::new(waits_for_space)),
+        log_written: Some(Box::new(move |time| timings.log_write.observe(time))),
+    }
+}
+
 /// The options of a member. All members have the same list of initial members, so that they belong to the same cluster.
-fn options(birth: &Birth, watch: WatchBounds) -> Options {
+pub(super) fn options(birth: &Birth, watch: WatchBounds) -> Options {
     let settings = birth.settings;
     let time = |ticks: u32| settings.tick * ticks;
     Options {
