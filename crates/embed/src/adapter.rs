@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_engine::{
-    ChangeOutcome, CheckpointJob, Committed, EngineError, InLog, MachineError, Mend, NewGroup, NotCreated, NotTaken,
-    Progress, ReceiveJob, ScrubStateJob, ScrubbedState, SnapshotSource, StateMachine as EngineMachine,
+    ChangeOutcome, CheckpointJob, Committed, EngineError, HistoryConflict, HistoryGuard, InLog, MachineError, Mend,
+    NewGroup, NotCreated, NotTaken, Progress, ReceiveJob, ScrubStateJob, ScrubbedState, SnapshotSource,
+    StateMachine as EngineMachine,
 };
 use kontiki_raft::{Configuration, Exclusion, GroupId, Leadership, LogPosition, ReadId, SnapshotMeta};
 
@@ -18,6 +19,7 @@ use crate::adapter::family::Family;
 use crate::adapter::reading::{LoadError, Loaded, Parts, Saved, check_part, load};
 use crate::adapter::receiving::Receiving;
 use crate::checked::give_name;
+use crate::conflict::Conflict;
 use crate::entry::{self, Command};
 use crate::error::{Error, StartError};
 use crate::machine::StateMachine;
@@ -374,6 +376,19 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
     fn excluded(&mut self, exclusion: Exclusion) {
         tracing::warn!(group = self.group().0, %exclusion, "this member does not belong to the group");
         self.seat.exclude();
+    }
+
+    fn history_guard(&self) -> HistoryGuard {
+        HistoryGuard::Full { origin: 0 }
+    }
+
+    fn history_conflict(&mut self, conflict: Option<&HistoryConflict>) {
+        let conflict = conflict.map(Conflict::new);
+        match &conflict {
+            Some(conflict) => tracing::error!(group = self.group().0, "{conflict}"),
+            None => tracing::info!(group = self.group().0, "no member of another history is left"),
+        }
+        self.seat.set_conflict(conflict);
     }
 
     fn tick(&mut self, _now: Duration, _leading: bool) -> Vec<Bytes> {

@@ -44,6 +44,7 @@ pub struct Builder<M> {
     groups: BTreeSet<GroupId>,
     expected_groups: usize,
     joins: bool,
+    forced: bool,
     pub(crate) settings: Settings,
     machine: PhantomData<fn() -> M>,
 }
@@ -69,6 +70,7 @@ impl<M: StateMachine> Builder<M> {
             groups: BTreeSet::from([GroupId(1)]),
             expected_groups: 0,
             joins: false,
+            forced: false,
             settings: Settings::default(),
             machine: PhantomData,
         }
@@ -149,8 +151,17 @@ impl<M: StateMachine> Builder<M> {
         self
     }
 
-    /// A number for the cluster; 1 by default. Members of clusters with different numbers refuse each other, so use one
-    /// if several clusters can reach each other.
+    /// This node goes on alone in all its groups, with the data that it has. This is the last resort if a majority is
+    /// lost for good, or has [another history](crate::Conflict). Commands that only the others had are lost.
+    ///
+    /// Stop all other members first, and never start them with their old directories again. Use this for one start only.
+    pub fn force_new_cluster(mut self) -> Self {
+        self.forced = true;
+        self
+    }
+
+    /// A number for the cluster; 1 by default. Members of clusters with different numbers refuse to connect. Clusters with
+    /// the same number do not mix their data either, but report a [`Conflict`](crate::Conflict) if they meet.
     pub fn cluster(mut self, number: u64) -> Self {
         self.cluster = number;
         self
@@ -197,6 +208,7 @@ impl<M: StateMachine> Builder<M> {
             engine: self.settings.engine(self.groups.len().max(self.expected_groups)),
             sleep_after: self.settings.sleep_after,
             incarnation: None,
+            force_new_cluster: self.forced,
         })
     }
 

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use kontiki_raft::{GroupId, NodeId};
 use kontiki_world::remedy;
 
+use crate::conflict::Conflict;
 use crate::machine::RestoreError;
 
 /// Why a call of a [`Group`](crate::Group) has failed.
@@ -51,6 +52,9 @@ pub enum Error {
     /// The node has stopped. [`Node::stopped`](crate::Node::stopped) returns the reason.
     #[error("this node has stopped")]
     Stopped,
+    /// The other members of the group belong to another history, so this one serves nothing.
+    #[error("{0}")]
+    OtherHistory(Box<Conflict>),
     /// The node does not have this group.
     #[error("this node has no group {group}: name it in Builder::groups, or create or join it")]
     UnknownGroup {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use kontiki_engine::{ChangeOutcome, Event};
 use kontiki_raft::{ChangeRefusal, GroupId, MemberChange, NodeId};
 
+use crate::conflict::Conflict;
 use crate::entry::{self, COMMAND_BYTES_MAX, Command, Proposer};
 use crate::error::Error;
 use crate::machine::StateMachine;
@@ -116,7 +117,7 @@ impl<M: StateMachine> Group<M> {
         match office.until(deadline, asked.result()).await {
             Some(Some(result)) => Ok(result),
             Some(None) => self.seat().and(Err(Error::Stopped)),
-            None => Err(Error::Unavailable),
+            None => self.member_seat().and(Err(Error::Unavailable)),
         }
     }
 
@@ -126,6 +127,14 @@ impl<M: StateMachine> Group<M> {
     /// If this node does not have the group.
     pub fn status(&self) -> Result<Status, Error> {
         self.seat().map(|seat| seat.status())
+    }
+
+    /// The members that belong to another history than this one, if there are any.
+    ///
+    /// # Errors
+    /// If this node does not have the group.
+    pub fn conflict(&self) -> Result<Option<Conflict>, Error> {
+        self.seat().map(|seat| seat.conflict().map(|conflict| *conflict))
     }
 
     /// The members of the group, as far as this member knows. This asks nobody, so it may be old.
@@ -227,7 +236,11 @@ impl<M: StateMachine> Group<M> {
     /// The group, if this node is a member of it.
     fn member_seat(&self) -> Result<&Seat<M>, Error> {
         let seat = self.seat()?;
-        if seat.status().excluded {
+        let status = seat.status();
+        if let Some(conflict) = status.in_conflict.then(|| seat.conflict()).flatten().filter(|found| found.isolated) {
+            return Err(Error::OtherHistory(conflict));
+        }
+        if status.excluded {
             let reason = format!("{} is not a member of this group any more", self.office.common.member);
             return Err(Error::Rejected { reason });
         }

@@ -199,6 +199,16 @@
 //! one with [`Builder::join`]. Then call [`Group::add_learner`], [`Group::promote`] and [`Group::remove`] at the
 //! leader, for each group. `examples/replace_member.rs` does this.
 //!
+//! # Two histories
+//!
+//! If most members start with empty directories, or with older copies, they go on without what the others have. The two
+//! sides then exchange nothing and keep their data. Both log an error, and [`Group::conflict`] and [`Metrics::in_conflict`]
+//! show it. The side without a majority returns [`Error::OtherHistory`]. To go on with its data, use
+//! [`Builder::force_new_cluster`].
+//!
+//! Older copies are noticed only while the leader still has the entries in question. After a restart, a node with several
+//! groups notices them for certain only as far as its checkpoints reach.
+//!
 //! # Checkpoints
 //!
 //! The log would grow for ever, so from time to time a node saves the complete state, and removes the commands that it
@@ -215,6 +225,7 @@
 mod adapter;
 mod builder;
 mod checked;
+mod conflict;
 mod entry;
 mod error;
 mod group;
@@ -240,6 +251,7 @@ mod waiting;
 
 pub use builder::Builder;
 pub use bytes::Bytes;
+pub use conflict::Conflict;
 pub use error::{Error, StartError};
 pub use group::Group;
 pub use kontiki_raft::{GroupId, Index, NodeId, Term};

@@ -23,6 +23,8 @@ pub struct Metrics {
     pub without_leader: usize,
     /// Groups whose data here is being repaired.
     pub repairing: usize,
+    /// Groups with members of another history. Anything above zero deserves an alert.
+    pub in_conflict: usize,
     /// Entries that are committed, and not yet applied here.
     pub unapplied: u64,
     /// Size of the log's files, in bytes.
@@ -43,6 +45,7 @@ impl Metrics {
             metrics.led += usize::from(status.leads);
             metrics.without_leader += usize::from(status.leader.is_none());
             metrics.repairing += usize::from(status.repairing);
+            metrics.in_conflict += usize::from(status.in_conflict);
             metrics.unapplied += status.committed.0.saturating_sub(status.applied.0);
             metrics.commands += commands;
             active.extend((commands > 0).then_some((seat.id, commands)));

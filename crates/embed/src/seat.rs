@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use kontiki_engine::Progress;
 use kontiki_raft::{Configuration, GroupId, Index, NodeId, Term};
 
+use crate::conflict::Conflict;
 use crate::reads::Gathering;
 use crate::waiting::lock;
 
@@ -27,6 +28,8 @@ pub struct Status {
     pub repairing: bool,
     /// True if this member was removed from the group, or has lost its data.
     pub excluded: bool,
+    /// True if members belong to another history. [`Group::conflict`](crate::Group::conflict) says more.
+    pub in_conflict: bool,
 }
 
 /// The members of a group.
@@ -53,6 +56,7 @@ pub struct Seat<M> {
 struct View {
     status: Status,
     configuration: Arc<Configuration>,
+    conflict: Option<Box<Conflict>>,
 }
 
 impl<M> Seat<M> {
@@ -65,11 +69,12 @@ impl<M> Seat<M> {
             applied: Index(0),
             repairing: false,
             excluded: false,
+            in_conflict: false,
         };
         Seat {
             id,
             reads: Gathering::default(),
-            view: Mutex::new(View { status, configuration }),
+            view: Mutex::new(View { status, configuration, conflict: None }),
             commands: AtomicU32::new(0),
             closed: AtomicBool::new(false),
         }
@@ -118,12 +123,23 @@ impl<M> Seat<M> {
             applied: progress.applied,
             repairing: progress.mending,
             excluded: status.excluded,
+            in_conflict: status.in_conflict,
         };
     }
 
     /// Takes note of a membership that is applied.
     pub fn set_configuration(&self, configuration: Arc<Configuration>) {
         lock(&self.view).configuration = configuration;
+    }
+
+    pub fn conflict(&self) -> Option<Box<Conflict>> {
+        lock(&self.view).conflict.clone()
+    }
+
+    pub fn set_conflict(&self, conflict: Option<Conflict>) {
+        let mut view = lock(&self.view);
+        view.status.in_conflict = conflict.is_some();
+        view.conflict = conflict.map(Box::new);
     }
 
     /// Takes note that this replica is not a member.

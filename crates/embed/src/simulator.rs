@@ -116,14 +116,13 @@ impl<M: StateMachine> Simulation<M> {
         run_through(&mut cluster).map(|()| cluster)
     }
 
+    fn members(&self, seed: u64) -> Members<M> {
+        let (make, clients, check) = (Arc::clone(&self.make), self.clients.clone(), Arc::clone(&self.check));
+        Members { make, clients, check, seed, town: Arc::default() }
+    }
+
     fn start(&self, faults: Faults) -> Result<Cluster<Members<M>>, Violation> {
-        let members = Members {
-            make: Arc::clone(&self.make),
-            clients: self.clients.clone(),
-            check: Arc::clone(&self.check),
-            seed: faults.seed,
-            town: Arc::new(Town::default()),
-        };
+        let members = self.members(faults.seed);
         let checkers = checkers::all().into_iter().map(|checker| Box::new(FirstGroup(checker)) as Box<dyn Checker>);
         Cluster::new(faults, members, checkers.collect())
     }
@@ -250,6 +249,7 @@ impl<M: StateMachine> Members<M> {
             engine: birth.settings,
             sleep_after: Settings::default().sleep_after,
             incarnation: Some(birth.incarnation),
+            force_new_cluster: birth.force_new_cluster,
         };
         let place = Place {
             disk: Arc::clone(&birth.disk),

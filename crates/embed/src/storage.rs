@@ -39,6 +39,7 @@ pub struct Plan {
     pub sleep_after: Duration,
     /// The number that stands for a new directory; random if there is none.
     pub incarnation: Option<Incarnation>,
+    pub force_new_cluster: bool,
 }
 
 /// An open node.
@@ -72,8 +73,33 @@ pub fn open<M: StateMachine>(plan: &Plan, place: &Place, make: Make<M>) -> Resul
     if plan.sleep_after < Duration::MAX {
         engine.let_groups_sleep(plan.sleep_after, entropy.draw());
     }
-    add_groups(&mut engine, &common, &identity, recovered)?;
+    add_groups(&mut engine, &common, &identity, recovered, plan.force_new_cluster)?;
+    refuse_join_after_founding(plan, place, &engine, &identity)?;
     Ok(Opened { engine, common, lock })
+}
+
+/// A node that has run alone would go on alone, and acknowledge commands that the cluster which it is to join never sees.
+fn refuse_join_after_founding<M: StateMachine>(
+    plan: &Plan,
+    place: &Place,
+    engine: &Engine<Adapter<M>>,
+    identity: &Identity,
+) -> Result<(), StartError> {
+    let alone = [plan.member];
+    let ran_alone = |group: &&GroupId| {
+        identity.founders(**group) == Some(&alone)
+            && engine.membership(**group).is_some_and(|now| now.members() == alone)
+    };
+    match plan.groups.iter().filter(|_| plan.founders.is_empty() && !plan.force_new_cluster).find(ran_alone) {
+        None => Ok(()),
+        Some(group) => Err(StartError::Settings(format!(
+            "{} is to join a cluster, but it has founded group {} alone in {}: start it with an empty directory, or \
+             without Builder::join to go on with that data",
+            plan.member,
+            group.0,
+            place.dir.display()
+        ))),
+    }
 }
 
 /// Adds the groups that were named at any start, and those that the log knows.
@@ -82,6 +108,7 @@ fn add_groups<M: StateMachine>(
     common: &Arc<Common<M>>,
     identity: &Identity,
     mut recovered: BTreeMap<GroupId, Recovered>,
+    force_new_cluster: bool,
 ) -> Result<(), StartError> {
     let mut stored = common.states.list()?;
     let mut groups: Vec<GroupId> = identity.groups().chain(recovered.keys().copied()).collect();
@@ -99,7 +126,8 @@ fn add_groups<M: StateMachine>(
             configuration,
             incarnation: Some(identity.incarnation),
             seed: seed.wrapping_add(group.0),
-            force_new_cluster: false,
+            // A replica that has received nothing would found its group anew.
+            force_new_cluster: force_new_cluster && recovered.get(&group).is_some_and(|log| log.last.0 > 0),
         };
         let adapter = Adapter::open(Arc::clone(common), seat, stored.remove(&group).unwrap_or_default())?;
         children.extend(adapter.children().iter().filter(|child| groups.binary_search(child).is_err()));
@@ -145,6 +173,12 @@ fn identify(plan: &Plan, place: &Place) -> Result<Identity, StartError> {
             "{} is missing, although there is a log beside it: restore the file from a backup, or remove this member \
              from its groups and add a new one with an empty directory",
             path.display()
+        )));
+    }
+    if is_new && plan.force_new_cluster {
+        return Err(StartError::Settings(format!(
+            "Builder::force_new_cluster goes on with the data of a member, but {} has none: correct the directory",
+            dir.display()
         )));
     }
     let incarnation = || plan.incarnation.unwrap_or_else(|| Incarnation(entropy.draw()));

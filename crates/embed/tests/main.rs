@@ -4,5 +4,6 @@
 mod cluster;
 mod examples;
 mod groups;
+mod histories;
 mod one_node;
 mod support;

@@ -1,10 +1,11 @@
-//! Groups that split while members crash, links break and disks are damaged.
+//! Groups that split while members crash, links break and disks are damaged; and a group whose operator makes mistakes.
 
 use std::io::Read;
 
 use bytes::Bytes;
 use kontiki_engine::{FIRST_STATE, StateMachine as _};
 use kontiki_sim::Action;
+use kontiki_sim::mistakes::{self, Witness};
 
 use super::*;
 use crate::error::Error;
@@ -121,5 +122,40 @@ fn no_checkpoint_passes_a_split_before_a_quorum_has_the_new_group() {
             assert!(first.children().iter().all(is_safe));
             passed = first.children().len();
         }
+    }
+}
+
+impl Witness for Members<Purse> {
+    fn write(&self, member: NodeId, number: u64) -> Option<mistakes::Write> {
+        let group = self.group(member)?;
+        Some(Box::pin(async move { group.propose(number.to_le_bytes()).await.is_ok() }))
+    }
+
+    fn numbers(&self, _member: NodeId, engine: &Engine<Adapter<Purse>>) -> Vec<u64> {
+        engine.machine(GROUP).map(|adapter| adapter.machine().coins.clone()).unwrap_or_default()
+    }
+
+    fn reports_conflict(&self, member: NodeId) -> bool {
+        self.group(member).is_some_and(|group| group.conflict().unwrap().is_some())
+    }
+
+    fn was_excluded(&self, member: NodeId) -> bool {
+        self.group(member).is_some_and(|group| group.status().unwrap().excluded)
+    }
+}
+
+impl Members<Purse> {
+    fn group(&self, member: NodeId) -> Option<Group<Purse>> {
+        lock(&self.town.offices).get(&member).map(|office| Group::new(Arc::clone(office), GROUP))
+    }
+}
+
+#[test]
+fn no_mistake_of_an_operator_mixes_or_destroys_histories() {
+    for seed in 0..std::env::var("MISTAKE_SEEDS").map_or(40, |seeds| seeds.parse().unwrap()) {
+        let plan = Faults { settings: Settings::default().engine(1), ..mistakes::plan(seed) };
+        let members = Simulation::new(|_| Purse::default()).members(seed);
+        let outcome = mistakes::run(&mut Cluster::new(plan, members, Vec::new()).unwrap());
+        assert!(outcome.is_ok(), "seed {seed}: {}", outcome.unwrap_err());
     }
 }
