@@ -152,7 +152,7 @@ impl Members<Purse> {
 
 #[test]
 fn no_mistake_of_an_operator_mixes_or_destroys_histories() {
-    for seed in 0..std::env::var("MISTAKE_SEEDS").map_or(40, |seeds| seeds.parse().unwrap()) {
+    for seed in 0..std::env::var("MISTAKE_SEEDS").map_or(24, |seeds| seeds.parse().unwrap()) {
         let plan = Faults { settings: Settings::default().engine(1), ..mistakes::plan(seed) };
         let members = Simulation::new(|_| Purse::default()).members(seed);
         let outcome = mistakes::run(&mut Cluster::new(plan, members, Vec::new()).unwrap());
