@@ -4,7 +4,7 @@ use std::process::{Child, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use kontiki_api::rpc::request_op::Request;
-use kontiki_api::rpc::{PutRequest, RequestOp, TxnRequest};
+use kontiki_api::rpc::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 
 use crate::support::{Cluster, PATIENCE, kontiki, run};
 
@@ -83,6 +83,12 @@ async fn changes_are_followed_until_told_to_stop() {
     until("the copy is there", || holds(&["get", "a", "--print-value-only"], "later\n"));
     ctl(&source, &["put", "a", "changed"]);
     ctl(&source, &["del", "k/", "--prefix"]);
+    // One revision deletes a key and puts it again.
+    let delete = DeleteRangeRequest { key: "z".into(), range_end: "\0".into(), prev_kv: false };
+    let put = PutRequest { key: "z".into(), value: "again".into(), ..PutRequest::default() };
+    let success = [Request::RequestDeleteRange(delete), Request::RequestPut(put)]
+        .map(|request| RequestOp { request: Some(request) });
+    source.kv(0).txn(TxnRequest { success: success.into(), ..TxnRequest::default() }).await.unwrap();
     let granted = ctl(&source, &["lease", "grant", "600"]);
     let lease = granted.split(' ').nth(1).unwrap();
     ctl(&source, &["put", "new", "x", &format!("--lease={lease}")]);
@@ -92,7 +98,7 @@ async fn changes_are_followed_until_told_to_stop() {
     assert!(interrupted(follower).success());
     let report = std::fs::read_to_string(&out).unwrap();
     assert!(report.contains("Verified: both hold 3 keys"), "{report}");
-    assert!(holds(&["get", "", "--prefix"], "a\nchanged\nleased\nx\nz\nlate\n"));
+    assert!(holds(&["get", "", "--prefix"], "a\nchanged\nleased\nx\nz\nagain\n"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -279,6 +279,17 @@ impl Batch<'_> {
         self.state.shows_previous = shows;
     }
 
+    /// Limits the events in the outcome of each command, so that one that deletes millions of keys needs less memory.
+    /// History has all of them, and nothing else depends on this. By default there is no limit.
+    pub fn limit_events(&mut self, most: usize) {
+        self.state.events_max = most;
+    }
+
+    /// The number of events that were left out because of that limit, since the last call.
+    pub fn take_unlisted_events(&mut self) -> u64 {
+        std::mem::take(&mut self.state.unlisted)
+    }
+
     /// Records an entry that does not change the state: a blank one or a configuration.
     ///
     /// # Panics

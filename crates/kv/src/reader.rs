@@ -25,8 +25,8 @@ use crate::read::range;
 use crate::read::view::View;
 use crate::reader::pages::RangePages;
 use crate::request::{
-    Alarm, DeleteRangeReply, DeleteRangeRequest, FeatureLevel, KeyRange, KeyValue, Member, PutRequest, RangeRequest,
-    RangeResult, RequestOp, TxnReply, TxnRequest,
+    Alarm, DeleteRangeReply, DeleteRangeRequest, Event, FeatureLevel, KeyRange, KeyValue, Member, PutRequest,
+    RangeRequest, RangeResult, RequestOp, TxnReply, TxnRequest,
 };
 use crate::whole::hash::{self, HashKv};
 
@@ -93,6 +93,17 @@ impl Reader {
     /// # Panics
     /// If an operation writes: such a transaction must go through the log.
     pub fn txn_read(&self, request: &TxnRequest) -> Result<TxnReply, Failure> {
+        self.txn_read_within(request, ANSWER_BYTES_MAX)
+    }
+
+    /// As [`Reader::txn_read`], with another limit for the memory that the response takes.
+    ///
+    /// # Errors
+    /// As [`Reader::txn_read`].
+    ///
+    /// # Panics
+    /// As [`Reader::txn_read`].
+    pub fn txn_read_within(&self, request: &TxnRequest, bytes_max: usize) -> Result<TxnReply, Failure> {
         let (pinned, outlines) = {
             let state = read(&self.state);
             let mut outlines = Vec::new();
@@ -101,7 +112,7 @@ impl Reader {
         };
         let path = Path::choose(pinned.moment(), request)?;
         path.verify(pinned.moment(), request)?;
-        let budget = Budget::of(ANSWER_BYTES_MAX);
+        let budget = Budget::of(bytes_max);
         let mut reading = ReadExecutor { moment: pinned.moment(), outlines: &outlines, budget };
         let reply = path.execute(request, &mut reading)?;
         if reading.budget.is_exceeded() { Err(OperationError::AnswerTooLarge.into()) } else { Ok(reply) }
@@ -132,8 +143,44 @@ impl Reader {
     /// # Errors
     /// `Compacted` if `from_revision` is below the compacted revision.
     pub fn events(&self, from_revision: i64, revisions_max: usize, bytes_max: usize) -> Result<EventPage, Failure> {
-        let pinned = self.pin();
-        events::events(pinned.moment(), from_revision, revisions_max, bytes_max)
+        self.events_before_large(from_revision, revisions_max, bytes_max, u32::MAX)
+    }
+
+    /// As [`Reader::events`], but the page also ends before a later revision that has more than `changes_max` events.
+    ///
+    /// # Errors
+    /// As [`Reader::events`].
+    pub fn events_before_large(
+        &self,
+        from_revision: i64,
+        revisions_max: usize,
+        bytes_max: usize,
+        changes_max: u32,
+    ) -> Result<EventPage, Failure> {
+        events::events(self.pin().moment(), from_revision, revisions_max, bytes_max, changes_max)
+    }
+
+    /// True if a revision that is not compacted has more than this many events.
+    ///
+    /// # Errors
+    /// If the state file cannot be read.
+    pub fn has_more_events(&self, revision: i64, than: u32) -> Result<bool, KvError> {
+        Ok(self.pin().view.written_at((revision, than))?.is_some())
+    }
+
+    /// The events of one revision for the keys of a range. The time depends on the size of the range, and not on that of
+    /// the revision. None if more than `keys_max` keys have changed, or if the revision is not above the compacted one;
+    /// [`Reader::events`] has the answer then.
+    ///
+    /// # Errors
+    /// If the state file cannot be read.
+    pub fn events_in_range(
+        &self,
+        revision: i64,
+        range: &KeyRange,
+        keys_max: usize,
+    ) -> Result<Option<Vec<Event>>, KvError> {
+        events::events_in_range(self.pin().moment(), revision, range, keys_max)
     }
 
     /// The time to live that a lease was granted, if the lease exists.

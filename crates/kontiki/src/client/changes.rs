@@ -1,6 +1,6 @@
 //! All changes of a range of keys, one revision after the other, even if connections break.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
@@ -161,6 +161,16 @@ impl<'a> Changes<'a> {
         }
         Ok(())
     }
+}
+
+/// The last event of each key, in order. A revision can delete a key and put it again, but a transaction that copies it
+/// may not name the key twice.
+pub fn last_of_each_key(mut events: Vec<Event>) -> Vec<Event> {
+    let mut keys = BTreeSet::new();
+    events.reverse();
+    events.retain(|event| keys.insert(event.kv.as_ref().map(|pair| pair.key.clone())));
+    events.reverse();
+    events
 }
 
 /// True if another member, or the same one later, may be able to serve the watch.

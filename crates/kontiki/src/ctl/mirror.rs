@@ -14,7 +14,7 @@ use tokio::time::interval;
 
 use super::show::print;
 use crate::client::Context;
-use crate::client::changes::{Change, Changes};
+use crate::client::changes::{Change, Changes, last_of_each_key};
 use crate::client::failure::Failure;
 use crate::client::keys::{KeyRange, behind};
 use crate::client::session::asked_to_end;
@@ -121,7 +121,7 @@ impl Mirror<'_> {
         let mut changes = Changes::from(self.source, range, first);
         loop {
             if let Change::Revision(_, events) = changes.next().await? {
-                for part in events.chunks(self.args.max_txn_ops.max(1)) {
+                for part in last_of_each_key(events).chunks(self.args.max_txn_ops.max(1)) {
                     self.apply(part).await?;
                 }
             }

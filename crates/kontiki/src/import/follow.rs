@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::leases::Leases;
 use super::write::{apply, delete, put};
 use crate::client::Context;
-use crate::client::changes::{Change, Changes};
+use crate::client::changes::{Change, Changes, last_of_each_key};
 use crate::client::failure::Failure;
 use crate::client::keys::KeyRange;
 use crate::client::session::asked_to_end;
@@ -48,6 +48,7 @@ pub async fn follow(
         tokio::select! {
             change = changes.next() => match change? {
                 Change::Revision(revision, events) => {
+                    let events = last_of_each_key(events);
                     bring(target, leases, &events, operations).await?;
                     followed.revisions += 1;
                     followed.changes += events.len() as u64;

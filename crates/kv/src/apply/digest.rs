@@ -4,7 +4,12 @@
 //! It covers what a command did and found, not the request: the events with the metadata of the versions that they
 //! replace, refusals, leases and alarms.
 
+use bytes::Bytes;
+
+use crate::apply::recorder::Replaced;
 use crate::error::{KvError, OperationError};
+use crate::lock::read;
+use crate::read::versions;
 use crate::read::view::View;
 use crate::request::codec::{alarm_byte, encode_member};
 use crate::request::{AuthReply, Command, Event, EventKind, KeyValue, Outcome, Reply};
@@ -29,14 +34,14 @@ impl Digest {
     }
 
     /// Adds a command that was applied. `compacted` is the compacted revision after it. Only the first `shown` events
-    /// have their previous versions; those of the others are read from `view`, one key at a time.
+    /// are used. The other changes are read from `view`, and `replaced` has their previous versions.
     pub(crate) fn add(
         &mut self,
         index: u64,
         compacted: i64,
         command: &Command,
         outcome: &Outcome,
-        shown: usize,
+        (shown, replaced): (usize, &[Replaced]),
         view: &View,
     ) -> Result<(), KvError> {
         self.words([index, outcome.revision as u64, compacted as u64]);
@@ -44,12 +49,18 @@ impl Digest {
             Ok(reply) => self.reply(reply, command),
             Err(refusal) => self.words([u64::MAX, refusal_code(*refusal)]),
         }
-        self.word(outcome.events.len() as u64);
-        let (shown, others) = outcome.events.split_at(shown);
-        shown.iter().for_each(|event| self.event(event, event.prev_kv.as_ref()));
-        for event in others {
-            let before = view.visible_metadata(&key::prefix(&event.kv.key), outcome.revision - 1)?;
-            self.event(event, before.map(|version| version.key_value(event.kv.key.clone())).as_ref());
+        self.word((shown + replaced.len()) as u64);
+        outcome.events[..shown].iter().for_each(|event| self.event(event, event.prev_kv.as_ref()));
+        if replaced.is_empty() {
+            return Ok(());
+        }
+        let memtable = read(&view.active);
+        let changes = &memtable.versions()[memtable.versions().len() - replaced.len()..];
+        assert_eq!(changes[0].stored.place, (outcome.revision, shown as u32), "each change has written one version");
+        for (change, replaced) in changes.iter().zip(replaced) {
+            let key = Bytes::from(key::user_key(memtable.prefix(change)));
+            let previous = replaced.key_value(&key);
+            self.event(&versions::open(&view.base, &change.stored, true)?.event(key), previous.as_ref());
         }
         Ok(())
     }

@@ -28,7 +28,7 @@ impl State {
             return Err(KvError::Stopped);
         }
         self.advance(index, term);
-        let mut recorder = Recorder::new(awaited);
+        let mut recorder = Recorder::new(awaited).limited(self.events_max);
         let result = match self.execute(proposer, command, &mut recorder) {
             Ok(reply) => Ok(reply),
             Err(Failure::Operation(refusal)) => Err(refusal),
@@ -37,9 +37,10 @@ impl State {
                 return Err(error);
             }
         };
-        let Recorder { events, shown, left_out, response, .. } = recorder;
+        let Recorder { events, shown, replaced, left_out, response, .. } = recorder;
+        self.unlisted += (shown + replaced.len() - events.len()) as u64;
         let mut outcome = Outcome { result, revision: self.revision, events };
-        if let Err(error) = self.digest.add(index, self.compacted, command, &outcome, shown, &self.view) {
+        if let Err(error) = self.digest.add(index, self.compacted, command, &outcome, (shown, &replaced), &self.view) {
             self.stopped = true;
             return Err(error);
         }

@@ -120,7 +120,7 @@ impl<'s> RevisionWriter<'s> {
         replaced: &Version,
     ) -> Result<(), KvError> {
         let prev_kv = self.state_before(prefix, replaced.key_value(kv.key.clone()))?;
-        if replaced.value.len() < replaced.value_len {
+        if replaced.value.len() < replaced.value_len && self.recorder.shows_next() {
             self.recorder.left_out.push(self.recorder.events.len());
         }
         self.recorder.event(kind, kv, prev_kv);
@@ -140,20 +140,25 @@ impl<'s> RevisionWriter<'s> {
             Span::Many(start, end) => {
                 // The scan has already moved past a key when that is deleted.
                 let (from, to) = (key::prefix(start), end.map(key::prefix));
-                let values = request.prev_kv || self.state.shows_previous;
+                let values = self.needs_deleted_values(request);
                 let mut scan = KeyScan::new(&self.state.view, &from, to, self.main, 64, values);
                 while let Some((prefix, version)) = scan.next()? {
-                    self.delete_into(
-                        &mut reply,
-                        request,
-                        Bytes::from(key::user_key(prefix)),
-                        version,
-                        InFile::Unknown,
-                    )?;
+                    let key = Bytes::from(key::user_key(prefix));
+                    self.delete_into(&mut reply, request, key, version, InFile::Unknown)?;
+                    if values && !self.needs_deleted_values(request) {
+                        scan.leave_out_values();
+                    }
                 }
             }
         }
         Ok(reply)
+    }
+
+    /// True if the response or an event would show the value of the next key that is deleted.
+    fn needs_deleted_values(&self, request: &DeleteRangeRequest) -> bool {
+        let for_response = request.prev_kv && !self.recorder.response.is_exceeded();
+        let for_event = (request.prev_kv || self.state.shows_previous) && self.recorder.shows_next();
+        for_response || for_event
     }
 
     fn delete_into(

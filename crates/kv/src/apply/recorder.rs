@@ -1,6 +1,8 @@
 //! What applying a command produces apart from the new state: events for watchers, and a response for the client. Both
 //! are limited in size, however much the command changes.
 
+use bytes::Bytes;
+
 use crate::read::budget::Budget;
 use crate::request::{Event, EventKind, KeyValue};
 
@@ -13,13 +15,45 @@ pub const ANSWER_BYTES_MAX: usize = if cfg!(test) { 1 << 20 } else { 64 << 20 };
 /// and whoever needs them reads history.
 pub const PREVIOUS_BYTES_MAX: usize = if cfg!(test) { 1 << 16 } else { 64 << 20 };
 
+/// What the digest needs of the version that an event replaces. All zeros if there is none.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Replaced {
+    create_revision: i64,
+    mod_revision: i64,
+    version: i64,
+    lease: i64,
+}
+
+impl Replaced {
+    fn of(&KeyValue { create_revision, mod_revision, version, lease, .. }: &KeyValue) -> Replaced {
+        Replaced { create_revision, mod_revision, version, lease }
+    }
+
+    /// The version without its value.
+    pub(crate) fn key_value(self, key: &Bytes) -> Option<KeyValue> {
+        let Replaced { create_revision, mod_revision, version, lease } = self;
+        (version > 0).then(|| KeyValue {
+            key: key.clone(),
+            create_revision,
+            mod_revision,
+            version,
+            lease,
+            value: Bytes::new(),
+        })
+    }
+}
+
 /// The events and the response of a command that is being applied.
 #[derive(Debug)]
 pub(crate) struct Recorder {
+    /// The first events, up to `events_max`.
     pub events: Vec<Event>,
+    events_max: usize,
     /// The number of events, from the first one on, that show previous values.
     pub shown: usize,
-    /// The positions of events whose previous value was not read.
+    /// One for each change after these, whether it has an event or not.
+    pub replaced: Vec<Replaced>,
+    /// The positions of shown events whose previous value was not read.
     pub left_out: Vec<usize>,
     previous_bytes: usize,
     pub response: Budget,
@@ -28,16 +62,37 @@ pub(crate) struct Recorder {
 impl Recorder {
     /// Starts empty. If no client awaits the response, there is no room for its large parts.
     pub(crate) fn new(awaited: bool) -> Recorder {
-        let response = Budget::of(if awaited { ANSWER_BYTES_MAX } else { 0 });
-        Recorder { events: Vec::new(), shown: 0, left_out: Vec::new(), previous_bytes: 0, response }
+        Recorder {
+            events: Vec::new(),
+            events_max: usize::MAX,
+            shown: 0,
+            replaced: Vec::new(),
+            left_out: Vec::new(),
+            previous_bytes: 0,
+            response: Budget::of(if awaited { ANSWER_BYTES_MAX } else { 0 }),
+        }
+    }
+
+    /// The same recorder, which keeps no more than this many events.
+    pub(crate) fn limited(self, events_max: usize) -> Recorder {
+        Recorder { events_max, ..self }
+    }
+
+    /// True if the next event shows its previous value. Once this is false, it stays so.
+    pub(crate) fn shows_next(&self) -> bool {
+        self.previous_bytes <= PREVIOUS_BYTES_MAX && self.events.len() < self.events_max
     }
 
     /// Adds an event, with the previous value as long as there is room for it.
     pub(crate) fn event(&mut self, kind: EventKind, kv: KeyValue, previous: Option<KeyValue>) {
-        let shows = self.previous_bytes <= PREVIOUS_BYTES_MAX;
-        let prev_kv = previous.filter(|_| shows);
-        self.previous_bytes += prev_kv.as_ref().map_or(0, |previous| previous.value.len());
-        self.shown += usize::from(shows);
-        self.events.push(Event { kind, kv, prev_kv });
+        if self.shows_next() {
+            self.previous_bytes += previous.as_ref().map_or(0, |previous| previous.value.len());
+            self.shown += 1;
+            return self.events.push(Event { kind, kv, prev_kv: previous });
+        }
+        self.replaced.push(previous.as_ref().map(Replaced::of).unwrap_or_default());
+        if self.events.len() < self.events_max {
+            self.events.push(Event { kind, kv, prev_kv: None });
+        }
     }
 }

@@ -48,6 +48,10 @@ pub(crate) struct State {
     pub alarms: BTreeSet<(Alarm, u64)>,
     /// True if events show every previous value, even if it has to be read from the file.
     pub shows_previous: bool,
+    /// The most events that the outcome of a command has.
+    pub events_max: usize,
+    /// The number of events that were left out because of this, since somebody last asked.
+    pub unlisted: u64,
     /// True after a command failed half way. Nothing more may be applied.
     pub stopped: bool,
 }
@@ -73,6 +77,8 @@ impl State {
             arena,
             digest,
             auth,
+            events_max: usize::MAX,
+            unlisted: 0,
             alarms,
             shows_previous,
             stopped,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, btree_map};
 use std::hint::black_box;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::sync::{Arc, RwLock};
 
 use bytes::Bytes;
@@ -20,6 +20,9 @@ const VERSION_OVERHEAD: usize = 128;
 
 /// At most this many keys of a range are looked up together.
 const SIDE_BY_SIDE: usize = 32;
+
+/// After a revision has added this many keys in order, the next ones form a run.
+const RUN_AFTER: usize = if cfg!(test) { 2 } else { 4_096 };
 
 /// The rows of one table. `None` marks a row of a lower layer as removed.
 pub(crate) type Rows = BTreeMap<Box<[u8]>, Option<Bytes>>;
@@ -76,7 +79,7 @@ impl Memtable {
             Some(at) => (at, self.chains.list[at as usize].tip.extend(newest)),
             None => {
                 self.bytes += prefix.len() + KEY_OVERHEAD;
-                (self.chains.insert(prefix, newest, in_file), Links::default())
+                (self.chains.insert(prefix, newest, in_file, version.place.0), Links::default())
             }
         };
         self.versions.push(ListedVersion { stored: version, chain, links });
@@ -257,25 +260,59 @@ struct Chains {
     /// effect.
     by_hash: HashMap<Arc<[u8]>, u32>,
     in_order: BTreeMap<Arc<[u8]>, u32>,
+    /// A part of the list that is sorted, and is therefore in neither map. A deletion of millions of keys would spend
+    /// most of its time on the maps. One run is enough, because such a layer is written out soon.
+    run: Range<usize>,
+    /// The revision that has added the last key, and how many keys it has added in order up to that one.
+    ascending: (i64, usize),
 }
 
 impl Chains {
     /// Adds the chain of a key that has none yet.
-    fn insert(&mut self, prefix: &[u8], newest: u32, in_file: InFile) -> u32 {
-        let at = self.list.len() as u32; // there are no more keys than versions
-        let prefix: Arc<[u8]> = prefix.into();
-        self.by_hash.insert(Arc::clone(&prefix), at);
-        self.in_order.insert(Arc::clone(&prefix), at);
+    fn insert(&mut self, prefix: &[u8], newest: u32, in_file: InFile, revision: i64) -> u32 {
+        let at = self.list.len();
+        let follows = self.ascending.0 == revision && self.list.last().is_some_and(|last| *last.prefix < *prefix);
+        self.ascending = (revision, if follows { self.ascending.1 + 1 } else { 1 });
+        let (prefix, number): (Arc<[u8]>, _) = (prefix.into(), at as u32); // there are no more keys than versions
+        if self.run.is_empty() && self.ascending.1 > RUN_AFTER {
+            self.run = at..at + 1;
+        } else if follows && self.run.end == at {
+            self.run.end += 1;
+        } else {
+            self.by_hash.insert(Arc::clone(&prefix), number);
+            self.in_order.insert(Arc::clone(&prefix), number);
+        }
         self.list.push(Chain { prefix, tip: ChainTip::begin(newest), in_file });
-        at
+        number
     }
 
     fn find(&self, prefix: &[u8]) -> Option<u32> {
-        self.by_hash.get(prefix).copied()
+        self.by_hash.get(prefix).copied().or_else(|| {
+            let at = self.place_in_run(prefix);
+            (at < self.run.end && *self.list[at].prefix == *prefix).then_some(at as u32)
+        })
+    }
+
+    /// The position in the list of the run's first key that is not before a prefix.
+    fn place_in_run(&self, prefix: &[u8]) -> usize {
+        let run = &self.list[self.run.clone()];
+        // While the run grows, every key that is looked up is after its end.
+        if run.last().is_none_or(|last| *last.prefix < *prefix) {
+            return self.run.end;
+        }
+        self.run.start + run.partition_point(|chain| *chain.prefix < *prefix)
     }
 
     fn range(&self, from: &[u8], to: Option<&[u8]>) -> impl Iterator<Item = (u32, &Chain)> {
-        self.in_order.range::<[u8], _>(bounds(from, to)).map(|(_, &at)| (at, &self.list[at as usize]))
+        let mut mapped = self.in_order.range::<[u8], _>(bounds(from, to)).peekable();
+        let mut run = self.place_in_run(from)..to.map_or(self.run.end, |to| self.place_in_run(to));
+        std::iter::from_fn(move || {
+            let at = match mapped.next_if(|(prefix, _)| run.is_empty() || **prefix < self.list[run.start].prefix) {
+                Some((_, at)) => *at as usize,
+                None => run.next()?,
+            };
+            Some((at as u32, &self.list[at]))
+        })
     }
 }
 
@@ -310,6 +347,27 @@ mod tests {
             }
         }
         assert_eq!((memtable.at(b"none", (99, 0)).is_none(), memtable.keys()), (true, 2));
+    }
+
+    #[test]
+    fn keys_that_one_revision_adds_in_order_need_no_map() {
+        let mut memtable = Memtable::default();
+        let keys = [(1, 51), (1, 5)].into_iter().chain((1..50).map(|n| (2, 2 * n))).chain([(2, 7), (3, 200), (3, 40)]);
+        let mut expected = BTreeMap::new();
+        for (sub, (main, key)) in (0..).zip(keys) {
+            memtable.push(&[key], StoredVersion::new((main, sub), record::tombstone()), 1, InFile::Unknown);
+            expected.insert(key, (main, sub));
+        }
+        assert_eq!(memtable.chains.by_hash.len(), 4 + RUN_AFTER);
+        let latest = (i64::MAX, 0);
+        for from in 0..=201 {
+            assert_eq!(memtable.at(&[from], latest).map(|version| &version.place), expected.get(&from));
+            let found = memtable
+                .visible(&[from], Some(&[from + 9]), latest, 3)
+                .map(|(key, at)| (key[0], at.place))
+                .collect::<Vec<_>>();
+            assert!(found.into_iter().eq(expected.range(from..from + 9).map(|(key, place)| (*key, *place))), "{from}");
+        }
     }
 
     #[test]

@@ -1,11 +1,17 @@
 //! History as events, for watches that start in the past.
 
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
 use crate::error::{Failure, KvError, OperationError};
 use crate::read::changes::{Changes, Written};
+use crate::read::key_scan::KeyScan;
 use crate::read::moment::Moment;
 use crate::read::versions;
 use crate::read::view::View;
-use crate::request::{Event, EventKind, KeyValue};
+use crate::request::{Event, KeyRange, KeyValue, Span, span};
+use crate::rows::key;
 use crate::rows::place::Place;
 use crate::rows::record::Version;
 
@@ -21,12 +27,13 @@ pub struct EventPage {
 }
 
 /// Events from a revision on. The page has whole revisions, at least one, and ends when `revisions_max` or `bytes_max`
-/// is reached.
+/// is reached, or before a revision with more than `changes_max` events.
 pub(crate) fn events(
     moment: Moment<'_>,
     from: i64,
     revisions_max: usize,
     bytes_max: usize,
+    changes_max: u32,
 ) -> Result<EventPage, Failure> {
     if from < moment.compacted {
         return Err(OperationError::Compacted.into());
@@ -36,7 +43,7 @@ pub(crate) fn events(
     let mut changes = Changes::from(moment.view, from);
     let (mut revisions, mut bytes, mut current) = (0, 0, None);
     while let Some(written) = changes.next()? {
-        let (main, _) = written.version.place;
+        let (main, sub) = written.version.place;
         if main > moment.revision {
             break; // written after the read began
         }
@@ -48,6 +55,11 @@ pub(crate) fn events(
             revisions += 1;
             current = Some(main);
         }
+        if revisions > 1 && sub >= changes_max {
+            page.events.truncate(page.events.partition_point(|event| event.kv.mod_revision < main));
+            page.next_revision = main;
+            break;
+        }
         let event = event(moment, written)?;
         bytes += size(&event.kv) + event.prev_kv.as_ref().map_or(0, size);
         page.events.push(event);
@@ -55,9 +67,53 @@ pub(crate) fn events(
     Ok(page)
 }
 
+/// The events of a revision for the keys of a range. They are found by their keys, so the other changes of the revision
+/// are not read. None if there are more than `most`, or if history before the revision may be gone.
+pub(crate) fn events_in_range(
+    moment: Moment<'_>,
+    main: i64,
+    range: &KeyRange,
+    most: usize,
+) -> Result<Option<Vec<Event>>, KvError> {
+    if main <= moment.compacted || main > moment.revision {
+        return Ok(None);
+    }
+    let from = key::prefix(&range.key);
+    let to = match span(range) {
+        Span::One(_) => Some(key::successor(&from)),
+        Span::Many(start, end) => end.map(|end| key::prefix(end.max(start))),
+    };
+    let mut scan = KeyScan::new(moment.view, &from, to, main, 64, false).with_deleted();
+    let mut changed = Vec::new();
+    while let Some((prefix, version)) = scan.next()? {
+        if version.main == main {
+            changed.push(prefix.to_vec());
+        }
+        if changed.len() > most {
+            return Ok(None);
+        }
+    }
+    let mut events = BTreeMap::new();
+    for prefix in changed {
+        // A transaction can change a key several times.
+        let mut last = Some(u32::MAX);
+        while let Some(sub) = last
+            && let Some(version) =
+                moment.view.version_at(&prefix, (main, sub), true)?.filter(|found| found.main == main)
+        {
+            events.insert(version.sub, with_previous(moment, key::user_key(&prefix).into(), &version, None)?);
+            last = version.sub.checked_sub(1);
+        }
+    }
+    Ok(Some(events.into_values().collect()))
+}
+
 fn event(moment: Moment<'_>, written: Written) -> Result<Event, KvError> {
     let Written { key, version, previous } = written;
-    let version = versions::open(&moment.view.base, &version, true)?;
+    with_previous(moment, key, &versions::open(&moment.view.base, &version, true)?, previous)
+}
+
+fn with_previous(moment: Moment<'_>, key: Bytes, version: &Version, previous: Option<Place>) -> Result<Event, KvError> {
     // The previous value may be compacted even if the event itself can still be read.
     let previous = if version.version == 1 || version.main - 1 < moment.compacted {
         None
@@ -65,12 +121,7 @@ fn event(moment: Moment<'_>, written: Written) -> Result<Event, KvError> {
         state_before(moment.view, &key, version.main, previous)?
     };
     let prev_kv = previous.map(|previous| previous.key_value(key.clone()));
-    Ok(if version.tombstone {
-        let kv = KeyValue { key, mod_revision: version.main, ..KeyValue::default() };
-        Event { kind: EventKind::Delete, kv, prev_kv }
-    } else {
-        Event { kind: EventKind::Put, kv: version.key_value(key), prev_kv }
-    })
+    Ok(Event { prev_kv, ..version.event(key) })
 }
 
 /// The state of a key before a revision. `previous` is the version before one of that revision, if it is known.

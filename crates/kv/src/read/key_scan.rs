@@ -25,6 +25,8 @@ pub(crate) struct KeyScan {
     to: Option<Vec<u8>>,
     at: i64,
     values: bool,
+    /// True if keys whose version is a deletion are returned, too.
+    deleted: bool,
     page_keys: usize,
     layers: [LayerPage; 3],
 }
@@ -63,7 +65,25 @@ impl KeyScan {
         if view.frozen.is_none() {
             layers[1].next = None;
         }
-        KeyScan { view: view.clone(), to, at, values, page_keys: expected.clamp(4, PAGE_KEYS_MAX), layers }
+        KeyScan {
+            view: view.clone(),
+            to,
+            at,
+            values,
+            deleted: false,
+            page_keys: expected.clamp(4, PAGE_KEYS_MAX),
+            layers,
+        }
+    }
+
+    /// The same scan, which also returns keys that are deleted.
+    pub(crate) fn with_deleted(self) -> KeyScan {
+        KeyScan { deleted: true, ..self }
+    }
+
+    /// Reads no values from now on. Keys that were read ahead still have theirs.
+    pub(crate) fn leave_out_values(&mut self) {
+        self.values = false;
     }
 
     /// The prefix and the version of the next key.
@@ -75,7 +95,7 @@ impl KeyScan {
                 }
             }
             let Some(chosen) = self.newest_of_smallest() else { return Ok(None) };
-            if !self.layers[chosen].taken().1.tombstone {
+            if self.deleted || !self.layers[chosen].taken().1.tombstone {
                 break chosen;
             }
         };

@@ -51,7 +51,7 @@ impl View {
 
     /// The newest version of a key at or before a place in history. This may be a deletion. None if there was no
     /// version yet.
-    fn version_at(&self, prefix: &[u8], place: Place, values: bool) -> Result<Option<Version>, KvError> {
+    pub(crate) fn version_at(&self, prefix: &[u8], place: Place, values: bool) -> Result<Option<Version>, KvError> {
         for memtable in self.memtables() {
             if let Some(version) = read(memtable).at(prefix, place) {
                 return versions::open(&self.base, version, values).map(Some);

@@ -1,7 +1,7 @@
 //! Checks of requests that do not need the state, so that they can be made before a command is proposed; and the cost
 //! of a command.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use crate::error::OperationError;
 use crate::request::codec::DEPTH_MAX;
@@ -52,7 +52,7 @@ pub fn check_lease_ttl(ttl: i64) -> Result<(), OperationError> {
 }
 
 /// Checks a transaction: the number of operations, each operation, and that no key is written twice, whichever branches
-/// are taken.
+/// are taken. As in etcd, a deletion without an upper end may cover keys that are put.
 ///
 /// # Errors
 /// `TooManyOps`, `EmptyKey`, `ValueProvided`, `LeaseProvided`, `DuplicateKey`.
@@ -135,7 +135,8 @@ fn check_operations(request: &TxnRequest, operations_max: usize, depth: usize) -
 /// The keys that a branch may write.
 #[derive(Default)]
 struct Written<'a> {
-    puts: BTreeSet<&'a [u8]>,
+    /// Each key that is put, and whether the put needs the key's value or lease.
+    puts: BTreeMap<&'a [u8], bool>,
     deletes: Vec<Span<'a>>,
 }
 
@@ -153,24 +154,31 @@ impl<'a> Written<'a> {
             if let RequestOp::Txn(txn) = operation {
                 let success = Written::of(&txn.success)?;
                 let failure = Written::of(&txn.failure)?;
-                for key in success.puts.union(&failure.puts) {
-                    all.refuse_if_written(key)?;
+                let puts = || success.puts.iter().chain(&failure.puts);
+                for (key, keeps) in puts() {
+                    all.refuse_if_written(key, *keeps)?;
                 }
-                all.puts.extend(success.puts.union(&failure.puts));
+                for (key, keeps) in puts() {
+                    *all.puts.entry(key).or_default() |= keeps;
+                }
                 all.deletes.extend(success.deletes.into_iter().chain(failure.deletes));
             }
         }
         for operation in operations {
             if let RequestOp::Put(put) = operation {
-                all.refuse_if_written(&put.key)?;
-                all.puts.insert(&put.key);
+                let keeps = put.ignore_value || put.ignore_lease;
+                all.refuse_if_written(&put.key, keeps)?;
+                all.puts.insert(&put.key, keeps);
             }
         }
         Ok(all)
     }
 
-    fn refuse_if_written(&self, key: &[u8]) -> Result<(), OperationError> {
-        if self.puts.contains(key) || self.deletes.iter().any(|span| span.contains(key)) {
+    fn refuse_if_written(&self, key: &[u8], keeps: bool) -> Result<(), OperationError> {
+        // etcd's check takes a range without an upper end for an empty one, and programs use that to replace all keys.
+        // A put that keeps a part of its key is refused all the same, because the key may be gone by then.
+        let conflicts = |span: &Span<'_>| span.contains(key) && (keeps || !matches!(span, Span::Many(_, None)));
+        if self.puts.contains_key(key) || self.deletes.iter().any(conflicts) {
             return Err(OperationError::DuplicateKey);
         }
         Ok(())

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 
 use crate::error::KvError;
-use crate::request::KeyValue;
+use crate::request::{Event, EventKind, KeyValue};
 use crate::rows::large_value::ValuePointer;
 use crate::rows::place::{ChainTip, Place, put_link, read_link};
 use crate::table::Table;
@@ -49,6 +49,15 @@ impl Version {
     /// The version's place in history.
     pub(crate) fn place(&self) -> Place {
         (self.main, self.sub)
+    }
+
+    /// The event for this version, without the previous value.
+    pub(crate) fn event(&self, key: Bytes) -> Event {
+        if self.tombstone {
+            let kv = KeyValue { key, mod_revision: self.main, ..KeyValue::default() };
+            return Event { kind: EventKind::Delete, kv, prev_kv: None };
+        }
+        Event { kind: EventKind::Put, kv: self.key_value(key), prev_kv: None }
     }
 
     /// The version as clients see it.

@@ -118,8 +118,33 @@ fn a_large_deletion_needs_little_memory_and_has_the_same_digest() {
         let state = read(&reader.state);
         let mut whole = Digest::of(digest);
         let outcome = Outcome { events, ..outcome };
-        whole.add(state.index, state.compacted, &command, &outcome, outcome.events.len(), &state.view).unwrap();
+        whole.add(state.index, state.compacted, &command, &outcome, (outcome.events.len(), &[]), &state.view).unwrap();
         assert_eq!(state.digest, whole);
+    }
+}
+
+/// Members differ in what they read and keep: one has a watch that wants previous values, and another has none.
+#[test]
+fn the_digest_does_not_depend_on_what_events_show() {
+    let puts = ["k03", "k19", "new"].map(|key| RequestOp::Put(put_request(key, &"n".repeat(50))));
+    let all = RequestOp::DeleteRange(delete_request("\0", "\0"));
+    let commands = [[&[all.clone()], &puts[..]].concat(), [&puts[..], &[all]].concat()].map(txn);
+    for (command, changes) in commands.iter().zip([23, 24]) {
+        let [whole, shown, limited] = [(false, usize::MAX), (true, usize::MAX), (true, 2)].map(|(shows, most)| {
+            let mut machine = filled(20, 2 * PREVIOUS_BYTES_MAX);
+            machine.checkpoint();
+            let index = machine.kv.applied().0 + 1;
+            let mut batch = machine.kv.batch();
+            batch.show_previous(shows);
+            batch.limit_events(most);
+            let outcome = batch.apply(index, 1, command).unwrap();
+            assert_eq!(outcome.events.len(), most.min(changes));
+            assert_eq!(batch.take_unlisted_events() as usize, changes - outcome.events.len());
+            drop(batch);
+            let history = machine.kv.reader().events(outcome.revision, 1, 1).unwrap().events;
+            (machine.kv.digest(), outcome.result, history)
+        });
+        assert!(whole == shown && whole == limited);
     }
 }
 

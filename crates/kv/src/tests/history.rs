@@ -28,7 +28,7 @@ fn a_page_ends_where_the_store_was_when_the_read_began() {
     let mut machine = filled();
     let pinned = machine.kv.reader().pin();
     machine.put("k0", "later");
-    let page = events::events(pinned.moment(), 2, 99, 9_999).unwrap();
+    let page = events::events(pinned.moment(), 2, 99, 9_999, u32::MAX).unwrap();
     assert_eq!((page.events.len(), page.next_revision, page.revision), (6, 8, 7));
 }
 
@@ -81,5 +81,32 @@ fn keys_are_counted_right_while_blocks_are_split_and_joined() {
             machine.checkpoint();
             machine.rows("fences");
         }
+    }
+}
+
+#[test]
+fn a_large_revision_is_read_by_the_keys_of_a_range() {
+    let mut machine = filled();
+    let all = || RequestOp::DeleteRange(delete_request("k1", "\0"));
+    let again = ["k4", "k2", "k9"].map(|key| RequestOp::Put(put_request(key, "again")));
+    let success = [&[all()], &again[..], &[RequestOp::DeleteRange(delete_request("k4", "\0"))]].concat();
+    machine.must(&Command::Txn(TxnRequest { success, ..TxnRequest::default() }));
+    machine.put("k2", "later");
+    for _ in ["in memory", "in the file"] {
+        let reader = machine.kv.reader();
+        let whole = reader.events(8, 1, 1).unwrap().events;
+        assert_eq!(
+            (whole.len(), reader.has_more_events(8, 9).unwrap(), reader.has_more_events(8, 10).unwrap()),
+            (10, true, false)
+        );
+        let page = reader.events_before_large(6, 99, usize::MAX, 9).unwrap();
+        assert_eq!((page.events.len(), page.next_revision), (2, 8));
+        for (key, end) in [("k0", ""), ("k2", ""), ("k4", ""), ("k3", "k5"), ("k5", "k3"), ("\0", "\0")] {
+            let range = get(key, end).range;
+            let expected = whole.iter().filter(|event| crate::request::span(&range).contains(&event.kv.key));
+            assert_eq!(reader.events_in_range(8, &range, 6).unwrap(), Some(expected.cloned().collect()), "{key} {end}");
+        }
+        assert_eq!(reader.events_in_range(8, &get("k", "l").range, 5).unwrap(), None);
+        machine.checkpoint();
     }
 }

@@ -281,7 +281,8 @@ fn put(work: &mut Work, request: &PutRequest) -> Option<KeyValue> {
         lease: if request.ignore_lease { old.lease } else { request.lease },
     };
     work.keys.insert(request.key.clone(), kv.clone());
-    work.events.push(Event { kind: EventKind::Put, kv, prev_kv: work.start.get(&request.key).cloned() });
+    let prev_kv = work.start.get(&request.key).filter(|_| previous.is_some()).cloned();
+    work.events.push(Event { kind: EventKind::Put, kv, prev_kv });
     previous.filter(|_| request.prev_kv)
 }
 

@@ -58,6 +58,7 @@ impl StoreMachine {
         let mut done = Batch { executed: Vec::with_capacity(entries.len()), ..Batch::default() };
         let mut batch = self.kv.batch();
         batch.show_previous(self.link.hub.shows_previous());
+        batch.limit_events(self.link.hub.events_needed());
         let mut since = self.options.clock.now();
         for Committed { index, term, command, configuration } in entries {
             let Some(command) = command else {
@@ -82,6 +83,7 @@ impl StoreMachine {
                     break;
                 }
             };
+            Counters::add(&self.link.counters.events, batch.take_unlisted_events());
             let now = self.options.clock.now();
             self.link.slow.applied(now.saturating_sub(since), &command, &outcome);
             since = now;

@@ -2,17 +2,21 @@
 //!
 //! When many clients reconnect, their watches need mostly the same events. Pages of the history are kept for as long as
 //! watches are behind. Each page has an index by key, so a watch finds its events without looking at the others.
+//! Of a revision with very many events, such as a large deletion, a watch reads only its own.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kontiki_kv::{Failure, OperationError, Reader};
 
+use super::span::Span;
 use super::{SharedEvent, WatchFilter};
 
 /// Most revisions and bytes of a page.
 const PAGE_REVISIONS: i64 = if cfg!(test) { 9 } else { 1_000 };
 const PAGE_BYTES: usize = 1 << 20;
+/// A revision with more events is read as a whole only for watches that want this many of them.
+const LARGE: u32 = if cfg!(test) { 4 } else { 65_536 };
 /// Most pages that are kept.
 const PAGES_MAX: usize = 16;
 /// If at least this many watches are behind, pages begin at round revisions. So watches that have stopped at different
@@ -25,6 +29,8 @@ pub struct Page {
     first: i64,
     /// The first revision after this page.
     pub next_revision: i64,
+    /// The keys whose events the page has. None for all.
+    only: Option<Span>,
     events: Vec<SharedEvent>,
     /// Positions of the events, sorted by key and then by revision.
     by_key: Vec<u32>,
@@ -34,7 +40,7 @@ impl Page {
     fn new(first: i64, next_revision: i64, events: Vec<SharedEvent>) -> Page {
         let mut by_key: Vec<u32> = (0..u32::try_from(events.len()).unwrap_or(u32::MAX)).collect();
         by_key.sort_by(|&one, &other| events[one as usize].kv.key.cmp(&events[other as usize].kv.key));
-        Page { first, next_revision, events, by_key }
+        Page { first, next_revision, only: None, events, by_key }
     }
 
     /// The events for a watch, beginning at a revision, in order.
@@ -60,6 +66,24 @@ impl History {
         self.pages.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// As [`History::page`], but the page may have only the events for these keys.
+    ///
+    /// # Errors
+    /// As [`History::page`].
+    pub fn page_for(&self, reader: &Reader, span: &Span, from: i64, lagging: usize) -> Result<Arc<Page>, Failure> {
+        if from > reader.compacted() && reader.has_more_events(from, LARGE)? {
+            let fits = |page: &&Arc<Page>| page.first == from && page.only.as_ref().is_none_or(|only| only == span);
+            if let Some(page) = self.pages().iter().find(fits) {
+                return Ok(Arc::clone(page));
+            }
+            if let Some(events) = reader.events_in_range(from, &span.range(), LARGE as usize)? {
+                let page = Page::new(from, from + 1, events.into_iter().map(SharedEvent::from).collect());
+                return Ok(self.keep(Page { only: Some(span.clone()), ..page }));
+            }
+        }
+        self.page(reader, from, lagging)
+    }
+
     /// Returns a page that contains this revision and perhaps more. `lagging` is the number of watches that are behind.
     ///
     /// # Errors
@@ -69,26 +93,30 @@ impl History {
         if from < compacted {
             return Err(OperationError::Compacted.into());
         }
-        let covers = |page: &&Arc<Page>| page.first <= from && from < page.next_revision;
+        let covers = |page: &&Arc<Page>| page.only.is_none() && page.first <= from && from < page.next_revision;
         if let Some(page) = self.pages().iter().rev().find(covers) {
             return Ok(Arc::clone(page));
         }
         let round = if lagging < MANY { from } else { from - from.rem_euclid(PAGE_REVISIONS) };
         // Read without the lock. Two callers may read the same page, but nobody waits for the disk of another one.
-        let mut page = read(reader, round.max(compacted).max(1).min(from))?;
+        let round = round.max(compacted).max(1).min(from);
+        let mut page = read(reader, if round < from && reader.has_more_events(round, LARGE)? { from } else { round })?;
         if page.next_revision <= from {
             page = read(reader, from)?; // the page ended before the requested revision
         }
-        let page = Arc::new(page);
         if page.next_revision <= from {
-            return Ok(page); // the state has not reached this revision yet
+            return Ok(Arc::new(page)); // the state has not reached this revision yet
         }
-        let mut pages = self.pages();
+        Ok(self.keep(page))
+    }
+
+    fn keep(&self, page: Page) -> Arc<Page> {
+        let (page, mut pages) = (Arc::new(page), self.pages());
         if pages.len() == PAGES_MAX {
             pages.pop_front();
         }
         pages.push_back(Arc::clone(&page));
-        Ok(page)
+        page
     }
 
     /// Drops all pages, because no watch is behind any more, or because the state was replaced.
@@ -99,7 +127,7 @@ impl History {
 
 fn read(reader: &Reader, first: i64) -> Result<Page, Failure> {
     let revisions = usize::try_from(PAGE_REVISIONS).unwrap_or(usize::MAX);
-    let page = reader.events(first, revisions, PAGE_BYTES)?;
+    let page = reader.events_before_large(first, revisions, PAGE_BYTES, LARGE)?;
     Ok(Page::new(first, page.next_revision, page.events.into_iter().map(SharedEvent::from).collect()))
 }
 
@@ -107,7 +135,6 @@ fn read(reader: &Reader, first: i64) -> Result<Page, Failure> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::watch::span::Span;
     use kontiki_kv::{Command, KeyRange, Kv, Options, PutRequest};
     use redb::backends::InMemoryBackend;
 
@@ -159,6 +186,21 @@ mod tests {
                 assert_eq!(page.select(&filter, from), walked);
             }
         }
+    }
+
+    #[test]
+    fn a_large_deletion_is_read_only_as_far_as_a_watch_wants_it() {
+        let (mut kv, history) = (kv(7), History::default());
+        let range = KeyRange { key: "k".into(), range_end: "l".into() };
+        kv.batch()
+            .apply(8, 1, &Command::DeleteRange(kontiki_kv::DeleteRangeRequest { range, prev_kv: false }))
+            .unwrap();
+        let read = |key, range_end, from| {
+            let page = history.page_for(&kv.reader(), &filter(key, range_end).span, from, 1).unwrap();
+            (page.events.len(), page.next_revision)
+        };
+        assert_eq!(read("k3", "", 7), (2, 9), "the page before it ends there");
+        assert_eq!([read("other", "", 9), read("k3", "k5", 9), read("k", "l", 9)], [(0, 10), (2, 10), (7, 10)]);
     }
 
     #[test]

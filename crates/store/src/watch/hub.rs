@@ -122,6 +122,12 @@ impl Hub {
         self.showing_previous.load(Ordering::SeqCst) > 0
     }
 
+    /// The most events of a revision that [`Hub::publish`] needs. So many are too many to distribute, and watches read
+    /// the whole revision from the storage.
+    pub fn events_needed(&self) -> usize {
+        self.bounds.published_events.saturating_add(1)
+    }
+
     /// True if there are watches.
     fn is_watched(&self) -> bool {
         self.watches.load(Ordering::SeqCst) > 0

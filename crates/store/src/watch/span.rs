@@ -35,6 +35,16 @@ impl Span {
         Span { start: range.key.as_ref().into(), end }
     }
 
+    /// The same keys in etcd's form.
+    pub fn range(&self) -> KeyRange {
+        let end: &[u8] = match &self.end {
+            End::Only => &[],
+            End::Before(end) => end,
+            End::Open => &[0],
+        };
+        KeyRange { key: self.start.to_vec().into(), range_end: end.to_vec().into() }
+    }
+
     /// True if it contains this key.
     pub fn contains(&self, key: &[u8]) -> bool {
         match self.end {

@@ -287,7 +287,7 @@ impl WatchStream {
             self.caught_up();
             return None;
         }
-        match self.hub.history.page(&reader, watch.next, self.hub.lagging()) {
+        match self.hub.history.page_for(&reader, &watch.filter.span, watch.next, self.hub.lagging()) {
             Ok(page) => {
                 let events = page.select(&watch.filter, watch.next);
                 watch.next = page.next_revision;

@@ -106,11 +106,16 @@ fn nesting_is_bounded_whatever_the_budget() {
 
 #[test]
 fn no_key_is_written_twice_on_any_path() {
+    let keeping = || RequestOp::Put(PutRequest { key: "b".into(), ignore_value: true, ..PutRequest::default() });
     let cases = [
         (vec![put("a"), put("b")], Ok(())),
         (vec![put("a"), put("a")], Err(DuplicateKey)),
         (vec![put("b"), delete("a", "c")], Err(DuplicateKey)),
-        (vec![delete("a", "\0"), put("b")], Err(DuplicateKey)),
+        (vec![delete("a", "\0"), put("b")], Ok(())), // etcd accepts this, in any order
+        (vec![put("b"), delete("\0", "\0")], Ok(())),
+        (vec![delete("\0", "\0"), put("b"), put("b")], Err(DuplicateKey)),
+        (vec![delete("a", "\0"), keeping()], Err(DuplicateKey)),
+        (vec![delete("a", "\0"), txn(vec![keeping()], vec![put("b")])], Err(DuplicateKey)),
         (vec![delete("a", ""), put("b")], Ok(())),
         (vec![delete("a", "b"), put("b")], Ok(())),
         (vec![delete("c", "a"), put("b")], Ok(())), // deletes nothing

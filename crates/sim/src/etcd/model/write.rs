@@ -161,7 +161,8 @@ impl Model {
 
     fn write(&mut self, kind: EventKind, kv: KeyValue, replaced: Option<&KeyValue>, work: &mut Work) {
         // An event contains the value at the previous revision, even if this revision has already changed the key.
-        let prev_kv = self.key_at(&kv.key, work.main - 1).cloned();
+        // A put that creates its key has none.
+        let prev_kv = self.key_at(&kv.key, work.main - 1).filter(|_| replaced.is_some()).cloned();
         if let Some(old) = replaced.filter(|old| old.lease != 0) {
             self.attached.remove(&(old.lease, old.key.clone()));
         }
