@@ -46,6 +46,11 @@ async fn read(server: &Server, request: kontiki_kv::RangeRequest) -> Result<Rang
     if request.sort_target == SortTarget::Key && request.sort_order != SortOrder::Descend {
         return long_range::begin(server, request).await;
     }
+    sorted(server, request).await.map(Ranged::Whole)
+}
+
+/// Reads a range as a whole, and sorts it.
+pub(crate) async fn sorted(server: &Server, request: kontiki_kv::RangeRequest) -> Result<rpc::RangeResponse, Status> {
     let turn = if (1..=SORTED_MAX).contains(&request.limit) { None } else { server.turns.sort().await };
     let reader = server.store.reader();
     let (result, revision) = server
@@ -54,7 +59,7 @@ async fn read(server: &Server, request: kontiki_kv::RangeRequest) -> Result<Rang
             reader.range(&request)
         })
         .await?;
-    Ok(Ranged::Whole(convert::range_response(server.header(revision), result)))
+    Ok(convert::range_response(server.header(revision), result))
 }
 
 /// Checks a request, and waits until this member may serve it.

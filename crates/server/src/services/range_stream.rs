@@ -2,13 +2,14 @@
 //!
 //! A separate task reads the next chunk while the previous one is being sent: at most one chunk waits and one is being
 //! read. All chunks show the same revision. If a client accepts nothing for some time, its memory is released for
-//! others. If the revision is compacted meanwhile, the stream ends with that error.
+//! others. If the revision is compacted meanwhile, the stream ends with that error. Only a range with a
+//! sort target is in memory as a whole.
 
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
 use kontiki_api::rpc;
-use kontiki_kv::{Failure, RangePages};
+use kontiki_kv::{Failure, RangePages, SortOrder, SortTarget};
 use prost::Message;
 use tokio::sync::mpsc;
 use tonic::Status;
@@ -73,6 +74,10 @@ async fn read(
 ) -> Result<(), Status> {
     let failed = |failure: Failure| server.read_failed(failure);
     let request = range::readable(server, request).await?;
+    if request.sort_target != SortTarget::Key {
+        let whole = range::sorted(server, request).await?;
+        return send_whole(whole, server.settings.request_bytes_max, turn, chunks).await;
+    }
     let pages = server.store.reader().pages(request).map_err(failed)?;
     let mut source = Chunks::new(pages, server.settings.request_bytes_max);
     loop {
@@ -93,12 +98,44 @@ async fn read(
     }
 }
 
-/// Sorting and filtering would need the whole range before the first chunk.
+/// Sends a response in chunks of about `bytes_aim`. etcd sorts each chunk by itself, but clients expect the chunks
+/// together to be the response of `KV.Range`.
+async fn send_whole(
+    mut whole: rpc::RangeResponse,
+    bytes_aim: usize,
+    turn: &mut Turn,
+    chunks: &mpsc::Sender<Result<Bytes, Status>>,
+) -> Result<(), Status> {
+    let mut kvs = std::mem::take(&mut whole.kvs).into_iter();
+    loop {
+        let mut chunk = BytesMut::zeroed(ROOM);
+        for kv in kvs.by_ref() {
+            open(KVS, kv.encoded_len(), &mut chunk);
+            kv.encode_raw(&mut chunk);
+            if chunk.len() >= bytes_aim {
+                break;
+            }
+        }
+        let is_last = kvs.len() == 0;
+        if is_last {
+            whole.encode_raw(&mut chunk);
+        }
+        let Ok(room) = turn.room(chunks.reserve(), || ()).await else { return Ok(()) };
+        room.send(framed(chunk));
+        if is_last {
+            return Ok(());
+        }
+    }
+}
+
+/// Refuses what etcd refuses: filters, and an order other than that of the keys. A sort target without an order is
+/// accepted.
 fn refuse_unsupported(request: &rpc::RangeRequest) -> Result<(), Status> {
-    convert::range_request(request.clone()).map_err(errors::operation)?;
-    let by_key = request.sort_target == rpc::range_request::SortTarget::Key as i32;
-    let descending = request.sort_order == rpc::range_request::SortOrder::Descend as i32;
-    if !by_key || descending {
+    let converted = convert::range_request(request.clone()).map_err(errors::operation)?;
+    if !matches!(
+        (converted.sort_order, converted.sort_target),
+        (SortOrder::None, _) | (SortOrder::Ascend, SortTarget::Key)
+    ) {
         return Err(Status::unimplemented("RangeStream does not support custom sort orders"));
     }
     let filters =

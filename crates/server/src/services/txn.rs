@@ -3,16 +3,19 @@
 use std::time::Instant;
 
 use kontiki_api::rpc;
-use kontiki_kv::{Command, Reply, TxnReply, TxnRequest, check};
+use kontiki_kv::{ANSWER_BYTES_MAX, Command, Failure, OperationError, Reply, RequestOp, TxnReply, TxnRequest, check};
+use kontiki_store::StoreError;
 use tonic::Status;
 
-use crate::services::propose::{mismatch, propose};
+use crate::services::propose::mismatch;
 use crate::services::range;
 use crate::shared::Server;
 use crate::{convert, errors};
 
 /// Transactions that only read, and at most this many keys, are read by the connection's own task.
 const SHORT: i64 = 1_000;
+/// The most memory for the response to a transaction that only reads. No message of gRPC is longer.
+const READ_BYTES_MAX: u64 = i32::MAX as u64;
 
 /// Reads and writes atomically. A transaction that only reads needs no log entry.
 pub(crate) async fn txn(server: &Server, request: rpc::TxnRequest) -> Result<rpc::TxnResponse, Status> {
@@ -23,7 +26,14 @@ pub(crate) async fn txn(server: &Server, request: rpc::TxnRequest) -> Result<rpc
     if reads != Reads::No {
         return read(server, request, reads, short).await;
     }
-    let applied = propose(server, Command::Txn(request)).await?;
+    let nested_reads = (!writes(&request)).then(|| request.clone());
+    let applied = match (server.store.propose(Command::Txn(request)).await, nested_reads) {
+        // Nothing was written, so the transaction can be carried out again, where there is more room.
+        (Err(StoreError::Operation(OperationError::AnswerTooLarge)), Some(request)) => {
+            return read(server, request, Reads::Linearizable, false).await;
+        }
+        (applied, _) => applied.map_err(errors::store)?,
+    };
     let header = server.header_at(applied.revision, applied.term);
     match applied.reply {
         Reply::Txn(reply) => Ok(response(header, reply)),
@@ -31,8 +41,8 @@ pub(crate) async fn txn(server: &Server, request: rpc::TxnRequest) -> Result<rpc
     }
 }
 
-/// Carries out a transaction that only reads. A `short` one is read at once, others on a thread that serves no
-/// requests.
+/// Carries out a transaction that only reads. A `short` one is read at once, unless its values are very large.
+/// Others are read on a thread that serves no requests.
 async fn read(server: &Server, request: TxnRequest, reads: Reads, short: bool) -> Result<rpc::TxnResponse, Status> {
     let began = Instant::now();
     if reads == Reads::Linearizable {
@@ -40,19 +50,48 @@ async fn read(server: &Server, request: TxnRequest, reads: Reads, short: bool) -
     } else {
         server.store.check_state().map_err(errors::store)?;
     }
-    let reader = server.store.reader();
-    let (reply, request) = if short {
-        (reader.txn_read(&request).map_err(|failure| server.read_failed(failure))?, request)
-    } else {
-        let turn = server.turns.sort().await;
-        let read = move || {
-            let _turn = turn; // lasts until the read ends, even if the client does not wait for it
-            reader.txn_read(&request).map(|reply| (reply, request))
-        };
-        server.apart(read).await?
+    let at_once = short.then(|| within_limit(server.store.reader().txn_read(&request))).transpose();
+    let (reply, request) = match at_once.map_err(|failure| server.read_failed(failure))?.flatten() {
+        Some(reply) => (reply, request),
+        None => read_apart(server, request).await?,
     };
     server.store.slow_applies().read_only_txn(began.elapsed(), &request);
     Ok(response(server.header(reply.revision), reply))
+}
+
+/// A transaction may read all that a range can. But a small request that repeats a range a hundred times must not take
+/// a hundred times the size of the store.
+async fn read_apart(server: &Server, request: TxnRequest) -> Result<(TxnReply, TxnRequest), Status> {
+    let turn = server.turns.sort().await;
+    let reader = server.store.reader();
+    let bytes_max = (ANSWER_BYTES_MAX as u64 + 2 * reader.size().0).min(READ_BYTES_MAX);
+    let read = move || {
+        let _turn = turn; // lasts until the read ends, even if the client does not wait for it
+        Ok(within_limit(reader.txn_read_within(&request, bytes_max as usize))?.map(|reply| (reply, request)))
+    };
+    server.apart(read).await?.ok_or_else(|| {
+        Status::resource_exhausted(format!(
+            "etcdserver: the answer is larger than {} MiB; read the ranges one by one, at the same revision",
+            bytes_max >> 20
+        ))
+    })
+}
+
+/// None if the response is too large.
+fn within_limit(read: Result<TxnReply, Failure>) -> Result<Option<TxnReply>, Failure> {
+    match read {
+        Err(Failure::Operation(OperationError::AnswerTooLarge)) => Ok(None),
+        read => read.map(Some),
+    }
+}
+
+/// True if a transaction has a put or a deletion, at any depth.
+fn writes(request: &TxnRequest) -> bool {
+    request.success.iter().chain(&request.failure).any(|operation| match operation {
+        RequestOp::Range(_) => false,
+        RequestOp::Put(_) | RequestOp::DeleteRange(_) => true,
+        RequestOp::Txn(nested) => writes(nested),
+    })
 }
 
 fn response(header: rpc::ResponseHeader, reply: TxnReply) -> rpc::TxnResponse {

@@ -162,6 +162,16 @@ async fn range_streams() {
     }
     assert_eq!(sizes, [10, 20, 20]);
     assert_eq!(joined, member.range(RangeRequest { limit: 50, ..range("k", "l") }).await);
+    member.put("k00", "the newest").await;
+    for (target, limit) in [(SortTarget::Mod, 0), (SortTarget::Value, 0), (SortTarget::Version, 20)] {
+        let request = RangeRequest { sort_target: target as i32, limit, ..range("k", "l") };
+        let mut pieces = kv.range_stream(request.clone()).await.unwrap().into_inner();
+        let mut joined = rpc::RangeResponse::default();
+        while let Some(piece) = pieces.message().await.unwrap() {
+            joined.merge(piece.range_response.unwrap().encode_to_vec().as_slice()).unwrap();
+        }
+        assert_eq!(joined, member.range(request).await, "a target without an order: {target:?}");
+    }
     let sorted = RangeRequest { sort_order: SortOrder::Descend as i32, ..range("k", "l") };
     refused(
         kv.range_stream(sorted).await.unwrap().into_inner().message().await,

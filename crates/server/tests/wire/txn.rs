@@ -142,7 +142,8 @@ async fn an_answer_that_would_fill_memory_is_refused_and_the_write_stands() {
     }
     let text = "etcdserver: the answer is larger than 64 MiB; what was to be written is written";
     let ranges = vec![op(Request::RequestRange(range("k", "l"))); 100];
-    refused(member.kv().txn(success(ranges.clone())).await, Code::ResourceExhausted, text);
+    let read = member.kv().txn(success(ranges.clone())).await.unwrap_err();
+    assert!(read.code() == Code::ResourceExhausted && read.message().contains("read the ranges one by one"), "{read}");
     let written = success([vec![puts("a", "written")], ranges].concat());
     refused(member.kv().txn(written).await, Code::ResourceExhausted, text);
     assert_eq!(member.range(get("a")).await.count, 1);
@@ -168,5 +169,34 @@ async fn reading_takes_no_entry() {
     assert_eq!(entries().await, before);
     run(&member, success(vec![op(Request::RequestTxn(success(vec![gets("a")])))])).await;
     assert_eq!(entries().await, before + 1, "a transaction within goes through the log");
+    member.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transaction_that_only_reads_may_be_as_large_as_the_store_allows() {
+    let member = Member::start().await;
+    for number in 0..100 {
+        member.put(&format!("k{number:02}"), &"v".repeat(60_000)).await;
+    }
+    // Twelve times six megabytes are more than a transaction that writes may return.
+    let ranges = vec![op(Request::RequestRange(range("k", "l"))); 12];
+    let nested = vec![op(Request::RequestTxn(success(ranges.clone())))];
+    for operations in [ranges, nested] {
+        let response = member.kv().max_decoding_message_size(usize::MAX).txn(success(operations)).await.unwrap();
+        assert!(prost::Message::encoded_len(response.get_ref()) > 72_000_000);
+    }
+    member.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn all_keys_are_replaced_in_one_revision() {
+    let member = Member::start().await;
+    member.put("a", "old").await;
+    member.put("c", "old").await;
+    let all = op(Request::RequestDeleteRange(delete("\0", "\0")));
+    run(&member, success(vec![all, puts("a", "new"), puts("b", "new")])).await;
+    let kvs = member.range(range("\0", "\0")).await.kvs;
+    let found: Vec<_> = kvs.iter().map(|kv| (&kv.key[..], &kv.value[..], kv.create_revision, kv.version)).collect();
+    assert_eq!(found, [(&b"a"[..], &b"new"[..], 4, 1), (b"b", b"new", 4, 1)]);
     member.stop().await;
 }
