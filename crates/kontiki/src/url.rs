@@ -60,7 +60,19 @@ pub enum Opened {
 impl FromStr for Url {
     type Err = String;
 
+    /// Host names are in lower case, so that URLs can be compared, and so that they give the same member ID.
     fn from_str(text: &str) -> Result<Url, String> {
+        let mut url = Url::as_written(text)?;
+        if !url.is_path() {
+            url.host.make_ascii_lowercase();
+        }
+        Ok(url)
+    }
+}
+
+impl Url {
+    /// Reads a URL, and keeps the capitals in its host name.
+    pub fn as_written(text: &str) -> Result<Url, String> {
         const FORM: &str = "it must be http://host:port, https://host:port or unix://path";
         // etcd also accepts unix:/path.
         let is_path =
@@ -96,7 +108,7 @@ fn network(scheme: Scheme, rest: &str) -> Result<Url, String> {
     if host.is_empty() {
         return Err("the host is missing: http://host:port".into());
     }
-    Ok(Url { scheme, host: host.to_ascii_lowercase(), port })
+    Ok(Url { scheme, host: host.to_owned(), port })
 }
 
 impl fmt::Display for Url {

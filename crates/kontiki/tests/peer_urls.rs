@@ -1,7 +1,7 @@
 //! Peer URLs: changes to `https` while the cluster runs, and Unix sockets.
 
 use kontiki_api::rpc::cluster_client::ClusterClient;
-use kontiki_api::rpc::{MemberListRequest, MemberUpdateRequest, PutRequest};
+use kontiki_api::rpc::{MemberAddRequest, MemberListRequest, MemberUpdateRequest, PutRequest};
 use tokio::time::{Instant, sleep};
 
 use crate::support::{Cluster, PATIENCE};
@@ -77,4 +77,23 @@ async fn members_on_one_machine_may_talk_over_unix_sockets() {
         assert!(cluster.terminate(1).await.success());
         put(&cluster, 0, "2").await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_member_that_is_alone_runs_without_its_socket() {
+    let mut cluster = Cluster::prepare(1, &[]);
+    move_to_paths(&mut cluster, "unix");
+    cluster.add_flag(0, format!("--listen-peer-urls=unix://{}/missing/peer", cluster.directory().display()));
+    cluster.spawn(0);
+    cluster.wait_ready(0).await;
+    assert!(cluster.log(0).contains("without its socket"), "{}", cluster.log(0));
+
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let add =
+        MemberAddRequest { peer_urls: vec![format!("http://{}", silent.local_addr().unwrap())], is_learner: true };
+    ClusterClient::new(cluster.channel(0)).member_add(add).await.unwrap();
+    assert!(cluster.terminate(0).await.success());
+    cluster.spawn(0);
+    assert!(!cluster.ended(0).await.success());
+    assert!(cluster.log(0).lines().last().unwrap().contains("cannot be opened"), "{}", cluster.log(0));
 }

@@ -61,7 +61,7 @@ pub fn advertise_client(
                  instead"
             ));
         }
-        return Ok(advertised);
+        return Ok(with_capitals(advertised, settings.list(flag)));
     }
     if !settings.is_in_file("listen-client-urls") {
         let problem = format!(
@@ -82,8 +82,22 @@ pub fn advertise_client(
             advertised.push(url);
         }
     }
+    let written = [settings.list("listen-client-urls"), settings.list("initial-advertise-peer-urls")].concat();
+    let advertised = with_capitals(advertised, &written);
     warnings.push(format!("{flag} is not set: clients are told to connect to {}", joined(&advertised)));
     Ok(advertised)
+}
+
+/// Spells host names as these texts do. Programs look for their own spelling in the list of members.
+fn with_capitals(mut urls: Vec<Url>, texts: &[String]) -> Vec<Url> {
+    let written: Vec<Url> = texts.iter().filter_map(|text| Url::as_written(text.trim()).ok()).collect();
+    for url in urls.iter_mut().filter(|url| !url.is_path()) {
+        let same_host = written.iter().filter(|other| other.host.eq_ignore_ascii_case(&url.host));
+        if let Some(other) = same_host.min_by_key(|other| other.port != url.port) {
+            url.host = other.host.clone();
+        }
+    }
+    urls
 }
 
 /// The local address for connections to other members, which etcd determines in the same way for the feature

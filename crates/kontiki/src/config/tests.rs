@@ -245,6 +245,11 @@ fn a_file_need_not_say_what_clients_are_told() {
         ),
         ("listen-client-urls: http://0.0.0.0:1", "http://localhost:1"),
         ("name: m0", "http://localhost:2379"),
+        (
+            "advertise-client-urls: http://Node-A.Example:1,HTTP://NODE-A.example:2",
+            "http://Node-A.Example:1,http://NODE-A.example:2",
+        ),
+        ("listen-client-urls: http://0.0.0.0:1\ninitial-advertise-peer-urls: http://M0:2", "http://M0:1"),
     ] {
         assert_eq!(joined(&settled_file(file).unwrap().advertise_client), advertised, "{file}");
     }

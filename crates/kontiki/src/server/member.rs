@@ -42,9 +42,17 @@ impl Member {
     /// Opens the data and starts the server. A leader may not be known yet.
     pub async fn start(config: &ServerConfig, ports: Ports) -> Result<Member, MemberError> {
         let traces = config.traces.as_ref().map(Collected::start).transpose()?.map(Arc::new);
-        let Ports { client, http, metrics, peer, connector } = ports;
+        let Ports { client, http, metrics, peer, peer_failure, connector } = ports;
         let options = Options { peer_connector: connector, ..store_options(config, peer) };
         let store = Store::start_from(options, config.local_address).await?;
+        if let Some(error) = peer_failure {
+            // The list of members is not applied yet, but Raft has the configuration from the log.
+            if store.raft_status().await.is_none_or(|status| status.configuration.members().len() > 1) {
+                store.stop().await;
+                return Err(error.into());
+            }
+            tracing::warn!(%error, "this member runs alone, without its socket for other members: correct that before you add one");
+        }
         store.slow_applies().set_limit(config.slow_apply);
         let backups = config.backups.as_ref().map(|settings| BackupService::start(settings, &store)).transpose();
         let backups = backups.map_err(|error| value_error("backup-to", format!("cannot start a thread: {error}")))?;

@@ -22,6 +22,8 @@ pub struct Ports {
     pub metrics: Vec<Listener>,
     /// For other members.
     pub peer: Vec<PeerListener>,
+    /// Why a Unix socket for other members could not be opened. A member that is alone runs without it.
+    pub peer_failure: Option<ConfigError>,
     /// Opens connections to members with `https` URLs.
     pub connector: Option<Arc<Connector>>,
 }
@@ -31,6 +33,7 @@ impl Ports {
     pub fn open(config: &ServerConfig) -> Result<Ports, ConfigError> {
         let client_tls = with_own_certificate(config, Role::Client)?;
         let peer_tls = with_own_certificate(config, Role::Peer)?;
+        let mut peer_failure = None;
         Ok(Ports {
             client: listeners("listen-client-urls", &config.listen_client, || {
                 Acceptor::new(Role::Client, client_tls.clone())
@@ -41,7 +44,8 @@ impl Ports {
             metrics: listeners("listen-metrics-urls", &config.listen_metrics, || {
                 Acceptor::without_http2(Role::Client, client_tls.clone())
             })?,
-            peer: peer_listeners(&config.listen_peer, &peer_tls)?,
+            peer: peer_listeners(config, &peer_tls, &mut peer_failure)?,
+            peer_failure,
             connector: connector(config, &peer_tls)?,
         })
     }
@@ -103,16 +107,28 @@ fn listeners(
     urls.iter().enumerate().filter_map(open).collect()
 }
 
-fn peer_listeners(urls: &[Url], tls: &TlsFiles) -> Result<Vec<PeerListener>, ConfigError> {
-    let acceptor = shared(urls, || Acceptor::new(Role::Peer, tls.clone()))?;
-    let open = |url: &Url| {
-        let listener = match url.open("listen-peer-urls")? {
-            Opened::Tcp(socket) => PeerListener::from(socket),
-            Opened::Unix(socket) => PeerListener::from(socket),
+fn peer_listeners(
+    config: &ServerConfig,
+    tls: &TlsFiles,
+    failure: &mut Option<ConfigError>,
+) -> Result<Vec<PeerListener>, ConfigError> {
+    let acceptor = shared(&config.listen_peer, || Acceptor::new(Role::Peer, tls.clone()))?;
+    // Once there is data, only the data knows whether there are other members.
+    let may_be_alone = config.has_data() || config.initial_cluster.len() == 1 && config.discovery.is_none();
+    let mut listeners = Vec::new();
+    for url in &config.listen_peer {
+        let listener = match url.open("listen-peer-urls") {
+            Ok(Opened::Tcp(socket)) => PeerListener::from(socket),
+            Ok(Opened::Unix(socket)) => PeerListener::from(socket),
+            Err(error) if url.is_path() && may_be_alone => {
+                *failure = Some(error);
+                continue;
+            }
+            Err(error) => return Err(error),
         };
-        Ok(PeerListener { tls: acceptor.clone().filter(|_| url.is_secure()), ..listener })
-    };
-    urls.iter().map(open).collect()
+        listeners.push(PeerListener { tls: acceptor.clone().filter(|_| url.is_secure()), ..listener });
+    }
+    Ok(listeners)
 }
 
 /// One acceptor for all URLs with TLS, if there are any.
