@@ -14,6 +14,9 @@ const FOREIGN_LOG: &str = r#"{"level":"warn","msg":"invalid auth token","token":
 {"level":"warn","msg":"failed","error":"cannot reach https://id:SECRET-url@127.0.0.1:1/x?sig=SECRET-query"}
 2020-01-01 10:00:00.000000 W | etcdserver: read-only range request "key:\"/SECRET-old\" " took too long
 2020-01-01 10:00:00.000000 D | auth: authorized root, token is SECRETold.7
+{"level":"warn","msg":"login with SECRETword failed","error":"no such item /SECRET/1","SECRET-name":1,"state":"SECRET"}
+2020-01-01 10:00:00.000000 I | hook: using SECRET2
+{"SECRET":"a value that somebody has printed"}
 SECRET-stray
 "#;
 
@@ -50,6 +53,7 @@ async fn planted_secrets_are_not_in_the_archive() {
     std::fs::write(path("all.log"), cluster.log(0) + FOREIGN_LOG + &private).unwrap();
     let settings = format!(
         "name: m0\ndata-dir: {}\nadvertise-client-urls: {}\ncert-file: {}\nkey-file: {}\npeer-key-file: {private:?}\n\
+         peer-cert-file: SECRETinline\nbackup-to: s3://bucket/SECRET\ndistributed-tracing-instance-id: SECRET\n\
          initial-cluster-token: SECRET-cluster\ndiscovery-token: SECRET-discovery\ndiscovery-user: a:SECRET-login\n\
          discovery-password: SECRET-discovery\ndiscovery-endpoints: https://a:SECRET-url@127.0.0.1:1,a:SECRET@127.0.0.1:2\n",
         path("m0"),
@@ -57,6 +61,7 @@ async fn planted_secrets_are_not_in_the_archive() {
         path("member.crt"),
         path("member.key"),
     );
+    std::fs::write(path("m0/SECRET-notes.txt"), "").unwrap();
     std::fs::write(path("m0.yaml"), settings).unwrap();
 
     let deadline = std::time::Instant::now() + PATIENCE;
@@ -101,7 +106,8 @@ async fn planted_secrets_are_not_in_the_archive() {
         ("machine.txt", "ETCDCTL_USER"),
         ("directory-0.txt", "member/identity"),
         ("member.log", "ready to serve client requests"),
-        ("member.log", "https://127.0.0.1:1/x"),
+        ("member.log", &cluster.client_url(0)),
+        ("metrics-0-after.txt", "grpc_method=\"Put\""),
     ] {
         assert!(files[name].contains(text), "{name}: {}", files[name]);
     }

@@ -157,3 +157,24 @@ async fn a_place_for_backups_that_breaks() {
     }
     finds(&[&endpoints(&cluster)], &[("backup-failing", "backups fail")]).await;
 }
+
+#[tokio::test]
+async fn a_member_that_requires_certificates_is_not_reported_as_down() {
+    let mut cluster = Cluster::prepare(1, &[]);
+    let place = cluster.directory().to_owned();
+    certificate(&place, "member", [-1, 300]);
+    let url = format!("https://127.0.0.1:{}", free_ports(1)[0]);
+    let (cert, key) = (place.join("member.crt").display().to_string(), place.join("member.key").display().to_string());
+    let settings =
+        [("advertise-client-urls", &url), ("cert-file", &cert), ("key-file", &key), ("trusted-ca-file", &cert)];
+    settings.iter().for_each(|(flag, value)| cluster.add_flag(0, format!("--{flag}={value}")));
+    cluster.add_flag(0, format!("--listen-client-urls={},{url}", cluster.client_url(0)));
+    cluster.add_flag(0, "--client-cert-auth".to_owned());
+    cluster.spawn(0);
+    cluster.wait_ready(0).await;
+
+    let file = place.join("m0.yaml");
+    std::fs::write(&file, settings.map(|(flag, value)| format!("{flag}: {value}\n")).concat()).unwrap();
+    until(&[&format!("--config-file={}", file.display())], |report| report.0["members"][0]["role"] == "leader").await;
+    finds(&["--endpoints", &url, "--cacert", &cert], &[("cannot-check", "requires a client certificate")]).await;
+}

@@ -1,8 +1,8 @@
-//! The archive for a bug report. Its files are composed from facts that are known to be harmless, and text from outside
-//! is passed through [`scrub`]. No file of the data directory, no certificate and no key is opened for it.
+//! The archive for a bug report. Its files are composed from facts, and of their texts it takes only what is
+//! [`harmless`]. No file of the data directory, no certificate and no key is opened for it.
 
+mod harmless;
 mod log;
-mod scrub;
 
 use std::fmt::Write as _;
 use std::fs::File;
@@ -13,8 +13,10 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::{Value, json};
 
+use self::harmless::{Harmless, is_id};
 use super::args::Options;
 use super::checks::{self, Audience};
+use super::look::machine::Directory;
 use super::look::{Cluster, Seen};
 use super::report;
 use crate::client::settings::Settings;
@@ -32,6 +34,36 @@ const KERNEL_FILES: [&str; 8] = [
     "/proc/pressure/io",
     "/proc/pressure/memory",
     "/sys/fs/cgroup/cpu.max",
+];
+
+/// The beginnings of the names of metrics that are kept.
+const METRICS: [&str; 6] = ["etcd_", "kontiki_", "grpc_", "process_", "os_", "go_"];
+/// The labels that they may have.
+const LABELS: [&str; 24] = [
+    "outcome",
+    "server_go_version",
+    "le",
+    "quantile",
+    "type",
+    "Type",
+    "name",
+    "stage",
+    "status",
+    "reason",
+    "success",
+    "API",
+    "To",
+    "From",
+    "Local",
+    "Remote",
+    "grpc_code",
+    "grpc_method",
+    "grpc_service",
+    "grpc_type",
+    "server_id",
+    "server_version",
+    "cluster_version",
+    "client_api_version",
 ];
 
 /// An archive that is about to be written.
@@ -59,10 +91,11 @@ impl Bundle {
 
     /// Writes the archive, completely or not at all. Returns a message for the operator.
     pub fn write(self, seen: &Seen, settings: &Settings, options: &Options) -> Result<String, String> {
-        let mut files = files(seen, settings, options);
+        let harmless = Harmless::of(seen);
+        let mut files = files(seen, settings, options, &harmless);
         if let Some(log) = self.log {
             let end = log::end(log).map_err(|error| format!("--log-file cannot be read: {error}"))?;
-            files.push(("member.log".to_owned(), log::clean(&end)));
+            files.push(("member.log".to_owned(), log::clean(&end, &harmless)));
         }
         pack(&self.path, &files, seen.now as u64).map_err(|error| cannot_write(&self.path, &error))?;
         Ok(format!(
@@ -82,44 +115,86 @@ fn folder(path: &Path) -> &Path {
 }
 
 /// The names and contents of the files.
-fn files(seen: &Seen, settings: &Settings, options: &Options) -> Vec<(String, String)> {
+fn files(seen: &Seen, settings: &Settings, options: &Options, harmless: &Harmless) -> Vec<(String, String)> {
     let found = checks::all(seen, settings, options, Audience::Public);
     let mut files = vec![
-        ("findings.txt".to_owned(), report::text(&found, false)),
-        ("findings.json".to_owned(), report::json(&found)),
+        ("findings.txt".to_owned(), harmless.text(&report::text(&found, false))),
+        ("findings.json".to_owned(), harmless.json(&json!(found)).to_string()),
         ("version.txt".to_owned(), version::text()),
         ("machine.txt".to_owned(), machine(seen)),
     ];
     if let Some(Ok(config)) = &seen.config {
-        let line = |(flag, value)| format!("{flag}: {}\n", scrub::setting(flag, value));
+        let line = |(flag, value)| format!("{flag}: {}\n", harmless.setting(flag, value));
         files.push(("settings.txt".to_owned(), config.given().map(line).collect()));
     }
     for (position, (path, directory)) in seen.machine.directories.iter().enumerate() {
         let Ok(directory) = directory else { continue };
-        let facts = serde_json::to_string_pretty(directory).unwrap_or_else(|error| error.to_string());
-        files.push((
-            format!("directory-{position}.txt"),
-            format!("{path:?}\n{facts}\n{}\n", directory.listing.join("\n")),
-        ));
+        let facts = json!({ "path": path.to_string_lossy(), "facts": directory });
+        let (mut clean, mount) = (harmless.json(&facts), &facts["facts"]["mount"]["Ok"]);
+        if !mount.is_null() {
+            clean["facts"]["mount"]["Ok"] = mount.clone(); // from the kernel, and already without credentials
+        }
+        files.push((format!("directory-{position}.txt"), format!("{clean:#}\n{}", listing(directory, harmless))));
     }
-    files.extend(seen.cluster.iter().flat_map(of_cluster));
-    files.into_iter().map(|(name, text)| (name, scrub::urls(&text))).collect()
+    files.extend(seen.cluster.iter().flat_map(|cluster| of_cluster(cluster, harmless)));
+    files
 }
 
-fn of_cluster(cluster: &Cluster) -> Vec<(String, String)> {
+/// The files of a member. Others are only counted, because the directory may be anybody's.
+fn listing(directory: &Directory, harmless: &Harmless) -> String {
+    let is_numbered = |name: &str| {
+        name.split_once('.').is_some_and(|(stem, ending)| {
+            stem.split('-').all(|part| part.len() >= 16 && (is_id(part) || harmless::is_number(part)))
+                && harmless.has_parts(ending)
+        })
+    };
+    let is_known = |path: &Path| {
+        let names: Vec<_> = path.iter().map(|name| name.to_string_lossy()).collect();
+        let first = names.first().map_or("", |name| name);
+        let is_members = ["member", "wal", "state"].iter().any(|name| first.starts_with(name)) || is_numbered(first);
+        is_members && names.iter().all(|name| is_numbered(name) || harmless.has_parts(name))
+    };
+    let (known, others): (Vec<_>, Vec<_>) = directory.listing.iter().partition(|(path, _)| is_known(path));
+    let lines: String = known.iter().map(|(path, facts)| format!("{facts} {path:?}\n")).collect();
+    format!("{lines}{} other entries\n", others.len())
+}
+
+/// The samples whose names and labels are known.
+fn samples(metrics: &str, harmless: &Harmless) -> String {
+    let is_label = |pair: &str| {
+        let Some((name, value)) = pair.split_once('=') else { return pair.is_empty() };
+        let value = value.trim_matches('"');
+        LABELS.contains(&name) && (harmless.has_parts(value) || harmless::is_number(value) || is_id(value))
+    };
+    let is_known = |line: &&str| {
+        let Some((series, value)) = line.rsplit_once(' ') else { return false };
+        let (name, labels) = series.trim_end_matches('}').split_once('{').unwrap_or((series, ""));
+        METRICS.iter().any(|beginning| name.starts_with(beginning))
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+            && labels.split(',').all(is_label)
+            && value.parse::<f64>().is_ok()
+    };
+    metrics.lines().filter(is_known).flat_map(|line| [line, "\n"]).collect()
+}
+
+fn of_cluster(cluster: &Cluster, harmless: &Harmless) -> Vec<(String, String)> {
     let answers = cluster.facts.answers.iter().map(|answer| match &answer.status {
         Ok(status) => json!({ "endpoint": answer.endpoint, "status": status }),
         Err(trouble) => json!({ "endpoint": answer.endpoint, "error": trouble.text }),
     });
     let members = json!({ "members": cluster.facts.members.as_ref().ok(), "endpoints": Value::from_iter(answers) });
+    let status = serde_json::from_str(&judge(&cluster.facts).json().to_string()).unwrap_or_default();
     let mut files = vec![
-        ("status.json".to_owned(), format!("{}\n", judge(&cluster.facts).json())),
-        ("members.json".to_owned(), format!("{members:#}\n")),
+        ("status.json".to_owned(), format!("{}\n", harmless.json(&status))),
+        ("members.json".to_owned(), format!("{:#}\n", harmless.json(&members))),
     ];
     for (position, visit) in cluster.visits.iter().enumerate() {
         let Ok(metrics) = &visit.metrics else { continue };
         for (moment, text) in [("before", &metrics.before.text), ("after", &metrics.after.text)] {
-            files.push((format!("metrics-{position}-{moment}.txt"), format!("# {:?}\n{text}", visit.endpoint)));
+            files.push((
+                format!("metrics-{position}-{moment}.txt"),
+                format!("# {:?}\n{}", harmless.text(&visit.endpoint), samples(text, harmless)),
+            ));
         }
     }
     files

@@ -18,7 +18,7 @@ pub fn read(options: &Options) -> Result<Option<Config>, String> {
     Ok(Some(read.map(|()| settings)))
 }
 
-/// Takes the endpoints and the authority from the file, unless the command line has them.
+/// Takes the endpoints, the authority and a client certificate from the file, unless the command line has them.
 pub fn complete(client: &mut ClientSettings, config: &Settings, has_endpoints: bool) {
     if has_endpoints {
         return;
@@ -32,14 +32,26 @@ pub fn complete(client: &mut ClientSettings, config: &Settings, has_endpoints: b
     if client.tls.cacert.is_none() && !authority.is_empty() && urls.iter().any(|url| url.starts_with("https:")) {
         client.tls.cacert = Some(authority.to_owned());
     }
+    let asks = config.switch("client-cert-auth") || !authority.is_empty();
+    if asks && client.tls.cert.is_none() && client.tls.key.is_none() && urls.iter().any(|url| url.starts_with("https:"))
+    {
+        // If this user cannot read them, the doctor says that the member requires a certificate.
+        let pairs = [["client-cert-file", "client-key-file"], ["cert-file", "key-file"]];
+        let mut pairs = pairs.into_iter().map(|flags| flags.map(|flag| config.text(flag)));
+        if let Some([cert, key]) = pairs.find(|paths| paths.iter().all(|path| std::fs::File::open(path).is_ok())) {
+            (client.tls.cert, client.tls.key) = (Some(cert.to_owned()), Some(key.to_owned()));
+        }
+    }
 }
 
-/// The data directory and the directory of the log, as far as they are known.
+/// The data directory and the directory of the log, as far as they are known, and parts that are linked to other disks.
 pub fn directories(options: &Options, config: Option<&Settings>) -> Vec<PathBuf> {
     let in_file = |flag| config.map(|config| config.text(flag)).filter(|path| !path.is_empty()).map(PathBuf::from);
     let data = options.data_dir.clone().or_else(|| in_file("data-dir"));
+    let parts = data.iter().flat_map(|data| ["member", "member/wal", "member/state"].map(|part| data.join(part)));
+    let linked = parts.filter(|part| part.is_symlink());
     let mut all: Vec<PathBuf> =
-        data.into_iter().chain(options.wal_dir.clone().or_else(|| in_file("wal-dir"))).collect();
+        data.iter().cloned().chain(linked).chain(options.wal_dir.clone().or_else(|| in_file("wal-dir"))).collect();
     all.dedup();
     all
 }

@@ -41,9 +41,9 @@ pub struct Directory {
     pub mount: Result<Mount, String>,
     pub space: Space,
     pub syncs: Result<Disk, String>,
-    /// A line for each file.
+    /// Each file, with its permissions, its size and the time of its last change.
     #[serde(skip)]
-    pub listing: Vec<String>,
+    pub listing: Vec<(PathBuf, String)>,
 }
 
 /// The room in a file system.
@@ -88,18 +88,18 @@ fn directory(path: &Path) -> std::io::Result<Directory> {
 }
 
 /// Lists permissions, size, time of the last change and name. Links are not followed, and no file is opened.
-fn list(root: &Path, folder: &Path, lines: &mut Vec<String>) {
+fn list(root: &Path, folder: &Path, lines: &mut Vec<(PathBuf, String)>) {
     use std::os::unix::fs::MetadataExt as _;
     let entries = match std::fs::read_dir(root.join(folder)) {
         Ok(entries) => entries,
-        Err(error) => return lines.push(format!("{folder:?} cannot be listed: {error}")),
+        Err(error) => return lines.push((folder.to_owned(), format!("{error}:"))),
     };
     let mut entries: Vec<_> = entries.flatten().take(FILES_MAX).collect();
     entries.sort_by_key(std::fs::DirEntry::file_name);
     for entry in entries {
         let (Ok(data), true) = (entry.metadata(), lines.len() < FILES_MAX) else { continue };
         let path = folder.join(entry.file_name());
-        lines.push(format!("{:06o} {:>12} {:>11} {path:?}", data.mode(), data.len(), data.mtime()));
+        lines.push((path.clone(), format!("{:06o} {:>12} {:>11}", data.mode(), data.len(), data.mtime())));
         if data.is_dir() && path.components().count() < DEPTH_MAX {
             list(root, &path, lines);
         }
