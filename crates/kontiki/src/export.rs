@@ -5,7 +5,6 @@
 
 use std::fs::File;
 use std::io::Write;
-use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -20,6 +19,7 @@ use crate::client::failure::Failure;
 use crate::client::settings::Settings;
 use crate::etcd::{Error, backend, save, temporary_file};
 use crate::output::{gotext, print};
+use crate::pipes::{is_stream, path_of, with_plain_file};
 use crate::progress::Progress;
 
 const EXAMPLES: &str = "\
@@ -54,8 +54,7 @@ fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -
     let is_source = |source: &PathBuf| {
         source.canonicalize().is_ok_and(|source| path.canonicalize().is_ok_and(|path| path == source))
     };
-    if !dir.is_dir() || path.metadata().is_ok_and(|found| !found.is_file()) || snapshot.as_ref().is_some_and(is_source)
-    {
+    if !dir.is_dir() || path.is_dir() || is_stream(&path) || snapshot.as_ref().is_some_and(is_source) {
         return Err(Failure::arguments(format!(
             "cannot write {}: name a file in a directory that exists, and not the one that is read",
             path.display()
@@ -67,12 +66,14 @@ fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -
         (None, Some(data_dir)) => read_stopped(&data_dir, &received, dir).map(|()| path_of(&received))?,
         (None, None) => fetch(settings, &received, dir).map(|()| path_of(&received))?,
     };
-    if Database::is_one(&source) {
-        return Err(Failure::error(
-            "the source is etcd's already: `snapshot save` writes a file that etcdutl restores",
-        ));
-    }
-    let (state, origin) = open(&source, dir)?;
+    let (state, origin) = with_plain_file(&source, dir, |plain| {
+        if Database::is_one(plain) {
+            return Err(Failure::error(
+                "the source is etcd's already: `snapshot save` writes a file that etcdutl restores",
+            ));
+        }
+        Ok(open(plain, dir)?)
+    })?;
     drop(received);
     let bytes = write(&state, &path, dir)?;
     let mut text = format!(
@@ -90,11 +91,6 @@ fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -
         }
     };
     print(text.as_bytes()).map_err(Failure::io)
-}
-
-/// A path that leads to a file without a name.
-fn path_of(file: &File) -> PathBuf {
-    PathBuf::from(format!("/dev/fd/{}", file.as_raw_fd()))
 }
 
 fn append(mut file: &File, bytes: &[u8], dir: &Path) -> Result<(), Error> {

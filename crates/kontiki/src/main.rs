@@ -30,6 +30,8 @@ mod import;
 mod logging;
 mod man;
 mod output;
+mod owner;
+mod pipes;
 #[cfg(feature = "playground")]
 mod playground;
 mod progress;

@@ -24,6 +24,7 @@ mod ledger;
 mod lost_disks;
 mod man;
 mod peer_urls;
+mod places;
 mod released;
 mod released_items;
 #[cfg(target_os = "linux")]

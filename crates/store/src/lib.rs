@@ -87,7 +87,7 @@ pub use options::{
     Upkeep,
 };
 pub use slow::SlowApplies;
-pub use snapshot_file::{Adoption, adopt, restore_state};
+pub use snapshot_file::{Adoption, adopt, check_restore_directories, restore_state};
 pub use snapshot_file::{RecordedRevision, RecordedRevisions, VerifiedSnapshot, restore_with_changes, verify_snapshot};
 pub use snapshot_file::{
     RestoreOptions, Restored, SnapshotBlob, SnapshotError, SnapshotFile, SnapshotHeader, SnapshotOrigin,

@@ -45,6 +45,8 @@
 
 mod clock;
 #[cfg(unix)]
+mod content;
+#[cfg(unix)]
 mod direct;
 mod disk;
 mod entropy;
@@ -62,6 +64,8 @@ mod sim;
 #[cfg(unix)]
 pub use clock::RealClock;
 pub use clock::{Clock, Sleep, before};
+#[cfg(unix)]
+pub use content::directory_content;
 pub use disk::{Disk, File, OpenMode, is_full, remedy};
 pub use entropy::{Entropy, Random, RealEntropy, SeededEntropy, entropy};
 pub use faulty::{Damage, Fault, FaultId, FaultyDisk, Operation};

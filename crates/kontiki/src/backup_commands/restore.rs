@@ -6,7 +6,7 @@ use std::path::Path;
 
 use clap::Args;
 use jiff::tz::TimeZone;
-use kontiki_store::{RecordedRevision, SnapshotError, SnapshotFile, restore_with_changes};
+use kontiki_store::{RecordedRevision, SnapshotFile, restore_with_changes};
 
 use super::{Found, Source, print};
 use crate::backup::names::SegmentName;
@@ -65,11 +65,11 @@ impl RestoreArgs {
 
 /// Creates the data directory.
 pub fn run(args: &RestoreArgs) -> Result<(), Failure> {
+    args.member.create(|| restore(args))
+}
+
+fn restore(args: &RestoreArgs) -> Result<(), Failure> {
     let (options, mut target) = (args.member.options()?, args.target()?);
-    // The restore checks this, too, but only after a download that can take long.
-    if options.data_dir.read_dir().is_ok_and(|mut entries| entries.next().is_some()) {
-        return Err(Failure::error(SnapshotError::NotEmpty { dir: options.data_dir }.to_string()));
-    }
     let found = args.cluster()?;
     let bases = found.named(args.backup.as_deref());
     match (&args.backup, &bases[..]) {

@@ -79,6 +79,11 @@ impl Failure {
         Failure { text: format!("{words} ({})", self.text), ..self }
     }
 
+    /// The same error with the name that the user knows in the place of that of a temporary file.
+    pub fn naming(self, temporary: &str, name: &str) -> Failure {
+        Failure { text: self.text.replace(temporary, name), ..self }
+    }
+
     /// The same error with a line that says what to do.
     pub fn advising(self, advice: Option<String>) -> Failure {
         Failure { advice: advice.or(self.advice), ..self }

@@ -1,22 +1,32 @@
 //! `snapshot restore`: creates a member of a new cluster from a snapshot file, with etcdutl's flags.
 
-use std::path::PathBuf;
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use kontiki_etcd_files::Database;
-use kontiki_store::{InitialMember, RestoreOptions, Restored, SnapshotFile, restore};
+use kontiki_store::{InitialMember, RestoreOptions, Restored, SnapshotFile, check_restore_directories, restore};
+use sha2::{Digest as _, Sha256};
 
 use super::show::print;
 use super::snapshot::only_file;
 use super::snapshot_etcd;
 use crate::client::failure::Failure;
 use crate::config::founders;
+use crate::owner::NewDirectory;
+use crate::pipes::with_plain_file;
 use crate::progress::Progress;
+
+/// The file in a data directory with the hash of the command line that has restored it, for `--repeatable`.
+const COMMAND_FILE: &str = "member/.restore-command";
 
 /// Arguments and flags of `snapshot restore`.
 #[derive(Args, Debug)]
 pub struct RestoreArgs {
-    /// The snapshot file, of Kontiki or of etcd. Restore every member of the new cluster from the same one
+    /// The snapshot file, of Kontiki or of etcd, also compressed with gzip or zstd; - is standard input. Restore every
+    /// member of the new cluster from the same one
     #[arg(num_args = 0..)]
     file: Vec<PathBuf>,
     #[command(flatten)]
@@ -35,7 +45,7 @@ pub struct MemberFlags {
     /// The data directory to create. It must be empty, or not exist yet [default: NAME.etcd]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// The directory to create for the log. It must not exist yet [default: in the data directory]
+    /// The directory for the log. It must be empty, or not exist yet [default: in the data directory]
     #[arg(long, value_name = "DIR")]
     wal_dir: Option<PathBuf>,
     /// Name of this member
@@ -56,9 +66,36 @@ pub struct MemberFlags {
     /// Mark all revisions before the raised one as compacted, so that older watches are canceled and must start again
     #[arg(long)]
     mark_compacted: bool,
+    /// Do nothing and succeed if exactly this command has already restored the data directory, as in an init container
+    #[arg(long)]
+    repeatable: bool,
 }
 
 impl MemberFlags {
+    /// Runs a restore if the directories are empty, and gives the new files to their owner.
+    pub fn create(&self, restore: impl FnOnce() -> Result<(), Failure>) -> Result<(), Failure> {
+        let RestoreOptions { data_dir, wal_dir, .. } = self.options()?;
+        let (path, command) = (data_dir.join(COMMAND_FILE), command_hash());
+        if self.repeatable && fs::read_to_string(&path).is_ok_and(|found| found == command) {
+            let text = format!("This command has restored {} before. Nothing was changed.\n", data_dir.display());
+            return print(text.as_bytes());
+        }
+        // The restore checks this, too, but only after a download that can take long.
+        check_restore_directories(&data_dir, wal_dir.as_deref()).map_err(|error| Failure::error(error.to_string()))?;
+        let (data, log) = (NewDirectory::at(&data_dir), wal_dir.as_deref().map(NewDirectory::at));
+        restore()?;
+        if self.repeatable {
+            let write = || {
+                let mut file = File::options().write(true).create_new(true).mode(0o600).open(&path)?;
+                file.write_all(command.as_bytes())?;
+                file.sync_all().and(File::open(data_dir.join("member"))?.sync_all())
+            };
+            write().map_err(|error| Failure::io(format!("cannot write {}: {error}", path.display())))?;
+        }
+        data.hand_over(log.as_ref());
+        Ok(())
+    }
+
     /// Checks the flags.
     pub fn options(&self) -> Result<RestoreOptions, Failure> {
         if (self.bump_revision > 0) != self.mark_compacted {
@@ -84,13 +121,24 @@ impl MemberFlags {
     }
 }
 
+/// A hash of the arguments of this process.
+fn command_hash() -> String {
+    let words = std::env::args_os().skip(1);
+    let hash = words.fold(Sha256::new(), |hash, word| hash.chain_update(word.as_encoded_bytes()).chain_update([0]));
+    format!("{:x}\n", hash.finalize())
+}
+
 /// Creates the data directory.
 pub fn run(args: RestoreArgs) -> Result<(), Failure> {
     let path = only_file("restore", &args.file)?;
     let options = args.member.options()?;
+    args.member.create(|| with_plain_file(path, &options.data_dir, |plain| from_file(plain, &args, &options)))
+}
+
+fn from_file(path: &Path, args: &RestoreArgs, options: &RestoreOptions) -> Result<(), Failure> {
     if Database::is_one(path) {
-        let restored = snapshot_etcd::restore(path, !args.skip_hash_check, &options)?;
-        return print(report(&restored, &options).as_bytes());
+        let restored = snapshot_etcd::restore(path, !args.skip_hash_check, options)?;
+        return print(report(&restored, options).as_bytes());
     }
     let length = path.metadata().map_or(0, |metadata| metadata.len());
     let failed = |error: kontiki_store::SnapshotError| Failure::error(error.to_string());
@@ -99,9 +147,9 @@ pub fn run(args: RestoreArgs) -> Result<(), Failure> {
     drop(progress);
     let file = file.map_err(failed)?;
     let progress = Progress::of_bytes("restoring", length);
-    let restored = restore(&file, &options, &mut |bytes| progress.advance(bytes));
+    let restored = restore(&file, options, &mut |bytes| progress.advance(bytes));
     drop(progress);
-    print(report(&restored.map_err(failed)?, &options).as_bytes())
+    print(report(&restored.map_err(failed)?, options).as_bytes())
 }
 
 /// Describes the new member.

@@ -15,6 +15,7 @@ use super::snapshot_save::Saving;
 use super::snapshot_show::State;
 use crate::client::Context;
 use crate::client::failure::Failure;
+use crate::pipes::with_plain_file;
 use crate::progress::Progress;
 
 /// Commands about snapshots.
@@ -24,7 +25,7 @@ pub enum SnapshotCommand {
     Save(SaveArgs),
     /// Check a snapshot file and summarize its contents.
     Status {
-        /// The file, of Kontiki or of etcd
+        /// The file, of Kontiki or of etcd, also compressed with gzip or zstd; - is standard input
         #[arg(num_args = 0..)]
         file: Vec<PathBuf>,
     },
@@ -46,7 +47,7 @@ impl SnapshotCommand {
 /// Arguments and flags of `snapshot save`.
 #[derive(Args, Debug)]
 pub struct SaveArgs {
-    /// The file to write. An existing file is replaced only when the new one is complete
+    /// The file to write; - is standard output. An existing file is replaced only when the new one is complete
     #[arg(num_args = 0..)]
     file: Vec<PathBuf>,
     /// Read the last checkpoint of a stopped member from its data directory, instead of connecting to a running member
@@ -64,7 +65,9 @@ pub async fn run(context: &Context, command: SnapshotCommand) -> Result<(), Fail
                 None => save(context, path).await,
             }
         }
-        SnapshotCommand::Status { file } => status(context, only_file("status", &file)?),
+        SnapshotCommand::Status { file } => {
+            with_plain_file(only_file("status", &file)?, &std::env::temp_dir(), |plain| status(context, plain))
+        }
         SnapshotCommand::Restore(args) => restore::run(*args),
     }
 }
@@ -100,12 +103,11 @@ async fn save(context: &Context, path: &Path) -> Result<(), Failure> {
         version = blob.version;
     }
     drop(progress);
-    saving.finish()?;
     let mut text = format!("Snapshot saved at {}\n", path.display());
     if !version.is_empty() {
         text += &format!("Server version {version}\n");
     }
-    print(text.as_bytes())
+    finish(saving, &text)
 }
 
 fn save_stopped(data_dir: &Path, path: &Path) -> Result<(), Failure> {
@@ -117,7 +119,6 @@ fn save_stopped(data_dir: &Path, path: &Path) -> Result<(), Failure> {
         progress.advance(blob.bytes.len() as u64);
     }
     drop(progress);
-    saving.finish()?;
     let header = stream.header();
     let text = format!(
         "Snapshot saved at {}\nIt contains the member's last checkpoint: revision {}, log index {}. Later log entries \
@@ -127,7 +128,18 @@ fn save_stopped(data_dir: &Path, path: &Path) -> Result<(), Failure> {
         header.revision,
         header.index,
     );
-    print(text.as_bytes())
+    finish(saving, &text)
+}
+
+/// Completes the snapshot, and prints the report where it cannot become part of the snapshot.
+fn finish(saving: Saving, report: &str) -> Result<(), Failure> {
+    let is_stream = saving.is_stream();
+    saving.finish()?;
+    if is_stream {
+        eprint!("{report}");
+        return Ok(());
+    }
+    print(report.as_bytes())
 }
 
 fn status(context: &Context, path: &Path) -> Result<(), Failure> {

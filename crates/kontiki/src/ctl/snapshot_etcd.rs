@@ -35,9 +35,8 @@ fn open(path: &Path, check_digest: bool) -> Result<Database, Error> {
     let database = Database::open_snapshot(path, check_digest)?;
     if check_digest && !database.has_digest() {
         eprintln!(
-            "WARNING: {} has no hash at its end, so damaged values would not be noticed. If it is a copy of \
-             member/snap/db, it lacks the last writes: `kontiki import --data-dir` also reads etcd's log",
-            path.display()
+            "WARNING: the snapshot has no hash at its end, so damaged values would not be noticed. If it is a copy of \
+             member/snap/db, it lacks the last writes: `kontiki import --data-dir` also reads etcd's log"
         );
     }
     Ok(database)

@@ -1,4 +1,4 @@
-//! Writes a snapshot to a file. It has a temporary name until it is complete.
+//! Writes a snapshot to a file. It has a temporary name until it is complete. A pipe is written directly.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use sha2::{Digest, Sha256};
 
 use crate::client::failure::Failure;
+use crate::pipes::open_stream;
 
 /// Length of the hash at the end.
 const DIGEST_BYTES: usize = 32;
@@ -18,6 +19,7 @@ const SECTOR: u64 = 512;
 pub struct Saving {
     file: File,
     path: PathBuf,
+    /// The path that is written. For a stream, it is the same as `path`.
     part: PathBuf,
     digest: Sha256,
     bytes: u64,
@@ -29,6 +31,18 @@ pub struct Saving {
 impl Saving {
     /// Creates the file.
     pub fn begin(path: &Path) -> Result<Saving, Failure> {
+        let saving = |file, part| Saving {
+            file,
+            path: path.to_owned(),
+            part,
+            digest: Sha256::new(),
+            bytes: 0,
+            last: Vec::new(),
+            whole: false,
+        };
+        if let Some(stream) = open_stream(path).map_err(|error| failed("write", path, &error))? {
+            return Ok(saving(stream, path.to_owned()));
+        }
         let mut part = path.as_os_str().to_owned();
         part.push(".part");
         let part = PathBuf::from(part);
@@ -39,8 +53,12 @@ impl Saving {
             _ => options.open(&part), // the file of an earlier attempt has been removed
         };
         let file = file.map_err(|error| failed("make", &part, &error))?;
-        let (path, digest) = (path.to_owned(), Sha256::new());
-        Ok(Saving { file, path, part, digest, bytes: 0, last: Vec::new(), whole: false })
+        Ok(saving(file, part))
+    }
+
+    /// True if the snapshot goes to a pipe or to standard output.
+    pub fn is_stream(&self) -> bool {
+        self.part == self.path
     }
 
     /// Adds bytes that have arrived.
@@ -63,6 +81,9 @@ impl Saving {
                 self.bytes
             )));
         }
+        if self.is_stream() {
+            return Ok(());
+        }
         self.file.sync_all().map_err(|error| failed("sync", &self.part, &error))?;
         fs::rename(&self.part, &self.path).map_err(|error| failed("rename", &self.part, &error))?;
         self.whole = true;
@@ -74,7 +95,7 @@ impl Saving {
 
 impl Drop for Saving {
     fn drop(&mut self) {
-        if !self.whole {
+        if !self.whole && !self.is_stream() {
             let _ = fs::remove_file(&self.part); // if it cannot be removed now, the next attempt removes it
         }
     }

@@ -48,7 +48,8 @@ pub struct ImportArgs {
     /// The --wal-dir of the stopped etcd, if it has one
     #[arg(long, value_name = "DIR", requires = "data_dir", conflicts_with = "from")]
     pub wal_dir: Option<PathBuf>,
-    /// Leave the directory of the stopped etcd as it is, and create this data directory instead
+    /// Leave the directory of the stopped etcd as it is, and create this data directory instead. If root runs the
+    /// import, the files get the owner of this directory or of the one above it, or else that of etcd's
     #[arg(long, value_name = "NEW_DIR", requires = "data_dir", conflicts_with = "from")]
     pub into: Option<PathBuf>,
     /// Create the directory of --into for another member of the same cluster, by its name or ID

@@ -34,6 +34,7 @@ use tokio::time::Instant;
 use crate::client::failure::Failure;
 use crate::client::{Connection, Context};
 use crate::output::{Form, print};
+use crate::owner::NewDirectory;
 
 use access::{Access, Brought};
 pub use args::ImportArgs;
@@ -62,6 +63,7 @@ pub fn run(args: &ImportArgs) -> ExitCode {
 
 async fn import(args: &ImportArgs) -> Result<(), Failure> {
     let source = args.source()?;
+    let directory = args.data_dir.as_deref().map(NewDirectory::at);
     let host = match &args.data_dir {
         Some(_) => Some(Host::start(args).await?),
         None => None,
@@ -72,6 +74,7 @@ async fn import(args: &ImportArgs) -> Result<(), Failure> {
     if let Some(host) = host {
         host.stop().await?;
     }
+    directory.iter().for_each(|directory| directory.hand_over(None));
     let report = report?;
     let text = match args.write_out {
         Form::Simple => report.text(),

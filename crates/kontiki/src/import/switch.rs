@@ -3,21 +3,26 @@
 //! The member is built in `member.importing`. One system call then exchanges that with `member`. So `member` is always
 //! complete, and neither etcd nor Kontiki can start there with an empty store. Whatever is missing after the exchange
 //! is done by the next run.
+//!
+//! If `member` is a link to another disk, all this happens there. If `member/wal` is one, its target is treated like a
+//! `--wal-dir`, and the new member gets the same link.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, lchown};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
 use kontiki_etcd_files::Error;
-use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::fs::{Access, CWD, RenameFlags, access, renameat_with};
+
+use crate::owner::{NewDirectory, Owner};
 
 /// The paths in a data directory.
 #[derive(Debug)]
 pub struct Places {
     /// The data directory.
     pub dir: PathBuf,
-    /// `member`.
+    /// `member`, or the directory that it links to.
     pub member: PathBuf,
     /// The new member before the exchange, and etcd's files right after it.
     pub importing: PathBuf,
@@ -25,25 +30,42 @@ pub struct Places {
     pub aside: PathBuf,
     /// The directory of the log, unless that is in `member`.
     pub wal_dir: Option<PathBuf>,
+    /// True if `member/wal` is a link to that directory.
+    links_log: bool,
 }
 
 impl Places {
     /// The paths in this directory.
     pub fn of(dir: &Path, wal_dir: Option<&Path>) -> Places {
-        let member = dir.join("member");
-        let is_usual = |wal_dir: &&Path| {
-            wal_dir
-                .canonicalize()
-                .is_ok_and(|found| member.canonicalize().is_ok_and(|member| member.join("wal") == found))
-        };
-        let wal_dir = wal_dir.filter(|wal_dir| !is_usual(wal_dir)).map(Path::to_owned);
+        let member = linked_member(dir).unwrap_or_else(|| dir.join("member"));
+        let usual = member.join("wal").canonicalize().ok();
+        let given = wal_dir.filter(|wal_dir| usual.is_none() || wal_dir.canonicalize().ok() != usual);
+        let linked = usual.filter(|_| given.is_none() && member.join("wal").is_symlink());
         Places {
             dir: dir.to_owned(),
-            importing: dir.join("member.importing"),
-            aside: dir.join("member.etcd"),
+            importing: beside(&member, ".importing"),
+            aside: beside(&member, ".etcd"),
             member,
-            wal_dir,
+            links_log: linked.is_some(),
+            wal_dir: linked.or(given.map(Path::to_owned)),
         }
+    }
+
+    /// The directory in which `member` is exchanged.
+    fn parent(&self) -> &Path {
+        self.member.parent().unwrap_or(&self.dir)
+    }
+
+    /// Files of etcd that are on another disk, or behind a link, to which the new ones do not follow. Each comes with
+    /// the path that has the new files.
+    pub fn left_behind(&self) -> Vec<(PathBuf, PathBuf)> {
+        let mut pairs = vec![("member", "member"), ("member/snap", "member/state"), ("member/snap/db", "member/state")];
+        pairs.extend(self.wal_dir.is_none().then_some(("member/wal", "member/wal")));
+        let is_apart = |old: &PathBuf| {
+            (old.is_symlink() || is_mounted(old)) && old.canonicalize().ok().as_ref() != Some(&self.member)
+        };
+        let paths = pairs.into_iter().map(|(old, new)| (self.dir.join(old), self.dir.join(new)));
+        paths.filter(|(old, _)| is_apart(old)).collect()
     }
 
     /// True if `member` belongs to Kontiki.
@@ -55,6 +77,8 @@ impl Places {
     pub fn etcds(&self) -> (&Path, PathBuf) {
         let member = if self.is_switched() { &self.aside } else { &self.member };
         let log = match &self.wal_dir {
+            // This link was made after the import.
+            Some(dir) if self.is_switched() && self.links_log && !exists(&dir.join("etcd")) => member.join("wal"),
             Some(dir) if self.is_switched() => dir.join("etcd"),
             Some(dir) => dir.clone(),
             None => member.join("wal"),
@@ -71,7 +95,7 @@ impl Places {
             return Err(Error::unusable(path, "this is left from an earlier import. Move it away, and import again"));
         }
         make_dir(&self.importing)?;
-        sync(&self.dir)
+        sync(self.parent())
     }
 
     /// Removes an unfinished member. It has never run.
@@ -87,15 +111,21 @@ impl Places {
 
     /// Gives the new files to the owner of etcd's, and exchanges them.
     pub fn switch(&self) -> Result<(), Error> {
-        for path in self.own_log()?.iter().chain([&self.importing]) {
-            give(path, &self.member)?;
+        if let Some(dir) = self.wal_dir.as_ref().filter(|_| self.links_log) {
+            symlink(dir, self.importing.join("wal")).map_err(Error::io("make a link in", &self.importing))?;
+            sync(&self.importing)?;
         }
-        sync(&self.dir)?;
+        if let Some(owner) = Owner::of(&self.member) {
+            for path in self.own_log()?.iter().chain([&self.importing]) {
+                owner.give(path).map_err(Error::io("change the owner of", path))?;
+            }
+        }
+        sync(self.parent())?;
         renameat_with(CWD, &self.importing, CWD, &self.member, RenameFlags::EXCHANGE).map_err(|error| {
             let what = format!("cannot exchange it with the new member ({error}). Import with --into NEW_DIR instead");
             Error::unusable(&self.member, what)
         })?;
-        sync(&self.dir)
+        sync(self.parent())
     }
 
     /// After the exchange, moves etcd's files to where they are kept.
@@ -113,14 +143,17 @@ impl Places {
             sync(&aside).and(sync(dir))?;
         }
         fs::rename(&self.importing, &self.aside).map_err(Error::io("rename", &self.importing))?;
-        sync(&self.dir)
+        sync(self.parent())
     }
 
-    /// Makes the new member the only one of a directory that had none.
-    pub fn install(&self, owner: &Path) -> Result<(), Error> {
-        give(&self.dir, owner)?;
+    /// Makes the new member the only one of a directory that had none. It belongs to the owner of its new place,
+    /// such as the user of a package, or else to the owner of `etcds`.
+    pub fn install(&self, place: &NewDirectory, etcds: &Path) -> Result<(), Error> {
+        if let Some(owner) = place.owner.or(Owner::of(etcds)) {
+            place.give(owner, "member").map_err(Error::io("change the owner of", &self.dir))?;
+        }
         fs::rename(&self.importing, &self.member).map_err(Error::io("rename", &self.importing))?;
-        sync(&self.dir)
+        sync(self.parent())
     }
 
     /// Files of Kontiki's log beside those of etcd's.
@@ -130,6 +163,27 @@ impl Places {
             |stem: &str, ending: &str| stem.bytes().all(|byte| byte.is_ascii_digit()) && endings.contains(&ending);
         self.wal_dir.as_ref().map_or(Ok(Vec::new()), |dir| files(dir, is_own))
     }
+}
+
+/// Where the link `member` leads, if a new member can be built beside that, on the same disk.
+fn linked_member(dir: &Path) -> Option<PathBuf> {
+    let link = dir.join("member");
+    // After an import beside the link, its files stay there.
+    let is_followed = link.is_symlink() && !exists(&beside(&link, ".etcd"));
+    let has_room = |real: &PathBuf| !is_mounted(real) && access(real.join(".."), Access::WRITE_OK).is_ok();
+    link.canonicalize().ok().filter(|real| is_followed && has_room(real))
+}
+
+fn beside(member: &Path, ending: &str) -> PathBuf {
+    let mut path = member.as_os_str().to_owned();
+    path.push(ending);
+    path.into()
+}
+
+/// True if a directory is the root of a file system.
+fn is_mounted(dir: &Path) -> bool {
+    let device = |path: &Path| path.metadata().ok().map(|found| found.dev());
+    device(dir).zip(device(&dir.join(".."))).is_some_and(|(own, above)| own != above)
 }
 
 /// True if this is a directory `member` of etcd.
@@ -158,19 +212,4 @@ fn files(dir: &Path, wanted: impl Fn(&str, &str) -> bool) -> Result<Vec<PathBuf>
         name.is_some_and(|(stem, ending)| wanted(stem, ending))
     };
     Ok(paths.map_err(Error::io("read", dir))?.into_iter().filter(is_wanted).collect())
-}
-
-/// If root imports, the user who ran etcd must be able to run the member.
-fn give(path: &Path, like: &Path) -> Result<(), Error> {
-    fn change(path: &Path, user: u32, group: u32) -> io::Result<()> {
-        if path.symlink_metadata()?.is_dir() {
-            path.read_dir()?.try_for_each(|entry| change(&entry?.path(), user, group))?;
-        }
-        lchown(path, Some(user), Some(group))
-    }
-    let owner = like.metadata().map_err(Error::io("read", like))?;
-    if !rustix::process::geteuid().is_root() || owner.uid() == 0 {
-        return Ok(());
-    }
-    change(path, owner.uid(), owner.gid()).map_err(Error::io("change the owner of", path))
 }

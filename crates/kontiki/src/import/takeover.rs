@@ -20,6 +20,7 @@ use super::takeover_report::Report;
 use crate::client::failure::Failure;
 use crate::etcd::{Error, load, replay};
 use crate::output::{Form, print};
+use crate::owner::NewDirectory;
 use crate::progress::Progress;
 
 /// Takes over the etcd in this directory, and prints the report.
@@ -52,10 +53,11 @@ fn take_over(args: &ImportArgs, source: &Places) -> Result<Option<Report>, Error
     let into = args.into.as_ref().map(|dir| Places::of(dir, None));
     into.iter().try_for_each(refuse_content)?;
     let target = into.as_ref().unwrap_or(source);
+    let (place, left_behind) = (NewDirectory::at(&target.dir), target.left_behind());
     target.begin()?;
     let report = build(&mut directory, args.member.as_deref(), target).and_then(|report| {
         match &into {
-            Some(into) => into.install(member)?,
+            Some(into) => into.install(&place, member)?,
             None => source.switch()?,
         }
         Ok(report)
@@ -65,6 +67,13 @@ fn take_over(args: &ImportArgs, source: &Places) -> Result<Option<Report>, Error
     }
     let report = report?;
     target.finish()?;
+    for (old, new) in left_behind {
+        let (old, new) = (old.display(), new.display());
+        eprintln!(
+            "WARNING: {old} was a link or a mount point, but the new files in {new} are not on its disk. To use that \
+             disk, move {new} there before the first start, and leave a link in its place"
+        );
+    }
     Ok(Some(Report { aside: into.is_none().then(|| source.aside.clone()), ..report }))
 }
 
@@ -82,8 +91,8 @@ fn not_etcds(source: &Places) -> FileError {
 
 /// A new directory may have only what an interrupted run has left.
 fn refuse_content(into: &Places) -> Result<(), FileError> {
-    let mut entries = into.dir.read_dir().into_iter().flatten().flatten();
-    if entries.any(|entry| entry.path() != into.importing && entry.file_name() != "lost+found") {
+    let entries = kontiki_world::directory_content(&into.dir).map_err(FileError::io("read", &into.dir))?;
+    if entries.iter().any(|entry| entry.path() != into.importing) {
         return Err(FileError::unusable(&into.dir, "this directory is not empty. Name a new one with --into"));
     }
     Ok(())
@@ -115,6 +124,7 @@ fn build(directory: &mut Directory, wanted: Option<&str>, target: &Places) -> Re
     let count = RangeRequest { range: everything, count_only: true, ..RangeRequest::default() };
     Ok(Report {
         dir: target.dir.clone(),
+        member: target.member.clone(),
         aside: None,
         wal_dir: target.wal_dir.clone(),
         adoption,

@@ -12,6 +12,8 @@ use serde_json::{Value, json};
 pub struct Report {
     /// The new data directory.
     pub dir: PathBuf,
+    /// Its directory `member`, or where that links to.
+    pub member: PathBuf,
     /// Where etcd's files were moved to, if they were.
     pub aside: Option<PathBuf>,
     /// The directory of the log, if it is elsewhere.
@@ -77,7 +79,7 @@ impl Report {
             "Start `kontiki server` with etcd's flags. etcd's files are unchanged in {}.\nTo go back to them, move {} away \
              and give them that name",
             aside.display(),
-            self.dir.join("member").display(),
+            self.member.display(),
         );
         if let Some(dir) = &self.wal_dir {
             text +=

@@ -204,12 +204,12 @@ pub(super) enum Command {
     },
     /// Fill an empty cluster from a backup. If it is interrupted, run it again
     Restore {
-        /// The backup
+        /// The backup, also compressed with gzip or zstd; - is standard input
         file: PathBuf,
     },
     /// Check a backup file, and show what it has. This needs no cluster
     Check {
-        /// The backup
+        /// The backup, also compressed with gzip or zstd; - is standard input
         file: PathBuf,
     },
 }

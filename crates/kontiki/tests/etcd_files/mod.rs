@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::os::unix::fs::{MetadataExt as _, chown, symlink};
 use std::path::{Path, PathBuf};
 
 use flate2::read::GzDecoder;
@@ -141,6 +142,51 @@ fn an_interrupted_import_is_repeated() {
     assert_eq!(import(dir, &["3.5", "--wal-dir=log"])["alreadyTakenOver"], true);
     assert!(files(&data.join("member.etcd")) == member && files(&dir.join("log/etcd")) == log);
     told(dir, &["check", "3.5", "--wal-dir=log"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn data_behind_links_stays_on_its_disk() {
+    let mut cluster = unpacked();
+    let dir = &cluster.directory().to_owned();
+    let link = |part: &str, disk: &str| {
+        fs::rename(dir.join(part), dir.join(disk)).unwrap();
+        symlink(dir.join(disk), dir.join(part)).unwrap();
+    };
+    link("3.5/member/wal", "fast");
+    link("3.5/member", "large");
+    let log = files(&dir.join("fast"));
+    assert!(import(dir, &["3.5"])["etcdFiles"].as_str().unwrap().ends_with("/large.etcd"));
+    assert!(dir.join("large/identity").exists() && dir.join("3.5/member").is_symlink());
+    assert_eq!(dir.join("3.5/member/wal").canonicalize().unwrap(), dir.join("fast").canonicalize().unwrap());
+    assert!(files(&dir.join("fast/etcd")) == log);
+    assert_eq!(import(dir, &["3.5"])["alreadyTakenOver"], true);
+    import(dir, &["3.5", "--into=copy"]);
+    serves(&mut cluster, "3.5", "3.5", &["RaftTerm"]).await;
+
+    link("3.7/member/snap", "snap");
+    let (status, _, err) = run(dir, &["import", "--data-dir=3.7"]);
+    assert!(status.success() && err.contains("3.7/member/snap was a link"), "{err}");
+}
+
+#[test]
+fn what_root_imports_belongs_to_the_owner_of_its_place() {
+    let cluster = unpacked();
+    let dir = cluster.directory();
+    fs::create_dir_all(dir.join("package/data/lost+found")).unwrap();
+    if chown(dir.join("package"), Some(12_345), None).and(chown(dir.join("3.5/member"), Some(777), None)).is_err() {
+        return; // only root can give files away
+    }
+    import(dir, &["3.5", "--into=package/data"]);
+    import(dir, &["3.5", "--into=elsewhere"]);
+    import(dir, &["3.5"]);
+    let paths = [
+        "package/data",
+        "package/data/member/identity",
+        "package/data/lost+found",
+        "elsewhere/member",
+        "3.5/member/identity",
+    ];
+    assert_eq!(paths.map(|path| dir.join(path).metadata().unwrap().uid()), [12_345, 12_345, 0, 777, 777]);
 }
 
 #[test]

@@ -77,18 +77,13 @@ fn replace(disk: &dyn Disk, dir: &Path, bytes: &[u8]) -> io::Result<()> {
 
 /// The names in a directory, sorted, without those that file systems and desktops create everywhere.
 fn names(dir: &Path) -> Result<Vec<String>, NodeError> {
-    let listed = match fs::read_dir(dir) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+    let listed = match kontiki_world::directory_content(dir) {
         Err(error) if error.kind() == ErrorKind::NotADirectory => {
             return Err(NodeError::Directory(format!("{} is not a directory: choose another path", dir.display())));
         }
         listed => listed.map_err(io("read", dir))?,
     };
-    let names = listed.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
-    let mut names = names.collect::<io::Result<Vec<String>>>().map_err(io("read", dir))?;
-    names.retain(|name| name != "lost+found" && !name.starts_with('.'));
-    names.sort_unstable();
-    Ok(names)
+    Ok(listed.iter().map(|entry| entry.file_name().to_string_lossy().into_owned()).collect())
 }
 
 /// Refuses a directory without an identity, unless it is empty. A new store in it would look as if all data was lost.

@@ -5,7 +5,7 @@
 //! look as if everything had been lost. So the start fails, the message says what to do, and nothing is changed.
 
 use std::ffi::OsStr;
-use std::fs::{self, DirEntry};
+use std::fs::DirEntry;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -176,20 +176,10 @@ fn first_file(entry: &DirEntry, depth: u32) -> io::Result<Option<PathBuf>> {
     Ok(None)
 }
 
-/// The entries of a directory, sorted, without those that file systems and desktops create everywhere. Empty if there
-/// is no directory.
+/// The content of a directory. Empty if there is no directory.
 fn entries(dir: &Path) -> io::Result<Vec<DirEntry>> {
-    let listed = match fs::read_dir(dir) {
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
-            return Ok(Vec::new());
-        }
-        listed => listed?,
-    };
-    let mut entries = listed.collect::<io::Result<Vec<DirEntry>>>()?;
-    entries.retain(|entry| {
-        let name = entry.file_name();
-        name != "lost+found" && !name.as_encoded_bytes().starts_with(b".")
-    });
-    entries.sort_by_key(DirEntry::file_name);
-    Ok(entries)
+    match kontiki_world::directory_content(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => Ok(Vec::new()),
+        listed => listed,
+    }
 }

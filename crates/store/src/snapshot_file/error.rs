@@ -67,7 +67,7 @@ pub enum SnapshotError {
         /// What is wrong.
         what: String,
     },
-    /// The data directory already exists.
+    /// The data directory is not empty.
     #[error(
         "data directory {} is not empty: a snapshot can only be restored into a new one. Name another one with \
          --data-dir, or move this one away if you are sure that its member is not needed",
@@ -77,8 +77,8 @@ pub enum SnapshotError {
         /// The directory.
         dir: PathBuf,
     },
-    /// The directory for the log already exists.
-    #[error("--wal-dir {} exists: name a directory that does not exist, or move this one away", .dir.display())]
+    /// The directory for the log is not empty.
+    #[error("--wal-dir {} exists and is not empty: name a new directory, or move this one away", .dir.display())]
     WalDirExists {
         /// The directory.
         dir: PathBuf,

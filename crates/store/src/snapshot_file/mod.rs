@@ -12,6 +12,7 @@ mod offline;
 mod replay;
 mod restore;
 mod stream;
+mod target;
 #[cfg(test)]
 mod tests;
 mod verify;
@@ -25,6 +26,7 @@ pub use replay::{RecordedRevision, RecordedRevisions};
 pub use restore::{RestoreOptions, Restored, restore, restore_state, restore_with_changes};
 pub(crate) use stream::Hold;
 pub use stream::{SnapshotBlob, SnapshotStream};
+pub use target::check_restore_directories;
 pub use verify::{VerifiedSnapshot, verify_snapshot};
 
 /// Length of the digest at the end.

@@ -19,6 +19,7 @@ use sha2::{Digest, Sha256};
 use super::error::SnapshotError;
 use super::file::SnapshotFile;
 use super::replay::{RecordedRevisions, ReplayError, replay};
+use super::target::Target;
 use crate::data_dir::{HistoryFile, Identity, Places, StateDir, UNFINISHED, lock, log_identity};
 use crate::entry::GROUP;
 use crate::error::StartError;
@@ -69,7 +70,7 @@ pub struct Restored {
 /// Creates a member's data directory. `progress` receives numbers of bytes.
 ///
 /// # Errors
-/// If the flags do not name the member, if the directory already exists, or if the snapshot is damaged. Unfinished
+/// If the flags do not name the member, if a directory is not empty, or if the snapshot is damaged. Unfinished
 /// files are then removed.
 pub fn restore(
     snapshot: &SnapshotFile,
@@ -124,46 +125,17 @@ fn found(
     let incarnation = Incarnation(entropy().max(1));
     let (name, token) = (&options.name, &options.initial_cluster_token);
     let mut identity = Identity::founded(name, &options.initial_cluster, token, incarnation)?;
-    refuse_existing(options)?;
+    let target = Target::prepare(&options.data_dir, options.wal_dir.as_deref())?;
     let unfinished = options.data_dir.join(UNFINISHED);
     let made = build(contents, options, &mut identity, &unfinished, progress);
     let revision = match made {
         Ok(revision) => revision,
         Err(error) => {
-            remove(&unfinished);
-            options.wal_dir.iter().for_each(|dir| remove(dir));
+            target.clean_up();
             return Err(error);
         }
     };
     Ok(Restored { cluster_id: identity.cluster_id, member_id: identity.member_id, revision, same_cluster: false })
-}
-
-/// Refuses directories that exist, except for an empty data directory.
-fn refuse_existing(options: &RestoreOptions) -> Result<(), SnapshotError> {
-    let dir = options.data_dir.clone();
-    match std::fs::read_dir(&dir).map(Iterator::count) {
-        Ok(0) => {}
-        Ok(_) => return Err(SnapshotError::NotEmpty { dir }),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(source) => return Err(SnapshotError::Io { action: "read", path: dir, source }),
-    }
-    match &options.wal_dir {
-        Some(dir) if dir.symlink_metadata().is_ok() => Err(SnapshotError::WalDirExists { dir: dir.clone() }),
-        _ => Ok(()),
-    }
-}
-
-fn remove(dir: &Path) {
-    match std::fs::remove_dir_all(dir) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            tracing::warn!(
-                path = %dir.display(),
-                %error,
-                "cannot remove the unfinished files of the restored snapshot; remove them by hand"
-            );
-        }
-        _ => {}
-    }
 }
 
 fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> SnapshotError + use<> {

@@ -10,6 +10,7 @@ use serde_json::json;
 use super::file::{Fault, Head, Reader, Totals};
 use crate::client::failure::Failure;
 use crate::output::gotext::size;
+use crate::pipes::with_plain_file;
 use crate::progress::Progress;
 use crate::ranges::answer::{Answer, time};
 use crate::ranges::cluster::printable;
@@ -25,13 +26,9 @@ pub struct Checked {
 
 impl Checked {
     pub fn open(path: &Path) -> Result<Checked, Failure> {
-        let read = || {
-            // Opening a pipe would wait, and it could not be read twice.
-            let metadata = std::fs::metadata(path)?;
-            if !metadata.is_file() {
-                return Err(std::io::Error::other("it is not a regular file").into());
-            }
-            let (file, progress) = (File::open(path)?, Progress::of_bytes("Checking", metadata.len()));
+        let read = |plain: &Path| {
+            let file = File::open(plain)?;
+            let progress = Progress::of_bytes("Checking", file.metadata()?.len());
             let (mut reader, head) = Reader::begin(BufReader::new(&file))?;
             while reader.rows()?.is_some() {
                 progress.reach(reader.position());
@@ -39,7 +36,7 @@ impl Checked {
             let (totals, checksum) = (reader.totals(), reader.checksum());
             Ok(Checked { path: path.to_owned(), head, totals, checksum, file })
         };
-        read().map_err(|fault| refusal(path, &fault))
+        with_plain_file(path, &std::env::temp_dir(), |plain| read(plain).map_err(|fault| refusal(path, &fault)))
     }
 
     /// Begins to read the rows again.

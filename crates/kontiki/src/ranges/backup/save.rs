@@ -55,7 +55,7 @@ fn interruption() -> io::Result<impl Future<Output = Failure>> {
 
 /// A file that only its owner can read, and that is removed when it is dropped.
 fn temporary(path: &Path, directory: &Path) -> io::Result<NamedTempFile> {
-    let is_other = path.metadata().is_ok_and(|found| !found.is_file()) || path.to_string_lossy().ends_with('/');
+    let is_other = path.is_dir() || crate::pipes::is_stream(path) || path.to_string_lossy().ends_with('/');
     let Some(file_name) = path.file_name().filter(|_| !is_other) else {
         return Err(io::Error::other("it is not a regular file"));
     };
