@@ -11,6 +11,10 @@ image:
 replicas: 3
 # To change `replicas` later, first add or remove the member with `kontiki ctl member`, then repeat the new number here.
 confirmReplicas: 0
+# An upgrade is refused while a member is down and the others are all needed. To go on, set the number that the refusal names.
+confirmRevision: 0
+# The longest time for which a pod that is deleted waits, while the cluster would lose its quorum without it.
+terminationGracePeriodSeconds: 600
 # What a member with an empty volume does: "new" creates the cluster, "existing" joins it after `kontiki ctl member add`.
 initialClusterState: new
 
@@ -39,7 +43,7 @@ tls:
   peer:
     secretName: ""
 
-# Regular backups. Set either `to` or `claimName`. Further flags go into `settings`.
+# Regular backups. Set either `to` or `claimName`. Further flags go into `settings`; a restore uses those for S3, too.
 backup:
   # s3://BUCKET/PREFIX
   to: ""

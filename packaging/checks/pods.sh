@@ -75,7 +75,7 @@ start_pod() {
 # probe POD KIND
 probe() {
     local place
-    place=$(jq -r --arg kind "$2" '.containers[0] | .[$kind].httpGet as $get
+    place=$(jq -r --arg kind "$2" '.containers[0] | getpath($kind | split(".")).httpGet as $get
         | "\(.ports[] | select(.name == $get.port).containerPort)\($get.path)"' "$1.json")
     curl --silent --show-error --fail --max-time 10 "http://${addresses[$1]}:$place"
 }
@@ -89,7 +89,7 @@ await_pod() {
 
 stop_pod() {
     rm -f "ready/$1"
-    sleep "$(jq '.containers[0].lifecycle.preStop.sleep.seconds // 0' "$1.json")"
+    probe "$1" lifecycle.preStop >/dev/null 2>&1 || true # as if the grace period were ten seconds
     stop_container "$1"
     ip netns delete "$1"
 }

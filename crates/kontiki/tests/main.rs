@@ -25,6 +25,7 @@ mod lost_disks;
 mod man;
 mod peer_urls;
 mod places;
+mod prestop;
 mod released;
 mod released_items;
 #[cfg(target_os = "linux")]

@@ -13,7 +13,7 @@ pub struct ServerOptions {
     pub listeners: Vec<Listener>,
     /// Separate sockets for the JSON gateway and the HTTP endpoints. If there are any, `listeners` serve only gRPC.
     pub http_listeners: Vec<Listener>,
-    /// Sockets that serve only `/metrics`, `/health`, `/livez` and `/readyz`.
+    /// Sockets that serve only `/metrics`, `/health`, `/livez`, `/readyz` and `/prestop`.
     pub metrics_listeners: Vec<Listener>,
     /// Largest command that may be proposed, in encoded bytes. A request may be 512 KiB larger.
     pub request_bytes_max: usize,

@@ -36,6 +36,11 @@ http{{ if .Values.tls.peer.secretName }}s{{ end }}
 {{ include "kontiki.peerScheme" . }}://POD.{{ include "kontiki.domain" . }}:2380
 {{- end }}
 
+{{/* A hash of the values that the pods depend on. If it changes, Kubernetes replaces them. */}}
+{{- define "kontiki.podValues" -}}
+{{ list .Chart.Version .Chart.AppVersion (omit .Values "replicas" "confirmReplicas" "confirmRevision" "initialClusterState" "service" "serviceMonitor") | toJson | sha256sum }}
+{{- end }}
+
 {{/* A flag from a name and a user's value. Kubernetes would expand $(NAME), and Helm would write large numbers as 1e+09. */}}
 {{- define "kontiki.flag" -}}
 {{- $value := index . 1 -}}

@@ -58,6 +58,26 @@
 {{- if and (lt $replicas $former) (not $confirmed) }}
   {{- fail (printf "The cluster would count %s-%d as a failed member. Remove it with `kontiki ctl member remove ID`, then upgrade with --set replicas=%d,confirmReplicas=%d." $name $replicas $replicas $replicas) }}
 {{- end }}
+{{- $replaces := ne (dig "metadata" "annotations" "kontiki/pod-values" "" $running) (include "kontiki.podValues" .) }}
+{{- if and $running $replaces (ge $former 3) (ne (int .Values.confirmRevision) (int .Release.Revision)) }}
+  {{- $down := list }}
+  {{- range $number := until $former }}
+    {{- $pod := printf "%s-%d" $name $number }}
+    {{- $isReady := false }}
+    {{- range dig "status" "conditions" list (lookup "v1" "Pod" $.Release.Namespace $pod) }}
+      {{- $isReady = or $isReady (and (eq .type "Ready") (eq .status "True")) }}
+    {{- end }}
+    {{- if not $isReady }}
+      {{- $down = append $down $pod }}
+    {{- end }}
+  {{- end }}
+  {{- /* Kubernetes begins with the last pod, so it does no harm if that one is down. Without a quorum, nothing can be lost. */}}
+  {{- $spare := div (sub $former 1) 2 }}
+  {{- $earlier := without $down (printf "%s-%d" $name (sub $former 1)) }}
+  {{- if and (eq (len $earlier) $spare) (eq (len $down) $spare) }}
+    {{- fail (printf "This upgrade stops one member after another, and the cluster would lose its quorum, because %s is not ready. Repair that first. If this upgrade is the repair, add --set confirmRevision=%d, and then delete that pod." (join " and " $earlier) (int .Release.Revision)) }}
+  {{- end }}
+{{- end }}
 {{- if and (eq (mod $replicas 2) 0) (not $confirmed) }}
   {{- fail (printf "%d members survive no more failures than %d. Choose an odd number of replicas, or set confirmReplicas=%d." $replicas (sub $replicas 1) $replicas) }}
 {{- end }}

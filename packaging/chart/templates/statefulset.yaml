@@ -5,6 +5,7 @@
 {{- $backup := .Values.backup }}
 {{- $any := ternary "[::]" "0.0.0.0" (.Values.ipv6 | default false) }}
 {{- $place := $backup.to | default "/var/backups/kontiki" }}
+{{- $storage := list "backup-s3-endpoint" "backup-s3-region" "backup-s3-style" "backup-s3-ca-file" }}
 {{- $peerUrl := include "kontiki.peerUrl" . | replace "POD" "$(POD_NAME)" -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -16,13 +17,17 @@ metadata:
   annotations:
     kontiki/members: {{ int .Values.replicas | quote }}
     kontiki/peer-url: {{ include "kontiki.peerUrl" . | quote }}
+    kontiki/pod-values: {{ include "kontiki.podValues" . | quote }}
 spec:
   replicas: {{ int .Values.replicas }}
   serviceName: {{ $name }}-members
-  # No member becomes ready alone, so they start together. Updates still replace one after another.
+  # No member becomes ready alone, so they start together. Updates still replace one after another, but Kubernetes waits only
+  # for pods with higher numbers. For the others there are the hook preStop and a refusal of the chart.
   podManagementPolicy: Parallel
   updateStrategy:
     type: RollingUpdate
+    # With this, a pod that is down and is deleted comes back with the new values, out of turn.
+    rollingUpdate: { partition: 0 }
   selector:
     matchLabels: {{- include "kontiki.selector" . | nindent 6 }}
   template:
@@ -35,8 +40,8 @@ spec:
       automountServiceAccountToken: false
       # The variables for a service with a name like etcd would look like settings.
       enableServiceLinks: false
-      # After SIGTERM, a leader hands over to another member. The whole stop takes at most ten seconds.
-      terminationGracePeriodSeconds: 30
+      # The time for preStop. After it and SIGTERM, a leader hands over to another member, within ten seconds.
+      terminationGracePeriodSeconds: {{ int (.Values.terminationGracePeriodSeconds | default 600) }}
       securityContext: {{ .Values.podSecurityContext | default dict | toJson }}
       {{- with .Values.image.pullSecrets }}
       imagePullSecrets:
@@ -77,12 +82,27 @@ spec:
           args:
             - backup
             - restore
+            - --repeatable
             - {{ include "kontiki.flag" (list "from" $place) }}
             - --data-dir=$(ETCD_DATA_DIR)
             - --name=$(POD_NAME)
             - --initial-cluster=$(ETCD_INITIAL_CLUSTER)
             - --initial-advertise-peer-urls={{ $peerUrl }}
-            {{- range $flag, $value := .Values.restore.flags }}
+            {{- /* The restore reaches the storage as the members do. */}}
+            {{- $flags := dict }}
+            {{- range $flag, $value := .Values.settings }}
+            {{- if has $flag $storage }}
+            {{- $_ := set $flags (trimPrefix "backup-" $flag) $value }}
+            {{- end }}
+            {{- end }}
+            {{- $flags = mergeOverwrite $flags (.Values.restore.flags | default dict) }}
+            {{- range .Values.env }}
+            {{- $flag := .name | trimPrefix "ETCD_" | lower | replace "_" "-" }}
+            {{- if and (hasPrefix "ETCD_" .name) (has $flag $storage) (not (hasKey $flags (trimPrefix "backup-" $flag))) }}
+            - --{{ trimPrefix "backup-" $flag }}=$({{ .name }})
+            {{- end }}
+            {{- end }}
+            {{- range $flag, $value := $flags }}
             {{- if not (kindIs "bool" $value) }}
             - {{ include "kontiki.flag" (list $flag $value) }}
             {{- else if $value }}
@@ -134,22 +154,23 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 900
+            terminationGracePeriodSeconds: 30
           livenessProbe:
             httpGet: { path: /livez, port: metrics }
             periodSeconds: 10
             timeoutSeconds: 10
             failureThreshold: 6
+            terminationGracePeriodSeconds: 30 # a member that hangs does not respond to preStop either
           readinessProbe:
             httpGet: { path: /readyz, port: metrics }
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 3
-          {{- if semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version }}
-          # Gives the service time to stop sending new connections to this member.
+          # Waits while the cluster would have no quorum without this member. Then it gives the service three seconds to stop
+          # sending new connections here.
           lifecycle:
             preStop:
-              sleep: { seconds: 3 }
-          {{- end }}
+              httpGet: { path: /prestop, port: metrics }
       {{- if or $client.secretName $peer.secretName $backup.claimName }}
       volumes:
         {{- range $side, $tls := .Values.tls }}

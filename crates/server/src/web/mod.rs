@@ -72,6 +72,7 @@ where
         }
         ("/metrics", _) => exposition_of(server, request.headers()),
         ("/health", _) => probes::health(server, request.method(), request.uri().query().unwrap_or("")).await,
+        ("/prestop", _) => probes::prestop(server, request.method()).await,
         ("/version", ListenerKind::Clients | ListenerKind::Http) => only_get(request.method(), || version(server)),
         (path, _) if path.starts_with("/livez") || path.starts_with("/readyz") => {
             probes::checks(server, request.method(), path, request.uri().query().unwrap_or("")).await

@@ -1,4 +1,6 @@
-//! `/health`, `/livez`, `/readyz`: for probes and load balancers.
+//! `/health`, `/livez`, `/readyz`, `/prestop`: for probes and load balancers.
+
+use std::time::Duration;
 
 use http::{Method, Response, StatusCode};
 use kontiki_kv::{Alarm, KeyRange, RangeRequest};
@@ -10,6 +12,27 @@ use super::responses::{get_expected, json, not_found, text};
 use crate::errors;
 use crate::metrics::Check;
 use crate::shared::Server;
+
+/// Time between two looks at the other members, while `/prestop` waits.
+const PRESTOP_POLL: Duration = Duration::from_millis(200);
+/// Time for a load balancer to stop sending new connections. It also lets all members of a cluster that is being
+/// deleted pass the check before the first one stops.
+const PRESTOP_DELAY: Duration = Duration::from_secs(3);
+
+/// `/prestop` responds when this member can stop without costing the cluster its quorum. It changes nothing.
+pub(crate) async fn prestop(server: &Server, method: &Method) -> Response<Body> {
+    if method != Method::GET {
+        return get_expected();
+    }
+    if server.store.is_needed_for_quorum() {
+        tracing::warn!("/prestop waits: another member is down, and without this one the cluster would have no quorum");
+    }
+    while server.store.is_needed_for_quorum() {
+        tokio::time::sleep(PRESTOP_POLL).await;
+    }
+    tokio::time::sleep(PRESTOP_DELAY).await;
+    text(StatusCode::OK, "ok\n")
+}
 
 /// `/health` checks the alarms, the leader, and a read. `?exclude=NOSPACE` ignores an alarm, `?serializable=true` does
 /// not need a leader.

@@ -74,6 +74,14 @@ pub(crate) fn healthy_without_one(members: &[Member], is_healthy: impl Fn(u64) -
     if healthy.saturating_sub(1) > size.saturating_sub(1) / 2 { Ok(()) } else { Err(StoreError::Unhealthy) }
 }
 
+/// True if the healthy voters are a quorum with this one, but not without it. With fewer than three voters that is
+/// always so, and waiting would not help; then this is false.
+pub(crate) fn completes_quorum(members: &[Member], id: u64, is_healthy: impl Fn(u64) -> bool) -> bool {
+    let size = voters(members).count();
+    let others = voters(members).filter(|member| member.id != id && is_healthy(member.id)).count();
+    size >= 3 && voters(members).any(|member| member.id == id) && others == size / 2
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -122,6 +130,16 @@ mod tests {
         all.push(member(7, false, true));
         assert_eq!(ready_to_add(&all), Ok(()));
         assert_eq!(healthy_quorum(&all, |id| id == 0), Ok(()));
+    }
+
+    #[test]
+    fn only_the_last_voter_of_a_quorum_completes_it() {
+        let table =
+            [(1, 1, false), (2, 2, false), (3, 3, false), (3, 2, true), (3, 1, false), (4, 3, true), (5, 4, false)];
+        for (size, healthy, completes) in table {
+            assert_eq!(completes_quorum(&members(size, 0), 0, |id| id < healthy), completes, "{healthy} of {size}");
+        }
+        assert!(!completes_quorum(&members(3, 0), 7, |id| id < 1), "it is no voter");
     }
 
     #[test]

@@ -129,6 +129,15 @@ impl Store {
         directory.members
     }
 
+    /// True if the cluster has a quorum now, but would lose it if this member stopped, because another one is down.
+    #[must_use]
+    pub fn is_needed_for_quorum(&self) -> bool {
+        let (members, id) = (self.members(), self.0.identity.member_id);
+        // A member that has just connected may or may not be of use yet, so both possibilities count.
+        checks::completes_quorum(&members, id, |other| self.is_healthy(other))
+            || checks::completes_quorum(&members, id, |other| self.is_connected(other))
+    }
+
     /// Everything that this member knows about the members.
     pub(crate) fn member_list(&self) -> Result<MemberList, StoreError> {
         let configuration = self.0.link.configuration.borrow().clone();
