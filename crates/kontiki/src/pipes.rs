@@ -18,6 +18,9 @@ const HEAD_BYTES: usize = 512;
 /// A file may be compressed again on its way, but not without end.
 const LAYERS_MAX: usize = 3;
 
+/// What to do if the bytes cannot be unpacked.
+const INCOMPLETE: &str = "It may be cut short or damaged: copy it again from where it was saved.";
+
 /// How a file is packed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Packing {
@@ -68,8 +71,12 @@ pub fn with_plain_file<T>(
     let source = source.map_err(|error| Failure::error(format!("cannot read {name}: {error}")))?;
     let copy = temporary_file(near)?;
     io::copy(&mut BufReader::with_capacity(1 << 20, source), &mut &copy).map_err(|error| {
-        let advice = kontiki_world::is_full(&error).then(|| format!("Make room in {}.", near.display()));
-        Failure::error(format!("cannot unpack {name} to a temporary file: {error}")).advising(advice)
+        let advice = if kontiki_world::is_full(&error) {
+            format!("Make room in {}.", near.display())
+        } else {
+            INCOMPLETE.to_owned()
+        };
+        Failure::error(format!("cannot unpack {name} to a temporary file: {error}")).advising(Some(advice))
     })?;
     let plain = path_of(&copy);
     read(&plain).map_err(|failure| failure.naming(&plain.to_string_lossy(), &name))
@@ -104,7 +111,8 @@ fn packed_or_piped(path: &Path) -> io::Result<Option<Box<dyn Read>>> {
 /// How the bytes are packed, and all of them.
 fn peek(mut source: Box<dyn Read>) -> io::Result<(Option<Packing>, Box<dyn Read>)> {
     let mut head = Vec::new();
-    source.by_ref().take(HEAD_BYTES as u64).read_to_end(&mut head)?;
+    let read = source.by_ref().take(HEAD_BYTES as u64).read_to_end(&mut head);
+    read.map_err(|error| io::Error::other(format!("{error}. {INCOMPLETE}")))?;
     Ok((Packing::of(&head), Box::new(Cursor::new(head).chain(source))))
 }
 

@@ -127,8 +127,8 @@ fn a_large_deletion_needs_little_memory_and_has_the_same_digest() {
 #[test]
 fn the_digest_does_not_depend_on_what_events_show() {
     let puts = ["k03", "k19", "new"].map(|key| RequestOp::Put(put_request(key, &"n".repeat(50))));
-    let all = RequestOp::DeleteRange(delete_request("\0", "\0"));
-    let commands = [[&[all.clone()], &puts[..]].concat(), [&puts[..], &[all]].concat()].map(txn);
+    let all = [RequestOp::DeleteRange(delete_request("\0", "\0"))];
+    let commands = [[&all[..], &puts].concat(), [&puts[..], &all].concat()].map(txn);
     for (command, changes) in commands.iter().zip([23, 24]) {
         let [whole, shown, limited] = [(false, usize::MAX), (true, usize::MAX), (true, 2)].map(|(shows, most)| {
             let mut machine = filled(20, 2 * PREVIOUS_BYTES_MAX);

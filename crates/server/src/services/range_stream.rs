@@ -116,7 +116,7 @@ async fn send_whole(
                 break;
             }
         }
-        let is_last = kvs.len() == 0;
+        let is_last = kvs.as_slice().is_empty();
         if is_last {
             whole.encode_raw(&mut chunk);
         }
