@@ -7,7 +7,8 @@ use crate::reply::{Kind, LockInfo};
 use crate::snapshot::{Column, Fault};
 use crate::timestamp::Timestamp;
 
-/// A longer value gets a row of its own, so that the commit does not write it a second time.
+/// A longer value gets a row of its own, so that the commit does not write it a second time, and a search among the
+/// versions of a key does not read it.
 pub(crate) const SHORT_VALUE_MAX: usize = 255;
 
 /// The content of a row of [`Column::Lock`](crate::Column::Lock).
@@ -94,6 +95,14 @@ pub fn check_row(column: Column, row_key: &[u8], content: &Bytes) -> Result<(), 
         Column::Write => Record::decode(row_key, content).map(drop),
         Column::Data => Ok(()),
     }
+}
+
+/// The encoded key to which a row of [`Column::Write`] gives a value. `None` for all other versions, and for a put that
+/// also records a rollback, because that row may only have been rewritten.
+#[must_use]
+pub fn key_of_put<'k>(row_key: &'k [u8], content: &Bytes) -> Option<&'k [u8]> {
+    let (record, (encoded, _)) = (Record::decode(row_key, content).ok()?, split(row_key).ok()?);
+    (record.kind == Kind::Put && !record.protected).then_some(encoded)
 }
 
 fn encode(content: &impl Serialize) -> Bytes {

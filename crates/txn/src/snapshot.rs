@@ -33,6 +33,15 @@ pub trait Snapshot {
     /// The rows from `start` up to `end`, which is not included. An empty `end` means no limit. With `reverse` the same
     /// rows come in descending order. Rows are read only when they are asked for.
     fn scan(&self, column: Column, start: &[u8], end: &[u8], reverse: bool) -> Rows<'_>;
+
+    /// Is told about every value that goes from a lock or a version into a reply. Most versions that a request scans are
+    /// only passed over, so this is the place to limit the size of replies.
+    ///
+    /// # Errors
+    /// If the request should end.
+    fn count_value(&self, _bytes: usize) -> Result<(), Fault> {
+        Ok(())
+    }
 }
 
 /// A row to write, or without a value to delete.

@@ -84,7 +84,7 @@ impl<'a> Entry<'a> {
     /// The value of a put, given what its lock or version has.
     pub fn value(&self, start: Timestamp, short: Option<Bytes>) -> Result<Bytes, Fault> {
         if let Some(value) = short {
-            return Ok(value);
+            return self.rows.count_value(value.len()).map(|()| value);
         }
         let missing = || Fault(format!("the value that transaction {start} gave key {:?} is missing", self.key));
         self.rows.get(Column::Data, &record::stamped(&self.encoded, start))?.ok_or_else(missing)

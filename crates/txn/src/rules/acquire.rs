@@ -8,7 +8,7 @@ use crate::reply::{Acquired, ConflictReason, KeyError, Kind, Reply};
 use crate::request::Acquire;
 use crate::snapshot::Snapshot;
 use crate::timestamp::Timestamp;
-use crate::versions::Entry;
+use crate::versions::{Entry, Fate};
 
 pub(super) fn acquire(
     rows: &dyn Snapshot,
@@ -45,9 +45,17 @@ fn acquire_key(batch: &mut Batch, entry: &Entry<'_>, request: &Acquire, absent: 
             if let Some(record) = unseen.as_ref().filter(|_| !request.force) {
                 return Err(conflict_with(record, key, request));
             }
-            let may_be_rolled_back = newest.as_ref().is_some_and(|record| record.commit >= start);
-            if may_be_rolled_back && entry.record_at(start)?.is_some_and(|record| record.rolls_back(start)) {
-                return Err(KeyError::PessimisticLockLost { key: key.clone(), start }.into());
+            // A copy of this request can arrive after the transaction has ended, and a forced one overlooks its commit.
+            if newest.as_ref().is_some_and(|record| record.commit >= start) {
+                match entry.fate(start)? {
+                    Some(Fate::RolledBack) => {
+                        return Err(KeyError::PessimisticLockLost { key: key.clone(), start }.into());
+                    }
+                    Some(Fate::Committed(commit)) => {
+                        return Err(KeyError::Committed { key: key.clone(), start, commit }.into());
+                    }
+                    None => {}
+                }
             }
             unseen.as_ref().map(|record| record.commit)
         }

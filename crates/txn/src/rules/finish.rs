@@ -38,6 +38,11 @@ fn check_order(start: Timestamp, commit: Timestamp) -> Result<(), Stop> {
 fn commit_lock(batch: &mut Batch, entry: &Entry<'_>, lock: Lock, commit: Timestamp) -> Result<(), Stop> {
     let Lock { start, min_commit, .. } = lock;
     if commit < min_commit {
+        // Earlier releases let a late prewrite lock a committed key again, with a bound above that commit.
+        if matches!(entry.fate(start)?, Some(Fate::Committed(_))) {
+            batch.unlock(entry);
+            return Ok(());
+        }
         return Err(KeyError::CommitTooEarly { key: entry.key.clone(), start, commit, min_commit }.into());
     }
     batch.unlock(entry);
@@ -82,7 +87,7 @@ pub(super) fn resolve(
             check_order(lock.start, *commit)?;
             commit_lock(batch, entry, lock, *commit)?;
         }
-        // A request that arrived late has locked the key again. The value belongs to the commit.
+        // Such a lock is from a late request, too. The value belongs to the commit.
         Some(None) if matches!(entry.fate(lock.start)?, Some(Fate::Committed(_))) => batch.unlock(entry),
         Some(None) => batch.roll_back_lock(entry, &lock)?,
     }

@@ -100,6 +100,13 @@ fn check(entry: &Entry<'_>, request: &Prewrite, mutation: &Mutation) -> Result<O
         None if needs_lock && entry.newest()?.is_some_and(|newest| newest.commit >= start) => return Err(lost()),
         Some(_) | None => {}
     }
+    // A copy of this request can arrive after the transaction has ended. An optimistic one then has a conflict with its own
+    // commit or rollback, but the others do not look that far back.
+    if (pessimistic || request.skip_conflict_check) && entry.fate(start)?.is_some() {
+        let (key, primary, reason) = (key.clone(), request.primary.clone(), ConflictReason::SelfRolledBack);
+        // After a commit, the caller replies with that instead.
+        return Err(KeyError::Conflict { key, primary, start, other_start: start, other_commit: start, reason }.into());
+    }
 
     let looks_for_conflicts = match (pessimistic, mutation.guard) {
         (false, _) => !request.skip_conflict_check,
@@ -195,6 +202,9 @@ fn write(batch: &mut Batch, request: &Prewrite, keys: Vec<Checked<'_>>, newest_r
             secondaries: None,
             value: (kind == Kind::Put).then(|| mutation.value.clone()),
         };
+        if let Some(long) = lock.value.take_if(|value| value.len() > SHORT_VALUE_MAX) {
+            batch.set_value(&entry, request.start, Some(long));
+        }
         if let Some(commit) = committed {
             batch.commit(&entry, lock, commit)?;
             if own.is_some() {
@@ -211,9 +221,6 @@ fn write(batch: &mut Batch, request: &Prewrite, keys: Vec<Checked<'_>>, newest_r
         if min_commit.is_some() {
             lock.secondaries =
                 if entry.key == request.primary { request.secondaries.clone() } else { Some(Vec::new()) };
-        }
-        if let Some(long) = lock.value.take_if(|value| value.len() > SHORT_VALUE_MAX) {
-            batch.set_value(&entry, request.start, Some(long));
         }
         batch.lock(&entry, &lock);
     }

@@ -30,12 +30,8 @@ pub(super) fn check(batch: &mut Batch, entry: &Entry<'_>, request: &CheckStatus)
         batch.unlock(entry);
         return check_without_lock(batch, entry, request);
     }
-    // Only all keys together show whether an asynchronous commit has happened.
-    if lock.secondaries.is_some() && !request.force_two_phases {
-        return Ok(Status::Locked { lock: lock.info(&entry.key), pushed: false });
-    }
     let expired = lock.start.has_expired(lock.ttl, request.now);
-    // A request that arrived late can have locked the key again after the transaction had ended.
+    // Earlier releases let a late request lock the key again after the transaction had ended.
     if (pessimistic || expired)
         && let Some(fate) = entry.fate(request.start)?
     {
@@ -44,6 +40,10 @@ pub(super) fn check(batch: &mut Batch, entry: &Entry<'_>, request: &CheckStatus)
             Fate::RolledBack => batch.roll_back_lock(entry, &lock)?,
         }
         return Ok(status_of(fate));
+    }
+    // Only all keys together show whether an asynchronous commit has happened.
+    if lock.secondaries.is_some() && !request.force_two_phases {
+        return Ok(Status::Locked { lock: lock.info(&entry.key), pushed: false });
     }
     if !expired {
         Ok(push(batch, entry, lock, request))
@@ -99,6 +99,10 @@ pub(super) fn check_secondaries(
     let mut locks = Vec::with_capacity(keys.len());
     for key in keys {
         let entry = Entry::new(rows, key);
+        // This comes before the lock, which could be from a late request and suggest another timestamp for the commit.
+        if let Some(Fate::Committed(commit)) = entry.fate(start)? {
+            return Ok(Secondaries::Committed(commit));
+        }
         match entry.lock_of(start)? {
             Some(lock) if lock.kind != Kind::Pessimistic => {
                 locks.push(lock.info(key));
@@ -106,9 +110,6 @@ pub(super) fn check_secondaries(
             }
             Some(_) => batch.unlock(&entry),
             None => {}
-        }
-        if let Some(Fate::Committed(commit)) = entry.fate(start)? {
-            return Ok(Secondaries::Committed(commit));
         }
         // This rollback decides the whole transaction, so it is protected.
         batch.roll_back(&entry, start, true)?;

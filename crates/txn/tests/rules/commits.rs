@@ -140,7 +140,7 @@ fn one_phase_commits_after_the_newest_read_and_only_once() {
         assert_eq!(range.prewrite(request.clone()), Reply::Prewritten { min_commit: None, committed: Some(ts(31)) });
     }
     assert_eq!([range.get("a", 30), range.get("a", 31)], ["-", &long]);
-    assert_eq!([Column::Lock, Column::Write, Column::Data].map(|column| range.count(column)), [0, 2, 0]);
+    assert_eq!([Column::Lock, Column::Write, Column::Data].map(|column| range.count(column)), [0, 2, 1]);
 }
 
 #[test]
@@ -180,13 +180,4 @@ fn a_commit_that_would_be_too_late_gets_two_phases_also_when_it_is_repeated() {
     assert_eq!(range.history("a").0.unwrap().secondaries, None);
     range.commit("a", 10, 50);
     assert_eq!(range.get("a", 50), long);
-}
-
-#[test]
-fn the_rollback_of_a_late_lock_leaves_the_committed_value() {
-    let (mut range, long) = (Range::default(), "v".repeat(1000));
-    range.set("a", &long, 10, 11);
-    range.prewrite(Prewrite { skip_conflict_check: true, ..prewrite(10, &[("a", &long)]) });
-    range.write(Write::Resolve { keys: keys(&["a"]), fates: vec![(ts(10), None)] });
-    assert_eq!(range.get("a", 12), long);
 }

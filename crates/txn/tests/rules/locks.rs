@@ -61,7 +61,7 @@ fn a_forced_lock_reports_the_conflict_every_time() {
     assert_eq!((range.prewrite(locked_at(12)), range.count(Column::Lock)), (committed.clone(), 0));
 
     // Both requests arrive again after the commit.
-    range.write(Write::Acquire(forced));
+    assert!(matches!(refusal(range.write(Write::Acquire(forced))), KeyError::Committed { .. }));
     assert_eq!(range.prewrite(locked_at(12)), committed);
     assert_eq!((range.status(check("a", 10)), range.count(Column::Lock)), (Status::Committed(ts(13)), 0));
 }

@@ -3,6 +3,7 @@
 
 mod commits;
 mod format;
+mod late;
 mod locks;
 mod model;
 mod range;
