@@ -39,3 +39,17 @@ pub struct GetAllKeyspacesResponse {
     #[prost(message, repeated, tag = "2")]
     pub keyspaces: ::prost::alloc::vec::Vec<KeyspaceMeta>,
 }
+/// Further fields of `LoadKeyspaceRequest`, decoded from the same bytes. Kontiki refuses them: they are for API version 3.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoadKeyspaceExtension {
+    #[prost(bytes = "bytes", optional, tag = "3")]
+    pub namespace: ::core::option::Option<::prost::bytes::Bytes>,
+}
+/// The same for `GetAllKeyspacesRequest`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetAllKeyspacesExtension {
+    #[prost(bytes = "bytes", optional, tag = "4")]
+    pub namespace: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(bytes = "bytes", optional, tag = "5")]
+    pub start_keyspace_identity: ::core::option::Option<::prost::bytes::Bytes>,
+}

@@ -348,6 +348,44 @@ impl Assertion {
         }
     }
 }
+/// Of `RawCASRequest`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RawCasExtension {
+    /// If the comparison succeeds, the key is deleted.
+    #[prost(bool, tag = "8")]
+    pub delete: bool,
+}
+/// Of `PessimisticLockRequest`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PessimisticLockExtension {
+    /// An old form of `WakeUpModeForceLock`, with another response. Kontiki refuses it.
+    #[prost(bool, tag = "9")]
+    pub force: bool,
+}
+/// Of `TxnHeartBeatRequest`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TxnHeartBeatExtension {
+    /// The transaction will not commit before this timestamp.
+    #[prost(uint64, tag = "5")]
+    pub min_commit_ts: u64,
+    #[prost(bool, tag = "100")]
+    pub is_txn_file: bool,
+}
+/// Of `CommitRequest`, `BatchRollbackRequest`, `CheckTxnStatusRequest` and `TxnInfo`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TxnFileExtension {
+    /// The mutations of the transaction are in files. Kontiki refuses this.
+    #[prost(bool, tag = "100")]
+    pub is_txn_file: bool,
+}
+/// Of `ResolveLockRequest`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ResolveLockExtension {
+    #[prost(message, repeated, tag = "4")]
+    pub txn_infos: ::prost::alloc::vec::Vec<TxnFileExtension>,
+    #[prost(bool, tag = "100")]
+    pub is_txn_file: bool,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RawGetRequest {
     #[prost(message, optional, tag = "1")]

@@ -352,6 +352,136 @@ pub struct UpdateServiceGcSafePointResponse {
     #[prost(uint64, tag = "4")]
     pub min_safe_point: u64,
 }
+/// Without it, or with a number of more than three bytes, a request is for all keyspaces.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyspaceScope {
+    #[prost(uint32, tag = "1")]
+    pub keyspace_id: u32,
+    /// A keyspace of API version 3. Kontiki refuses this.
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub keyspace_identity: ::core::option::Option<::prost::bytes::Bytes>,
+}
+/// Announces a collection of garbage. From then on, no barrier can be set before it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdvanceTxnSafePointRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<RequestHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub keyspace_scope: ::core::option::Option<KeyspaceScope>,
+    #[prost(uint64, tag = "3")]
+    pub target: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdvanceTxnSafePointResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(uint64, tag = "2")]
+    pub old_txn_safe_point: u64,
+    #[prost(uint64, tag = "3")]
+    pub new_txn_safe_point: u64,
+    /// Says why the target was not reached.
+    #[prost(string, tag = "4")]
+    pub blocker_description: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdvanceGcSafePointRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<RequestHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub keyspace_scope: ::core::option::Option<KeyspaceScope>,
+    #[prost(uint64, tag = "3")]
+    pub target: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AdvanceGcSafePointResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(uint64, tag = "2")]
+    pub old_gc_safe_point: u64,
+    #[prost(uint64, tag = "3")]
+    pub new_gc_safe_point: u64,
+}
+/// A barrier is the same as the safe point of a service.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GcBarrierInfo {
+    #[prost(string, tag = "1")]
+    pub barrier_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub barrier_ts: u64,
+    /// The largest number means for ever.
+    #[prost(int64, tag = "3")]
+    pub ttl_seconds: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetGcBarrierRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<RequestHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub keyspace_scope: ::core::option::Option<KeyspaceScope>,
+    #[prost(string, tag = "3")]
+    pub barrier_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub barrier_ts: u64,
+    #[prost(int64, tag = "5")]
+    pub ttl_seconds: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetGcBarrierResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub new_barrier_info: ::core::option::Option<GcBarrierInfo>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteGcBarrierRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<RequestHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub keyspace_scope: ::core::option::Option<KeyspaceScope>,
+    #[prost(string, tag = "3")]
+    pub barrier_id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteGcBarrierResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub deleted_barrier_info: ::core::option::Option<GcBarrierInfo>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetGcStateRequest {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<RequestHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub keyspace_scope: ::core::option::Option<KeyspaceScope>,
+    #[prost(bool, tag = "3")]
+    pub exclude_gc_barriers: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GcState {
+    #[prost(message, optional, tag = "1")]
+    pub keyspace_scope: ::core::option::Option<KeyspaceScope>,
+    #[prost(uint64, tag = "3")]
+    pub txn_safe_point: u64,
+    #[prost(uint64, tag = "4")]
+    pub gc_safe_point: u64,
+    #[prost(message, repeated, tag = "5")]
+    pub gc_barriers: ::prost::alloc::vec::Vec<GcBarrierInfo>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetGcStateResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub gc_state: ::core::option::Option<GcState>,
+}
+/// Further fields of `AllocIDRequest`, decoded from the same bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AllocIdExtension {
+    /// So many IDs at once. Kontiki refuses more than one.
+    #[prost(uint32, tag = "2")]
+    pub count: u32,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ErrorType {
