@@ -1,6 +1,7 @@
 //! The planted bugs of this crate. The numbers are those of `docs/reference/planted-bugs.md`.
 
 pub(crate) use kontiki_raft::planted::planted;
+use kontiki_txn::{Guard, Write};
 
 pub const WRITE_AFTER_SPLIT: u8 = 87;
 pub const FROZEN_RANGE_WRITES: u8 = 88;
@@ -10,3 +11,19 @@ pub const COMMIT_BELOW_READ: u8 = 91;
 pub const LOCK_ONLY_AT_LEADER: u8 = 92;
 pub const GARBAGE_COLLECTED_EARLY: u8 = 93;
 pub const MERGE_LOSES_ROWS: u8 = 94;
+pub const LATE_PREWRITE_LOCKS: u8 = 110;
+pub const SAFE_POINT_PASSES_SERVICE: u8 = 111;
+pub const SPLIT_AT_PLAIN_KEY: u8 = 112;
+
+/// The writes that do not see the versions of their keys with [`LATE_PREWRITE_LOCKS`]: the prewrite that takes the lock,
+/// and the request that could remove it.
+pub fn overlooks_own_commit(write: &Write) -> bool {
+    match write {
+        Write::Prewrite(prewrite) => {
+            let is_unchecked = prewrite.for_update.is_some() && !prewrite.is_retry;
+            is_unchecked && prewrite.mutations.iter().all(|mutation| mutation.guard == Guard::None)
+        }
+        Write::Resolve { fates, .. } => fates.iter().all(|(_, commit)| commit.is_some()),
+        _ => false,
+    }
+}

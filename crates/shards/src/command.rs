@@ -4,13 +4,16 @@
 //! term for which it was made, and only if the bounds of the range are still the same. So a proposer knows that an entry will
 //! never count as soon as it has applied one of a later term.
 
+use std::collections::BTreeSet;
+
 use bytes::{Buf, Bytes};
 use kontiki_engine::COMMAND;
-use kontiki_txn::{Fault, Timestamp};
+use kontiki_txn::{Fault, Timestamp, key_of_put};
 use serde::{Deserialize, Serialize};
 
 use crate::api::{Column, Keyspace, Plan, RangeId, RangeInfo, Row, Span, StoreId, StoreInfo, StoreState};
 use crate::codec::{decode, encode_after};
+use crate::raw_value;
 use crate::record::{Bounds, Usage};
 
 const FORMAT: u8 = 1;
@@ -100,6 +103,26 @@ impl Command {
         }
     }
 
+    /// True if a full disk should refuse it. Deletions and the ends of transactions are let through, because they lead to
+    /// free space.
+    pub fn takes_space(&self) -> bool {
+        match self {
+            Command::Write(changes) => {
+                let unlocked = changes.iter().filter(|(column, _, value)| *column == Column::Lock && value.is_none());
+                let unlocked: BTreeSet<&[u8]> = unlocked.map(|(_, key, _)| &key[..]).collect();
+                changes.iter().any(|(column, key, value)| match (column, value) {
+                    // A put that ends no lock is a commit in one phase, so nothing has checked the space for it before.
+                    (Column::Write, Some(version)) => {
+                        key_of_put(key, version).is_some_and(|key| !unlocked.contains(key))
+                    }
+                    (_, value) => value.is_some(),
+                })
+            }
+            Command::Swap { row, .. } => raw_value::expiry(&row.value) != Some(raw_value::DELETED),
+            _ => false,
+        }
+    }
+
     /// The entry, with the engine's tag.
     pub fn encode(&self, head: Head) -> Bytes {
         let mut entry = Vec::with_capacity(self.bytes() + 64);
@@ -129,7 +152,32 @@ pub fn proposer(entry: &[u8]) -> Option<(StoreId, u64, &[u8])> {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use kontiki_txn::{Memory, Mutation, MutationKind, Prewrite, Write};
+
     use super::*;
+
+    #[test]
+    fn a_commit_in_one_phase_takes_space_and_a_second_phase_does_not() {
+        let mut rows = Memory::default();
+        let mut takes_space = |write| {
+            let changes = kontiki_txn::write(&rows, &write, kontiki_txn::Bounds::default()).unwrap().changes;
+            assert!(!changes.is_empty());
+            rows.apply(changes.clone());
+            Command::Write(changes.into_iter().map(|row| (row.column.into(), row.key, row.value)).collect())
+                .takes_space()
+        };
+        let prewrite = |start, kind, one_phase| {
+            let mutations = vec![Mutation { kind, key: "k".into(), value: "v".into(), ..Mutation::default() }];
+            Write::Prewrite(Prewrite { mutations, start: Timestamp(start), one_phase, ..Prewrite::default() })
+        };
+        assert!(takes_space(prewrite(10, MutationKind::Put, true)));
+        assert!(!takes_space(prewrite(20, MutationKind::Delete, true)));
+        assert!(takes_space(prewrite(30, MutationKind::Put, false)));
+        assert!(!takes_space(Write::Commit { keys: vec!["k".into()], start: Timestamp(30), commit: Timestamp(31) }));
+        assert!(!takes_space(Write::Rollback { keys: vec!["k".into()], start: Timestamp(40) }));
+    }
 
     #[test]
     fn an_entry_has_the_documented_bytes() {

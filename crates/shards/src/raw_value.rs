@@ -5,6 +5,8 @@ use kontiki_txn::Fault;
 
 const LASTING: u8 = 0;
 const EXPIRING: u8 = 1;
+/// A value that expires in this second has expired on every clock. A compare-and-swap deletes a key by writing one.
+pub const DELETED: u64 = 0;
 
 /// A raw value.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod error;
+mod holds;
 mod range;
 mod request;
 mod response;
@@ -9,10 +10,11 @@ mod span;
 
 pub use cluster::{ClusterStatus, Counters, Keyspace, StoreId, StoreInfo, StoreLoad, StoreState, StoreStatus};
 pub use error::Error;
+pub use holds::{Hold, SafePoints};
 pub use range::{Column, Descriptor, Epoch, Plan, RangeId, RangeInfo, Target};
 pub use request::{
-    Backup, KEY_BYTES_MAX, Operation, Placement, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX, RESTORE_MARK, Raw, RawPut,
-    Request, Space, Steer,
+    Backup, ENCODED_KEYS_MARK, KEY_BYTES_MAX, Operation, Placement, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX,
+    RESTORE_MARK, Raw, RawPut, Request, Space, Steer,
 };
 pub use response::{Checksum, Response, Row, Setting};
 pub use span::Span;

@@ -20,6 +20,10 @@ pub const RESPONSE_BYTES_MAX: usize = 256 << 20;
 /// point cannot be raised, because the versions of a key and the keys of a transaction arrive in any order.
 pub const RESTORE_MARK: &[u8] = b"/kontiki/unfinished-restore";
 
+/// The key of a setting that exists once the cluster has transactions, or raw keys of [`Space::Encoded`]. TiKV's clients
+/// for these fail at a range with a bound that is not [encoded](kontiki_txn::key).
+pub const ENCODED_KEYS_MARK: &[u8] = b"/kontiki/encoded-keys";
+
 /// A request to a store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
@@ -119,7 +123,7 @@ pub struct RawPut {
     pub key: Bytes,
     /// The value.
     pub value: Bytes,
-    /// The value expires after so many seconds.
+    /// The value expires after so many seconds. With zero, the key has no value from now on.
     pub ttl: Option<u64>,
 }
 
@@ -140,7 +144,8 @@ pub enum Placement {
     Cluster,
     /// `Number` that nobody else gets.
     NewId,
-    /// `Timestamp`: raises the safe point of garbage collection to this one, and returns the present one.
+    /// `Timestamp`: raises the safe point of garbage collection to this one, as far as the [`Hold`](crate::Hold)s of
+    /// services allow, and returns the present one.
     RaiseSafePoint(Timestamp),
     /// `Settings` with keys in a span, in order. Clients keep a few small values in placement, through etcd's API.
     Settings(Span),

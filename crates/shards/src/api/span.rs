@@ -45,6 +45,12 @@ impl Span {
         (!both.is_empty()).then_some(both)
     }
 
+    /// True if each bound is empty or an [encoded](kontiki_txn::key) key.
+    #[must_use]
+    pub fn is_encoded(&self) -> bool {
+        [&self.start, &self.end].iter().all(|bound| bound.is_empty() || matches!(key::decode(bound), Some((_, []))))
+    }
+
     /// The span of the same keys in their [encoded](kontiki_txn::key) form.
     #[must_use]
     pub fn encoded(&self) -> Span {

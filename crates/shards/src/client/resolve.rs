@@ -52,7 +52,7 @@ impl Client {
     }
 
     /// Ends all transactions that began before this timestamp, and then lets the stores remove the versions that were
-    /// replaced before it. Returns the safe point, which may have been later already.
+    /// replaced before it. Returns the safe point, which may have been later already, or be held back by a service.
     ///
     /// # Errors
     /// If the timestamp is in the future, or a range cannot be reached.

@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 
 use self::apply::Applying;
 use self::snapshot::{Source, Staging};
-use crate::api::{Column, Error, RangeId, StoreId};
+use crate::api::{Error, RangeId, StoreId};
 use crate::bug::{self, planted};
 use crate::codec::{decode, encode};
 use crate::command::{self, Command};
@@ -304,15 +304,8 @@ impl StateMachine for Machine {
         Command::decode(command).is_ok()
     }
 
-    /// Deletions and the ends of transactions are let through, because they lead to free space.
     fn takes_space(&self, command: &Bytes) -> bool {
-        match Command::decode(command) {
-            Ok((_, Command::Write(changes))) => {
-                changes.iter().any(|(column, _, value)| value.is_some() && *column != Column::Write)
-            }
-            Ok((_, command)) => matches!(command, Command::Swap { .. }),
-            Err(_) => false,
-        }
+        Command::decode(command).is_ok_and(|(_, command)| command.takes_space())
     }
 
     fn call(&mut self, now: Duration, body: &Bytes) -> Bytes {

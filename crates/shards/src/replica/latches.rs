@@ -76,11 +76,21 @@ impl Latches {
         }
     }
 
-    /// True if a write is under way that a read of these keys may have to see.
-    pub fn may_commit_before(&self, span: &Span, read: Timestamp) -> bool {
+    /// True until the claim is released.
+    pub fn is_claimed(&self, ticket: Ticket) -> bool {
+        self.claims.contains_key(&ticket)
+    }
+
+    /// The writes of these keys that have announced a commit, each with its earliest timestamp.
+    pub fn commits(&self, span: &Span) -> impl Iterator<Item = (Ticket, Timestamp)> {
         let queues = self.queues.range::<[u8], _>((Included(&span.start[..]), Unbounded));
         let firsts = queues.take_while(|(key, _)| span.ends_after(key)).filter_map(|(_, queue)| queue.front());
-        firsts.filter_map(|ticket| self.claims.get(ticket)?.commits_from).any(|from| from <= read)
+        firsts.filter_map(|ticket| Some((*ticket, self.claims.get(ticket)?.commits_from?)))
+    }
+
+    /// True if a write is under way that a read of these keys may have to see.
+    pub fn may_commit_before(&self, span: &Span, read: Timestamp) -> bool {
+        self.commits(span).any(|(_, from)| from <= read)
     }
 }
 

@@ -1,6 +1,7 @@
 //! A small request can name a large value many times. This limits the memory and the work that it costs.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kontiki_txn::{Column, Fault, Rows, Snapshot};
@@ -31,14 +32,23 @@ pub fn check_apart(spans: &[Span]) -> Result<(), Error> {
 }
 
 /// Rows, and how many bytes of them a request has taken.
-pub struct Budgeted {
-    pub rows: RangeRows,
+pub struct Budgeted<R = RangeRows> {
+    pub rows: R,
     spent: Cell<usize>,
+    /// Whether versions count that the request only passes over.
+    counts_versions: bool,
 }
 
-impl Budgeted {
-    pub fn new(rows: RangeRows) -> Budgeted {
-        Budgeted { rows, spent: Cell::new(0) }
+impl<R> Budgeted<R> {
+    pub fn new(rows: R) -> Budgeted<R> {
+        Budgeted { rows, spent: Cell::new(0), counts_versions: false }
+    }
+
+    /// For a request with these keys. It may pass over any number of versions, because it could not ask for less: a lock
+    /// would stay for ever, and so would the garbage. Only one that repeats a key could do that again and again.
+    pub fn for_keys<'k>(rows: R, keys: impl IntoIterator<Item = &'k Bytes>) -> Budgeted<R> {
+        let mut seen = BTreeSet::new();
+        Budgeted { counts_versions: !keys.into_iter().all(|key| seen.insert(key)), ..Budgeted::new(rows) }
     }
 
     /// Counts bytes, and fails if they are too many.
@@ -56,7 +66,7 @@ impl Budgeted {
     }
 }
 
-impl Snapshot for Budgeted {
+impl<R: Snapshot> Snapshot for Budgeted<R> {
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, Fault> {
         let row = self.rows.get(column, key)?;
         self.spend(row.as_ref().map_or(0, Bytes::len)).map(|()| row)
@@ -64,6 +74,57 @@ impl Snapshot for Budgeted {
 
     fn scan(&self, column: Column, start: &[u8], end: &[u8], reverse: bool) -> Rows<'_> {
         let rows = self.rows.scan(column, start, end, reverse);
+        if column == Column::Write && !self.counts_versions {
+            return rows;
+        }
         Box::new(rows.map(|row| row.and_then(|row| self.spend(row.1.len()).map(|()| row))))
+    }
+
+    fn count_value(&self, bytes: usize) -> Result<(), Fault> {
+        self.spend(bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use kontiki_txn::{Bounds, Change, CheckStatus, Kind, Memory, Read, Reply, Status, Timestamp, Write, key};
+
+    use super::*;
+    use crate::codec::encode;
+
+    /// Transaction 1 has committed the key `a` at 2. Then come 300 MiB of versions with their values in them, as earlier
+    /// releases have written them.
+    fn overwritten() -> Memory {
+        let version = |start, value: Vec<u8>| encode(&(Kind::Put, Timestamp(start), false, Some(Bytes::from(value))));
+        let (mut rows, large) = (Memory::default(), version(2, vec![0; 1 << 20]));
+        for commit in 2_u64..303 {
+            let key = [&key::encode(b"a")[..], &(!commit).to_be_bytes()].concat().into();
+            let value = Some(if commit == 2 { version(1, Vec::new()) } else { large.clone() });
+            rows.apply(vec![Change { column: Column::Write, key, value }]);
+        }
+        rows
+    }
+
+    #[test]
+    fn many_large_versions_keep_neither_a_lock_nor_garbage() {
+        let run = |write: Write, safe_point| {
+            let rows = Budgeted::for_keys(overwritten(), write.keys());
+            kontiki_txn::write(&rows, &write, Bounds { safe_point, ..Bounds::default() }).unwrap()
+        };
+        let check = CheckStatus { primary: "a".into(), start: Timestamp(1), ..CheckStatus::default() };
+        let status = run(Write::CheckStatus(check), Timestamp::ZERO).reply;
+        assert_eq!(status, Reply::Status(Status::Committed(Timestamp(2))));
+        assert_eq!(run(Write::CollectGarbage { keys: vec!["a".into()] }, Timestamp(400)).changes.len(), 256);
+    }
+
+    #[test]
+    fn replies_and_repeated_keys_stay_limited() {
+        let history = kontiki_txn::read(&Budgeted::new(overwritten()), &Read::History("a".into()), Timestamp::ZERO);
+        assert!(history.is_err());
+        let write = Write::CheckSecondaries { keys: vec!["a".into(); 2], start: Timestamp(1) };
+        let rows = Budgeted::for_keys(overwritten(), write.keys());
+        assert!(kontiki_txn::write(&rows, &write, Bounds::default()).is_err());
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::{Deref, Range};
 use std::pin::pin;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -46,6 +46,8 @@ pub struct Core {
     /// Until this many microseconds on the clock, a backup lets writes wait.
     pub held_until: AtomicU64,
     pub released: Notify,
+    /// True from a write of encoded keys until placement has the mark for them.
+    pub has_seen_encoded_keys: AtomicBool,
 }
 
 /// The part of a backup that is on this store.
@@ -106,6 +108,7 @@ impl Core {
             backups: Mutex::default(),
             held_until: AtomicU64::new(0),
             released: Notify::new(),
+            has_seen_encoded_keys: AtomicBool::new(false),
             shared,
         }
     }

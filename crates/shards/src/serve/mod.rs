@@ -1,6 +1,7 @@
 //! Carries out requests. They run in the tasks of their callers, and need no runtime.
 
 mod backup;
+pub mod bounds;
 mod budget;
 pub mod consensus;
 pub mod core;
@@ -8,6 +9,7 @@ mod placement;
 mod raw;
 pub mod reshape;
 pub mod routing;
+mod safe_points;
 mod steering;
 mod txn;
 

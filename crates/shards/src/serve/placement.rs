@@ -55,15 +55,7 @@ impl Core {
                 Ok(Response::Cluster(Box::new(self.status())))
             }
             Placement::NewId => Ok(Response::Number(self.new_ids(1, deadline).await?.start)),
-            Placement::RaiseSafePoint(safe_point) => {
-                let now = self.timestamps(1, deadline).await?;
-                if safe_point > now {
-                    return Err(Error::Invalid(format!(
-                        "the safe point {safe_point} is in the future: it is {now} now"
-                    )));
-                }
-                self.update(Update::SafePoint(safe_point), deadline).await
-            }
+            Placement::RaiseSafePoint(wanted) => self.raise_safe_point(wanted, deadline).await,
             Placement::Settings(span) => {
                 self.refresh_table(deadline).await?;
                 let table = self.table();

@@ -7,7 +7,7 @@ use kontiki_txn::{Fault, key};
 
 use crate::api::{Checksum, Column, Error, Raw, RawPut, Response, Row, Space, Span};
 use crate::command::Command;
-use crate::raw_value::RawValue;
+use crate::raw_value::{DELETED, RawValue};
 use crate::serve::budget::{Budgeted, check_apart, check_count};
 use crate::serve::consensus::check_size;
 use crate::serve::core::Core;
@@ -121,6 +121,9 @@ impl Core {
             seat.replica.state().load.count(|| first_key(request).map(|key| row_key(space, key)));
         }
         if let Some(command) = self.raw_command(seat, space, request)? {
+            if space == Space::Encoded && command.takes_space() {
+                self.note_encoded_keys();
+            }
             return self.propose(seat, &command, None).await;
         }
         self.barrier(seat).await?;
@@ -137,7 +140,7 @@ impl Core {
         };
         let row = |RawPut { key, value, ttl }: &RawPut| {
             // Only whole seconds count, as in TiKV.
-            let expires = ttl.map(|seconds| self.second().saturating_add(seconds));
+            let expires = ttl.map(|seconds| if seconds == 0 { DELETED } else { self.second().saturating_add(seconds) });
             Ok::<_, Error>(Row {
                 column,
                 key: checked(key)?,
@@ -166,7 +169,9 @@ impl Core {
             Raw::DeleteSpan(span) => Command::Clear(vec![column], row_span(space, span)),
             Raw::Swap { put, expected } => {
                 check_size(size(put))?;
-                self.check_quota(seat)?;
+                if put.ttl != Some(0) || !put.value.is_empty() {
+                    self.check_quota(seat)?;
+                }
                 Command::Swap { row: row(put)?, expected: expected.clone(), now: self.second() }
             }
         }))

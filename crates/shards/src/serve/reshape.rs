@@ -9,6 +9,7 @@ use crate::api::{Column, Error, KEY_BYTES_MAX, RangeId, RangeInfo, Response};
 use crate::command::Command;
 use crate::machine::apply::ROW_OVERHEAD;
 use crate::raw_value;
+use crate::serve::bounds::encoded_bound;
 use crate::serve::core::Core;
 use crate::serve::routing::Seat;
 
@@ -24,6 +25,8 @@ const SAMPLES: u64 = 256;
 /// What a range contains.
 pub struct Measurement {
     pub bytes: u64,
+    /// The part of them that is in raw keys of API version 1.
+    pub plain_bytes: u64,
     /// Possible bounds in order, each with the bytes for which it stands.
     samples: Vec<(Bytes, u64)>,
 }
@@ -53,7 +56,8 @@ impl Core {
     pub async fn measure(&self, seat: &Seat) -> Result<Measurement, Error> {
         let (rows, at) = self.rows(seat, |record| record.usage.written)?;
         let (now, step) = (self.second(), self.settings.range_bytes / SAMPLES);
-        let (mut found, mut after, mut expires) = (Measurement { bytes: 0, samples: Vec::new() }, None, None);
+        let (mut found, mut after, mut expires) =
+            (Measurement { bytes: 0, plain_bytes: 0, samples: Vec::new() }, None, None);
         loop {
             let page = rows.page(after.as_ref(), PAGE_BYTES).map_err(|fault| self.fail(fault))?;
             let mut expired = Vec::new();
@@ -67,6 +71,7 @@ impl Core {
                 expires = expires.into_iter().chain(expiry.flatten()).min();
                 let bytes = (row.key.len() + row.value.len()) as u64 + ROW_OVERHEAD;
                 found.bytes += bytes;
+                found.plain_bytes += if row.column == Column::Plain { bytes } else { 0 };
                 match found.samples.last_mut().filter(|(key, bytes)| *bytes < step && *key <= row.key) {
                     Some((_, sum)) => *sum += bytes,
                     None => found.samples.push((bound(&row.key), bytes)),
@@ -81,7 +86,15 @@ impl Core {
             after = Some((last.column, last.key.clone()));
             self.pause(Duration::from_micros(100)).await;
         }
+        if self.needs_encoded_bounds(seat)? {
+            found.samples.iter_mut().for_each(|(key, _)| *key = encoded_bound(std::mem::take(key)));
+        }
         found.samples.sort_unstable();
+        // No bound comes between the samples of one key.
+        found.samples.dedup_by(|(key, bytes), (kept, sum)| {
+            *sum += if key == kept { *bytes } else { 0 };
+            key == kept
+        });
         self.propose(&self.renewed(seat), &Command::Measured { bytes: found.bytes, at, expires }, None).await?;
         Ok(found)
     }

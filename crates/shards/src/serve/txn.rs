@@ -8,7 +8,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_txn::{Acquire, Bounds, KeyError, Outcome, Prewrite, Read, Reply, Timestamp, Wait, Write, key};
+use kontiki_txn::{
+    Acquire, Bounds, KeyError, MutationKind, Outcome, Prewrite, Read, Reply, Timestamp, Wait, Write, key,
+};
 use kontiki_world::before;
 
 use crate::api::{Column, Error, Response, Span};
@@ -31,8 +33,6 @@ const LOCKS_AT_A_TIME: u32 = 256;
 fn read_keys(read: &Read) -> Option<(Timestamp, Vec<Span>)> {
     let alone = |key: &Bytes| Span::new(key.clone(), [key, &[0][..]].concat());
     match read {
-        // The latest value is not promised to stay the same.
-        Read::Get { view, .. } | Read::Scan { view, .. } if view.at == Timestamp::MAX => None,
         Read::Get { keys, view } => Some((view.at, keys.iter().map(alone).collect())),
         Read::Scan { start, end, view, .. } => Some((view.at, vec![Span::new(start.clone(), end.clone())])),
         Read::Locks { start, end, until, .. } => Some((*until, vec![Span::new(start.clone(), end.clone())])),
@@ -69,17 +69,24 @@ impl Core {
             Read::History(key) => self.check_keys(seat, [key])?,
             Read::Scan { .. } | Read::Locks { .. } => self.check_keys(seat, [])?,
         }
-        if let Some((at, spans)) = read_keys(read) {
-            let at = self.believed(at, seat.deadline).await?;
-            if seat.leads {
-                self.announce_read(seat, at, &spans).await?;
-            } else {
-                Box::pin(self.announce_to_leader(seat, at, spans)).await?;
+        match read_keys(read) {
+            // The latest value is not promised to stay the same, so later commits need not come after this read.
+            Some((Timestamp::MAX, spans)) if seat.leads && !matches!(read, Read::Locks { .. }) => {
+                self.await_commits(seat, &spans).await?;
             }
+            Some((at, spans)) => {
+                let at = self.believed(at, seat.deadline).await?;
+                if seat.leads {
+                    self.announce_read(seat, at, &spans).await?;
+                } else {
+                    Box::pin(self.announce_to_leader(seat, at, spans)).await?;
+                }
+            }
+            None => {}
         }
         self.barrier(seat).await?;
         let (rows, collected) = self.rows(seat, |record| record.usage.safe_point)?;
-        let rows = Budgeted::new(rows);
+        let rows = Budgeted::for_keys(rows, if let Read::Get { keys, .. } = read { &keys[..] } else { &[] });
         kontiki_txn::read(&rows, read, collected.max(self.safe_point())).map_err(|fault| rows.explain(self, fault))
     }
 
@@ -96,7 +103,21 @@ impl Core {
         self.wait_for(&seat.replica.changed, seat.deadline, look).await.unwrap_or_else(|| Err(stuck(seat)))
     }
 
-    /// The same for a read at a follower. The barrier after it shows whether the one that has answered still leads.
+    /// Waits for the commits of these keys whose timestamps are chosen already. Later ones could keep it waiting for ever.
+    async fn await_commits(&self, seat: &Seat, spans: &[Span]) -> Result<(), Error> {
+        let chosen: Vec<_> = {
+            let state = seat.replica.state();
+            spans.iter().flat_map(|span| state.latches.commits(span)).map(|(ticket, _)| ticket).collect()
+        };
+        let look = || {
+            let state = seat.replica.state();
+            let is_clear = !chosen.iter().any(|ticket| state.latches.is_claimed(*ticket));
+            seat.check(&state).map(|_| is_clear.then_some(())).transpose()
+        };
+        self.wait_for(&seat.replica.changed, seat.deadline, look).await.unwrap_or_else(|| Err(stuck(seat)))
+    }
+
+    /// Announces a read at a follower. The barrier after it shows whether the one that has answered still leads.
     async fn announce_to_leader(&self, seat: &Seat, at: Timestamp, spans: Vec<Span>) -> Result<(), Error> {
         let question = Question::Read(at, spans);
         while self.now() < seat.deadline {
@@ -131,8 +152,9 @@ impl Core {
         }
         if let Write::Prewrite(prewrite) = write {
             check_size(prewrite.mutations.iter().map(|mutation| mutation.key.len() + mutation.value.len()).sum())?;
-            if prewrite.mutations.iter().any(|mutation| !mutation.value.is_empty()) {
+            if prewrite.mutations.iter().any(|each| matches!(each.kind, MutationKind::Put | MutationKind::Insert)) {
                 self.check_quota(seat)?;
+                self.note_encoded_keys();
             }
         }
         let mut newest_read = Timestamp::ZERO;
@@ -145,12 +167,15 @@ impl Core {
             seat.check(&state)?;
             (state.newest_read, state.newest_read_for) = (state.newest_read.max(fresh), (seat.term, seat.version));
         }
-        let (ticket, free) = replica.state().latches.claim(keys.into_iter().cloned().collect());
+        let (ticket, free) = replica.state().latches.claim(keys.iter().copied().cloned().collect());
         let latched = Latched { replica, ticket: Some(ticket) };
         if let Some(free) = free {
             before(&*self.clock, seat.deadline, free).await.ok_or_else(|| stuck(seat))?.map_err(|_| stuck(seat))?;
         }
-        let (rows, collected) = self.rows(seat, |record| record.usage.safe_point)?;
+        let (mut rows, collected) = self.rows(seat, |record| record.usage.safe_point)?;
+        if planted(bug::LATE_PREWRITE_LOCKS) && bug::overlooks_own_commit(write) {
+            rows.span = Span::new("\0", "\0");
+        }
         {
             let mut state = replica.state();
             newest_read = newest_read.max(state.newest_read);
@@ -161,7 +186,7 @@ impl Core {
         }
         let is_early = planted(bug::GARBAGE_COLLECTED_EARLY) && matches!(write, Write::CollectGarbage { .. });
         let safe_point = if is_early { newest_read } else { collected.max(self.safe_point()) };
-        let rows = Budgeted::new(rows);
+        let rows = Budgeted::for_keys(rows, keys);
         let outcome = kontiki_txn::write(&rows, write, Bounds { newest_read, safe_point });
         Ok((latched, outcome.map_err(|fault| rows.explain(self, fault))?))
     }

@@ -6,12 +6,14 @@ mod recovery;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use kontiki_engine::{Engine, Event, Inbox};
 use kontiki_raft::GroupId;
+use kontiki_txn::Timestamp;
 use kontiki_world::{Clock, Disk, Entropy};
 use tokio::sync::watch;
 
-use crate::api::{Descriptor, Error, RangeId, Request, Response, Row, StoreId, StoreInfo};
+use crate::api::{Descriptor, Error, RangeId, Request, Response, Row, SafePoints, StoreId, StoreInfo};
 use crate::machine::Machine;
 use crate::replica::Replica;
 use crate::serve::core::Core;
@@ -102,6 +104,39 @@ impl Store {
     /// The error says what to do.
     pub async fn call(&self, request: Request) -> Result<Response, Error> {
         self.0.call(request).await
+    }
+
+    /// The state of garbage collection.
+    ///
+    /// # Errors
+    /// If placement has no quorum.
+    pub async fn safe_points(&self) -> Result<SafePoints, Error> {
+        self.0.safe_points(self.0.deadline()).await
+    }
+
+    /// Announces that garbage will be collected up to `wanted`, as far as the services allow, and returns how far that is.
+    /// From then on no service can hold anything before it. [`Client::collect_garbage`](crate::Client::collect_garbage)
+    /// does this by itself.
+    ///
+    /// # Errors
+    /// If `wanted` is in the future, or placement has no quorum.
+    pub async fn announce_safe_point(&self, wanted: Timestamp) -> Result<Timestamp, Error> {
+        self.0.announce_safe_point(wanted, self.0.deadline()).await
+    }
+
+    /// Keeps the safe point from passing `wanted` for `ttl` seconds. Without a positive `ttl`, it removes the entry of the
+    /// service. The service holds unless [`SafePoints::lowest`] of the result is later than `wanted`.
+    ///
+    /// # Errors
+    /// If the service has no name, or placement has no quorum.
+    pub async fn hold_safe_point(&self, service: Bytes, wanted: Timestamp, ttl: i64) -> Result<SafePoints, Error> {
+        self.0.hold_safe_point(service, wanted, ttl).await
+    }
+
+    /// True if the cluster has the [mark](crate::ENCODED_KEYS_MARK) for encoded keys, or this store is about to set it.
+    #[must_use]
+    pub fn has_encoded_keys(&self) -> bool {
+        self.0.has_encoded_keys()
     }
 
     /// The recorded stores, whenever they change. A new store knows none until it has received the state of placement.

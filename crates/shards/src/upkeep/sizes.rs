@@ -11,6 +11,7 @@ use futures_util::{StreamExt, stream};
 use crate::api::{Error, RangeId};
 use crate::record::Usage;
 use crate::replica::Replica;
+use crate::serve::bounds::encoded_bound;
 use crate::serve::core::Core;
 use crate::serve::reshape::MERGE_BYTES_MAX;
 use crate::upkeep::merges::bring_together;
@@ -38,6 +39,7 @@ pub async fn run(core: Arc<Core>) {
     let (mut last_round, mut searched) = (core.now(), BTreeMap::new());
     loop {
         core.clock.sleep_until(last_round + interval).await;
+        core.publish_encoded_keys().await;
         let period = core.now() - last_round;
         last_round += period;
         searched.retain(|_, at| last_round < *at + interval * EXPIRY_ROUNDS);
@@ -105,7 +107,8 @@ fn is_uncertain(usage: Usage, range_bytes: u64, is_idle: bool) -> bool {
     let least = if is_idle {
         usage.measured / 1_024
     } else if usage.bytes_max() > range_bytes {
-        range_bytes / 16
+        // A range that cannot be split keeps growing, and each measurement reads all of it.
+        range_bytes.max(usage.measured) / 16
     } else {
         (usage.measured / 2).max(range_bytes / 16)
     };
@@ -116,13 +119,25 @@ async fn meet(core: &Core, replica: Arc<Replica>, need: Need, until: Duration) {
     let Some(seat) = core.own_seat(&replica).filter(|_| core.now() < until) else { return };
     let met: Result<(), Error> = async {
         match need {
-            Need::SplitAt(key) => drop(core.split(&seat, vec![key]).await?),
+            Need::SplitAt(key) => {
+                let bound = if core.needs_encoded_bounds(&seat)? { encoded_bound(key) } else { key };
+                core.split(&seat, [bound].into_iter().filter(|key| seat.span.contains(key)).collect()).await?;
+            }
             Need::Measurement => {
                 let (found, limit) = (core.measure(&seat).await?, core.settings.range_bytes);
                 let balancing = core.table().globals.balancing;
                 if found.bytes > limit && balancing {
                     let bounds = found.bounds(limit / 2).into_iter().filter(|key| seat.span.contains(key)).collect();
-                    core.split(&core.renewed(&seat), bounds).await?;
+                    let parts = core.split(&core.renewed(&seat), bounds).await?;
+                    if parts.len() == 1 && core.needs_encoded_bounds(&seat)? && found.plain_bytes > limit {
+                        tracing::warn!(
+                            range = replica.id.0,
+                            bytes = found.bytes,
+                            "a range cannot be split: it has raw keys of API version 1 that begin with the same eight \
+                             bytes, and a bound between them would stop the cluster's other clients. Give these keys a \
+                             keyspace or a cluster of their own"
+                        );
+                    }
                 }
             }
             Need::Merge => drop(core.merge(&seat, merge_bytes_max(core)).await?),

@@ -5,3 +5,4 @@ mod placement;
 mod raw;
 mod reshaping;
 mod support;
+mod transactions;

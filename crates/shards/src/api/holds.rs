@@ -1,0 +1,111 @@
+//! What holds garbage collection back, and how far it may come.
+//!
+//! The entry of a service is a setting of placement. Its value is the safe point of the service and the second at which
+//! the entry expires, in decimal and with a space between them.
+
+use bytes::Bytes;
+use kontiki_txn::Timestamp;
+
+use crate::api::response::Setting;
+use crate::api::span::Span;
+
+const PREFIX: &str = "/kontiki/service-safe-points/";
+/// The key after all that begin with the prefix.
+const PREFIX_END: &str = "/kontiki/service-safe-points0";
+
+/// The entry of a service that still needs old versions, such as a backup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Hold {
+    /// The name of the service.
+    pub service: Bytes,
+    /// The safe point does not pass this timestamp.
+    pub safe_point: Timestamp,
+    /// The last second in which that holds, counted as in timestamps.
+    pub expires: i64,
+}
+
+/// The state of garbage collection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SafePoints {
+    /// The timestamp at which the entries were judged.
+    pub now: Timestamp,
+    /// Versions that were replaced before this timestamp may be gone.
+    pub collected: Timestamp,
+    /// A collection may go this far, so no service can hold anything before it. PD calls it the transaction safe point.
+    pub announced: Timestamp,
+    /// The entries that have not expired.
+    pub holds: Vec<Hold>,
+}
+
+impl Hold {
+    /// The service that raises the safe point. Its entry keeps new services from asking for less, and holds nothing back.
+    pub const COLLECTOR: &[u8] = b"gc_worker";
+
+    /// The keys of all entries.
+    #[must_use]
+    pub fn span() -> Span {
+        Span::new(PREFIX, PREFIX_END)
+    }
+
+    /// The entry in a setting, if it is one.
+    #[must_use]
+    pub fn read(setting: &Setting) -> Option<Hold> {
+        let service = Bytes::copy_from_slice(setting.key.strip_prefix(PREFIX.as_bytes())?);
+        let (safe_point, expires) = str::from_utf8(&setting.value).ok()?.split_once(' ')?;
+        Some(Hold { service, safe_point: Timestamp(safe_point.parse().ok()?), expires: expires.parse().ok()? })
+    }
+
+    /// The seconds that it still holds. Negative if it has expired.
+    #[must_use]
+    pub fn seconds_left(&self, now: Timestamp) -> i64 {
+        self.expires.saturating_sub(seconds(now))
+    }
+
+    /// True if it keeps the safe point from reaching `wanted`.
+    #[must_use]
+    pub fn blocks(&self, wanted: Timestamp, now: Timestamp) -> bool {
+        self.safe_point < wanted && self.seconds_left(now) >= 0 && self.service != Hold::COLLECTOR
+    }
+
+    pub(crate) fn new(service: Bytes, safe_point: Timestamp, ttl: i64, now: Timestamp) -> Hold {
+        Hold { service, safe_point, expires: seconds(now).saturating_add(ttl) }
+    }
+
+    pub(crate) fn key(service: &[u8]) -> Bytes {
+        [PREFIX.as_bytes(), service].concat().into()
+    }
+
+    pub(crate) fn value(&self) -> Bytes {
+        format!("{} {}", self.safe_point, self.expires).into()
+    }
+}
+
+impl SafePoints {
+    /// The lowest entry that keeps the safe point from reaching `wanted`.
+    #[must_use]
+    pub fn blocker(&self, wanted: Timestamp) -> Option<&Hold> {
+        self.holds.iter().filter(|hold| hold.blocks(wanted, self.now)).min_by_key(|hold| hold.safe_point)
+    }
+
+    /// The highest safe point up to `wanted` that the services allow.
+    #[must_use]
+    pub fn allowed(&self, wanted: Timestamp) -> Timestamp {
+        self.blocker(wanted).map_or(wanted, |hold| hold.safe_point)
+    }
+
+    /// The lowest entry, and so the least that a service can ask for. The collector always has one, and none is before
+    /// what was announced.
+    #[must_use]
+    pub fn lowest(&self) -> Hold {
+        let own = self.holds.iter().find(|hold| hold.service == Hold::COLLECTOR);
+        let safe_point = own.map_or(self.announced, |own| own.safe_point);
+        let collector = Hold { service: Hold::COLLECTOR.into(), safe_point, expires: i64::MAX };
+        let lowest = self.blocker(safe_point).cloned().unwrap_or(collector);
+        Hold { safe_point: lowest.safe_point.max(self.announced), ..lowest }
+    }
+}
+
+fn seconds(timestamp: Timestamp) -> i64 {
+    (timestamp.physical() / 1000).cast_signed()
+}
