@@ -10,7 +10,7 @@ use kontiki_tikv::operator::findings::{count, duration, list as store_list};
 use kontiki_tikv::operator::keys::{self, Form};
 use kontiki_tikv::operator::locks::{self, Lock};
 use kontiki_tikv::operator::{holds, json};
-use kontiki_txn::{Kind, LockInfo, Read, Reply, Timestamp, key};
+use kontiki_txn::{CheckStatus, LockInfo, Reply, Status, Timestamp, Write, key};
 use serde_json::json;
 
 use super::answer::{Answer, cell, time};
@@ -121,11 +121,14 @@ pub async fn unlock(cluster: &Cluster, start: u64, force: bool) -> Result<Answer
 
 /// The commit of a transaction, as its primary key has it.
 async fn commit_of(cluster: &Cluster, lock: &LockInfo) -> Result<Option<Timestamp>, Failure> {
-    let history = |_: &_| Operation::Read(Read::History(lock.primary.clone()));
-    let (_, response) = cluster.client.at_key(&key::encode(&lock.primary), history).await?;
-    let Response::Txn(Reply::History(_, versions)) = response else { return Err(super::cluster::unexpected()) };
-    let found = versions.iter().find(|version| version.start == lock.start && version.kind != Kind::Rollback);
-    Ok(found.map(|version| version.commit))
+    // The whole history of the key could be too large for a response.
+    let check = CheckStatus { primary: lock.primary.clone(), start: lock.start, ..CheckStatus::default() };
+    let status = |_: &_| Operation::Write(Write::CheckStatus(check.clone()));
+    match cluster.client.at_key(&key::encode(&lock.primary), status).await?.1 {
+        Response::Txn(Reply::Status(Status::Committed(commit))) => Ok(Some(commit)),
+        Response::Txn(_) => Ok(None),
+        _ => Err(super::cluster::unexpected()),
+    }
 }
 
 pub async fn unlock_expired(cluster: &Cluster) -> Result<Answer, Failure> {

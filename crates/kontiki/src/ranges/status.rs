@@ -25,12 +25,12 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 pub async fn overview(cluster: &Cluster) -> Answer {
     let (status, patience) = (&cluster.status, PATIENCE.min(cluster.patience));
-    let (ranges, mark) = tokio::join!(
+    let (ranges, marks) = tokio::join!(
         timeout(patience, cluster.client.ranges(Span::default())),
-        timeout(patience, cluster.unfinished_restore()),
+        timeout(patience, cluster.settings(findings::marks())),
     );
     let ranges = ranges.ok().and_then(Result::ok).unwrap_or_default();
-    let mut found = findings::of(status, &ranges, matches!(mark, Ok(Ok(Some(_)))));
+    let mut found = findings::with_marks(status, &ranges, &marks.ok().and_then(Result::ok).unwrap_or_default());
     if ranges.is_empty() {
         found.insert(0, findings::no_ranges());
     }

@@ -1,6 +1,8 @@
 //! What needs an operator's attention, and what to do about it.
 
-use kontiki_shards::{ClusterStatus, Descriptor, RangeInfo, StoreId, StoreState, StoreStatus};
+use kontiki_shards::{
+    ClusterStatus, Descriptor, ENCODED_KEYS_MARK, RangeInfo, Setting, Span, StoreId, StoreState, StoreStatus,
+};
 
 pub use kontiki_shards::RESTORE_MARK;
 
@@ -63,6 +65,35 @@ pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], restoring: bool) -> Vec
         ));
     }
     found.sort_by_key(|finding| !finding.is_problem);
+    found
+}
+
+/// The settings that [`with_marks`] needs.
+#[must_use]
+pub fn marks() -> Span {
+    Span::new(ENCODED_KEYS_MARK, [RESTORE_MARK, &[0]].concat())
+}
+
+/// Like [`of`], with all that the settings in [`marks`] show.
+#[must_use]
+pub fn with_marks(cluster: &ClusterStatus, ranges: &[RangeInfo], marks: &[Setting]) -> Vec<Finding> {
+    let has = |mark: &[u8]| marks.iter().any(|setting| setting.key == mark);
+    let mut found = of(cluster, ranges, has(RESTORE_MARK));
+    let begins_plain = |range: &&RangeInfo| !Span::new(range.descriptor.span.start.clone(), "").is_encoded();
+    let plain: Vec<_> = ranges.iter().filter(begins_plain).collect();
+    if let Some(first) = plain.first().filter(|_| has(ENCODED_KEYS_MARK)) {
+        let (number, id) = (count(plain.len() as u64, "range"), first.descriptor.id);
+        let finding = Finding::problem(
+            format!(
+                "A raw key of API version 1 is the first bound of {number}, such as range {id}. The cluster also has \
+                 transactions or keyspaces, and TiKV's clients for these fail at such a bound."
+            ),
+            format!(
+                "Remove each such bound, as with `kontiki ranges merge {id}`, or give the raw keys a cluster of their own."
+            ),
+        );
+        found.insert(found.partition_point(|finding| finding.is_problem), finding);
+    }
     found
 }
 
@@ -232,6 +263,19 @@ mod tests {
         assert_eq!(found.len(), expected.len(), "{found:?}");
         assert!(found.iter().zip(expected).all(|(finding, start)| finding.what.starts_with(start)), "{found:?}");
         assert_eq!(found.iter().filter(|finding| finding.is_problem).count(), 5);
+    }
+
+    #[test]
+    fn a_plain_bound_is_a_problem_only_beside_encoded_keys() {
+        let (cluster, mut range) = healthy();
+        let mark = [Setting { key: ENCODED_KEYS_MARK.into(), ..Setting::default() }];
+        assert!(marks().contains(ENCODED_KEYS_MARK) && marks().contains(RESTORE_MARK));
+        range.descriptor.span.start = kontiki_txn::key::encode(b"greeting").into();
+        assert_eq!(with_marks(&cluster, &[range.clone()], &mark), []);
+        range.descriptor.span.start = "greeting".into();
+        assert_eq!(with_marks(&cluster, &[range.clone()], &[]), []);
+        let found = with_marks(&cluster, &[range], &mark);
+        assert!(matches!(&found[..], [only] if only.is_problem && only.what.contains("raw key")), "{found:?}");
     }
 
     #[test]

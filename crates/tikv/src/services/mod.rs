@@ -1,6 +1,7 @@
 //! What the calls do.
 
 mod etcd;
+mod extensions;
 pub(crate) mod keys;
 mod outcome;
 pub(crate) mod placement;
@@ -76,6 +77,7 @@ async fn dispatch_rare(server: &Server, method: Method, bytes: Bytes) -> Result<
             Frame::of(&$function(server, decode(bytes)?).await?)
         };
     }
+    extensions::check(method, &bytes)?;
     Ok(match method {
         Method::KvGC => run!(whole::collect_garbage),
         Method::UnsafeDestroyRange => run!(whole::destroy),
@@ -108,6 +110,11 @@ async fn dispatch_rare(server: &Server, method: Method, bytes: Bytes) -> Result<
         Method::GetGCSafePoint => run!(safe_points::get),
         Method::UpdateGCSafePoint => run!(safe_points::raise),
         Method::UpdateServiceGCSafePoint => run!(safe_points::hold),
+        Method::AdvanceTxnSafePoint => run!(safe_points::announce),
+        Method::AdvanceGCSafePoint => run!(safe_points::raise_announced),
+        Method::SetGCBarrier => run!(safe_points::set_barrier),
+        Method::DeleteGCBarrier => run!(safe_points::delete_barrier),
+        Method::GetGCState => run!(safe_points::describe),
         Method::Check => Frame::of(&health(&decode(bytes)?)?),
         Method::Range => run!(etcd::range),
         Method::Put => run!(etcd::put),
@@ -143,7 +150,7 @@ pub(crate) fn unsupported(what: &str) -> Status {
     let help = if what.starts_with("/etcdserverpb.") || what.starts_with("/v3") {
         "of etcd's API it has only Range, Put and DeleteRange, for the settings of TiKV's clients"
     } else if what.contains("SafePoint") || what.contains("GC") {
-        "it has one safe point for all keyspaces, which UpdateGCSafePoint raises"
+        "it has one safe point for all keyspaces, which UpdateGCSafePoint raises and SetGCBarrier holds back"
     } else {
         "it serves raw keys and transactions, but not the coprocessor, pipelined transactions or TiKV's own tools"
     };

@@ -1,7 +1,8 @@
 //! What all services have in common: their results, and their requests to placement.
 
+use bytes::Bytes;
 use kontiki_shards::{ClusterStatus, Error, Placement, Request, Response, Setting, Span};
-use kontiki_txn::Timestamp;
+use kontiki_txn::{Timestamp, key};
 use tonic::Status;
 
 use crate::grpc::Frame;
@@ -35,6 +36,17 @@ pub(super) fn status(error: Error) -> Status {
 /// should not end the process.
 pub(super) fn mismatch() -> Error {
     Error::Unknown("the store has given the wrong kind of response".into())
+}
+
+/// Refuses a split by one client that would stop the others.
+pub(super) fn check_bounds(server: &Server, bounds: &[Bytes]) -> Result<(), Error> {
+    // A split drops what follows an encoded key.
+    if bounds.iter().any(|bound| !bound.is_empty() && key::decode(bound).is_none()) && server.store.has_encoded_keys() {
+        let text = "the cluster has transactions or keyspaces, whose clients cannot read a bound that is a raw key of API \
+                    version 1: split at encoded keys";
+        return Err(Error::Invalid(text.into()));
+    }
+    Ok(())
 }
 
 /// Asks placement.

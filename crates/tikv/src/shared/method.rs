@@ -44,7 +44,8 @@ methods! {
         GetMembers GetClusterInfo IsBootstrapped AllocID GetStore GetAllStores Tso GetMinTS
         GetRegion GetPrevRegion GetRegionByID ScanRegions BatchScanRegions QueryRegion SplitRegions ScatterRegion
         GetOperator
-        GetGCSafePoint UpdateGCSafePoint UpdateServiceGCSafePoint;
+        GetGCSafePoint UpdateGCSafePoint UpdateServiceGCSafePoint
+        AdvanceTxnSafePoint AdvanceGCSafePoint SetGCBarrier DeleteGCBarrier GetGCState;
     "keyspacepb.Keyspace": LoadKeyspace GetAllKeyspaces;
     "grpc.health.v1.Health": Check;
     "etcdserverpb.KV": Range Put DeleteRange;

@@ -10,7 +10,7 @@ use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
-use crate::operator::findings::{self, RESTORE_MARK};
+use crate::operator::findings;
 use crate::operator::keys::{self, Form};
 use crate::operator::{json, locks};
 use crate::shared::Server;
@@ -83,14 +83,14 @@ impl Query {
 
 async fn state(server: &Server, query: &Query) -> Result<Value, Refusal> {
     let cluster = responses::cluster(&server.store).await?;
-    let mark = Placement::Settings(Span::new(RESTORE_MARK, [RESTORE_MARK, &[0]].concat()));
+    let mark = Placement::Settings(findings::marks());
     let (ranges, mark) = tokio::join!(
         timeout(PATIENCE, server.client.ranges(Span::default())),
         timeout(PATIENCE, server.store.call(StoreRequest::Placement(mark))),
     );
     let ranges = ranges.ok().and_then(Result::ok).unwrap_or_default();
-    let restoring = matches!(mark, Ok(Ok(StoreResponse::Settings(_, found))) if !found.is_empty());
-    let mut found = findings::of(&cluster, &ranges, restoring);
+    let marks = if let Ok(Ok(StoreResponse::Settings(_, marks))) = mark { marks } else { Vec::new() };
+    let mut found = findings::with_marks(&cluster, &ranges, &marks);
     if ranges.is_empty() {
         found.insert(0, findings::no_ranges());
     }

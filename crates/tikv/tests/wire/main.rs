@@ -3,10 +3,12 @@
 
 mod batches;
 mod connections;
+mod extensions;
 mod malformed;
 mod placement;
 mod raw;
 mod region_errors;
 mod remote;
+mod safe_points;
 mod served;
 mod transactions;

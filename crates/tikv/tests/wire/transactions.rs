@@ -267,3 +267,14 @@ async fn scans_and_deletions_stay_in_their_keyspace() {
     let found = async |start| until(async || Some(scan(start).await).filter(|scan| scan.region_error.is_none())).await;
     assert_eq!((found("x\0\0\x01").await.pairs.len(), found("x\0\0\x02").await.pairs.len()), (0, 1));
 }
+
+#[tokio::test]
+async fn a_client_for_raw_keys_cannot_make_a_bound_that_stops_transactions() {
+    let Served { wire, .. } = &Served::start(1).await;
+    written(wire, &["a"]).await;
+    let (context, split_key) = (wire.context("").await, "greeting".into());
+    let request = SplitRegionRequest { context, split_key, is_raw_kv: true, ..Default::default() };
+    let refusal = wire.kv::<SplitRegionResponse>("SplitRegion", request).await.region_error.unwrap();
+    assert!(refusal.message.contains("raw key of API version 1"), "{refusal:?}");
+    assert_eq!(wire.split(&["greeting"], false).await.len(), 2);
+}

@@ -11,7 +11,7 @@ use kontiki_txn::{Acquire, Acquired, CheckStatus, Reply, Secondaries, Status, Ti
 
 use crate::convert;
 use crate::services::keys::keyspace::check_prefix;
-use crate::services::keys::range_call::{RangeCall, first, optional, refusals, reply};
+use crate::services::keys::range_call::{RangeCall, first, known, optional, refusals, reply};
 
 /// The longest wait for a lock, as in TiKV. The client then looks whether the lock has expired, and asks again.
 const WAIT_MS_MAX: u64 = 1000;
@@ -33,16 +33,17 @@ impl RangeCall for pb::PessimisticLockRequest {
             let text = format!("operation {} is not PessimisticLock, and shared locks are not supported", other.op);
             return Err(Error::Invalid(text));
         }
+        known::<WakeUpMode>(self.wake_up_mode, "wake-up mode")?;
         if is_forced(self) && self.mutations.len() != 1 {
             return Err(Error::Invalid("WakeUpModeForceLock locks exactly one key at a time".into()));
         }
         check_prefix(context, b'x', self.mutations.iter().map(|mutation| &mutation.key))?;
         let keys = take(&mut self.mutations).into_iter().map(|mutation| {
-            let must_be_absent = mutation.assertion() == Assertion::NotExist;
-            (mutation.key, must_be_absent)
+            let must_be_absent = known::<Assertion>(mutation.assertion, "assertion")? == Assertion::NotExist;
+            Ok((mutation.key, must_be_absent))
         });
         let write = Write::Acquire(Acquire {
-            keys: keys.collect(),
+            keys: keys.collect::<Result<_, Error>>()?,
             primary: take(&mut self.primary_lock),
             start: Timestamp(self.start_version),
             ttl: self.lock_ttl,

@@ -10,7 +10,8 @@ use tonic::Status;
 
 use crate::convert::{self, Failure};
 use crate::grpc::{Frame, decode};
-use crate::services::outcome::{Outcome, mismatch};
+use crate::services::extensions;
+use crate::services::outcome::{Outcome, check_bounds, mismatch};
 use crate::shared::Server;
 
 /// A request that becomes one operation of a range.
@@ -40,13 +41,20 @@ pub(crate) trait Fallible: Message + Default {
 
 /// Serves a request for one region.
 pub(crate) async fn at_range<R: RangeCall>(server: &Server, bytes: Bytes) -> Result<Outcome, Status> {
-    let mut request: R = decode(bytes)?;
+    let mut request: R = decode(bytes.clone())?;
     let context = request.take_context().unwrap_or_default();
-    let result = match target(server, &context).and_then(|at| Ok(Request::Range(at, request.operation(&context)?))) {
-        Ok(call) => server.store.call(call).await,
-        Err(error) => Err(error),
+    let result = async {
+        let (target, mut operation) = (target(server, &context)?, request.operation(&context)?);
+        if let Operation::Split(bounds) = &operation {
+            check_bounds(server, bounds)?;
+        }
+        if let Some(before) = extensions::amend(&mut operation, bytes)? {
+            // If the rules refuse this, the operation itself tells the client why.
+            Box::pin(server.store.call(Request::Range(target, before))).await?;
+        }
+        server.store.call(Request::Range(target, operation)).await
     };
-    let result = result.and_then(|response| request.respond(response).ok_or_else(mismatch));
+    let result = result.await.and_then(|response| request.respond(response).ok_or_else(mismatch));
     let failed = result.is_err();
     let response = match result.map_err(|error| convert::failure(error, RangeId(context.region_id))) {
         Ok(response) => response,
@@ -62,6 +70,7 @@ fn target(server: &Server, context: &Context) -> Result<Target, Error> {
     if ApiVersion::try_from(context.api_version).is_err() {
         return Err(Error::Invalid(format!("API version {} is unknown: use V1, V1TTL or V2", context.api_version)));
     }
+    known::<pb::IsolationLevel>(context.isolation_level, "isolation level")?;
     let range = RangeId(context.region_id);
     if range <= RangeId::PLACEMENT {
         return Err(Error::RangeNotFound { range });
@@ -72,6 +81,11 @@ fn target(server: &Server, context: &Context) -> Result<Target, Error> {
         store: context.peer.map(|peer| StoreId(peer.store_id)).filter(|store| store.0 != 0),
         any_replica: context.replica_read || context.stale_read,
     })
+}
+
+/// The value of an enum. A number that this release does not know must not pass for the default.
+pub(super) fn known<E: TryFrom<i32>>(number: i32, what: &str) -> Result<E, Error> {
+    E::try_from(number).map_err(|_| Error::Invalid(format!("the {what} {number} is unknown to this store")))
 }
 
 /// Older clients do not name their cluster.

@@ -9,7 +9,7 @@ use kontiki_txn::{Guard, KeyError, Mutation, MutationKind, Prewrite, Reply, Time
 
 use crate::convert;
 use crate::services::keys::keyspace::check_prefix;
-use crate::services::keys::range_call::{RangeCall, first, optional, refusals, reply};
+use crate::services::keys::range_call::{RangeCall, first, known, optional, refusals, reply};
 
 fn mutation(mutation: pb::Mutation) -> Result<Mutation, Error> {
     let kind = match Op::try_from(mutation.op) {
@@ -25,7 +25,7 @@ fn mutation(mutation: pb::Mutation) -> Result<Mutation, Error> {
             )));
         }
     };
-    let exists = match mutation.assertion() {
+    let exists = match known(mutation.assertion, "assertion")? {
         Assertion::None => None,
         Assertion::Exist => Some(true),
         Assertion::NotExist => Some(false),
@@ -80,7 +80,7 @@ impl RangeCall for pb::PrewriteRequest {
             secondaries: self.use_async_commit.then(|| take(&mut self.secondaries)),
             one_phase: self.try_one_pc,
             skip_conflict_check: self.skip_constraint_check,
-            asserts: self.assertion_level() != AssertionLevel::Off,
+            asserts: known::<AssertionLevel>(self.assertion_level, "assertion level")? != AssertionLevel::Off,
             is_retry: context.is_retry_request,
         })))
     }

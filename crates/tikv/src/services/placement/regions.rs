@@ -6,7 +6,7 @@ use kontiki_tikv_api::pdpb::{self, ErrorType, OperatorStatus, ResponseHeader};
 use tonic::Status;
 
 use crate::convert::{leader, region};
-use crate::services::outcome::{ask, mismatch, status};
+use crate::services::outcome::{ask, check_bounds, mismatch, status};
 use crate::services::placement::header::{checked, failed};
 use crate::shared::Server;
 
@@ -159,6 +159,7 @@ pub(crate) async fn split(
 ) -> Result<pdpb::SplitRegionsResponse, Status> {
     let (header, mut keys) = (checked(server, request.header)?, request.split_keys);
     check_items(keys.len())?;
+    check_bounds(server, &keys).map_err(status)?;
     keys.sort();
     keys.dedup();
     let (mut rest, mut regions_id) = (&keys[..], Vec::new());

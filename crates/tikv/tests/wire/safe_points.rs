@@ -1,0 +1,52 @@
+//! PD's newer calls for garbage collection.
+
+use kontiki_tikv_api::pdpb::*;
+use tonic::Code;
+
+use crate::served::Served;
+
+fn scope(keyspace_id: u32) -> Option<KeyspaceScope> {
+    Some(KeyspaceScope { keyspace_id, keyspace_identity: None })
+}
+
+#[tokio::test]
+async fn a_collection_is_announced_and_stops_at_barriers() {
+    let Served { wire, .. } = &Served::start(1).await;
+    let announce = async |keyspace, target| {
+        let request = AdvanceTxnSafePointRequest { header: None, keyspace_scope: scope(keyspace), target };
+        wire.call::<AdvanceTxnSafePointResponse>("/pdpb.PD/AdvanceTxnSafePoint", request).await
+    };
+    let raise = async |target| {
+        let request = AdvanceGcSafePointRequest { target, ..Default::default() };
+        let response = wire.call::<AdvanceGcSafePointResponse>("/pdpb.PD/AdvanceGCSafePoint", request).await;
+        response.map(|response| response.new_gc_safe_point).map_err(|status| status.code())
+    };
+    let set = async |id: &str, barrier_ts| {
+        let (barrier_id, ttl_seconds) = (id.to_owned(), i64::MAX);
+        let request =
+            SetGcBarrierRequest { header: None, keyspace_scope: scope(0), barrier_id, barrier_ts, ttl_seconds };
+        let response = wire.call::<SetGcBarrierResponse>("/pdpb.PD/SetGCBarrier", request).await;
+        response.map(|response| response.new_barrier_info.unwrap()).map_err(|status| status.code())
+    };
+    let state = async || {
+        let state = wire.pd::<GetGcStateResponse>("GetGCState", ()).await.gc_state.unwrap();
+        (state.txn_safe_point, state.gc_safe_point, state.gc_barriers)
+    };
+    let (needed, now) = (wire.timestamp().await, wire.timestamp().await);
+    let barrier = set("export", needed).await.unwrap();
+    let blocked = announce(u32::MAX, now).await.unwrap();
+    assert_eq!((blocked.old_txn_safe_point, blocked.new_txn_safe_point), (0, needed));
+    assert!(blocked.blocker_description.contains("export"));
+    assert_eq!(set("late", needed - 1).await, Err(Code::FailedPrecondition));
+    assert_eq!(state().await, (needed, 0, vec![barrier.clone()]));
+    assert_eq!([raise(now).await, raise(needed).await], [Err(Code::FailedPrecondition), Ok(needed)]);
+
+    let delete = DeleteGcBarrierRequest { barrier_id: "export".into(), ..Default::default() };
+    assert_eq!(wire.pd::<DeleteGcBarrierResponse>("DeleteGCBarrier", delete).await.deleted_barrier_info, Some(barrier));
+    for (keyspace, target) in [(0, now), (u32::MAX, u64::MAX)] {
+        assert_eq!(announce(keyspace, target).await.unwrap_err().code(), Code::InvalidArgument);
+    }
+    assert_eq!(announce(u32::MAX, now).await.unwrap().new_txn_safe_point, now);
+    assert_eq!(announce(u32::MAX, needed).await.unwrap().new_txn_safe_point, now);
+    assert_eq!(state().await, (now, needed, Vec::new()));
+}
