@@ -113,4 +113,7 @@ pub const PLANTED: &[Planted] = &[
     Planted { number: 94, profile: "shards", breaks: &[] },
     Planted { number: 100, profile: "operator", breaks: &[] },
     Planted { number: 101, profile: "operator", breaks: &[] },
+    Planted { number: 110, profile: "shards", breaks: &["liveness"] },
+    Planted { number: 111, profile: "shards", breaks: &[] },
+    Planted { number: 112, profile: "shards", breaks: &[] },
 ];

@@ -129,6 +129,11 @@ pub const ALL: &[(&str, &str)] = &[
     ("shards: client died in a commit", "a client stopped somewhere between its first prewrite and its last commit"),
     ("shards: lock left over", "a lock was still there after the last reads, and had to be resolved"),
     ("shards: read of the past", "all accounts were read at an earlier timestamp"),
+    ("shards: request arrived twice", "a write of a transaction came again after it had succeeded"),
+    ("shards: request arrived very late", "a write of a transaction came again after it had had no response"),
+    ("shards: key written without a lock", "a pessimistic transaction committed a key that it had not locked"),
+    ("shards: safe point held", "a service registered during a collection of garbage, and held it back"),
+    ("shards: service too late", "such a service was told that its versions may be gone"),
     ("shards: read too old", "a read before the safe point was refused"),
     ("shards: garbage collected", "a store had removed old versions since its last start"),
 ];

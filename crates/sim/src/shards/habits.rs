@@ -31,6 +31,10 @@ pub struct Habits {
     pub delay: (Duration, Duration),
     /// One in this many calls of clients has a mishap; none if this is zero.
     pub mishaps: u64,
+    /// One in this many writes of transactions arrives again later; none if this is zero.
+    pub copies: u64,
+    /// Whether the operator also splits at raw keys that are not encoded.
+    pub plain_bounds: bool,
 }
 
 impl Habits {
@@ -66,6 +70,8 @@ impl Habits {
             lock_ttl: dice.millis(100, 3_000),
             delay: (Duration::from_micros(50), Duration::from_micros(dice.any_size(100, 10_000))),
             mishaps: if dice.percent(80) { dice.any_size(40, 640) } else { 0 },
+            copies: if dice.percent(80) { dice.any_size(3, 24) } else { 0 },
+            plain_bounds: dice.percent(40),
         }
     }
 
@@ -78,6 +84,7 @@ impl Habits {
             last_joins_at: Duration::ZERO,
             delay: (Duration::from_micros(100), Duration::ZERO),
             mishaps: 0,
+            copies: 0,
             ..Habits::draw(plan)
         }
     }

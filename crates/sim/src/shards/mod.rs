@@ -7,6 +7,7 @@
 
 mod checks;
 mod clients;
+mod copies;
 mod driver;
 mod ending;
 mod habits;
@@ -23,7 +24,7 @@ use tokio::sync::oneshot;
 
 use self::checks::isolation;
 use self::clients::worker::Worker;
-use self::clients::{bank, lists, operator, raw};
+use self::clients::{bank, indexed, lists, neighbours, operator, raw};
 use self::driver::{Driver, OnLine};
 use self::habits::Habits;
 use crate::marks::SharedMarks;
@@ -80,6 +81,9 @@ fn start_clients(driver: &Driver<'_>) -> Clients {
         clients.push(driver.spawn(bank::work(worker())));
         clients.push(driver.spawn(lists::work(worker())));
     }
+    clients.push(driver.spawn(indexed::work(worker())));
+    clients.push(driver.spawn(neighbours::hold_safe_points(worker())));
+    clients.push(driver.spawn(neighbours::watch_bounds(worker())));
     clients
 }
 

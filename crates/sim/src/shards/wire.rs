@@ -11,6 +11,7 @@ use kontiki_shards::{Error, Placement, Request, Response, Service, StoreId};
 use kontiki_world::Random;
 use tokio::sync::oneshot;
 
+use super::copies;
 use super::site::Site;
 use super::subject::FOUNDER;
 
@@ -130,7 +131,12 @@ impl Service for Wire {
                 state.calls += 1;
                 state.timestamps.newest()
             };
+            let copy =
+                copies::draw(&self.site, &request, &mut self.random.lock().unwrap_or_else(PoisonError::into_inner));
             let result = self.carry(store.unwrap_or_else(|| self.any_store()), request).await;
+            if let Some(copy) = copy {
+                copies::send(&self.site, copy, &result);
+            }
             if let (Some(count), Ok(Response::Timestamp(last))) = (count, &result) {
                 let added = self.site.state().timestamps.add(floor, count, *last);
                 added.unwrap_or_else(|what| self.site.fail("timestamps", what));

@@ -1,7 +1,9 @@
 //! The clients and the operator of a sharded cluster. All of them use the client that Rust programs use.
 
 pub mod bank;
+pub mod indexed;
 pub mod lists;
+pub mod neighbours;
 pub mod operator;
 pub mod raw;
 mod transactions;

@@ -72,7 +72,8 @@ pub async fn work(mut worker: Worker) {
 /// A key that clients use, in the form of a bound.
 fn draw_bound(worker: &mut Worker) -> Bytes {
     match worker.random.below(3) {
-        0 => raw::bound(worker.site.habits.space, worker.random.below(KEYS)),
+        0 if worker.site.habits.plain_bounds => raw::bound(worker.site.habits.space, worker.random.below(KEYS)),
+        0 => encode(&raw::key(worker.random.below(KEYS))).into(),
         1 => encode(&bank::key(worker.random.below(bank::ACCOUNTS))).into(),
         _ => encode(&lists::key(worker.site.state().first_list + worker.random.below(lists::IN_USE))).into(),
     }
