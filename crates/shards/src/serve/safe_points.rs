@@ -61,8 +61,7 @@ impl Core {
         let announce =
             |safe_point| self.update(Update::PutSetting(announcement(safe_point, now), Bytes::new()), deadline);
         announce(first).await?;
-        let state = if planted(bug::SAFE_POINT_PASSES_SERVICE) { state } else { self.safe_points(deadline).await? };
-        let allowed = state.allowed(first);
+        let allowed = self.safe_points(deadline).await?.allowed(first);
         if allowed < first {
             // In this order, a service that comes in between still sees how far this collection goes.
             announce(allowed).await?;
@@ -74,7 +73,8 @@ impl Core {
     }
 
     pub(super) async fn raise_safe_point(&self, wanted: Timestamp, deadline: Duration) -> Result<Response, Error> {
-        let allowed = self.announce_safe_point(wanted, deadline).await?;
+        let is_unchecked = planted(bug::SAFE_POINT_PASSES_SERVICE);
+        let allowed = if is_unchecked { wanted } else { self.announce_safe_point(wanted, deadline).await? };
         self.update(Update::SafePoint(allowed), deadline).await
     }
 

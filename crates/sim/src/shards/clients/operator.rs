@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_shards::{Descriptor, Error, Operation, Placement, RangeInfo, Request, Response, Span, Steer, StoreId};
+use kontiki_shards::{
+    Descriptor, Error, Hold, Operation, Placement, RangeInfo, Request, Response, Span, Steer, StoreId,
+};
 use kontiki_txn::key::encode;
 
 use super::worker::Worker;
@@ -107,6 +109,10 @@ pub async fn collect_garbage(mut worker: Worker) {
             state.safe_point = state.pins.values().copied().fold(wanted, Ord::min).max(state.safe_point);
             state.safe_point
         };
+        // Like every collector, it first looks at the services that have registered so far.
+        let holds = worker.client.call(Request::Placement(Placement::Settings(Hold::span()))).await;
+        let Ok(Response::Settings(_, holds)) = holds else { continue };
+        let safe_point = holds.iter().filter_map(Hold::read).map(|hold| hold.safe_point).fold(safe_point, Ord::min);
         let result = worker.client.collect_garbage(safe_point).await;
         worker.say(format_args!("collects garbage before {safe_point}: {result:?}"));
     }
