@@ -99,7 +99,8 @@ async fn a_backup_under_load_is_one_moment() {
         assert_eq!(target.terminal.text("get k --keyspace shop").await, "v\n");
         let status = target.terminal.until("", |status| status["range_count"] == 6).await;
         assert_eq!((&status["safe_point"], &status["healthy"]), (&safe_point, &json!(true)));
-        let settings = target.client.call(Request::Placement(Placement::Settings(Span::default()))).await.unwrap();
+        // The settings before these are the stores' own. The status above shows that the mark of the restore is gone.
+        let settings = target.client.call(Request::Placement(Placement::Settings(Span::new("/l", "")))).await.unwrap();
         assert!(
             matches!(&settings, Response::Settings(_, all) if all.len() == 1 && all[0].value == "value"),
             "{settings:?}"
