@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use redb::StorageBackend;
 
-use crate::apply::auth::{self, Proposer};
+use crate::apply::auth::{self, Auth, Proposer};
 use crate::apply::digest::Digest;
 use crate::apply::lease;
 use crate::apply::mvcc::RevisionWriter;
@@ -20,7 +20,7 @@ use crate::read::changes::Changes;
 use crate::read::versions;
 use crate::reader::Reader;
 use crate::request::check::LEASE_TTL_MAX;
-use crate::request::{Command, KeyValue, PasswordHash, Permission};
+use crate::request::{AuthCommand, Command, KeyValue, PasswordHash, Permission};
 use crate::rows::key;
 use crate::whole::snapshot::SnapshotSource;
 
@@ -51,6 +51,38 @@ pub struct Accounts {
     pub users: Vec<(String, Option<PasswordHash>, Vec<String>)>,
     /// Each role's name and permissions.
     pub roles: Vec<(String, Vec<Permission>)>,
+}
+
+impl Accounts {
+    pub(crate) fn of(auth: &Auth) -> Accounts {
+        let name = |name: &Arc<str>| name.to_string();
+        let (users, roles) = (auth.users.values(), auth.roles.values());
+        Accounts {
+            enabled: auth.enabled,
+            revision: auth.revision,
+            users: users
+                .map(|user| (name(&user.name), user.password.clone(), user.roles.iter().map(name).collect()))
+                .collect(),
+            roles: roles.map(|role| (name(&role.name), role.permissions.clone())).collect(),
+        }
+    }
+
+    /// The commands that create these users and roles in a state that has none.
+    #[must_use]
+    pub fn commands(&self) -> Vec<AuthCommand> {
+        let mut commands = Vec::new();
+        for (name, permissions) in &self.roles {
+            commands.push(AuthCommand::RoleAdd { name: name.clone() });
+            let grant = |permission| AuthCommand::RoleGrantPermission { role: name.clone(), permission };
+            commands.extend(permissions.iter().cloned().map(grant));
+        }
+        for (name, password, roles) in &self.users {
+            commands.push(AuthCommand::UserAdd { name: name.clone(), password: password.clone() });
+            commands.extend(roles.iter().cloned().map(|role| AuthCommand::UserGrantRole { user: name.clone(), role }));
+        }
+        commands.extend(self.enabled.then_some(AuthCommand::Enable));
+        commands
+    }
 }
 
 /// Why a history cannot be loaded.
@@ -232,16 +264,6 @@ impl Reader {
     /// All users and roles, in the order of their names.
     #[must_use]
     pub fn accounts(&self) -> Accounts {
-        let state = crate::lock::read(&self.state);
-        let name = |name: &Arc<str>| name.to_string();
-        let (users, roles) = (state.auth.users.values(), state.auth.roles.values());
-        Accounts {
-            enabled: state.auth.enabled,
-            revision: state.auth.revision,
-            users: users
-                .map(|user| (name(&user.name), user.password.clone(), user.roles.iter().map(name).collect()))
-                .collect(),
-            roles: roles.map(|role| (name(&role.name), role.permissions.clone())).collect(),
-        }
+        Accounts::of(&crate::lock::read(&self.state).auth)
     }
 }

@@ -44,6 +44,7 @@ impl State {
             self.stopped = true;
             return Err(error);
         }
+        self.journal.note(index, command, &outcome);
         for event in left_out {
             outcome.events[event].prev_kv = None;
         }

@@ -6,6 +6,7 @@
 pub(crate) mod auth;
 pub(crate) mod digest;
 pub(crate) mod entry;
+pub(crate) mod journal;
 pub(crate) mod lease;
 pub(crate) mod membership;
 pub(crate) mod mvcc;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::apply::auth::Auth;
 use crate::apply::digest::Digest;
+use crate::apply::journal::Journal;
 use crate::error::KvError;
 use crate::file::base::{Base, Mark};
 use crate::lock::write;
@@ -46,6 +47,8 @@ pub(crate) struct State {
     pub auth: Auth,
     /// The alarms that are raised. They are also in their table, but every command needs them.
     pub alarms: BTreeSet<(Alarm, u64)>,
+    /// The newest changes of users, roles and leases, if somebody follows them.
+    pub journal: Journal,
     /// True if events show every previous value, even if it has to be read from the file.
     pub shows_previous: bool,
     /// The most events that the outcome of a command has.
@@ -80,6 +83,7 @@ impl State {
             events_max: usize::MAX,
             unlisted: 0,
             alarms,
+            journal: Journal::default(),
             shows_previous,
             stopped,
         })

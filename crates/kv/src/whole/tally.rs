@@ -5,6 +5,7 @@ use bytes::Bytes;
 use crate::error::KvError;
 use crate::file::base::{FORMAT_ROW, MARK_ROW, Mark};
 use crate::file::sealed::FORMAT;
+use crate::read::count::decode_live;
 use crate::table::Table;
 use crate::whole::piece::{Received, next_row};
 use crate::wire::Wire;
@@ -14,6 +15,7 @@ use crate::wire::Wire;
 pub struct SnapshotTally {
     received: Received,
     versions: u64,
+    keys: u64,
     /// The table and the key of the last row.
     last: Option<(u8, Vec<u8>)>,
     format: Option<u32>,
@@ -56,6 +58,7 @@ impl SnapshotTally {
             }
             match table {
                 Table::Revisions => self.versions += 1,
+                Table::Fences => self.keys += decode_live(value).map_or(0, u64::from),
                 Table::Meta if key == FORMAT_ROW => self.format = value.try_into().ok().map(u32::from_be_bytes),
                 Table::Meta if key == MARK_ROW => self.mark = Mark::decode(value),
                 _ => {}
@@ -69,6 +72,12 @@ impl SnapshotTally {
             }
         }
         Ok(())
+    }
+
+    /// The number of keys that exist at the snapshot's revision. It is complete after the last piece.
+    #[must_use]
+    pub fn keys(&self) -> u64 {
+        self.keys
     }
 
     /// The summary of all pieces.
