@@ -1,6 +1,6 @@
 //! Figures about the backups of a member. The program that makes the backups sets them, and the metrics show them.
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU32, AtomicU64};
 
 /// The state of a member's backups. All figures are zero if it makes none.
 #[derive(Debug, Default)]
@@ -14,4 +14,6 @@ pub struct BackupFigures {
     pub failures: AtomicU64,
     /// When the oldest change that is not saved yet was made, in milliseconds since 1970.
     pub pending_since_ms: AtomicU64,
+    /// Which of its history's folders has the member's backups, counted from 1. Copies of a cluster have one each.
+    pub branch: AtomicU32,
 }

@@ -2,11 +2,14 @@
 //!
 //! Each revision becomes one transaction with the same puts and deletions in the same order. The state machine then
 //! computes the revisions and versions itself, and they are compared with the recorded ones. So changes that do not
-//! belong to the snapshot are noticed.
+//! belong to the snapshot are noticed. Changes of users, roles and leases come between the revisions, as commands.
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kontiki_kv::{
-    Command, DeleteRangeRequest, Event, EventKind, KeyRange, Kv, KvError, Outcome, PutRequest, RequestOp, TxnRequest,
+    AuthCommand, Command, DeleteRangeRequest, Event, EventKind, KeyRange, Kv, KvError, Outcome, PutRequest, Reader,
+    RequestOp, TxnRequest,
 };
 
 /// The state is saved when this many bytes of changes are in memory.
@@ -25,8 +28,25 @@ pub struct RecordedRevision {
     pub compacted: i64,
 }
 
-/// The revisions after a snapshot, in order. An error is a text for people.
-pub type RecordedRevisions<'r> = &'r mut dyn Iterator<Item = Result<RecordedRevision, String>>;
+/// Something that happened after a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RecordedChange {
+    /// A revision.
+    Revision(RecordedRevision),
+    /// A change of users or roles.
+    Auth(AuthCommand),
+    /// All users and roles, as the commands that create them. They replace the earlier ones.
+    Accounts(Vec<AuthCommand>),
+    /// A lease with this ID was granted with this time to live, or has ended. The deletion of its keys is a revision of
+    /// its own, which comes first.
+    Lease(i64, Option<i64>),
+    /// All leases, each ID with its time to live. They replace the earlier ones.
+    Leases(BTreeMap<i64, i64>),
+}
+
+/// Is given the state so far, and returns the next change, or none at the end. An error is a text for people.
+pub(super) type RecordedRevisions<'r> = &'r mut dyn FnMut(&Reader) -> Result<Option<RecordedChange>, String>;
 
 /// The time to live of a lease that had already ended when its key was recorded, in seconds.
 const UNKNOWN_TTL: i64 = 60;
@@ -43,18 +63,27 @@ impl From<KvError> for ReplayError {
     }
 }
 
-/// Applies all revisions and saves the state. Returns the digest of the result.
-pub(super) fn replay(mut kv: Kv, revisions: RecordedRevisions<'_>) -> Result<u64, ReplayError> {
-    let base = kv.revision();
-    for recorded in revisions {
-        let recorded = recorded.map_err(ReplayError::Changes)?;
-        if kv.revision() == base {
-            // An alarm would refuse the writes that the cluster has accepted.
-            for (member, alarm) in kv.reader().alarms()? {
-                apply(&mut kv, &Command::Alarm { raise: false, member, alarm })?;
+/// Applies all changes and saves the state. Returns the digest of the result.
+pub(super) fn replay(mut kv: Kv, next: RecordedRevisions<'_>) -> Result<u64, ReplayError> {
+    let reader = kv.reader();
+    let mut alarms = reader.alarms()?;
+    while let Some(change) = next(&reader).map_err(ReplayError::Changes)? {
+        // An alarm would refuse the writes that the cluster has accepted.
+        for (member, alarm) in alarms.drain(..) {
+            apply(&mut kv, &Command::Alarm { raise: false, member, alarm })?;
+        }
+        match change {
+            RecordedChange::Revision(recorded) => apply_revision(&mut kv, &recorded)?,
+            RecordedChange::Auth(command) => change_accounts(&mut kv, command)?,
+            RecordedChange::Accounts(commands) => replace_accounts(&mut kv, commands)?,
+            RecordedChange::Lease(id, ttl) => set_lease(&mut kv, id, ttl)?,
+            RecordedChange::Leases(leases) => {
+                for (id, _) in reader.leases()?.into_iter().filter(|(id, _)| !leases.contains_key(id)) {
+                    set_lease(&mut kv, id, None)?;
+                }
+                leases.into_iter().try_for_each(|(id, ttl)| set_lease(&mut kv, id, Some(ttl)))?;
             }
         }
-        apply_revision(&mut kv, &recorded)?;
         if kv.memory_bytes() > MEMORY_BYTES {
             save(&mut kv)?;
         }
@@ -71,13 +100,8 @@ fn apply_revision(kv: &mut Kv, recorded: &RecordedRevision) -> Result<(), Replay
         return Err(unfit(&format!("revision {} must come next", kv.revision() + 1)));
     }
     for &(id, ttl) in &recorded.leases {
-        let reader = kv.reader();
-        // An ID can be used again, with another time to live, after its first lease has ended.
-        if ttl.is_some() && reader.lease(id)?.is_some_and(|old| Some(old) != ttl) && reader.lease_keys(id)?.is_empty() {
-            apply(kv, &Command::LeaseRevoke { id })?;
-        }
-        if reader.lease(id)?.is_none() {
-            apply(kv, &Command::LeaseGrant { id, ttl: ttl.unwrap_or(UNKNOWN_TTL) })?;
+        if ttl.is_some() || kv.reader().lease(id)?.is_none() {
+            set_lease(kv, id, Some(ttl.unwrap_or(UNKNOWN_TTL)))?;
         }
     }
     let success = recorded.events.iter().map(operation).collect();
@@ -94,6 +118,45 @@ fn apply_revision(kv: &mut Kv, recorded: &RecordedRevision) -> Result<(), Replay
         apply(kv, &Command::Compact { revision: recorded.compacted })?;
     }
     Ok(())
+}
+
+/// Makes a lease exist with this time to live, or end. One that has keys stays, because its end would be a revision.
+fn set_lease(kv: &mut Kv, id: i64, ttl: Option<i64>) -> Result<(), KvError> {
+    let reader = kv.reader();
+    // An ID can be used again, with another time to live, after its first lease has ended.
+    if reader.lease(id)?.is_some_and(|old| Some(old) != ttl) && reader.lease_keys(id)?.is_empty() {
+        apply(kv, &Command::LeaseRevoke { id })?;
+    }
+    if let Some(ttl) = ttl
+        && reader.lease(id)?.is_none()
+    {
+        apply(kv, &Command::LeaseGrant { id, ttl })?;
+    }
+    Ok(())
+}
+
+fn change_accounts(kv: &mut Kv, command: AuthCommand) -> Result<(), ReplayError> {
+    // Accounts that were imported from etcd can have a grant that no command makes, such as a role that does not exist.
+    // Without it, nobody may do more than before. Any other refusal could leave the keys open.
+    let is_grant = matches!(command, AuthCommand::UserGrantRole { .. } | AuthCommand::RoleGrantPermission { .. });
+    let kind = command.kind();
+    match apply(kv, &Command::Auth(command))?.result {
+        Err(refusal) if !is_grant => {
+            Err(ReplayError::Changes(format!("a saved `{kind}` does not belong to this snapshot: {refusal}")))
+        }
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+fn replace_accounts(kv: &mut Kv, commands: Vec<AuthCommand>) -> Result<(), ReplayError> {
+    let before = kv.reader().accounts();
+    if before.commands() == commands {
+        return Ok(());
+    }
+    let users = before.users.into_iter().map(|(name, ..)| AuthCommand::UserDelete { name });
+    let roles = before.roles.into_iter().map(|(name, _)| AuthCommand::RoleDelete { name });
+    let mut all = [AuthCommand::Disable].into_iter().chain(users).chain(roles).chain(commands);
+    all.try_for_each(|command| change_accounts(kv, command))
 }
 
 fn operation(event: &Event) -> RequestOp {

@@ -21,6 +21,8 @@ pub struct VerifiedSnapshot {
     pub bytes: u64,
     /// The SHA-256 at its end.
     pub digest: [u8; DIGEST_BYTES],
+    /// The number of keys at its revision.
+    pub keys: u64,
 }
 
 impl SnapshotHeader {
@@ -50,6 +52,7 @@ pub fn verify_snapshot(from: &mut dyn Read, bytes: u64, path: &Path) -> Result<V
     while let Some(piece) = reading.piece()? {
         tally.take(&piece).map_err(|error| damaged(reading.at, error.to_string()))?;
     }
+    let keys = tally.keys();
     let tally = tally.finish().map_err(|error| damaged(reading.at, error.to_string()))?;
     if (tally.index, tally.term, tally.revision) != (header.index, header.term, header.revision) {
         return Err(damaged(0, "the header describes another state than the one that follows".to_owned()));
@@ -66,7 +69,7 @@ pub fn verify_snapshot(from: &mut dyn Read, bytes: u64, path: &Path) -> Result<V
         let [expected, found] = [digest, found].map(super::file::hexadecimal);
         return Err(SnapshotError::Digest { path: path.to_owned(), expected, found });
     }
-    Ok(VerifiedSnapshot { header, bytes, digest })
+    Ok(VerifiedSnapshot { header, bytes, digest, keys })
 }
 
 struct Reading<'r> {
