@@ -43,6 +43,7 @@ pub use methods::calls;
 pub use metrics::registry::{MetricFamily, MetricKind, metric_families};
 pub use options::{Console, Feature, Limits, ServerOptions, Versions};
 pub use serve::{ServeError, serve};
+pub use services::snapshot::{BACKUP_BRANCH_HEADER, HISTORY_HEADER};
 pub use traces::{Span, Traces};
 #[cfg(feature = "console")]
 pub use web::page::file as console_file;

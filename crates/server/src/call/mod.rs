@@ -210,7 +210,9 @@ async fn streaming(
     respond: SendResponse<Bytes>,
 ) -> Code {
     let counters = server.metrics.call(method);
-    let Ok(mut responses) = ResponseStream::open(respond) else { return Code::Cancelled };
+    let headers =
+        if method == Method::Snapshot { crate::services::snapshot::headers(server) } else { Default::default() };
+    let Ok(mut responses) = ResponseStream::open_with(respond, headers) else { return Code::Cancelled };
     let work = async {
         tokio::select! {
             biased;

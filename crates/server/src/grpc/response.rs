@@ -63,8 +63,15 @@ pub(crate) struct Gone;
 
 impl ResponseStream {
     /// Sends the headers.
-    pub(crate) fn open(mut respond: SendResponse<Bytes>) -> Result<ResponseStream, Gone> {
-        let stream = respond.send_response(head(), false).map_err(|_| Gone)?;
+    pub(crate) fn open(respond: SendResponse<Bytes>) -> Result<ResponseStream, Gone> {
+        ResponseStream::open_with(respond, HeaderMap::new())
+    }
+
+    /// The same with further headers.
+    pub(crate) fn open_with(mut respond: SendResponse<Bytes>, headers: HeaderMap) -> Result<ResponseStream, Gone> {
+        let mut head = head();
+        head.headers_mut().extend(headers);
+        let stream = respond.send_response(head, false).map_err(|_| Gone)?;
         Ok(ResponseStream::from(stream))
     }
 

@@ -4,7 +4,9 @@
 //! blobs and the one that is being read.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
+use http::{HeaderMap, HeaderName, HeaderValue};
 use kontiki_api::rpc;
 use kontiki_store::{SnapshotBlob, SnapshotStream, StoreError};
 use tokio::sync::mpsc;
@@ -17,6 +19,21 @@ use crate::{errors, metrics};
 
 /// Number of blobs that may wait for the client.
 const WAITING_BLOBS: usize = 2;
+
+/// The header of the response to `Maintenance.Snapshot` with the ID of the cluster's history, in hexadecimal.
+pub const HISTORY_HEADER: &str = "kontiki-history";
+/// The header beside it with [`BackupFigures::branch`](kontiki_store::BackupFigures::branch), in hexadecimal.
+pub const BACKUP_BRANCH_HEADER: &str = "kontiki-backup-branch";
+
+/// The headers that tell `kontiki backup now` where a snapshot belongs. etcd's messages have no field for that.
+pub(crate) fn headers(server: &Server) -> HeaderMap {
+    let Some(history) = server.store.history() else { return HeaderMap::new() };
+    let branch = u64::from(server.store.backups().branch.load(Relaxed));
+    let header = |(name, number): (&'static str, u64)| {
+        Some((HeaderName::from_static(name), HeaderValue::try_from(format!("{number:016x}")).ok()?))
+    };
+    [(HISTORY_HEADER, history.get()), (BACKUP_BRANCH_HEADER, branch)].into_iter().filter_map(header).collect()
+}
 
 /// Sends the blobs to a gRPC client.
 pub(crate) async fn serve(
