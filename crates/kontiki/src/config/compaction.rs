@@ -28,7 +28,8 @@ impl AutoCompaction {
 /// In the periodic mode, a number without a unit means hours.
 fn auto(mode: &str, retention: &str) -> Result<AutoCompaction, ConfigError> {
     let flag = "auto-compaction-retention";
-    let number = integer_of(retention);
+    // etcd reads this number as a decimal one. As an octal one, 010 would remove history two hours early.
+    let number = retention.parse().ok().or_else(|| integer_of(retention));
     if retention.is_empty() || number == Some(0) {
         return Ok(AutoCompaction::Off);
     }

@@ -148,7 +148,7 @@ fn typed_settings_carry_what_the_flags_say() {
         "--tls-min-version=TLS1.3",
         "--auth-token=jwt,pub-key=p.pem,priv-key=q.pem,sign-method=RS256,ttl=10m",
         "--bcrypt-cost=3",
-        "--auto-compaction-retention=2",
+        "--auto-compaction-retention=010",
         "--feature-gates=AllAlpha=true,InitialCorruptCheck=false",
     ])
     .unwrap();
@@ -158,7 +158,7 @@ fn typed_settings_carry_what_the_flags_say() {
     assert_eq!(config.peer_tls.min_version, Some(kontiki_tls::TlsVersion::Tls13));
     assert!(config.auth.token.starts_with("jwt,pub-key=p.pem"));
     assert_eq!(config.auth.bcrypt_cost, 10, "an impossible cost is replaced");
-    assert_eq!(config.auto_compaction, AutoCompaction::Periodic(Duration::from_secs(7200)));
+    assert_eq!(config.auto_compaction, AutoCompaction::Periodic(Duration::from_secs(10 * 3600)));
     let on = |name: &str| config.gates.all.iter().any(|(gate, _, on)| *gate == name && *on);
     assert!(on("CompactHashCheck") && on("LeaseCheckpointPersist") && !on("InitialCorruptCheck"));
     for expected in ["plaintext although TLS", "--bcrypt-cost", "--name is the default"] {
