@@ -1,6 +1,9 @@
 //! Finds out from the names of the files which moments can be restored, and with which files.
 
-use super::names::{BackupName, SegmentName};
+use std::collections::BTreeMap;
+use std::fmt;
+
+use super::names::{BackupName, SegmentName, Timeline};
 use super::shelf::Backup;
 use super::time;
 
@@ -15,6 +18,16 @@ pub enum Target {
     Revision(i64),
 }
 
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Target::Latest => f.write_str("the latest state"),
+            Target::Time(moment) => write!(f, "the state at {}", time::show(*moment)),
+            Target::Revision(revision) => write!(f, "revision {revision}"),
+        }
+    }
+}
+
 /// A backup, and the segments that follow it without a gap.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Chain {
@@ -22,6 +35,8 @@ pub struct Chain {
     pub base: Backup,
     /// The segments, in order. They can overlap, because two members may write while the leader changes.
     pub segments: Vec<SegmentName>,
+    /// The newest file with notes that follow the last revision.
+    pub notes: Option<SegmentName>,
     /// The first segment after a gap, if there is one.
     pub beyond: Option<SegmentName>,
 }
@@ -29,16 +44,30 @@ pub struct Chain {
 impl Chain {
     /// `segments` are in the order of their names.
     pub fn of(base: Backup, segments: &[SegmentName]) -> Chain {
-        let mut chain = Chain { base, segments: Vec::new(), beyond: None };
-        for segment in segments.iter().filter(|segment| Some(segment.timeline) == base.name.timeline) {
+        Chain::along(base, base.name.timeline, segments)
+    }
+
+    /// The same, but a backup of `backup now` is followed by the changes of the scheduled backup before it.
+    pub fn reaching_furthest(base: Backup, backups: &[Backup], segments: &[SegmentName]) -> Chain {
+        let before = || backups.iter().rev().filter(|it| it.name < base.name).find_map(|it| it.name.timeline);
+        Chain::along(base, base.name.timeline.or_else(before), segments)
+    }
+
+    fn along(base: Backup, timeline: Option<Timeline>, segments: &[SegmentName]) -> Chain {
+        let mut chain = Chain { base, segments: Vec::new(), notes: None, beyond: None };
+        let all = segments.iter().filter(|segment| Some(segment.timeline) == timeline);
+        for segment in all.clone() {
             if segment.first > chain.last() + 1 {
                 chain.beyond = Some(*segment);
                 break;
             }
-            if segment.last > chain.last() {
+            // The restore compares the last revision of a backup without a timeline with the saved one.
+            let is_proof = base.name.timeline.is_none() && chain.segments.is_empty() && segment.last == chain.last();
+            if !segment.is_of_notes() && (segment.last > chain.last() || is_proof) {
                 chain.segments.push(*segment);
             }
         }
+        chain.notes = all.filter(|name| name.is_of_notes() && name.last == chain.last()).max().copied();
         chain
     }
 
@@ -47,9 +76,9 @@ impl Chain {
         self.segments.last().map_or(self.base.name.revision, |segment| segment.last)
     }
 
-    /// The time of that revision.
+    /// The last moment that can be restored.
     pub fn until(&self) -> u64 {
-        self.segments.last().map_or(0, |segment| segment.until).max(self.base.name.time)
+        self.segments.last().into_iter().chain(&self.notes).map(|name| name.until).fold(self.base.name.time, u64::max)
     }
 
     /// The first revision after the chain of which there is a trace, with its time.
@@ -88,14 +117,14 @@ pub fn plan(target: Target, bases: &[Backup], backups: &[Backup], segments: &[Se
     let chain = match target {
         Target::Revision(revision) => {
             let earlier = bases.iter().filter(|base| base.name.revision <= revision);
-            let mut chains = earlier.clone().rev().map(|base| Chain::of(*base, segments));
+            let mut chains = earlier.clone().rev().map(|base| Chain::reaching_furthest(*base, backups, segments));
             let reaching = chains.find(|chain| chain.last() >= revision);
-            reaching.or_else(|| furthest(earlier, segments)).ok_or_else(too_early)?
+            reaching.or_else(|| newest(earlier, backups, segments)).ok_or_else(too_early)?
         }
         Target::Time(time) => {
-            furthest(bases.iter().filter(|base| base.name.time <= time), segments).ok_or_else(too_early)?
+            newest(bases.iter().filter(|base| base.name.time <= time), backups, segments).ok_or_else(too_early)?
         }
-        Target::Latest => furthest(bases.iter(), segments).ok_or_else(too_early)?,
+        Target::Latest => newest(bases.iter(), backups, segments).ok_or_else(too_early)?,
     };
     let is_reached = match target {
         Target::Revision(revision) => chain.last() >= revision,
@@ -116,27 +145,48 @@ pub fn plan(target: Target, bases: &[Backup], backups: &[Backup], segments: &[Se
     }
 }
 
-/// The chain of the newest scheduled backup, unless a backup of `backup now` is newer than all of that chain.
-fn furthest<'b>(bases: impl Iterator<Item = &'b Backup> + Clone, segments: &[SegmentName]) -> Option<Chain> {
-    let newest = |scheduled| bases.clone().filter(|base| base.name.timeline.is_some() == scheduled).last();
-    let [scheduled, manual] = [true, false].map(|kind| newest(kind).map(|base| Chain::of(*base, segments)));
-    match (scheduled, manual) {
-        (Some(chain), Some(manual))
-            if manual.base.name > chain.base.name
-                && manual.until() > chain.until()
-                && manual.last() != chain.last() =>
-        {
-            Some(manual)
-        }
-        (scheduled, manual) => scheduled.or(manual),
+/// The chain of the newest backup. Two backups that are taken at once can get their numbers in the wrong order.
+fn newest<'b>(bases: impl Iterator<Item = &'b Backup>, backups: &[Backup], segments: &[SegmentName]) -> Option<Chain> {
+    let base = bases.max_by_key(|base| (base.name.revision, base.name))?;
+    Some(Chain::reaching_furthest(*base, backups, segments))
+}
+
+/// Divides the backups of a folder without a history into those that can follow each other in one cluster's life.
+pub fn lines(backups: &[Backup], segments: &[SegmentName]) -> Vec<Vec<Backup>> {
+    /// By how many milliseconds the clocks of two members may differ.
+    const SKEW: u64 = 60_000;
+    let mut ends: BTreeMap<Timeline, (i64, u64)> = BTreeMap::new();
+    let scheduled = backups.iter().filter_map(|it| Some((it.name.timeline?, it.name.revision, it.name.time)));
+    for (timeline, revision, time) in scheduled.chain(segments.iter().map(|it| (it.timeline, it.last, it.until))) {
+        let end = ends.entry(timeline).or_default();
+        *end = (end.0.max(revision), end.1.max(time));
     }
+    let can_follow = |earlier: &BackupName, name: &BackupName| match (earlier.timeline, name.timeline) {
+        // A cluster begins a timeline after its last one has ended.
+        (Some(old), Some(new)) => {
+            let (revision, time) = ends[&old];
+            name.revision >= revision && (old.founder == new.founder || name.time + SKEW >= time)
+        }
+        _ => name.revision >= earlier.revision || name.time <= earlier.time,
+    };
+    let mut lines: Vec<Vec<Backup>> = Vec::new();
+    for backup in backups {
+        let name = &backup.name;
+        let has_timeline =
+            |line: &Vec<Backup>| name.timeline.is_some() && line.iter().any(|it| it.name.timeline == name.timeline);
+        let leads_here = |line: &Vec<Backup>| line.iter().all(|it| can_follow(&it.name, name));
+        match lines.iter().position(has_timeline).or_else(|| lines.iter().rposition(leads_here)) {
+            Some(line) => lines[line].push(*backup),
+            None => lines.push(vec![*backup]),
+        }
+    }
+    lines
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::backup::names::Timeline;
 
     /// Revision N is made at second N.
     fn backup(number: u32, revision: i64, chance: Option<u32>) -> Backup {
@@ -150,6 +200,7 @@ mod tests {
             first,
             last,
             until: last as u64 * 1000,
+            is_inherited: false,
         };
         ranges.iter().map(segment).collect()
     }
@@ -159,11 +210,23 @@ mod tests {
         let backups = [backup(1, 10, Some(1)), backup(2, 20, Some(1)), backup(3, 22, None)];
         let segments = segments(&[(1, 8, 15), (1, 12, 14), (1, 14, 25), (1, 26, 30), (2, 31, 40)]);
         let base = |target| plan(target, &backups, &backups, &segments).map(|chain| chain.base.name.number);
-        assert_eq!([19, 20, 22, 23].map(|revision| base(Target::Revision(revision)).unwrap()), [1, 2, 3, 2]);
-        assert_eq!([Target::Time(19_999), Target::Time(24_000), Target::Latest].map(|at| base(at).unwrap()), [1, 2, 2]);
+        assert_eq!([19, 20, 22, 23].map(|revision| base(Target::Revision(revision)).unwrap()), [1, 2, 3, 3]);
+        assert_eq!([Target::Time(19_999), Target::Time(24_000), Target::Latest].map(|at| base(at).unwrap()), [1, 3, 3]);
         assert!(base(Target::Revision(31)).unwrap_err().contains("the last revision that was saved is 30"));
         assert!(base(Target::Time(9_000)).unwrap_err().contains("before the first backup"));
         assert_eq!(ranges(&backups, &segments).iter().map(Chain::last).collect::<Vec<_>>(), [30, 22]);
+    }
+
+    #[test]
+    fn backups_are_divided_where_revisions_repeat() {
+        let first = [backup(1, 10, Some(1)), backup(2, 12, None), backup(3, 20, Some(2))];
+        let later = |number, revision, chance| {
+            let Backup { name, bytes } = backup(number, revision, chance);
+            Backup { name: BackupName { time: u64::from(number) * 100_000, ..name }, bytes }
+        };
+        let second = [later(4, 22, Some(3)), later(5, 23, None), later(6, 1, None)];
+        let lines = lines(&[first, second].concat(), &segments(&[(1, 11, 15), (2, 21, 25)]));
+        assert_eq!(lines, [&first[..], &second[..2], &second[2..]]);
     }
 
     #[test]

@@ -1,32 +1,65 @@
-//! Chooses the timeline and saves the changes.
+//! Chooses the folder and the timeline, and saves the changes.
 //!
 //! A member that takes over continues where the files end, if it can show that they describe its own past and still has
 //! the revisions after them. Otherwise it begins a new timeline, which makes a backup due.
 
+use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use kontiki_kv::{Event, Failure};
-
-use super::names::Timeline;
-use super::plan::Chain;
-use super::segment::{self, Encoded, Record, SEGMENT_BYTES};
-use super::shared::{Backoff, Duty, Shared, TICK};
+use super::claim::{Claim, Standing};
+use super::lineage::{self, Fit, Past};
+use super::names::{self, SegmentName, ShelfName, Timeline};
+use super::notes::Note;
+use super::segment::{self, Encoded, Record};
+use super::shared::{Backoff, Chosen, Duty, Shared, TICK};
+use super::shelf::Shelf;
 use super::tail::Next;
 
 /// The longest pause after a failure.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// A member that does not know its history for this long is in a cluster with members of an earlier version.
+const HISTORY_PATIENCE: Duration = Duration::from_secs(10);
+/// The time for a copy of the cluster to finish a write that it began before its claim was refused.
+const LAST_WRITE: Duration = Duration::from_secs(1);
+/// Above this many notes on one revision, those on leases are replaced by a statement of all leases.
+const NOTES_MAX: usize = 4096;
+/// A file with notes replaces the one before it. This many stay, because a restore may be about to read one.
+const NOTE_FILES: usize = 16;
 
 struct Recorder<'s> {
     shared: &'s Shared,
     /// The last revision that needs no saving.
     saved: i64,
+    /// The notes on the revision after it that are saved.
+    notes: Vec<Note>,
+    /// Notes up to this index need no saving.
+    noted: u64,
+    /// The newest files with notes.
+    note_files: VecDeque<SegmentName>,
     written: Instant,
+    /// When the claim was last found to hold.
+    checked: Instant,
+    /// The claim that no longer holds.
+    lost: Option<(Duty, ShelfName, Standing)>,
+    /// Since when the member has had a duty, but no history.
+    without_history: Option<Instant>,
 }
 
 /// Works until the member stops, and then saves the last changes.
 pub fn run(shared: &Shared) {
-    let mut recorder = Recorder { shared, saved: 0, written: Instant::now() };
+    let mut recorder = Recorder {
+        shared,
+        saved: 0,
+        notes: Vec::new(),
+        noted: 0,
+        note_files: VecDeque::new(),
+        written: Instant::now(),
+        checked: Instant::now(),
+        lost: None,
+        without_history: None,
+    };
     let mut backoff = Backoff::default();
     while !shared.is_stopping() {
         match shared.duty() {
@@ -50,123 +83,200 @@ pub fn run(shared: &Shared) {
 
 impl Recorder<'_> {
     fn step(&mut self, duty: Duty) -> Result<(), String> {
-        let chosen = *self.shared.chosen();
-        let Some((_, timeline)) = chosen.filter(|(of, _)| *of == duty) else { return self.take_over(duty) };
-        let Some(interval) = self.shared.settings.changes_interval else { return Ok(()) };
-        while self.save(duty, timeline, self.written.elapsed() >= interval)? && self.shared.duty() == Some(duty) {}
+        let Some(chosen) = self.shared.current() else { return self.take_over(duty) };
+        let interval = self.shared.settings.changes_interval;
+        // An idle member looks, too. Otherwise a copy could take its folder, and remove its backups.
+        let look_every = interval.map_or(Duration::from_secs(60), |interval| interval.max(Duration::from_secs(1)));
+        if (self.shared.doubts_claim.swap(false, Relaxed) || self.checked.elapsed() >= look_every)
+            && !self.holds(&chosen)?
+        {
+            return Ok(());
+        }
+        let Some(interval) = interval else { return Ok(()) };
+        while self.save(&chosen, self.written.elapsed() >= interval)? && self.shared.duty() == Some(duty) {}
         Ok(())
     }
 
     fn finish(&mut self) -> Result<(), String> {
-        let (chosen, last) = (*self.shared.chosen(), self.shared.store.reader().revision());
-        let Some((duty, timeline)) = chosen.filter(|_| self.shared.settings.changes_interval.is_some()) else {
+        let last = self.shared.store.reader().revision();
+        let Some(chosen) = self.shared.current().filter(|_| self.shared.settings.changes_interval.is_some()) else {
             return Ok(());
         };
-        while self.saved < last && self.shared.duty() == Some(duty) {
-            if !self.save(duty, timeline, true)? {
+        let goes_on = || self.shared.current().is_some_and(|now| now.timeline == chosen.timeline);
+        while self.saved < last && goes_on() {
+            if !self.save(&chosen, true)? {
                 std::thread::sleep(TICK / 10); // the watch has not delivered everything yet
             }
-            if *self.shared.chosen() != chosen {
-                break;
-            }
         }
-        Ok(())
+        if goes_on() { self.save_notes(&chosen, true) } else { Ok(()) }
+    }
+
+    /// True if this member may still write to its folder. Otherwise it takes over again.
+    fn holds(&mut self, chosen: &Chosen) -> Result<bool, String> {
+        let standing = chosen.standing()?;
+        self.checked = Instant::now();
+        if standing != Standing::Held {
+            self.lost = Some((chosen.duty, chosen.shelf.name, standing));
+            *self.shared.chosen() = None;
+        }
+        Ok(standing == Standing::Held)
     }
 
     /// Writes a segment if it is due or full. Returns true if more is waiting.
-    fn save(&mut self, duty: Duty, timeline: Timeline, is_due: bool) -> Result<bool, String> {
+    fn save(&mut self, chosen: &Chosen, is_due: bool) -> Result<bool, String> {
         let (records, is_full) = match self.shared.tail.after(self.saved) {
             Next::Records(records, is_full) => (records, is_full),
-            Next::Missing(last, time) => match self.history(self.saved + 1, last, time)? {
+            Next::Missing(last, time) => match self.shared.past_records(self.saved + 1, last, time)? {
                 Some(records) => (records.iter().map(Record::encoded).collect::<Vec<Encoded>>(), true),
                 None => {
                     let problem =
                         format!("the changes after revision {} were compacted before they were saved", self.saved);
                     self.shared.failed("there is a gap in the saved changes; a new backup follows", &problem);
-                    return self.begin(duty, self.incarnations()?[0]).map(|()| false);
+                    return self.begin(chosen.duty, chosen.shelf.clone(), chosen.claim).map(|()| false);
                 }
             },
         };
-        let pending = &self.shared.store.backups().pending_since_ms;
-        match records.first() {
-            // While writes fail, the oldest records leave the memory, and the time of the first one must not advance.
-            Some(first) if pending.load(Relaxed) == 0 => pending.store(first.time, Relaxed),
-            Some(_) => {}
-            None => pending.store(0, Relaxed),
-        }
-        if records.is_empty() || !(is_due || is_full) {
+        let (Some(first), Some(last)) = (records.first(), records.last()) else {
+            return self.save_notes(chosen, is_due).map(|()| false);
+        };
+        self.waits_since(first.time);
+        if !(is_due || is_full) || !self.holds(chosen)? {
             return Ok(false);
         }
-        self.saved = segment::write(&self.shared.shelf, timeline, &records)?.last;
-        self.written = Instant::now();
-        pending.store(0, Relaxed);
+        let notes = self.shared.journal.on(&self.shared.store, first.revision..=last.revision, &self.notes)?;
+        self.saved = segment::write(&chosen.shelf, chosen.timeline, &records, notes)?.last;
+        self.notes.clear();
+        self.has_written();
         Ok(is_full)
     }
 
-    /// Revisions from the store's history, for at most one segment. None if the first one is no longer there.
-    fn history(&self, first: i64, last: i64, time: u64) -> Result<Option<Vec<Record>>, String> {
-        let reader = self.shared.store.reader();
-        let page = match reader.events(first, usize::try_from(last - first + 1).unwrap_or(1), SEGMENT_BYTES) {
-            Ok(page) => page,
-            Err(Failure::Operation(_)) => return Ok(None),
-            Err(Failure::Storage(error)) => {
-                self.shared.store.read_failed(&error);
-                return Err(error.to_string());
-            }
-        };
-        let events: Vec<&Event> = page.events.iter().collect();
-        let records = Record::all_of(&events, &reader, time, true);
-        // A compaction may have removed some changes of its own revision.
-        let is_whole = first > reader.compacted()
-            && !records.is_empty()
-            && records.iter().zip(first..).all(|(record, revision)| record.revision == revision);
-        Ok(is_whole.then_some(records))
-    }
-
-    fn incarnations(&self) -> Result<Vec<u64>, String> {
-        let known = self.shared.ask(async |store| store.incarnations().await)?;
-        known.ok_or_else(|| "this member takes no part in its cluster at the moment".to_owned())
-    }
-
-    fn take_over(&mut self, duty: Duty) -> Result<(), String> {
-        let shelf = &self.shared.shelf;
-        let newest = shelf.backups()?.good.into_iter().rfind(|backup| backup.name.timeline.is_some());
-        let segments = shelf.segments()?;
-        // After this, the member has everything that any member can have saved in the listed files.
-        self.shared.ask(async |store| store.read_barrier().await)?.map_err(|error| error.to_string())?;
-        let incarnations = self.incarnations()?;
-        let Some((base, timeline)) = newest.and_then(|base| Some((base, base.name.timeline?))) else {
-            return self.begin(duty, incarnations[0]);
-        };
-        let chain = Chain::of(base, &segments.whole);
-        if !incarnations.contains(&timeline.founder) || !self.is_own_past(&chain)? {
-            tracing::info!("the backups in the place do not lead to this member's state; a new backup follows");
-            return self.begin(duty, incarnations[0]);
+    /// Writes the notes that no revision has followed yet, if there are new ones.
+    fn save_notes(&mut self, chosen: &Chosen, is_due: bool) -> Result<(), String> {
+        let (shared, next) = (self.shared, self.saved + 1);
+        if shared.store.reader().revision() >= next {
+            return Ok(()); // they go with that revision
         }
-        for (_, path) in segments.unfinished.iter().filter(|(name, _)| name.timeline == timeline) {
-            let _ = shelf.place.remove(path); // if it stays, it expires with the other changes
+        let Some(since) = shared.journal.first_after(&shared.store, self.noted, next)? else {
+            shared.store.backups().pending_since_ms.store(0, Relaxed);
+            return Ok(());
+        };
+        self.waits_since(since);
+        if !is_due || !self.holds(chosen)? {
+            return Ok(());
         }
-        self.saved = chain.last();
-        *self.shared.chosen() = Some((duty, timeline));
+        let mut notes = shared.journal.on(&shared.store, next..=next, &self.notes)?.notes;
+        notes.retain(|note| !note.made_revision);
+        let after = self.note_files.back().map_or(0, |name| name.until);
+        self.note_files.push_back(segment::write_notes(&chosen.shelf, chosen.timeline, next, &notes, after)?);
+        self.noted = notes.iter().map(|note| note.index).fold(self.noted, u64::max);
+        self.notes = notes;
+        self.has_written();
+        if self.notes.iter().filter(|note| note.is_of_leases()).count() > NOTES_MAX {
+            self.notes.retain(|note| !note.is_of_leases());
+            shared.journal.restate();
+        }
+        // The last notes on an earlier revision are in a segment now.
+        if self.note_files.len() > NOTE_FILES
+            && let Some(old) = self.note_files.pop_front()
+        {
+            let _ = chosen.shelf.place.remove(&chosen.shelf.segment_path(&old)); // if it stays, it expires
+        }
         Ok(())
     }
 
-    /// False if the cluster has gone back in time, as after `--force-new-cluster` or with an old copy of a disk.
-    fn is_own_past(&self, chain: &Chain) -> Result<bool, String> {
-        let last = chain.last();
-        if chain.beyond.is_some() || last > self.shared.store.reader().revision() {
-            return Ok(false);
-        }
-        let (Some(name), Some(own)) = (chain.segments.last(), self.history(last, last, 0)?) else { return Ok(true) };
-        let saved = segment::read(&self.shared.shelf, name)
-            .inspect_err(|error| tracing::warn!(error, "cannot continue the saved changes"));
-        Ok(saved.is_ok_and(|saved| saved.last().is_some_and(|saved| saved.is_same(&own[0]))))
+    /// While writes fail, the oldest records leave the memory, and the time of the first one must not advance.
+    fn waits_since(&self, time: u64) {
+        let _ = self.shared.store.backups().pending_since_ms.compare_exchange(0, time, Relaxed, Relaxed);
     }
 
-    fn begin(&mut self, duty: Duty, founder: u64) -> Result<(), String> {
-        let chance = getrandom::u32().map_err(|error| format!("the system gives no random number: {error}"))?;
-        self.saved = self.shared.store.reader().revision();
-        *self.shared.chosen() = Some((duty, Timeline { founder, chance }));
+    fn has_written(&mut self) {
+        self.written = Instant::now();
+        self.shared.store.backups().pending_since_ms.store(0, Relaxed);
+    }
+
+    fn take_over(&mut self, duty: Duty) -> Result<(), String> {
+        let shared = self.shared;
+        *shared.chosen() = None;
+        // A leader that was deposed must not take its successor for a copy.
+        shared.catch_up()?;
+        if shared.duty() != Some(duty) {
+            return Ok(());
+        }
+        let Some(history) = shared.history() else { return self.take_over_without_history(duty) };
+        let lost = self.lost.filter(|(of, ..)| *of == duty).map(|(_, name, standing)| (name, standing));
+        let taken = lost.filter(|(_, standing)| *standing == Standing::Refused).map(|(name, _)| name);
+        let mut shelf = lineage::branch(shared, history, taken)?;
+        let insists = lost == Some((shelf.name, Standing::Replaced));
+        let scope = if shared.settings.by_all { shared.store.status().member_id } else { 0 };
+        let claim = Claim::make(&shelf, scope, insists)?;
+        if insists {
+            std::thread::sleep(LAST_WRITE);
+        }
+        lineage::inherit(shared, &mut shelf)?;
+        // Only since the claim has the folder had no other writer.
+        let past = Past::of(shared, &shelf)?;
+        if past.fit == Fit::Diverged {
+            return Err(format!("another cluster has just written to {}", shelf.show()));
+        }
+        let number = shelf.name.branch.map_or(0, |branch| branch.number);
+        if number > 1 && past.chain.is_none() {
+            tracing::warn!(
+                folder = shelf.show(),
+                "the backups of this history do not lead to this member's state, because its directory was copied or \
+                 put back from an older time; they are kept, and this cluster's go to another folder"
+            );
+        }
+        shared.store.backups().branch.store(number, Relaxed);
+        (self.lost, self.checked) = (None, Instant::now());
+        self.go_on(duty, shelf, Some(claim), Some(past))
+    }
+
+    /// Members of an earlier version may lead again, so the files stay where they look for them.
+    fn take_over_without_history(&mut self, duty: Duty) -> Result<(), String> {
+        let since = *self.without_history.get_or_insert_with(Instant::now);
+        if since.elapsed() < HISTORY_PATIENCE {
+            return Ok(());
+        }
+        let (shelf, past) = lineage::before_history(self.shared)?;
+        self.go_on(duty, shelf, None, past)
+    }
+
+    fn go_on(&mut self, duty: Duty, shelf: Shelf, claim: Option<Claim>, past: Option<Past>) -> Result<(), String> {
+        let has_all_notes = past.as_ref().is_some_and(|past| past.has_all_notes);
+        let chain = past.and_then(|past| past.chain);
+        let Some((timeline, chain)) = chain.and_then(|chain| Some((chain.base.name.timeline?, chain))) else {
+            return self.begin(duty, shelf, claim);
+        };
+        self.notes = match chain.notes.map(|name| segment::read(&shelf, &name)) {
+            Some(Ok(records)) => records.into_iter().flat_map(|record| record.notes).collect(),
+            Some(Err(error)) => {
+                tracing::warn!(error, "cannot continue the saved changes");
+                return self.begin(duty, shelf, claim);
+            }
+            None => Vec::new(),
+        };
+        if !has_all_notes {
+            self.shared.journal.restate();
+        }
+        for (_, path) in shelf.segments()?.unfinished.iter().filter(|(name, _)| name.timeline == timeline) {
+            let _ = shelf.place.remove(path); // if it stays, it expires with the other changes
+        }
+        self.saved = chain.last();
+        self.noted = self.notes.iter().map(|note| note.index).max().unwrap_or(0);
+        self.note_files = chain.notes.into_iter().collect();
+        *self.shared.chosen() = Some(Chosen { duty, shelf, claim, timeline });
+        Ok(())
+    }
+
+    fn begin(&mut self, duty: Duty, mut shelf: Shelf, claim: Option<Claim>) -> Result<(), String> {
+        let timeline = Timeline { founder: self.shared.incarnations()?[0], chance: names::chance()? };
+        Arc::make_mut(&mut shelf.inherited).proven.insert(timeline);
+        // The backup that follows has all of this.
+        let reader = self.shared.store.reader();
+        (self.noted, self.saved) = (reader.applied().0, reader.revision());
+        self.notes.clear();
+        self.note_files.clear();
+        *self.shared.chosen() = Some(Chosen { duty, shelf, claim, timeline });
         Ok(())
     }
 }

@@ -1,8 +1,9 @@
-//! Removes old and unfinished files. Only files with our names in the folder of this cluster are ever considered.
+//! Removes old and unfinished files. Only files with our names that are certainly of this history are ever considered.
 
 use std::collections::BTreeMap;
 
 use super::names::{BackupName, Timeline};
+use super::place::PART;
 use super::save;
 use super::shelf::{Backup, Backups, Shelf};
 
@@ -32,7 +33,8 @@ impl Retention {
     /// Removes what has expired, and returns the number of removed backups. `newest` was just verified, and stays.
     pub fn apply(&self, shelf: &Shelf, newest: &BackupName, now: u64) -> Result<usize, String> {
         let mut backups = shelf.backups()?;
-        let mut expired = self.expired(&backups.good, now);
+        let own: Vec<Backup> = backups.good.iter().copied().filter(|backup| shelf.owns(&backup.name)).collect();
+        let mut expired = self.expired(&own, now);
         expired.retain(|name| name != newest);
         expired.iter().rev().try_for_each(|name| save::remove(shelf, name))?;
         backups.good.retain(|backup| !expired.contains(&backup.name));
@@ -52,10 +54,11 @@ impl Retention {
         }
         let segments = shelf.segments()?;
         let whole = segments.whole.iter().map(|name| (*name, shelf.segment_path(name)));
-        for (name, path) in whole.chain(segments.unfinished) {
+        for (name, path) in whole.chain(segments.unfinished).filter(|(name, _)| shelf.owns_changes(name.timeline)) {
             // The first backup of a young timeline may be about to be written.
             let is_old = || name.until.abs_diff(now) >= self.age;
-            if oldest.get(&name.timeline).map_or_else(is_old, |revision| name.last <= *revision) {
+            // Notes are on the revision after their last one.
+            if oldest.get(&name.timeline).map_or_else(is_old, |revision| name.last.max(name.first) <= *revision) {
                 shelf.place.remove(&path)?;
             }
         }
@@ -65,9 +68,14 @@ impl Retention {
 
 /// Removes unfinished backups that nobody is writing: those of `member`, which is the caller, and old ones.
 pub fn clean(shelf: &Shelf, backups: &Backups, member: Option<u64>, now: u64) -> Result<(), String> {
-    let is_own = |name: &BackupName| name.timeline.is_some() && Some(name.member) == member;
-    let mut left = backups.unfinished.iter().filter(|(name, _)| is_own(name) || name.time.abs_diff(now) > ABANDONED);
-    left.try_for_each(|(_, path)| shelf.place.remove(path))
+    let is_left = |(name, path): &&(BackupName, String)| {
+        let is_own = name.timeline.is_some() && Some(name.member) == member;
+        // A snapshot that has only lost its receipt may be the last one, and a clock may be wrong.
+        let is_replaced = backups.good.last().is_some_and(|newest| newest.name > *name);
+        let is_old = name.time.abs_diff(now) > ABANDONED;
+        shelf.owns(name) && if is_replaced { is_own || is_old } else { is_own && path.ends_with(PART) }
+    };
+    backups.unfinished.iter().filter(is_left).try_for_each(|(_, path)| shelf.place.remove(path))
 }
 
 #[cfg(test)]

@@ -16,13 +16,21 @@ const FORMAT: u64 = 1;
 /// Returns the next bytes of a snapshot, and none at its end.
 pub type Source<'s> = &'s mut dyn FnMut() -> Result<Option<Bytes>, String>;
 
-/// Saves the snapshot with this header. If that fails, its files are removed.
-pub fn save(
-    shelf: &Shelf,
-    header: &SnapshotHeader,
-    timeline: Option<Timeline>,
-    source: Source<'_>,
-) -> Result<Backup, String> {
+/// What is known about a snapshot before it is read.
+pub struct Snapshot {
+    /// Its header.
+    pub header: SnapshotHeader,
+    /// Roughly its length.
+    pub estimate: u64,
+    /// None for `backup now`.
+    pub timeline: Option<Timeline>,
+    /// The fingerprint of its last revision, if that is known.
+    pub last_change: Option<String>,
+}
+
+/// Saves a snapshot. If that fails, its files are removed.
+pub fn save(shelf: &Shelf, snapshot: &Snapshot, source: Source<'_>) -> Result<Backup, String> {
+    let Snapshot { header, timeline, .. } = *snapshot;
     if header.origin == SnapshotOrigin::Alone {
         return Err("the cluster has no leader, so this member's data may be old. To save it nevertheless, use \
                     `kontiki snapshot save`"
@@ -31,23 +39,26 @@ pub fn save(
     let number = shelf.backups()?.next_number();
     let name =
         BackupName { number, time: header.taken_ms, revision: header.revision, member: header.member_id, timeline };
-    let saved = write(shelf, name, header, source);
+    let saved = write(shelf, name, snapshot, source);
     if saved.is_err() {
         let _ = remove(shelf, &name); // what stays is removed later as unfinished
     }
     saved
 }
 
-fn write(shelf: &Shelf, name: BackupName, header: &SnapshotHeader, source: Source<'_>) -> Result<Backup, String> {
+fn write(shelf: &Shelf, name: BackupName, snapshot: &Snapshot, source: Source<'_>) -> Result<Backup, String> {
     let mut blobs = Blobs { source, blob: Bytes::new(), bytes: 0 };
-    shelf.place.write(&shelf.backup_path(&name, SNAPSHOT), &mut blobs)?;
+    shelf.place.write_stream(&shelf.backup_path(&name, SNAPSHOT), &mut blobs, snapshot.estimate)?;
     let backup = Backup { name, bytes: blobs.bytes };
     let verified = read_back(shelf, &backup)?;
-    if verified.header != *header {
+    if verified.header != snapshot.header {
         return Err(format!("{} is not the snapshot that was written", shown(shelf, &name)));
     }
-    let receipt = format!("{}\n", receipt(&verified));
-    shelf.place.write(&shelf.backup_path(&name, RECEIPT), &mut receipt.as_bytes())?;
+    let mut receipt = receipt(&verified);
+    if let Some(fingerprint) = &snapshot.last_change {
+        receipt["last_change"] = fingerprint.as_str().into();
+    }
+    shelf.place.write(&shelf.backup_path(&name, RECEIPT), format!("{receipt}\n").as_bytes())?;
     Ok(backup)
 }
 
@@ -70,9 +81,25 @@ pub fn verify(shelf: &Shelf, backup: &Backup) -> Result<(), String> {
     Ok(())
 }
 
+/// The fingerprint of a backup's last revision, if its receipt has one.
+pub fn last_change(shelf: &Shelf, name: &BackupName) -> Option<String> {
+    Some(noted(shelf, name, "last_change")?.as_str()?.to_owned())
+}
+
+/// The number of keys in a backup. Earlier versions did not put it into the receipt.
+pub fn keys(shelf: &Shelf, backup: &Backup) -> Result<u64, String> {
+    let keys = noted(shelf, &backup.name, "keys").and_then(|keys| keys.as_u64());
+    keys.map_or_else(|| read_back(shelf, backup).map(|verified| verified.keys), Ok)
+}
+
+fn noted(shelf: &Shelf, name: &BackupName, field: &str) -> Option<Value> {
+    let receipt = shelf.place.read_all(&shelf.backup_path(name, RECEIPT)).ok()?;
+    serde_json::from_slice::<Value>(&receipt).ok()?.get(field).cloned()
+}
+
 /// Checks that a snapshot is the one that its name describes.
 pub fn check_header(shelf: &Shelf, name: &BackupName, header: &SnapshotHeader) -> Result<(), String> {
-    if (header.cluster_id, header.revision, header.taken_ms) != (shelf.cluster, name.revision, name.time) {
+    if (header.cluster_id, header.revision, header.taken_ms) != (shelf.name.cluster, name.revision, name.time) {
         return Err(format!("{} contains another snapshot than its name says", shown(shelf, name)));
     }
     Ok(())
@@ -92,7 +119,7 @@ pub fn shown(shelf: &Shelf, name: &BackupName) -> String {
 
 fn receipt(verified: &VerifiedSnapshot) -> Value {
     let digest: String = verified.digest.iter().map(|byte| format!("{byte:02x}")).collect();
-    json!({ "format": FORMAT, "bytes": verified.bytes, "sha256": digest })
+    json!({ "format": FORMAT, "bytes": verified.bytes, "sha256": digest, "keys": verified.keys })
 }
 
 /// A source as a file.

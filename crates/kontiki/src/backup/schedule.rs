@@ -4,9 +4,12 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use super::names::Timeline;
-use super::shared::{Backoff, Shared, TICK};
-use super::{retention, save, time};
+use super::claim::Standing;
+use super::names::{BackupName, ShelfName};
+use super::save::Snapshot;
+use super::shared::{Backoff, Chosen, Shared, TICK};
+use super::shelf::{Backups, Shelf};
+use super::{lineage, retention, save, time};
 
 /// Every member looks at the place at least this often, for its metrics.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
@@ -17,14 +20,20 @@ const PAUSE_MAX: Duration = Duration::from_secs(300);
 pub fn run(shared: &Shared) {
     let mut backoff = Backoff::default();
     let (mut next, mut before) = (Instant::now(), None);
+    let mut known = None;
     while !shared.is_stopping() {
-        let chosen = *shared.chosen();
-        let timeline = chosen.filter(|(duty, _)| shared.duty() == Some(*duty)).map(|(_, timeline)| timeline);
-        if (Instant::now() >= next || timeline != before) && !backoff.waits() {
-            before = timeline;
-            match step(shared, timeline) {
+        let chosen = shared.current();
+        let situation = Some((chosen.as_ref().map(|chosen| (chosen.shelf.name, chosen.timeline)), shared.history()));
+        let has_caught_up = *shared.store.caught_up().borrow();
+        if (Instant::now() >= next || situation != before) && !backoff.waits() && has_caught_up {
+            before = situation;
+            let outcome = match &chosen {
+                Some(chosen) => step(shared, chosen),
+                None => watch(shared, &mut known).map(|()| shared.settings.interval),
+            };
+            match outcome {
                 Ok(pause) => (next, backoff) = (Instant::now() + pause.min(LOOK_EVERY), Backoff::default()),
-                Err(error) if timeline.is_none() => {
+                Err(error) if chosen.is_none() => {
                     tracing::warn!(error, "cannot look at the backups");
                     next = Instant::now() + LOOK_EVERY;
                 }
@@ -39,46 +48,91 @@ pub fn run(shared: &Shared) {
     }
 }
 
-/// Looks at the place, and takes a backup if this member has a timeline and one is due. Returns when to look again.
-fn step(shared: &Shared, timeline: Option<Timeline>) -> Result<Duration, String> {
-    let (shelf, interval) = (&shared.shelf, shared.settings.interval);
+/// Looks at the backups that another member makes. `known` has the folders of the history, and this cluster's among
+/// them.
+fn watch(shared: &Shared, known: &mut Option<(Vec<ShelfName>, ShelfName)>) -> Result<(), String> {
+    let Some(history) = shared.history() else {
+        return look(shared, &lineage::before_history(shared)?.0).map(drop);
+    };
+    let place = &shared.settings.place;
+    let names = Shelf::branches(place, shared.store.status().cluster_id, history)?;
+    let own = match known.as_ref().filter(|(before, _)| *before == names) {
+        Some((_, own)) => *own,
+        None => lineage::branch(shared, history, None)?.name,
+    };
+    // Until the leader has made a new folder, the choice can still change.
+    *known = names.contains(&own).then_some((names, own));
+    shared.store.backups().branch.store(own.branch.map_or(0, |branch| branch.number), Relaxed);
+    look(shared, &Shelf::open(place, own)?).map(drop)
+}
+
+/// Lists the backups, sets the metric, and removes what interruptions have left.
+fn look(shared: &Shared, shelf: &Shelf) -> Result<Backups, String> {
     let backups = shelf.backups()?;
-    let newest = backups.good.last().map_or(0, |backup| backup.name.time);
-    shared.store.backups().last_success_ms.store(newest, Relaxed);
+    let newest = backups.good.iter().rfind(|backup| shelf.owns(&backup.name));
+    shared.store.backups().last_success_ms.store(newest.map_or(0, |backup| backup.name.time), Relaxed);
     if let Err(error) = retention::clean(shelf, &backups, Some(shared.store.status().member_id), time::now()) {
         tracing::warn!(error, "cannot remove an unfinished backup");
     }
-    let Some(timeline) = timeline else { return Ok(interval) };
-    let last = backups.good.iter().rfind(|backup| backup.name.timeline == Some(timeline));
+    Ok(backups)
+}
+
+/// Takes a backup if one is due. Returns when to look again.
+fn step(shared: &Shared, chosen: &Chosen) -> Result<Duration, String> {
+    let (shelf, interval) = (&chosen.shelf, shared.settings.interval);
+    // The folder of a history gets a backup at once, so that it does not depend on what it has inherited.
+    let counts = |name: &BackupName| {
+        name.timeline == Some(chosen.timeline) && (shelf.name.branch.is_none() || !shelf.is_former(name))
+    };
+    let last = look(shared, shelf)?.good.iter().map(|backup| backup.name).rfind(counts);
     // If the clock was set back, the last backup is in the future. The next one must not wait for that time.
-    let age = last.map_or(interval, |last| Duration::from_millis(last.name.time.abs_diff(time::now())));
+    let age = last.map_or(interval, |last| Duration::from_millis(last.time.abs_diff(time::now())));
     if age < interval {
         return Ok(interval - age);
     }
-    take(shared, timeline).map(|()| Duration::ZERO)
+    if !holds(shared, chosen)? {
+        return Ok(Duration::from_secs(1));
+    }
+    take(shared, chosen).map(|()| Duration::ZERO)
 }
 
-fn take(shared: &Shared, timeline: Timeline) -> Result<(), String> {
+fn holds(shared: &Shared, chosen: &Chosen) -> Result<bool, String> {
+    let holds = chosen.standing()? == Standing::Held;
+    shared.doubts_claim.fetch_or(!holds, Relaxed);
+    Ok(holds)
+}
+
+fn take(shared: &Shared, chosen: &Chosen) -> Result<(), String> {
+    let shelf = &chosen.shelf;
     let began = Instant::now();
     let stream = shared.ask(async |store| store.snapshot_stream().await)?;
     let mut stream = stream.map_err(|error| format!("cannot take a snapshot: {error}"))?;
     let header = *stream.header();
+    let (estimate, last_change) = (stream.estimated_bytes(), shared.fingerprint(header.revision)?);
+    let snapshot = Snapshot { header, estimate, timeline: Some(chosen.timeline), last_change };
     let mut source = || match stream.next_blob() {
         _ if shared.is_stopping() => Err("the member is stopping".to_owned()),
         Ok(blob) => Ok(blob.map(|blob| blob.bytes)),
         Err(error) => Err(format!("cannot read the snapshot: {error}")),
     };
-    let backup = save::save(&shared.shelf, &header, Some(timeline), &mut source)?;
+    let backup = save::save(shelf, &snapshot, &mut source)?;
     drop(stream);
+    // If the member has moved to another folder meanwhile, this backup is among those of another cluster.
+    if shared.chosen().as_ref().is_some_and(|now| now.shelf.name != shelf.name) {
+        return save::remove(shelf, &backup.name);
+    }
     shared.store.backups().last_success_ms.store(backup.name.time, Relaxed);
     tracing::info!(
-        file = save::shown(&shared.shelf, &backup.name),
+        file = save::shown(shelf, &backup.name),
         revision = backup.name.revision,
         bytes = backup.bytes,
         took = ?began.elapsed(),
         "saved and verified a backup"
     );
-    match shared.settings.retention.map(|rule| rule.apply(&shared.shelf, &backup.name, time::now())) {
+    if !holds(shared, chosen)? {
+        return Ok(()); // the next writer removes what has expired
+    }
+    match shared.settings.retention.map(|rule| rule.apply(shelf, &backup.name, time::now())) {
         Some(Err(problem)) => shared.failed("cannot remove old backups", &problem),
         Some(Ok(removed @ 1..)) => tracing::info!(removed, "removed old backups"),
         Some(Ok(0)) | None => {}

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use kontiki_kv::{Event, EventKind, KeyValue, Reader};
+use kontiki_kv::{Event, EventKind, Failure, KeyValue, KvError, Reader};
 use kontiki_store::RecordedRevision;
 use prost::Message;
 use sha2::{Digest, Sha256};
 
 use super::names::{SegmentName, Timeline};
+use super::notes::{Found, Lease, Note};
 use super::shelf::Shelf;
 
 const MAGIC: &[u8; 16] = b"kontiki-changes\n";
@@ -45,6 +46,12 @@ pub struct Record {
     leases: Vec<Lease>,
     #[prost(int64, tag = "6")]
     compacted: i64,
+    /// The changes of users, roles and leases since the revision before.
+    #[prost(message, repeated, tag = "7")]
+    pub notes: Vec<Note>,
+    /// False if the member did not see them, or was of a version that saved none.
+    #[prost(bool, tag = "8")]
+    pub has_all_notes: bool,
 }
 
 /// A put, or a deletion if the version is zero.
@@ -60,14 +67,6 @@ struct Change {
     version: i64,
     #[prost(int64, tag = "5")]
     lease: i64,
-}
-
-#[derive(Clone, PartialEq, Message)]
-struct Lease {
-    #[prost(int64, tag = "1")]
-    id: i64,
-    #[prost(int64, optional, tag = "2")]
-    ttl: Option<i64>,
 }
 
 /// A record in bytes.
@@ -93,9 +92,35 @@ impl Record {
             let ids: BTreeSet<i64> = events.iter().map(|event| event.kv.lease).filter(|id| *id != 0).collect();
             let leases = ids.into_iter().map(|id| Lease { id, ttl: reader.lease(id).ok().flatten() }).collect();
             let (revision, changes) = (events[0].kv.mod_revision, events.iter().map(change).collect());
-            Record { revision, time, is_late, changes, leases, compacted }
+            Record { revision, time, is_late, changes, leases, compacted, ..Record::default() }
         };
         events.chunk_by(|one, next| one.kv.mod_revision == next.kv.mod_revision).map(record).collect()
+    }
+
+    /// Revisions from a state's history, for at most one segment. None if the first one is no longer there.
+    pub fn of_history(reader: &Reader, first: i64, last: i64, time: u64) -> Result<Option<Vec<Record>>, KvError> {
+        let page = match reader.events(first, usize::try_from(last - first + 1).unwrap_or(1), SEGMENT_BYTES) {
+            Ok(page) => page,
+            Err(Failure::Operation(_)) => return Ok(None),
+            Err(Failure::Storage(error)) => return Err(error),
+        };
+        let events: Vec<&Event> = page.events.iter().collect();
+        let records = Record::all_of(&events, reader, time, true);
+        // A compaction may have removed some changes of its own revision.
+        let is_whole = first > reader.compacted()
+            && !records.is_empty()
+            && records.iter().zip(first..).all(|(record, revision)| record.revision == revision);
+        Ok(is_whole.then_some(records))
+    }
+
+    /// By how much it changes the number of keys.
+    pub fn growth(&self) -> i64 {
+        self.changes.iter().map(|change| i64::from(change.version == 1) - i64::from(change.version == 0)).sum()
+    }
+
+    /// False if it only carries notes, because its revision was not made yet.
+    pub fn is_revision(&self) -> bool {
+        !self.changes.is_empty()
     }
 
     /// Its bytes.
@@ -103,9 +128,10 @@ impl Record {
         Encoded { revision: self.revision, time: self.time, bytes: self.encode_to_vec().into() }
     }
 
-    /// True if both have the same changes, whoever recorded them and when.
-    pub fn is_same(&self, other: &Record) -> bool {
-        (self.revision, &self.changes) == (other.revision, &other.changes)
+    /// A digest of its changes, which does not depend on who recorded them and when.
+    pub fn fingerprint(&self) -> String {
+        let bare = Record { revision: self.revision, changes: self.changes.clone(), ..Record::default() };
+        Sha256::digest(bare.encode_to_vec()).iter().map(|byte| format!("{byte:02x}")).collect()
     }
 
     /// The form that a restore needs.
@@ -121,16 +147,53 @@ impl Record {
     }
 }
 
-/// Writes consecutive records, of which there is at least one, and reads them back.
-pub fn write(shelf: &Shelf, timeline: Timeline, records: &[Encoded]) -> Result<SegmentName, String> {
+/// Writes consecutive records, of which there is at least one, with the notes on them.
+pub fn write(shelf: &Shelf, timeline: Timeline, records: &[Encoded], found: Found) -> Result<SegmentName, String> {
     let until = records.iter().map(|record| record.time).max().unwrap_or(0);
-    let name = SegmentName { timeline, first: records[0].revision, last: records[records.len() - 1].revision, until };
-    let records = records.iter().map(|record| record.bytes.clone()).collect();
-    let body = Body { cluster: shelf.cluster, timeline: timeline.to_string(), records };
+    let name = SegmentName {
+        timeline,
+        first: records[0].revision,
+        last: records[records.len() - 1].revision,
+        until,
+        is_inherited: false,
+    };
+    let mut notes = found.notes.into_iter().peekable();
+    let with_notes = |record: &Encoded| {
+        let notes = std::iter::from_fn(|| notes.next_if(|note| note.revision <= record.revision)).collect();
+        let more = Record { notes, has_all_notes: record.revision > found.unknown_until, ..Record::default() };
+        // In protobuf, the bytes of two messages together are one message with the fields of both.
+        Bytes::from([&record.bytes[..], &more.encode_to_vec()].concat())
+    };
+    let records = records.iter().map(with_notes).collect();
+    assert!(notes.next().is_none(), "every note is on one of the records");
+    write_file(shelf, name, records)
+}
+
+/// Writes the notes on a revision that was not made yet. The file's name is later than the time `after`, whatever the
+/// clock has done, because the newest of these files counts.
+pub fn write_notes(
+    shelf: &Shelf,
+    timeline: Timeline,
+    revision: i64,
+    notes: &[Note],
+    after: u64,
+) -> Result<SegmentName, String> {
+    let until = notes.iter().map(|note| note.time).fold(after + 1, u64::max);
+    let record = Record { revision, notes: notes.to_vec(), ..Record::default() };
+    write_file(
+        shelf,
+        SegmentName { timeline, first: revision, last: revision - 1, until, is_inherited: false },
+        vec![record.encoded().bytes],
+    )
+}
+
+/// Writes a file and reads it back.
+fn write_file(shelf: &Shelf, name: SegmentName, records: Vec<Bytes>) -> Result<SegmentName, String> {
+    let body = Body { cluster: shelf.name.cluster, timeline: name.timeline.to_string(), records };
     let mut file = [&MAGIC[..], &FORMAT.to_be_bytes(), &body.encode_to_vec()].concat();
     file.extend_from_slice(&Sha256::digest(&file));
     let path = shelf.segment_path(&name);
-    shelf.place.write(&path, &mut &file[..])?;
+    shelf.place.write(&path, &file)?;
     if shelf.place.read_all(&path)? != file {
         shelf.place.remove(&path)?;
         return Err(format!("{} differs from what was written", shelf.place.show(&path)));
@@ -142,7 +205,7 @@ pub fn write(shelf: &Shelf, timeline: Timeline, records: &[Encoded]) -> Result<S
 pub fn read(shelf: &Shelf, name: &SegmentName) -> Result<Vec<Record>, String> {
     let path = shelf.segment_path(name);
     let file = Bytes::from(shelf.place.read_all(&path)?);
-    decode(&file, shelf.cluster, name).map_err(|problem| format!("{} {problem}", shelf.place.show(&path)))
+    decode(&file, shelf.name.cluster, name).map_err(|problem| format!("{} {problem}", shelf.place.show(&path)))
 }
 
 fn decode(file: &Bytes, cluster: u64, name: &SegmentName) -> Result<Vec<Record>, String> {
@@ -161,6 +224,6 @@ fn decode(file: &Bytes, cluster: u64, name: &SegmentName) -> Result<Vec<Record>,
     let records: Result<Vec<Record>, _> = body.records.into_iter().map(Record::decode).collect();
     let records = records.map_err(|_| foreign())?;
     let fits = (body.cluster, body.timeline) == (cluster, name.timeline.to_string())
-        && records.iter().map(|record| record.revision).eq(name.first..=name.last);
+        && records.iter().map(|record| record.revision).eq(name.first..=name.last.max(name.first));
     if fits { Ok(records) } else { Err(foreign()) }
 }

@@ -12,7 +12,6 @@ use tokio::task::JoinHandle;
 
 use super::settings::BackupSettings;
 use super::shared::Shared;
-use super::shelf::Shelf;
 use super::{recorder, schedule, time};
 
 /// How long a stopping member waits for its last changes to be saved, and for an unfinished backup to be removed.
@@ -35,9 +34,10 @@ impl BackupService {
             store: store.clone(),
             runtime: Handle::current(),
             settings: settings.clone(),
-            shelf: Shelf { place: settings.place.clone(), cluster: store.status().cluster_id },
             tail: Default::default(),
-            timeline: Default::default(),
+            journal: Default::default(),
+            chosen: Default::default(),
+            doubts_claim: Default::default(),
             stopping: Default::default(),
         });
         let (alive, ended) = mpsc::channel(1);
@@ -53,7 +53,7 @@ impl BackupService {
         let watcher = shared.clone();
         let watch = tokio::spawn(async move {
             if watcher.settings.changes_interval.is_some() {
-                watcher.tail.follow(&watcher.store).await;
+                tokio::join!(watcher.tail.follow(&watcher.store), watcher.journal.follow(&watcher.store));
             }
         });
         tracing::info!(to = settings.place.show(""), interval = ?settings.interval, "backups are on");

@@ -53,6 +53,19 @@ impl BackupSettings {
         if place.local("").is_some() {
             unused(&OF_S3, "is a folder");
         }
+        warnings.extend(place::doubt(address).map(|doubt| format!("--backup-to uses an existing folder, but {doubt}")));
+        let data_dir = Some(settings.text("data-dir")).filter(|dir| !dir.is_empty());
+        if place.local("").zip(data_dir).is_some_and(|(folder, data_dir)| folder.starts_with(data_dir)) {
+            warnings
+                .push("--backup-to is inside --data-dir, so the backups are lost together with the data".to_owned());
+        }
+        if !age.is_zero() && age < interval {
+            let [interval, age] = [OTHERS[0], OTHERS[1]].map(|flag| settings.text(flag));
+            warnings.push(format!(
+                "--backup-retention ({age}) is shorter than --backup-interval ({interval}), so only the two newest \
+                 backups are kept. The unit m means minutes, and d days"
+            ));
+        }
         // One more backup than fit into the time, so that its first moment can be restored, too.
         let count = usize::try_from(age.as_millis().div_ceil(interval.as_millis()) + 1).unwrap_or(usize::MAX);
         let retention = (!age.is_zero()).then(|| Retention { scheduled: true, count, age: milliseconds(age) });

@@ -8,7 +8,10 @@ use std::time::{Duration, Instant};
 use kontiki_store::Store;
 use tokio::runtime::Handle;
 
+use super::claim::{Claim, Standing};
 use super::names::Timeline;
+use super::notes::Journal;
+use super::segment::Record;
 use super::settings::BackupSettings;
 use super::shelf::Shelf;
 use super::tail::Tail;
@@ -24,12 +27,14 @@ pub struct Shared {
     pub runtime: Handle,
     /// Its flags.
     pub settings: BackupSettings,
-    /// The folder of its cluster.
-    pub shelf: Shelf,
     /// The newest changes.
     pub tail: Tail,
-    /// The timeline to which this member adds, with the duty in which it was chosen.
-    pub timeline: Mutex<Option<(Duty, Timeline)>>,
+    /// The newest changes of users, roles and leases.
+    pub journal: Journal,
+    /// Where this member adds its files.
+    pub chosen: Mutex<Option<Chosen>>,
+    /// True if the claim should be checked at once.
+    pub doubts_claim: AtomicBool,
     /// True when the member stops.
     pub stopping: AtomicBool,
 }
@@ -37,7 +42,33 @@ pub struct Shared {
 /// An unbroken time in which this member is responsible for the backups: its term as the leader, or zero for always.
 pub type Duty = u64;
 
+/// Where a member adds its files.
+#[derive(Clone)]
+pub struct Chosen {
+    /// The duty in which it was chosen.
+    pub duty: Duty,
+    /// The folder.
+    pub shelf: Shelf,
+    /// The claim to it. There is none to the folder without a history, which clusters share.
+    pub claim: Option<Claim>,
+    /// The timeline.
+    pub timeline: Timeline,
+}
+
+impl Chosen {
+    /// Looks if the member may still write there.
+    pub fn standing(&self) -> Result<Standing, String> {
+        self.claim.map_or(Ok(Standing::Held), |claim| claim.standing(&self.shelf))
+    }
+}
+
 impl Shared {
+    /// The ID of the cluster's history. None for a moment after a start, and while it has members of an earlier
+    /// version.
+    pub fn history(&self) -> Option<u64> {
+        self.store.history().map(|history| history.get())
+    }
+
     /// The current duty, if this member has one.
     pub fn duty(&self) -> Option<Duty> {
         let leadership = *self.store.leadership().borrow();
@@ -45,9 +76,43 @@ impl Shared {
         duty.filter(|_| *self.store.caught_up().borrow())
     }
 
-    /// The chosen timeline.
-    pub fn chosen(&self) -> MutexGuard<'_, Option<(Duty, Timeline)>> {
-        self.timeline.lock().unwrap_or_else(PoisonError::into_inner)
+    /// The last choice.
+    pub fn chosen(&self) -> MutexGuard<'_, Option<Chosen>> {
+        self.chosen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The last choice, if it was made in this duty and for this history.
+    pub fn current(&self) -> Option<Chosen> {
+        let chosen = self.chosen().clone()?;
+        let history = chosen.shelf.name.branch.map(|branch| branch.history);
+        (self.duty() == Some(chosen.duty) && self.history() == history).then_some(chosen)
+    }
+
+    /// Waits until the member has everything that the cluster has committed.
+    pub fn catch_up(&self) -> Result<(), String> {
+        self.ask(async |store| store.read_barrier().await)?.map_err(|error| error.to_string())
+    }
+
+    /// The random numbers of the members' data directories, beginning with this member's.
+    pub fn incarnations(&self) -> Result<Vec<u64>, String> {
+        let known = self.ask(async |store| store.incarnations().await)?;
+        known.ok_or_else(|| "this member takes no part in its cluster at the moment".to_owned())
+    }
+
+    /// Revisions that the member still has, for at most one segment. None if the first one is compacted.
+    pub fn past_records(&self, first: i64, last: i64, time: u64) -> Result<Option<Vec<Record>>, String> {
+        Record::of_history(&self.store.reader(), first, last, time).map_err(|error| {
+            self.store.read_failed(&error);
+            error.to_string()
+        })
+    }
+
+    /// The fingerprint of a revision, unless it is compacted.
+    pub fn fingerprint(&self, revision: i64) -> Result<Option<String>, String> {
+        if revision == 1 {
+            return Ok(Some(Record::default().fingerprint())); // every cluster begins with it, and it has no changes
+        }
+        Ok(self.past_records(revision, revision, 0)?.map(|records| records[0].fingerprint()))
     }
 
     /// True when the member stops.

@@ -43,15 +43,26 @@ pub fn of_compact(text: &str) -> Option<u64> {
 /// Reads a duration in Go's form (`1h30m`), with days and weeks (`7d`), or in words (`10 minutes`).
 pub fn span_of(text: &str) -> Result<Duration, String> {
     let expected = || format!("{text:?} is not a duration such as 30s, 1h30m or 7d");
-    let whole: String = text.split_whitespace().collect::<String>().to_lowercase();
-    let (mut rest, mut total) = (whole.as_str(), Duration::ZERO);
+    let (mut rest, mut total, mut follows_hours) = (text.trim(), Duration::ZERO, false);
     if rest == "0" {
         return Ok(total);
     }
     loop {
         let (number, after) = rest.split_at(rest.find(char::is_alphabetic).ok_or_else(expected)?);
         let (unit, after) = after.split_at(after.find(|c: char| !c.is_alphabetic()).unwrap_or(after.len()));
-        let (unit, times) = match unit {
+        // A capital M means months to systemd and rclone, and minutes to those who write everything in capitals.
+        if unit == "M" && !follows_hours {
+            let number = number.trim();
+            return Err(format!(
+                "{text:?} could mean minutes or months: write {number}m for minutes, or days such as 180d"
+            ));
+        }
+        let unit = unit.to_lowercase();
+        follows_hours = unit.starts_with('h');
+        let (unit, times) = match unit.as_str() {
+            "mo" | "month" | "months" | "y" | "year" | "years" => {
+                return Err(format!("{text:?}: months and years differ in length, so write days, such as 180d"));
+            }
             "w" | "week" | "weeks" => ("h", 7 * 24),
             "d" | "day" | "days" => ("h", 24),
             "hr" | "hrs" | "hour" | "hours" => ("h", 1),
@@ -59,7 +70,7 @@ pub fn span_of(text: &str) -> Result<Duration, String> {
             "sec" | "secs" | "second" | "seconds" => ("s", 1),
             unit => (unit, 1),
         };
-        let part = duration_of(&format!("{number}{unit}")).ok().and_then(|part| part.checked_mul(times));
+        let part = duration_of(&format!("{}{unit}", number.trim())).ok().and_then(|part| part.checked_mul(times));
         total = part.and_then(|part| total.checked_add(part)).ok_or_else(expected)?;
         if after.is_empty() {
             return Ok(total);
@@ -71,7 +82,9 @@ pub fn span_of(text: &str) -> Result<Duration, String> {
 /// Reads a moment. Without a zone it is in `local`, and without a date it is on the day of `now`.
 pub fn moment_of(text: &str, now: u64, local: &TimeZone) -> Result<u64, String> {
     let text = text.trim();
-    if let Some(span) = text.to_lowercase().strip_suffix("ago") {
+    if let Some((span, word)) = text.split_at_checked(text.len().saturating_sub(3))
+        && word.eq_ignore_ascii_case("ago")
+    {
         return Ok(now.saturating_sub(milliseconds(span_of(span.trim())?)));
     }
     let found = match (text.strip_prefix('@'), text.parse::<Timestamp>()) {
@@ -169,5 +182,12 @@ mod tests {
         assert_eq!(span_of("1d12h"), Ok(Duration::from_secs(36 * 3600)));
         assert_eq!(span_of("2w"), span_of("14 days"));
         assert!(["", "7", "d", "-1d", "1y", "99999999999999999w"].iter().all(|text| span_of(text).is_err()));
+    }
+
+    #[test]
+    fn durations_that_could_mean_two_things_are_refused() {
+        assert!(["6M", "6 M", "1d 6M", "6 months", "1 2h"].iter().all(|text| span_of(text).is_err()));
+        assert!(read("6M ago").unwrap_err().contains("minutes or months"));
+        assert_eq!([span_of("1H30M"), span_of("90 MIN")], [span_of("90m"), span_of("90m")]);
     }
 }

@@ -6,7 +6,8 @@ use std::fmt::Write as _;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::{Found, Source, print};
+use super::print;
+use super::source::{Found, Source};
 use crate::backup::plan::{Chain, ranges};
 use crate::backup::shelf::Backup;
 use crate::backup::time::show;
@@ -26,10 +27,11 @@ pub struct ListArgs {
 
 /// Prints the list.
 pub fn run(args: &ListArgs) -> Result<(), Failure> {
-    let found = args.source.survey()?;
+    let location = args.source.location()?;
+    let found = args.source.survey(&location)?;
     print(&match args.write_out {
         Form::Json => format!("{}\n", json!({ "clusters": found.iter().map(cluster_json).collect::<Vec<_>>() })),
-        Form::Simple if found.is_empty() => format!("There are no backups in {}\n", args.source.from),
+        Form::Simple if found.is_empty() => format!("There are no backups in {}\n", location.address),
         Form::Simple => found.iter().map(text).collect::<Vec<_>>().join("\n"),
     })
 }
@@ -45,7 +47,7 @@ fn text(found: &Found) -> String {
     };
     let rows = found.backups.good.iter().map(row).collect();
     let table = Table::new(&["backup", "time", "revision", "bytes", "made by"], rows).draw();
-    let mut text = format!("Cluster {:x}\n{table}", found.shelf.cluster);
+    let mut text = format!("Cluster {:x}\nHistory: --cluster {}\n{table}", found.shelf.name.cluster, found.id);
     for range in ranges(&found.backups.good, &found.segments) {
         let (first, since) = (range.base.name.revision, show(range.base.name.time));
         let _ = match range.last() {
@@ -92,7 +94,10 @@ fn cluster_json(found: &Found) -> Value {
         })
     };
     json!({
-        "cluster": format!("{:x}", found.shelf.cluster),
+        "cluster": format!("{:x}", found.shelf.name.cluster),
+        "id": found.id,
+        "history": found.shelf.name.branch.map(|branch| format!("{:016x}", branch.history)),
+        "folder": found.shelf.name.to_string(),
         "backups": found.backups.good.iter().map(backup_json).collect::<Vec<_>>(),
         "restorable": ranges(&found.backups.good, &found.segments).iter().map(range).collect::<Vec<_>>(),
         "unfinished": unfinished(found),

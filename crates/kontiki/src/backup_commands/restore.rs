@@ -6,10 +6,12 @@ use std::path::Path;
 
 use clap::Args;
 use jiff::tz::TimeZone;
-use kontiki_store::{RecordedRevision, SnapshotFile, restore_with_changes};
+use kontiki_store::{SnapshotFile, restore_and_replay};
 
-use super::{Found, Source, print};
-use crate::backup::names::SegmentName;
+use super::changes::Changes;
+use super::location::Location;
+use super::print;
+use super::source::{Found, Source};
 use crate::backup::plan::{Chain, Target, plan};
 use crate::backup::segment::{self, Record};
 use crate::backup::shelf::{Backup, SNAPSHOT, Shelf};
@@ -30,6 +32,10 @@ pub struct RestoreArgs {
     /// Restore the state at this revision
     #[arg(long, value_name = "N", conflicts_with = "time", value_parser = clap::value_parser!(i64).range(1..))]
     revision: Option<i64>,
+    /// With --revision: also the changes of users, roles and leases that followed it, up to this entry of the log. The
+    /// restore of the first member prints the number for the others
+    #[arg(long, value_name = "N", requires = "revision")]
+    log_index: Option<u64>,
     /// The number or name of the backup to begin with. Without --time and --revision, no changes are added to it
     #[arg(long, value_name = "BACKUP")]
     backup: Option<String>,
@@ -49,31 +55,58 @@ impl RestoreArgs {
         .map_err(|problem| Failure::arguments(format!("--time: {problem}")))
     }
 
-    fn cluster(&self) -> Result<Found, Failure> {
-        let mut found = self.source.with_backups(self.backup.as_deref())?;
+    fn history(&self, location: &Location) -> Result<Found, Failure> {
+        let mut found = self.source.with_backups(location, self.backup.as_deref())?;
         if found.len() > 1 {
-            let line = |found: &Found| {
-                let newest = found.backups.good.last().map_or(0, |backup| backup.name.time);
-                format!("\n  --cluster {:x} (newest backup: {})", found.shelf.cluster, time::show(newest))
-            };
-            let lines: String = found.iter().map(line).collect();
-            return Err(Failure::arguments(format!("there are backups of several clusters; choose one:{lines}")));
+            found.sort_by_key(|found| found.backups.good.first().map(|backup| backup.name.time));
+            let lines: String =
+                found.iter().map(|found| format!("\n  --cluster {}\n      {}", found.id, summary(found))).collect();
+            return Err(Failure::arguments(format!(
+                "there are backups of several clusters or histories. A new history begins when a cluster starts with \
+                 empty disks, is restored, or is put back to an older time, so the newest may not be the one that you \
+                 want. Choose one:{lines}"
+            )));
         }
         Ok(found.remove(0))
     }
 }
 
-/// Creates the data directory.
-pub fn run(args: &RestoreArgs) -> Result<(), Failure> {
-    args.member.create(|| restore(args))
+/// The times, revisions and keys of a history that has a good backup.
+fn summary(found: &Found) -> String {
+    let good = &found.backups.good;
+    let (first, last) = (good[0].name, Chain::reaching_furthest(good[good.len() - 1], good, &found.segments));
+    let keys =
+        keys_at_end(&found.shelf, &last).map_or_else(|problem| format!("unknown ({problem})"), |keys| keys.to_string());
+    let (since, until) = (time::show(first.time), time::show(last.until()));
+    format!("from {since} to {until}, revisions {} to {}, keys at the end: {keys}", first.revision, last.last())
 }
 
-fn restore(args: &RestoreArgs) -> Result<(), Failure> {
-    let (options, mut target) = (args.member.options()?, args.target()?);
-    let found = args.cluster()?;
+fn keys_at_end(shelf: &Shelf, chain: &Chain) -> Result<u64, String> {
+    let (mut keys, mut revision) = (save::keys(shelf, &chain.base)?, chain.base.name.revision);
+    for name in &chain.segments {
+        let records = segment::read(shelf, name)?;
+        keys = keys.saturating_add_signed(records.iter().filter(|it| it.revision > revision).map(Record::growth).sum());
+        revision = name.last;
+    }
+    Ok(keys)
+}
+
+/// Creates the data directory.
+pub fn run(args: &RestoreArgs) -> Result<(), Failure> {
+    let location = args.source.location()?;
+    let of_file = location.file.as_ref().map(|file| args.member.or_those_of(file)).transpose()?;
+    let member = of_file.as_ref().unwrap_or(&args.member);
+    member.create(|| restore(args, &location, member))
+}
+
+fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Result<(), Failure> {
+    let (options, mut target, mut log_index) = (member.options()?, args.target()?, args.log_index);
+    let found = args.history(location)?;
     let bases = found.named(args.backup.as_deref());
     match (&args.backup, &bases[..]) {
-        (Some(_), [base]) if target == Target::Latest => target = Target::Revision(base.name.revision),
+        (Some(_), [base]) if target == Target::Latest => {
+            (target, log_index) = (Target::Revision(base.name.revision), Some(0))
+        }
         (Some(_), [one, other, ..]) => {
             let problem = format!("--backup: this can be {} or {}: give the whole name", one.name, other.name);
             return Err(Failure::arguments(problem));
@@ -81,15 +114,17 @@ fn restore(args: &RestoreArgs) -> Result<(), Failure> {
         _ => {}
     }
     let chain = plan(target, &bases, &found.backups.good, &found.segments);
-    let chain = chain.map_err(|problem| Failure::error(format!("cannot restore {}: {problem}", wanted(target))))?;
+    let chain = chain.map_err(|problem| Failure::error(format!("cannot restore {target}: {problem}")))?;
+    let mut changes = Changes::of(&found.shelf, &chain, target, log_index);
     let file = fetch(&found.shelf, &chain.base, &options.data_dir).map_err(|problem| {
         let advice =
             "If this backup is damaged, begin with an earlier one: add --backup NUMBER, and --time or --revision";
         Failure::error(problem).advising(Some(advice.to_owned()))
     })?;
-    let mut changes = Changes::of(&found.shelf, &chain, target);
+    changes.begin_after(file.header().index);
     let progress = Progress::of_bytes("restoring", chain.base.bytes);
-    let restored = restore_with_changes(&file, &mut changes, &options, &mut |bytes| progress.advance(bytes));
+    let restored =
+        restore_and_replay(&file, &mut |state| changes.next(state), &options, &mut |bytes| progress.advance(bytes));
     drop(progress);
     let restored = restored.map_err(|error| match changes.problem.take() {
         Some(problem) => Failure::error(format!(
@@ -98,20 +133,16 @@ fn restore(args: &RestoreArgs) -> Result<(), Failure> {
         )),
         None => Failure::error(error.to_string()),
     })?;
-    let mut text = report(&restored, &options) + &changes.describe(&chain);
+    let mut text = report(&restored, &options) + &changes.describe();
     if options.initial_cluster.len() > 1 {
         let (name, revision) = (chain.base.name, changes.revision);
-        let _ = writeln!(text, "To give the other members the same state, use: --backup {name} --revision {revision}");
+        let index = changes.same_index.map(|index| format!(" --log-index {index}")).unwrap_or_default();
+        let _ = writeln!(
+            text,
+            "To give the other members the same state, use: --backup {name} --revision {revision}{index}"
+        );
     }
     print(&text)
-}
-
-fn wanted(target: Target) -> String {
-    match target {
-        Target::Latest => "the latest state".to_owned(),
-        Target::Time(moment) => format!("the state at {}", time::show(moment)),
-        Target::Revision(revision) => format!("revision {revision}"),
-    }
 }
 
 /// Opens a backup's snapshot. One from another machine is copied beside the data directory, because the folder for
@@ -136,86 +167,4 @@ fn fetch(shelf: &Shelf, backup: &Backup, data_dir: &Path) -> Result<SnapshotFile
         open(copy.path())?
     };
     save::check_header(shelf, &backup.name, file.header()).map(|()| file)
-}
-
-/// The revisions from a backup to a target. One segment is in memory at a time.
-struct Changes<'c> {
-    shelf: &'c Shelf,
-    segments: std::slice::Iter<'c, SegmentName>,
-    records: std::vec::IntoIter<Record>,
-    target: Target,
-    /// The last revision that was returned, or that of the backup.
-    revision: i64,
-    /// Its time, and whether it was recorded late.
-    time: (u64, bool),
-    /// The same for the first revision after the target time, if one was seen.
-    next: Option<(u64, bool)>,
-    /// Why a segment could not be read.
-    problem: Option<String>,
-}
-
-impl<'c> Changes<'c> {
-    fn of(shelf: &'c Shelf, chain: &'c Chain, target: Target) -> Changes<'c> {
-        let (segments, records, base) = (chain.segments.iter(), Vec::new().into_iter(), chain.base.name);
-        let time = (base.time, true);
-        Changes { shelf, segments, records, target, revision: base.revision, time, next: None, problem: None }
-    }
-
-    /// Says exactly what was restored.
-    fn describe(&self, chain: &Chain) -> String {
-        let (base, revision) = (chain.base.name, self.revision);
-        let when = |(moment, is_late)| format!("at {}{}", if is_late { "or before " } else { "" }, time::show(moment));
-        let mut text = format!(
-            "The keys are those of revision {revision}, which was made {}: backup {} (revision {}) and {} later revisions.\n",
-            when(self.time),
-            base.number,
-            base.revision,
-            revision - base.revision
-        );
-        let _ = match (self.next, self.target) {
-            (Some(next @ (_, true)), _) => writeln!(
-                text,
-                "WARNING: the next revision was made {}. Its exact time was not recorded, so it may belong to {}. Use \
-                 --revision to go further.",
-                when(next),
-                wanted(self.target)
-            ),
-            (Some(next), target) => {
-                writeln!(text, "This is {}. The next revision was made {}.", wanted(target), when(next))
-            }
-            (None, Target::Revision(_)) => Ok(()),
-            (None, Target::Latest | Target::Time(_)) => {
-                writeln!(text, "The saved changes end here. If the cluster made later ones, they are not restored.")
-            }
-        };
-        let taken = time::show(base.time);
-        let _ = writeln!(text, "Users, roles and leases without keys are those of the backup, from {taken}.");
-        text
-    }
-}
-
-impl Iterator for Changes<'_> {
-    type Item = Result<RecordedRevision, String>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        while self.next.is_none() && self.target != Target::Revision(self.revision) {
-            let Some(record) = self.records.next() else {
-                match segment::read(self.shelf, self.segments.next()?) {
-                    Ok(records) => self.records = records.into_iter(),
-                    Err(problem) => return Some(Err(self.problem.insert(problem).clone())),
-                }
-                continue;
-            };
-            if record.revision <= self.revision {
-                continue; // it is in the backup, or in the segment before
-            }
-            if matches!(self.target, Target::Time(moment) if record.time > moment) {
-                self.next = Some((record.time, record.is_late));
-            } else {
-                (self.revision, self.time) = (record.revision, (record.time, record.is_late));
-                return Some(Ok(record.recorded()));
-            }
-        }
-        None
-    }
 }

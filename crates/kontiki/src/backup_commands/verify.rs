@@ -2,7 +2,8 @@
 
 use clap::Args;
 
-use super::{Found, Source, print};
+use super::print;
+use super::source::{Found, Source};
 use crate::backup::plan::ranges;
 use crate::backup::shelf::Backup;
 use crate::backup::{save, segment};
@@ -24,7 +25,7 @@ pub struct VerifyArgs {
 /// Checks the files, and prints a line for each backup and each problem.
 pub fn run(args: &VerifyArgs) -> Result<(), Failure> {
     let mut problems = 0;
-    for found in args.source.with_backups(args.backup.as_deref())? {
+    for found in args.source.with_backups(&args.source.location()?, args.backup.as_deref())? {
         let mut backups = found.named(args.backup.as_deref());
         if !args.all && args.backup.is_none() {
             // Changes follow only scheduled backups, so the newest of them is needed, too.
@@ -50,8 +51,12 @@ fn check(found: &Found, backups: &[Backup]) -> Result<usize, Failure> {
         report(save::verify(&found.shelf, backup).map(|()| save::shown(&found.shelf, &backup.name)))?;
     }
     for range in ranges(backups, &found.segments) {
-        let damaged: Vec<String> =
-            range.segments.iter().filter_map(|name| segment::read(&found.shelf, name).err()).collect();
+        let damaged: Vec<String> = range
+            .segments
+            .iter()
+            .chain(&range.notes)
+            .filter_map(|name| segment::read(&found.shelf, name).err())
+            .collect();
         if damaged.is_empty() && !range.segments.is_empty() {
             report(Ok(format!("the changes of revisions {} to {}", range.base.name.revision + 1, range.last())))?;
         }

@@ -96,6 +96,39 @@ impl MemberFlags {
         Ok(())
     }
 
+    /// The flags, with the values of a member's settings file for those that have their default.
+    pub fn or_those_of(&self, file: &crate::flags::Settings) -> Result<MemberFlags, Failure> {
+        // Otherwise every member would become a cluster of its own.
+        let discovers = ["discovery-srv", "discovery-token"].iter().any(|key| !file.text(key).is_empty());
+        if discovers && self.initial_cluster.is_none() {
+            return Err(Failure::arguments(
+                "the settings file finds the members by discovery: list them in --initial-cluster",
+            ));
+        }
+        let text = |key| Some(file.text(key).to_owned()).filter(|text| !text.is_empty());
+        let list = |key| file.is_set(key).then(|| file.list(key).join(","));
+        let unless = |given: &String, default: &str, other: Option<String>| {
+            other.filter(|_| given == default).unwrap_or_else(|| given.clone())
+        };
+        let peer_urls = list("initial-advertise-peer-urls");
+        Ok(MemberFlags {
+            data_dir: self.data_dir.clone().or_else(|| text("data-dir").map(PathBuf::from)),
+            // The log of the member in the file does not belong to another data directory.
+            wal_dir: self
+                .wal_dir
+                .clone()
+                .or_else(|| text("wal-dir").filter(|_| self.data_dir.is_none()).map(PathBuf::from)),
+            name: unless(&self.name, "default", text("name")),
+            initial_cluster: self
+                .initial_cluster
+                .clone()
+                .or_else(|| file.is_set("initial-cluster").then(|| text("initial-cluster")).flatten()),
+            initial_cluster_token: unless(&self.initial_cluster_token, "etcd-cluster", text("initial-cluster-token")),
+            initial_advertise_peer_urls: unless(&self.initial_advertise_peer_urls, "http://localhost:2380", peer_urls),
+            ..*self
+        })
+    }
+
     /// Checks the flags.
     pub fn options(&self) -> Result<RestoreOptions, Failure> {
         if (self.bump_revision > 0) != self.mark_compacted {

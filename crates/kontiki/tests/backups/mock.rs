@@ -1,11 +1,13 @@
-//! As much of S3 as the backups use, in memory, with faults. It does not check signatures: `clients/backups.sh` does
-//! that with a real server.
+//! As much of S3 as the backups use, in memory, with faults and with the strictest rules of real storages. It does not
+//! check signatures: `clients/backups.sh` does that with a real server.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use md5::{Digest, Md5};
 use percent_encoding::percent_decode_str;
 
 const SPACE: &str = r#"xmlns="http://s3.amazonaws.com/doc/2006-03-01/""#;
@@ -25,8 +27,28 @@ pub struct Bucket {
     pub busy: usize,
     /// Snapshots are stored with a wrong bit.
     pub flips: bool,
+    /// The attribute with the namespace of responses, instead of Amazon's.
+    pub space: Option<&'static str>,
+    /// How lists say that they go on.
+    pub paging: Paging,
+    /// A gateway gives up on the completion of an upload. The file appears after this many further requests.
+    pub completes_after: usize,
+    /// That file.
+    pub completing: Option<(String, Vec<u8>)>,
     /// The response to every request: status, further headers, and the code of the error.
     pub refusal: Option<(u16, &'static str, &'static str)>,
+}
+
+#[derive(Clone, Copy, Default, PartialEq)]
+pub enum Paging {
+    #[default]
+    Token,
+    /// The last page has an empty token.
+    EmptyToken,
+    /// As in the first version of the call.
+    Marker,
+    /// There is no way to get the next page.
+    Broken,
 }
 
 pub struct Mock {
@@ -101,6 +123,15 @@ impl Bucket {
             self.busy -= 1;
             return error(503, "", "SlowDown", "later");
         }
+        if self.completing.is_some() {
+            self.completes_after -= 1;
+            self.objects.extend(self.completing.take_if(|_| self.completes_after == 0));
+        }
+        // As with Object Lock.
+        if method == "PUT" && headers.get("content-md5") != Some(&BASE64_STANDARD.encode(Md5::digest(&body))) {
+            return error(400, "", "InvalidRequest", "no checksum");
+        }
+        let space = self.space.unwrap_or(SPACE);
         match (method.as_str(), query.contains_key("uploadId")) {
             ("GET", _) if query.contains_key("list-type") => return self.list(&query),
             ("GET", _) => return self.get(&key, headers.get("range")),
@@ -109,7 +140,7 @@ impl Bucket {
             ("POST", false) => {
                 self.uploads.insert(key.clone(), BTreeMap::new());
                 let name = "InitiateMultipartUploadResult";
-                return ok(format!("<{name} {SPACE}><UploadId>{key}</UploadId></{name}>"));
+                return ok(format!("<{name} {space}><UploadId>{key}</UploadId></{name}>"));
             }
             (_, true) if !self.uploads.contains_key(&query["uploadId"]) => return error(404, "", "NoSuchUpload", ""),
             ("PUT", true) => {
@@ -117,6 +148,14 @@ impl Bucket {
             }
             ("POST", true) => {
                 let parts: Vec<_> = self.uploads.remove(&key).unwrap().into_values().collect();
+                // As with R2.
+                if parts.iter().rev().skip(1).any(|part| part.len() != parts[0].len()) {
+                    return error(400, "", "InvalidPart", "the parts differ in length");
+                }
+                if self.completes_after > 0 {
+                    self.completing = Some((key, parts.concat()));
+                    return (524, String::new(), Vec::new());
+                }
                 self.store(key, parts.concat());
             }
             ("DELETE", true) => drop(self.uploads.remove(&key)),
@@ -144,17 +183,27 @@ impl Bucket {
         let prefix = &query["prefix"];
         let entry = |(key, object): (&String, &Vec<u8>)| {
             Some(match key.strip_prefix(prefix)?.split_once('/') {
-                Some((name, _)) => {
-                    (name.to_owned(), format!("<CommonPrefixes><Prefix>{prefix}{name}/</Prefix></CommonPrefixes>"))
-                }
+                Some((name, _)) => (
+                    format!("{prefix}{name}/"),
+                    format!("<CommonPrefixes><Prefix>{prefix}{name}/</Prefix></CommonPrefixes>"),
+                ),
                 None => (key.clone(), format!("<Contents><Key>{key}</Key><Size>{}</Size></Contents>", object.len())),
             })
         };
         let mut entries: BTreeMap<String, String> = self.objects.iter().filter_map(entry).collect();
         entries.retain(|name, _| query.get("continuation-token").is_none_or(|first| name >= first));
-        let next =
-            entries.keys().nth(PAGE).map(|name| format!("<NextContinuationToken>{name}</NextContinuationToken>"));
+        let marker = query.get("marker").filter(|_| self.paging == Paging::Marker);
+        entries.retain(|name, _| marker.is_none_or(|last| name > last));
+        let next = entries.keys().nth(PAGE);
+        let mut end = format!("<IsTruncated>{}</IsTruncated>", next.is_some());
+        match (self.paging, next) {
+            (Paging::Token | Paging::EmptyToken, Some(name)) => {
+                end += &format!("<NextContinuationToken>{name}</NextContinuationToken>")
+            }
+            (Paging::EmptyToken, None) => end += "<NextContinuationToken/>",
+            _ => {}
+        }
         let page: String = entries.into_values().take(PAGE).collect();
-        ok(format!("<ListBucketResult {SPACE}>{page}{}</ListBucketResult>", next.unwrap_or_default()))
+        ok(format!("<ListBucketResult {}>{page}{end}</ListBucketResult>", self.space.unwrap_or(SPACE)))
     }
 }

@@ -8,6 +8,8 @@ use serde_json::Value;
 
 use crate::support::{Cluster, PATIENCE, http_get, run};
 
+mod accounts;
+mod histories;
 mod mock;
 mod moments;
 mod s3;
@@ -15,6 +17,17 @@ mod schedule;
 
 /// Changes are saved often, so that the tests wait little.
 const OFTEN: &str = "--backup-changes-interval=100ms";
+
+/// Flags of a client on a busy machine.
+const PATIENT: [&str; 2] = ["--command-timeout=60s", "--dial-timeout=60s"];
+
+/// Runs a command of `ctl` at the first member. Returns its output, or its errors if it fails.
+fn ctl(cluster: &Cluster, line: &str) -> Result<String, String> {
+    let (endpoint, words) = (cluster.client_url(0), line.split(' ').collect::<Vec<_>>());
+    let (status, out, error) =
+        run(cluster.directory(), &[&["ctl", "--endpoints", &endpoint], &PATIENT[..], &words].concat());
+    if status.success() { Ok(out) } else { Err(error) }
+}
 
 /// Waits until `found` returns something.
 async fn until<T>(what: &str, mut found: impl AsyncFnMut() -> Option<T>) -> T {
@@ -87,9 +100,20 @@ impl Folder {
         if status.success() { Ok(out) } else { Err(out + &error) }
     }
 
-    /// What `list` shows about the first cluster.
+    /// Makes a backup of the first member.
+    fn now(&self, cluster: &Cluster, extra: &[&str]) -> String {
+        self.command("now", &[&["--endpoints", &cluster.client_url(0)], &PATIENT[..], extra].concat()).unwrap()
+    }
+
+    /// What `list` shows.
+    fn histories(&self) -> Vec<Value> {
+        let list: Value = serde_json::from_str(&self.command("list", &["-w", "json"]).unwrap()).unwrap();
+        list["clusters"].as_array().unwrap().clone()
+    }
+
+    /// The same for the first history.
     fn list(&self) -> Value {
-        serde_json::from_str::<Value>(&self.command("list", &["-w", "json"]).unwrap()).unwrap()["clusters"][0].clone()
+        self.histories().first().cloned().unwrap_or_default()
     }
 
     fn numbers(&self) -> Vec<u64> {
@@ -110,7 +134,7 @@ impl Folder {
 
     /// The files of the first cluster in `backups` or `changes`, in order.
     fn files(&self, kind: &str) -> Vec<PathBuf> {
-        files_in(&self.path.join(self.list()["cluster"].as_str().unwrap()).join(kind))
+        files_in(&self.path.join(self.list()["folder"].as_str().unwrap()).join(kind))
     }
 }
 

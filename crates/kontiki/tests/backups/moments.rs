@@ -9,7 +9,7 @@ use kontiki_api::rpc::{
     PutRequest, RequestOp, TxnRequest,
 };
 
-use super::{Folder, OFTEN, has, put, start_all, state, until};
+use super::{Folder, OFTEN, ctl, has, put, start_all, state, until};
 use crate::support::{Cluster, run};
 
 fn delete(from: &str, to: &str) -> DeleteRangeRequest {
@@ -44,7 +44,7 @@ async fn the_moment_before_an_accidental_deletion_is_restored_on_every_member() 
     let mut new = Cluster::prepare(3, &[]);
     let told = folder.restore(&new, 0, &["--time", &time]).unwrap();
     has(&told, &format!("The keys are those of revision {}, which was made at {time}", before.1));
-    has(&told, "Users, roles and leases without keys are those of the backup");
+    has(&told, "Users, roles and leases are those of the same moment");
     let same: Vec<&str> = told.lines().last().unwrap().split_once("use: ").unwrap().1.split(' ').collect();
     folder.restore(&new, 1, &same).unwrap();
     folder.restore(&new, 2, &["--revision", &before.1.to_string()]).unwrap();
@@ -141,7 +141,8 @@ async fn gaps_and_damage_are_reported() {
         bytes[middle] ^= 1;
         std::fs::write(path, bytes).unwrap();
     };
-    let segment = &folder.files("changes")[1];
+    let segments = folder.files("changes");
+    let segment = segments.iter().filter(|file| file.extension().unwrap() == "changes").nth(1).unwrap();
     flip(segment);
     has(&folder.command("verify", &["--all"]).unwrap_err(), "does not match its checksum");
     has(&restore(&["--revision=4"]), "can be restored with --revision 2");
@@ -171,11 +172,13 @@ async fn a_cluster_that_went_back_in_time_does_not_continue_its_former_changes()
     has(&run(cluster.directory(), &words.collect::<Vec<_>>()).1, "has the same ID");
     start_all(&mut cluster).await;
     put(&cluster, 0, "new", "1").await;
-    folder.reaches(put(&cluster, 0, "new", "2").await).await;
-    assert_eq!(folder.numbers(), [1, 2]);
+    let revision = put(&cluster, 0, "new", "2").await;
+    let has_it = |history: &serde_json::Value| history["restorable"][0]["to_revision"] == revision;
+    let new = until("the changes are saved", async || folder.histories().into_iter().find(has_it)).await;
+    assert_eq!(folder.histories().len(), 2);
 
     let mut restored = Cluster::prepare(1, &[]);
-    folder.restore(&restored, 0, &[]).unwrap();
+    folder.restore(&restored, 0, &["--cluster", new["id"].as_str().unwrap()]).unwrap();
     start_all(&mut restored).await;
     assert_eq!(state(&restored, 0).await, state(&cluster, 0).await);
 }
@@ -184,13 +187,7 @@ async fn a_cluster_that_went_back_in_time_does_not_continue_its_former_changes()
 async fn users_and_an_alarm_in_the_backup_do_not_keep_its_changes_out() {
     let folder = Folder::new();
     let mut old = Cluster::start(1, &["--bcrypt-cost=4"]).await;
-    let ctl = |cluster: &Cluster, line: &str| {
-        let first = ["ctl", "--endpoints", &cluster.client_url(0), "--command-timeout=60s", "--dial-timeout=60s"];
-        let (status, out, error) =
-            run(cluster.directory(), &[&first[..], &line.split(' ').collect::<Vec<_>>()].concat());
-        assert!(status.success(), "{line}: {error}");
-        out
-    };
+    let ctl = |cluster: &Cluster, line: &str| ctl(cluster, line).unwrap();
     let member_id = old.status(0).await.unwrap().header.unwrap().member_id;
     let (action, alarm) = (AlarmAction::Activate.into(), AlarmType::Nospace.into());
     MaintenanceClient::new(old.channel(0)).alarm(AlarmRequest { action, member_id, alarm }).await.unwrap();
@@ -210,5 +207,5 @@ async fn users_and_an_alarm_in_the_backup_do_not_keep_its_changes_out() {
     folder.restore(&new, 0, &[]).unwrap();
     start_all(&mut new).await;
     assert_eq!(ctl(&new, "--user=root:pw get k"), "k\nv\n");
-    assert_eq!(ctl(&new, "--user=root:pw user list"), "root\n");
+    assert_eq!(ctl(&new, "--user=root:pw user list"), "late\nroot\n");
 }

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use super::mock::Mock;
+use super::mock::{Mock, Paging};
 use super::{OFTEN, has, member_flags, put, start_all, state, until};
 use crate::support::{Cluster, kontiki};
 
@@ -111,6 +111,30 @@ async fn requests_are_repeated_and_a_backup_that_reads_back_wrong_is_removed() {
     (0..3).for_each(|_| drop(backup(&mock, "now", &now).unwrap()));
     assert_eq!(backup(&mock, "verify", &["--all"]).unwrap().matches("ok: ").count(), 3, "from three pages");
     assert_eq!(list(&mock)["backups"][2]["revision"], state(&cluster, 0).await.1);
+}
+
+#[tokio::test]
+async fn storages_are_taken_as_they_are() {
+    let mock = Mock::start();
+    let cluster = Cluster::start(1, &[]).await;
+    let now = ["--endpoints", &cluster.client_url(0), "--command-timeout=60s", "--dial-timeout=60s"];
+    let google = r#"xmlns="http://doc.s3.amazonaws.com/2006-03-01""#;
+    for (count, (space, paging)) in (1..).zip([(google, Paging::Token), ("", Paging::EmptyToken), ("", Paging::Marker)])
+    {
+        mock.bucket().space = Some(space);
+        mock.bucket().paging = paging;
+        backup(&mock, "now", &now).unwrap();
+        assert_eq!(list(&mock)["backups"].as_array().unwrap().len(), count);
+    }
+    mock.bucket().paging = Paging::Broken;
+    has(&backup(&mock, "list", &[]).unwrap_err(), "does not give the rest of the list");
+
+    for number in 0..9 {
+        put(&cluster, 0, &format!("large/{number}"), &number.to_string().repeat(1 << 20)).await;
+    }
+    *mock.bucket() = super::mock::Bucket { space: Some(google), completes_after: 4, ..Default::default() };
+    has(&backup(&mock, "now", &now).unwrap(), "Saved and verified");
+    assert_eq!(mock.bucket().completes_after, 0);
 }
 
 #[test]

@@ -92,6 +92,11 @@ fn wrong_settings_are_refused_by_the_check() {
         (&["--backup-to=b", "--backup-interval=often"][..], "--backup-interval"),
         (&["--backup-to=b", "--backup-interval=0"], "at least 1s"),
         (&["--backup-to=b", "--backup-retention=7"], "--backup-retention"),
+        (&["--backup-to=b", "--backup-retention=6M"], "minutes or months"),
+        (&["--backup-to=nas:/backups"], "on another machine"),
+        (&["--backup-to=$HOME/backups"], "nothing has replaced"),
+        (&["--backup-to=~/backups"], "nothing has replaced"),
+        (&["--backup-to=false"], "is not a place"),
         (&["--backup-to=b", "--backup-by=me"], "leader or all"),
         (&["--backup-to=http://127.0.0.1:1/b"], "belongs in --backup-s3-endpoint"),
         (&["--backup-to=s3://", local], "s3://BUCKET/PREFIX"),
@@ -114,4 +119,67 @@ fn wrong_settings_are_refused_by_the_check() {
     has(&check(&["--config-file=k.yaml"]).1, "backup-retention: \"2w\"\nbackup-to: b\n");
     assert!(!directory.path().join("b").exists());
     has(&check(&["--backup-interval=5m"]).2, "--backup-interval has no effect");
+    has(&check(&["--backup-to=b", "--backup-retention=6m"]).2, "only the two newest backups are kept");
+    has(&check(&["--backup-to=d/b", "--data-dir=d"]).2, "lost together with the data");
+    // A member that has been writing to such a folder goes on.
+    std::fs::create_dir(directory.path().join("false")).unwrap();
+    let (status, _, warning) = check(&["--backup-to=false"]);
+    assert!(status.success());
+    has(&warning, "is not a place");
+}
+
+#[tokio::test]
+async fn a_snapshot_that_has_lost_its_receipt_stays_until_there_is_a_newer_backup() {
+    let folder = Folder::new();
+    let mut cluster = Cluster::start(1, &[&folder.flag()]).await;
+    folder.reaches(1).await;
+    cluster.kill(0);
+    let files = folder.files("backups");
+    std::fs::remove_file(&files[1]).unwrap();
+    start_all(&mut cluster).await;
+    until("the snapshot is removed", async || (!files[0].exists()).then_some(())).await;
+    assert_eq!(folder.numbers(), [2], "a backup with the number 1 was made after the snapshot was removed");
+}
+
+#[tokio::test]
+async fn the_commands_read_the_settings_file_of_a_member() {
+    let folder = Folder::new();
+    let mut cluster = Cluster::start(1, &[]).await;
+    put(&cluster, 0, "k", "v").await;
+    let before = state(&cluster, 0).await;
+    let line = |flag: &String| Some(format!("{}\n", flag.strip_prefix("--")?.replacen('=', ": ", 1)));
+    let file: String = cluster.flags(0).iter().chain([&folder.flag()]).filter_map(line).collect();
+    std::fs::write(cluster.directory().join("member.yaml"), file).unwrap();
+    let directory = cluster.directory().to_owned();
+    let backup = |words: &[&str]| {
+        let (status, out, error) = run(&directory, &[&["backup"], words, &["--config-file=member.yaml"]].concat());
+        assert!(status.success(), "{error}");
+        out
+    };
+    backup(&[&["now"], &super::PATIENT[..]].concat());
+    has(&backup(&["verify"]), "ok: ");
+    has(&backup(&["list", "--from=."]), "There are no backups");
+    cluster.kill(0);
+    std::fs::remove_dir_all(cluster.data_dir(0)).unwrap();
+    has(&backup(&["restore"]), "Restored member m0 ");
+    start_all(&mut cluster).await;
+    assert_eq!(state(&cluster, 0).await, before);
+    std::fs::write(directory.join("found.yaml"), "discovery-srv: example.invalid").unwrap();
+    let found = format!("--config-file={}", directory.join("found.yaml").display());
+    has(&folder.command("restore", &[&found]).unwrap_err(), "list them in --initial-cluster");
+}
+
+#[tokio::test]
+async fn what_root_saves_belongs_to_the_owner_of_the_folder() {
+    use std::os::unix::fs::{MetadataExt, chown};
+    let folder = Folder::new();
+    if chown(&folder.path, Some(4321), Some(8765)).is_err() {
+        return eprintln!("skipped: only root can give a folder to another user");
+    }
+    folder.now(&Cluster::start(1, &[]).await, &[]);
+    let files = folder.files("backups");
+    for path in files.iter().flat_map(|file| file.ancestors().take(3)) {
+        let found = path.metadata().unwrap();
+        assert_eq!((found.uid(), found.gid(), found.mode() & 0o077), (4321, 8765, 0), "{}", path.display());
+    }
 }

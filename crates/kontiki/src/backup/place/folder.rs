@@ -1,8 +1,9 @@
 //! A place in the file system. Only the owner can read its files, because they contain all keys and passwords' hashes.
+//! What root creates belongs to the owner of the folder around it, so that the member's user can go on with it.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown, lchown};
 use std::path::{Path, PathBuf};
 
 use super::{Listing, PART, Place};
@@ -39,7 +40,7 @@ impl Place for Folder {
         Ok(listing)
     }
 
-    fn write(&self, path: &str, from: &mut dyn Read) -> Result<(), String> {
+    fn write_stream(&self, path: &str, from: &mut dyn Read, _: u64) -> Result<(), String> {
         let (part, path) = (self.0.join(format!("{path}{PART}")), self.0.join(path));
         let parent = path.parent().unwrap_or(&self.0);
         make_folder(parent).map_err(failed("make the folder", parent))?;
@@ -73,7 +74,9 @@ impl Place for Folder {
 }
 
 fn fill(path: &Path, from: &mut dyn Read) -> io::Result<()> {
-    let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+    let _ = fs::remove_file(path); // left by an interrupted write; if it stays, the next line fails
+    let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+    hand_over(path, |user, group| fchown(&file, user, group));
     loop {
         let mut buffered = io::BufWriter::with_capacity(256 << 10, &mut file);
         let copied = io::copy(&mut (&mut *from).take(SYNC_BYTES), &mut buffered)?;
@@ -96,9 +99,24 @@ fn make_folder(path: &Path) -> io::Result<()> {
     let parent = path.parent().unwrap_or(Path::new(""));
     make_folder(parent)?;
     DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+    hand_over(path, |user, group| lchown(path, user, group));
     sync_folder(parent)
 }
 
+/// If this is root, gives a new file or folder to the owner of the folder that it is in.
+fn hand_over(path: &Path, chown: impl FnOnce(Option<u32>, Option<u32>) -> io::Result<()>) {
+    if rustix::process::geteuid().is_root()
+        && let Some(Ok(around)) = path.parent().map(|parent| or_current(parent).metadata())
+        && around.uid() != 0
+    {
+        let _ = chown(Some(around.uid()), Some(around.gid())); // some file systems have no owners, or do not trust root
+    }
+}
+
 fn sync_folder(path: &Path) -> io::Result<()> {
-    File::open(if path.as_os_str().is_empty() { Path::new(".") } else { path })?.sync_all()
+    File::open(or_current(path))?.sync_all()
+}
+
+fn or_current(path: &Path) -> &Path {
+    if path.as_os_str().is_empty() { Path::new(".") } else { path }
 }

@@ -1,13 +1,13 @@
 //! A place in S3-compatible storage. Large files are written and read in parts, so that memory stays limited and a
 //! failed request repeats little.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ::http::{Method, StatusCode};
 use bytes::{Buf, Bytes};
-use rusty_s3::actions::{CreateMultipartUpload, ListObjectsV2};
 use rusty_s3::{Bucket, Credentials, S3Action};
 
 use super::{Listing, PART, Place, Wrong};
@@ -16,12 +16,18 @@ mod address;
 mod credentials;
 mod http;
 mod refusal;
+mod xml;
 
 use self::http::{Client, Request, Response};
+use self::xml::{After, Page};
 pub use address::S3Options;
 
-/// The length of a part. It grows after every thousand parts, because a file can have only ten thousand.
+/// The length of a part, unless a file is too large for that.
 const PART_BYTES: u64 = 8 << 20;
+/// The most parts of a file.
+const PARTS_MAX: u16 = 10_000;
+/// How long the storage may take to put the parts of a file together.
+const COMPLETION: Duration = Duration::from_secs(15 * 60);
 /// How long a signature is valid. This also allows for clocks that differ.
 const VALID: Duration = Duration::from_secs(15 * 60);
 /// The pauses before a request is repeated.
@@ -81,20 +87,19 @@ impl S3 {
     }
 
     fn put(&self, path: &str, body: &Bytes) -> Result<(), String> {
-        let request = |keys: Option<&Credentials>, key: &str| {
-            Request::new(Method::PUT, self.bucket.put_object(keys, key).sign(VALID)).with(body.clone())
-        };
+        let request =
+            |keys: Option<&Credentials>, key: &str| Request::put(self.bucket.put_object(keys, key), body, VALID);
         self.call(("write", path), &[], request).map(drop)
     }
 
-    /// Writes a file of several parts. Meanwhile, the ID of the upload is in a file of its own, so that the parts can be
-    /// removed after a crash.
+    /// Writes a file of several parts. Meanwhile, the ID of the upload is in a file of its own, so that the parts can
+    /// be removed after a crash.
     fn upload(&self, path: &str, first: Bytes, from: &mut dyn Read) -> Result<(), String> {
         let begun = self.call(("write", path), &[], |keys, key| {
             Request::new(Method::POST, self.bucket.create_multipart_upload(keys, key).sign(VALID))
         })?;
-        let begun = CreateMultipartUpload::parse_response(&begun.text()).map_err(|_| self.not_s3("write", path))?;
-        let (id, note) = (begun.upload_id(), format!("{path}{PART}"));
+        let id = &xml::upload_id(&begun.text()).ok_or_else(|| self.not_s3("write", path))?;
+        let note = format!("{path}{PART}");
         let sent = self.put(&note, &Bytes::from(id.to_owned())).and_then(|()| self.send_parts(path, id, first, from));
         if sent.is_ok() || self.abort(path, id).is_ok() {
             let _ = self.delete(&note); // if it stays, it is removed with other unfinished files
@@ -102,30 +107,71 @@ impl S3 {
         sent
     }
 
+    /// All parts but the last are as long as the first. Cloudflare's R2 takes no others.
     fn send_parts(&self, path: &str, id: &str, mut part: Bytes, from: &mut dyn Read) -> Result<(), String> {
-        let mut tags = Vec::new();
-        for number in 1..=u16::MAX {
+        let (mut tags, length) = (Vec::new(), part.len() as u64);
+        for number in 1..=PARTS_MAX {
             let response = self.call(("write", path), &[], |keys, key| {
-                Request::new(Method::PUT, self.bucket.upload_part(keys, key, number, id).sign(VALID)).with(part.clone())
+                Request::put(self.bucket.upload_part(keys, key, number, id), &part, VALID)
             })?;
             tags.push(response.header("etag").ok_or_else(|| self.not_s3("write", path))?.to_owned());
-            part = self.next_part(path, from, number)?;
+            part = self.next_part(path, from, length)?;
             if part.is_empty() {
-                break;
+                return self.complete(path, id, &tags);
             }
         }
-        let complete = |keys: Option<&Credentials>, key: &str| {
-            let action = self.bucket.complete_multipart_upload(keys, key, id, tags.iter().map(String::as_str));
-            Request::new(Method::POST, action.sign(VALID)).with(action.body().into())
-        };
-        // The upload is unknown if only the response to an earlier attempt was lost. The verification shows that.
-        self.call(("write", path), &[StatusCode::NOT_FOUND], complete).map(drop)
+        Err(format!("cannot write {}: it has more than {PARTS_MAX} parts of {length} bytes", self.show(path)))
     }
 
-    fn next_part(&self, path: &str, from: &mut dyn Read, sent: u16) -> Result<Bytes, String> {
+    fn complete(&self, path: &str, id: &str, tags: &[String]) -> Result<(), String> {
+        let (began, attempts) = (Instant::now(), std::cell::Cell::new(0));
+        let response = self.call(("write", path), &[StatusCode::NOT_FOUND], |keys, key| {
+            attempts.set(attempts.get() + 1);
+            let action = self.bucket.complete_multipart_upload(keys, key, id, tags.iter().map(String::as_str));
+            let request = Request::new(Method::POST, action.sign(VALID));
+            Request { body: action.body().into(), patience: COMPLETION, ..request }
+        })?;
+        if response.status.is_success() {
+            return Ok(());
+        }
+        // If a gateway gave up on an earlier attempt, the storage goes on with it, and no longer knows the upload.
+        while attempts.get() > 1 && began.elapsed() < COMPLETION {
+            let first_byte = self.call(("read", path), &[StatusCode::NOT_FOUND], |keys, key| Request {
+                range: Some((0, 0)),
+                ..Request::new(Method::GET, self.bucket.get_object(keys, key).sign(VALID))
+            })?;
+            if first_byte.status.is_success() {
+                return Ok(());
+            }
+            std::thread::sleep(PAUSES[1]);
+        }
+        Err(format!("cannot write {}: the storage no longer knows the upload of its parts", self.show(path)))
+    }
+
+    fn next_part(&self, path: &str, from: &mut dyn Read, length: u64) -> Result<Bytes, String> {
         let mut part = Vec::new();
-        let read = from.take(PART_BYTES * u64::from(1 + sent / 1000)).read_to_end(&mut part);
+        let read = from.take(length).read_to_end(&mut part);
         read.map(|_| part.into()).map_err(|error| format!("cannot write {}: {error}", self.show(path)))
+    }
+
+    fn page(&self, folder: &str, after: Option<&After>) -> Result<Page, String> {
+        let response = self.call(("list", folder), &[], |keys, key| {
+            let mut action = self.bucket.list_objects_v2(keys);
+            action.with_prefix(key);
+            action.with_delimiter("/");
+            // XML can carry our names as they are, and storages disagree about the encoding of spaces and pluses.
+            action.query_mut().remove("encoding-type");
+            match after {
+                Some(After::Token(token)) => action.with_continuation_token(token.clone()),
+                // The second is for a storage that knows only the first version of the call.
+                Some(After::Key(key)) => {
+                    ["start-after", "marker"].into_iter().for_each(|name| action.query_mut().insert(name, key.clone()));
+                }
+                None => {}
+            }
+            Request::new(Method::GET, action.sign(VALID))
+        })?;
+        Page::read(&response.text()).ok_or_else(|| self.not_s3("list", folder))
     }
 
     fn abort(&self, path: &str, id: &str) -> Result<(), String> {
@@ -150,30 +196,32 @@ impl S3 {
 impl Place for S3 {
     fn list(&self, folder: &str) -> Result<Listing, String> {
         let start = format!("{}{folder}", self.prefix);
-        let (mut listing, mut token) = (Listing::default(), None::<String>);
+        let name = |key: &str| Some(key.strip_prefix(&start)?.trim_end_matches('/').to_owned());
+        let (mut files, mut folders, mut asked) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
         loop {
-            let response = self.call(("list", folder), &[], |keys, key| {
-                let mut action = self.bucket.list_objects_v2(keys);
-                action.with_prefix(key);
-                action.with_delimiter("/");
-                token.iter().for_each(|token| action.with_continuation_token(token.clone()));
-                Request::new(Method::GET, action.sign(VALID))
-            })?;
-            let page = ListObjectsV2::parse_response(&response.text()).map_err(|_| self.not_s3("list", folder))?;
-            let name = |key: &str| Some(key.strip_prefix(&start)?.trim_end_matches('/').to_owned());
-            listing.files.extend(page.contents.iter().filter_map(|file| Some((name(&file.key)?, file.size?))));
-            listing.folders.extend(page.common_prefixes.iter().filter_map(|folder| name(&folder.prefix)));
-            match page.next_continuation_token {
-                None => return Ok(listing),
-                next if next == token => return Err(self.not_s3("list", folder)),
-                next => token = next,
+            let page = self.page(folder, asked.last())?;
+            files.extend(page.files.iter().filter_map(|(key, bytes)| Some((name(key)?, *bytes))));
+            folders.extend(page.folders.iter().filter_map(|key| name(key)));
+            match page.next {
+                None => {
+                    return Ok(Listing { files: files.into_iter().collect(), folders: folders.into_iter().collect() });
+                }
+                // With half a list, a restore would give an old state as the latest.
+                Some(next) if asked.contains(&next) => {
+                    return Err(format!(
+                        "cannot list {}: the storage does not give the rest of the list",
+                        self.show(folder)
+                    ));
+                }
+                Some(next) => asked.push(next),
             }
         }
     }
 
-    fn write(&self, path: &str, from: &mut dyn Read) -> Result<(), String> {
-        let first = self.next_part(path, from, 0)?;
-        if (first.len() as u64) < PART_BYTES { self.put(path, &first) } else { self.upload(path, first, from) }
+    fn write_stream(&self, path: &str, from: &mut dyn Read, estimate: u64) -> Result<(), String> {
+        let length = part_bytes(estimate);
+        let first = self.next_part(path, from, length)?;
+        if (first.len() as u64) < length { self.put(path, &first) } else { self.upload(path, first, from) }
     }
 
     fn read(&self, path: &str) -> Result<Box<dyn Read + '_>, String> {
@@ -201,6 +249,11 @@ impl Place for S3 {
     fn local(&self, _: &str) -> Option<PathBuf> {
         None
     }
+}
+
+/// The length of the parts for a file of about this length. It may turn out twice as long.
+fn part_bytes(estimate: u64) -> u64 {
+    estimate.div_ceil(u64::from(PARTS_MAX / 2)).next_multiple_of(1 << 20).max(PART_BYTES)
 }
 
 /// A file that is being read.
@@ -240,5 +293,16 @@ impl Read for Download<'_> {
         let length = self.part.len().min(buffer.len());
         self.part.copy_to_slice(&mut buffer[..length]);
         Ok(length)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn equal_parts_hold_a_file_of_twice_the_estimate() {
+        assert_eq!([0, 8 << 30].map(part_bytes), [PART_BYTES; 2]);
+        assert!([50 << 30, 1 << 40].iter().all(|bytes| part_bytes(*bytes) * u64::from(PARTS_MAX) >= 2 * bytes));
     }
 }

@@ -46,7 +46,8 @@ pub fn read(address: &str, options: &S3Options) -> Result<(Bucket, String), Wron
         "host" => UrlStyle::VirtualHost,
         _ => return Err(wrong(Some("s3-style"), "must be auto, path or host")),
     };
-    let endpoint = endpoint.unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
+    let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
+    let endpoint = endpoint.unwrap_or_else(|| format!("https://s3.{region}.{domain}"));
     let url =
         format!("{}/", endpoint.trim_end_matches('/')).parse().ok().filter(|_| !endpoint.contains(['@', '?', '#']));
     let bucket = url.and_then(|url| Bucket::new(url, style, name.to_owned(), region).ok()).ok_or_else(|| {

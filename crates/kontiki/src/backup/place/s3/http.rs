@@ -4,22 +4,26 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_util::rt::TokioIo;
 use kontiki_tls::{Connector, ConnectorFiles};
+use md5::{Digest, Md5};
+use rusty_s3::S3Action;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// Longest time to connect, and for the handshake of TLS.
 const CONNECT: Duration = Duration::from_secs(10);
-/// Longest time for a request, and how many bytes add a second to it.
+/// Longest time for most requests, and how many bytes add a second to it.
 const PATIENCE: Duration = Duration::from_secs(20);
 const BYTES_PER_SECOND: u64 = 128 << 10;
 /// The longest response. No part that is asked for and no page of a list is longer.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
+const CONTENT_MD5: &str = "content-md5";
 
 /// A request.
 pub struct Request {
@@ -31,17 +35,23 @@ pub struct Request {
     pub range: Option<(u64, u64)>,
     /// Its body.
     pub body: Bytes,
+    /// The value of the header `Content-MD5`.
+    pub checksum: Option<String>,
+    /// How long the response may take, besides the time for the transfer.
+    pub patience: Duration,
 }
 
 impl Request {
     /// A request without a body.
     pub fn new(method: Method, url: impl Into<String>) -> Request {
-        Request { method, url: url.into(), range: None, body: Bytes::new() }
+        Request { method, url: url.into(), range: None, body: Bytes::new(), checksum: None, patience: PATIENCE }
     }
 
-    /// Adds a body.
-    pub fn with(self, body: Bytes) -> Request {
-        Request { body, ..self }
+    /// An upload, signed for the time `valid`. It has a checksum, because a bucket with Object Lock takes none without.
+    pub fn put<'a>(mut action: impl S3Action<'a>, body: &Bytes, valid: Duration) -> Request {
+        let checksum = BASE64_STANDARD.encode(Md5::digest(body));
+        action.headers_mut().insert(CONTENT_MD5, checksum.clone());
+        Request { body: body.clone(), checksum: Some(checksum), ..Request::new(Method::PUT, action.sign(valid)) }
     }
 }
 
@@ -102,7 +112,7 @@ impl Client {
             .map_err(|error| format!("no connection to {server}: {error}. Check --{}s3-endpoint", self.flags))?;
         let _ = socket.set_nodelay(true); // only for speed
         let bytes = request.range.map_or(request.body.len() as u64, |(first, last)| last - first);
-        let patience = PATIENCE + Duration::from_secs(bytes / BYTES_PER_SECOND);
+        let patience = request.patience + Duration::from_secs(bytes / BYTES_PER_SECOND);
         let exchanged = match &self.tls {
             None => timeout(patience, exchange(socket, &uri, request)).await,
             Some(tls) => {
@@ -134,6 +144,9 @@ async fn exchange(
         .header(header::USER_AGENT, concat!("kontiki/", env!("CARGO_PKG_VERSION")));
     if [Method::PUT, Method::POST].contains(&request.method) {
         head = head.header(header::CONTENT_LENGTH, request.body.len());
+    }
+    if let Some(checksum) = request.checksum {
+        head = head.header(CONTENT_MD5, checksum);
     }
     if let Some((first, last)) = request.range {
         head = head.header(header::RANGE, format!("bytes={first}-{last}"));

@@ -22,7 +22,9 @@ pub fn is_error(response: &Response) -> bool {
 /// True if the same request may succeed a moment later.
 pub fn may_pass(response: &Response) -> bool {
     let code = element(response, "Code").unwrap_or_default();
-    matches!(response.status.as_u16(), 200 | 408 | 429 | 500 | 502..=504) || code == "RequestTimeout"
+    // Cloudflare reports trouble behind its gateways with 520 to 524.
+    matches!(response.status.as_u16(), 200 | 408 | 429 | 500 | 502..=504 | 520..=524)
+        || ["RequestTimeout", "OperationAborted", "BadDigest"].contains(&code.as_str())
 }
 
 /// What the server said, and what to do. Servers repeat parts of the request in their errors, so only the code and the
@@ -53,6 +55,7 @@ pub fn explain(response: &Response, credentials: &Credentials, flags: &str) -> S
             "Check the secret key (AWS_SECRET_ACCESS_KEY, or the credentials file)".to_owned()
         }
         ("ExpiredToken" | "InvalidToken", ..) => "Renew the session token".to_owned(),
+        ("InvalidObjectState", ..) => "The file is in an archive: have the storage bring it back first".to_owned(),
         ("NoSuchBucket", ..) => "Create the bucket, or correct its name".to_owned(),
         ("AuthorizationQueryParametersError" | "AuthorizationHeaderMalformed", ..) | (_, 301 | 307, _) => {
             match region {

@@ -1,0 +1,220 @@
+//! Clusters with the same ID in one place: from one template, started empty, copied, or put back from an older time.
+
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+
+use super::{Folder, OFTEN, files_in, has, put, start_all, state, until};
+use crate::support::Cluster;
+
+/// With these flags, a backup expires within seconds.
+const HASTY: [&str; 2] = ["--backup-interval=1s", "--backup-retention=1s"];
+
+/// A member with the name and the peer URL of another one, so with the same IDs, but with its own ports and directory.
+fn twin(of: &Cluster, extra: &[&str]) -> Cluster {
+    let mut twin = Cluster::prepare(1, extra);
+    of.flags(0).into_iter().filter(|flag| flag.starts_with("--initial-")).for_each(|flag| twin.add_flag(0, flag));
+    twin
+}
+
+fn copy(from: &Path, to: &Path) {
+    assert!(std::process::Command::new("cp").arg("-pR").args([from, to]).status().unwrap().success());
+}
+
+impl Folder {
+    /// Waits for a history that can be restored up to a revision and is none of `others`, and returns its ID.
+    async fn history_at(&self, revision: i64, others: &[&str]) -> String {
+        let reaches = |history: &&Value| {
+            let ranges = history["restorable"].as_array().unwrap();
+            ranges.iter().any(|range| range["to_revision"] == revision) && !others.iter().any(|id| history["id"] == *id)
+        };
+        let found = async || Some(self.histories().iter().find(reaches)?["id"].as_str()?.to_owned());
+        until("a history is saved", found).await
+    }
+
+    /// Waits until the first backup of a history has expired.
+    async fn expires(&self, id: &str) {
+        let has_expired = |history: &Value| history["id"] == id && history["backups"][0]["number"].as_u64() > Some(1);
+        until("a backup expires", async || self.histories().iter().any(has_expired).then_some(())).await;
+    }
+
+    /// The latest keys of a history.
+    async fn keys_of(&self, id: &str) -> Vec<String> {
+        let mut restored = Cluster::prepare(1, &[]);
+        self.restore(&restored, 0, &["--cluster", id]).unwrap();
+        start_all(&mut restored).await;
+        state(&restored, 0).await.0
+    }
+
+    /// Moves the files of a history to where earlier versions kept them. Returns the new paths of its backups.
+    fn make_old(&self, id: &str) -> Vec<PathBuf> {
+        let (from, to) = (self.path.join(id), self.path.join(id.split_once('-').unwrap().0));
+        let moved = ["changes", "backups"].map(|kind| {
+            std::fs::create_dir_all(to.join(kind)).unwrap();
+            let move_one = |file: PathBuf| {
+                let new = to.join(kind).join(file.file_name().unwrap());
+                std::fs::rename(file, &new).unwrap();
+                new
+            };
+            files_in(&from.join(kind)).into_iter().map(move_one).collect::<Vec<_>>()
+        });
+        std::fs::remove_dir_all(from).unwrap();
+        moved[1].clone()
+    }
+}
+
+/// A member that has saved one backup, and then these keys.
+async fn with_keys(folder: &Folder, mut cluster: Cluster, keys: &[&str], others: &[&str]) -> (Cluster, String) {
+    start_all(&mut cluster).await;
+    let id = folder.history_at(1, others).await;
+    for key in keys {
+        put(&cluster, 0, key, "v").await;
+    }
+    folder.history_at(1 + keys.len() as i64, others).await;
+    (cluster, id)
+}
+
+#[tokio::test]
+async fn a_start_with_an_empty_disk_neither_hides_nor_removes_the_backups_before_it() {
+    let folder = Folder::new();
+    let cluster = Cluster::prepare(1, &[&folder.flag(), OFTEN]);
+    let (mut cluster, full) = with_keys(&folder, cluster, &["a", "b", "a"], &[]).await;
+    folder.now(&cluster, &[]);
+    let keys = state(&cluster, 0).await.0;
+    cluster.kill(0);
+    let files = folder.files("backups");
+    std::fs::remove_dir_all(cluster.data_dir(0)).unwrap();
+    HASTY.iter().for_each(|flag| cluster.add_flag(0, (*flag).to_owned()));
+    start_all(&mut cluster).await;
+    let empty = folder.history_at(1, &[&full]).await;
+    folder.now(&cluster, &["--keep=1"]);
+    folder.expires(&empty).await;
+    cluster.kill(0);
+    assert!(files.iter().all(|file| file.exists()));
+
+    for choice in [&[][..], &["--cluster", full.split_once('-').unwrap().0], &["--revision=4"]] {
+        let question = folder.restore(&Cluster::prepare(1, &[]), 0, choice).unwrap_err();
+        has(question.split_once(&full).unwrap().1.lines().nth(1).unwrap(), "revisions 1 to 4, keys at the end: 2");
+        has(question.split_once(&empty).unwrap().1.lines().nth(1).unwrap(), "revisions 1 to 1, keys at the end: 0");
+    }
+    assert_eq!(folder.keys_of(&full).await, keys);
+    let own = Folder { directory: tempfile::tempdir().unwrap(), path: folder.path.join(&full) };
+    has(&own.command("restore", &[]).unwrap(), "at revision 4 ");
+}
+
+#[tokio::test]
+async fn a_directory_that_is_put_back_begins_a_branch() {
+    let folder = Folder::new();
+    let cluster = Cluster::prepare(1, &[&folder.flag(), OFTEN]);
+    let (mut cluster, first) = with_keys(&folder, cluster, &["common"], &[]).await;
+    cluster.kill(0);
+    let aside = cluster.directory().join("aside");
+    copy(&cluster.data_dir(0), &aside);
+    start_all(&mut cluster).await;
+    folder.history_at(put(&cluster, 0, "first", "v").await, &[]).await;
+    let first_keys = state(&cluster, 0).await.0;
+    cluster.kill(0);
+
+    // It overtakes the saved revisions before it looks at the place again, so only their content differs.
+    std::fs::remove_dir_all(cluster.data_dir(0)).unwrap();
+    std::fs::rename(aside, cluster.data_dir(0)).unwrap();
+    cluster.add_flag(0, "--backup-to=".to_owned());
+    start_all(&mut cluster).await;
+    put(&cluster, 0, "second", "1").await;
+    let revision = put(&cluster, 0, "second", "2").await;
+    cluster.kill(0);
+    cluster.add_flag(0, folder.flag());
+    start_all(&mut cluster).await;
+    let second = folder.history_at(revision, &[&first]).await;
+    assert_eq!(second, format!("{first}-2"));
+    has(&cluster.log(0), "copied or put back");
+
+    cluster.kill(0);
+    start_all(&mut cluster).await;
+    assert_eq!(folder.history_at(put(&cluster, 0, "second", "3").await, &[]).await, second);
+    has(&folder.now(&cluster, &[]), &second);
+    has(&folder.command("restore", &[]).unwrap_err(), "several");
+    assert_eq!(folder.keys_of(&first).await, first_keys);
+    assert_eq!(folder.keys_of(&second).await, state(&cluster, 0).await.0);
+}
+
+#[tokio::test]
+async fn a_copy_that_runs_beside_its_original_moves_to_another_folder() {
+    let folder = Folder::new();
+    let cluster = Cluster::prepare(1, &[&folder.flag(), OFTEN]);
+    let (mut original, first) = with_keys(&folder, cluster, &["common"], &[]).await;
+    original.kill(0);
+    let mut clone = twin(&original, &[&folder.flag(), OFTEN]);
+    copy(&original.data_dir(0), &clone.data_dir(0));
+    start_all(&mut original).await;
+    start_all(&mut clone).await;
+    let second = folder.history_at(2, &[&first]).await;
+    put(&original, 0, "whose", "original").await;
+    put(&clone, 0, "whose", "clone").await;
+    folder.history_at(3, &[&first]).await;
+    folder.history_at(3, &[&second]).await;
+    let mut saved = [folder.keys_of(&first).await, folder.keys_of(&second).await];
+    saved.sort();
+    assert_eq!(saved, [state(&clone, 0).await.0, state(&original, 0).await.0]);
+    assert_eq!(folder.histories().len(), 2);
+}
+
+#[tokio::test]
+async fn a_cluster_inherits_its_own_backups_of_an_earlier_version_and_no_others() {
+    let folder = Folder::new();
+    let cluster = Cluster::prepare(1, &[&folder.flag(), OFTEN]);
+    let other = twin(&cluster, &[&folder.flag(), OFTEN]);
+    let (mut other, other_id) = with_keys(&folder, other, &["x", "y", "z"], &[]).await;
+    let other_keys = state(&other, 0).await.0;
+    other.kill(0);
+    let (mut cluster, id) = with_keys(&folder, cluster, &["a"], &[&other_id]).await;
+    folder.now(&cluster, &[]);
+    cluster.kill(0);
+    let (own, foreign) = (folder.make_old(&id), folder.make_old(&other_id));
+    let question = folder.command("restore", &[]).unwrap_err();
+    let old_id = folder.history_at(4, &[]).await;
+    [&old_id, "keys at the end: 3", "keys at the end: 1"].iter().for_each(|part| has(&question, part));
+
+    // The changes go on without a gap, from the old folder into the new one.
+    start_all(&mut cluster).await;
+    assert_eq!(folder.history_at(put(&cluster, 0, "b", "v").await, &[]).await, id);
+    let from_first = ["--cluster", &id, "--backup=1", "--revision=3", "--data-dir=from-first"];
+    has(&folder.command("restore", &from_first).unwrap(), "and 2 later revisions");
+    cluster.kill(0);
+    HASTY.iter().for_each(|flag| cluster.add_flag(0, (*flag).to_owned()));
+    start_all(&mut cluster).await;
+    until("the old backup expires", async || (!own[0].exists()).then_some(())).await;
+    cluster.kill(0);
+    assert!(foreign.iter().chain(&own[2..]).all(|file| file.exists()), "nothing shows whose a manual backup is");
+    assert_eq!(folder.histories().len(), 2);
+    assert_eq!(folder.keys_of(&old_id).await, other_keys);
+}
+
+#[tokio::test]
+async fn what_an_earlier_version_saves_after_the_upgrade_has_begun_is_not_hidden() {
+    let folder = Folder::new();
+    let cluster = Cluster::prepare(1, &[&folder.flag(), OFTEN]);
+    let (mut cluster, id) = with_keys(&folder, cluster, &["a"], &[]).await;
+    cluster.kill(0);
+    let old = folder.make_old(&id)[0].parent().unwrap().with_file_name("changes");
+    start_all(&mut cluster).await;
+    let revision = put(&cluster, 0, "b", "v").await;
+    until("the history has its folder", async || folder.path.join(&id).join("changes").exists().then_some(())).await;
+    assert_eq!(folder.history_at(revision, &[]).await, id);
+    until("it has a backup", async || (folder.numbers().len() == 2).then_some(())).await;
+    let before = files_in(&folder.path.join(&id).join("changes"));
+    folder.history_at(put(&cluster, 0, "c", "v").await, &[]).await;
+    cluster.kill(0);
+
+    // A leader of the earlier version would have saved the same changes in the old folder.
+    for file in files_in(&folder.path.join(&id).join("changes")) {
+        std::fs::copy(&file, old.join(file.file_name().unwrap())).unwrap();
+        if !before.contains(&file) {
+            std::fs::remove_file(file).unwrap();
+        }
+    }
+    has(&folder.command("restore", &[]).unwrap_err(), "revisions 1 to 4, keys at the end: 3");
+    start_all(&mut cluster).await;
+    until("it is inherited", async || (folder.histories().len() == 1).then_some(())).await;
+    has(&folder.command("restore", &[]).unwrap(), "at revision 4 ");
+}
