@@ -18,6 +18,7 @@ use crate::listener::{Address, Listening, Origin};
 use crate::member_list;
 use crate::peer::{Peer, Task};
 use crate::received::Received;
+use crate::screening::Stranger;
 use crate::stream::Stream;
 use crate::transport::Shared;
 
@@ -80,6 +81,10 @@ async fn welcome(shared: Arc<Shared>, tls: Option<Arc<Acceptor>>, stream: PlainS
         }
         Err(error) => return shared.warn_inbound(address, &error.to_string()),
     };
+    if let Some(screening) = shared.screening().filter(|_| hello.identity.cluster_id != shared.identity.cluster_id) {
+        let stranger = Stranger { identity: hello.identity, expected: hello.expected, addresses, origin: address.ip() };
+        return refuse(&shared, stream, address, screening.refuse(stranger), false).await;
+    }
     let peer = shared.met(&hello, &addresses);
     if let Some(reason) = hello.objection(shared.identity, peer.is_some(), address) {
         // A member of the same cluster says that the peer was removed, so the peer need not try again.

@@ -16,6 +16,7 @@ use crate::error::FrameError;
 use crate::frame::Class;
 use crate::handshake::{self, HandshakeError, Hello};
 use crate::link::{Flushed, Link};
+use crate::member_list::{AskError, ask_on};
 use crate::peer::Peer;
 use crate::received::Received;
 use crate::stream::Stream;
@@ -31,6 +32,10 @@ enum DialError {
     Connect(#[from] ConnectError),
     #[error(transparent)]
     Handshake(#[from] HandshakeError),
+    #[error(transparent)]
+    Ask(#[from] AskError),
+    #[error("this member must not talk to its peers")]
+    Prevented,
     #[error("no answer within {0:?}")]
     Timeout(Duration),
 }
@@ -114,6 +119,15 @@ async fn dial(shared: &Shared, peer: &Peer, class: Class) -> Option<(Stream, u64
 /// Opens a connection to one address and does the handshake of this protocol.
 async fn dial_address(shared: &Shared, peer: &Peer, class: Class, address: &str) -> Result<(Stream, u64), DialError> {
     let dialer = Dialer::new(shared.connector.as_deref(), shared.local_address());
+    if let Some(screening) = shared.screening() {
+        let answer = match dialer.dial(address, shared.options.handshake_timeout).await? {
+            Dialed::Plain(stream) => ask_on(stream).await?,
+            Dialed::Tls(stream) => ask_on(stream).await?,
+        };
+        if !screening.may_dial(peer.id, address, &answer) {
+            return Err(DialError::Prevented);
+        }
+    }
     let dialed = dialer.dial(address, shared.options.handshake_timeout).await?;
     let hello = Hello { identity: shared.identity, expected: peer.id, sequence: shared.next_dial(), class };
     let own_addresses = shared.own_addresses();

@@ -109,6 +109,8 @@ mod received;
 #[cfg(unix)]
 mod report;
 #[cfg(unix)]
+mod screening;
+#[cfg(unix)]
 mod statistics;
 #[cfg(unix)]
 mod stream;
@@ -131,6 +133,8 @@ pub use options::{Identity, Options};
 pub use received::Received;
 #[cfg(unix)]
 pub use report::{Deliver, Tend};
+#[cfg(unix)]
+pub use screening::{Screening, Stranger};
 #[cfg(unix)]
 pub use statistics::PeerStatistics;
 #[cfg(unix)]

@@ -104,7 +104,10 @@ pub(crate) async fn answer(shared: &Shared, stream: Stream, address: Origin) {
         bytes.extend(crc32c::crc32c(&told).to_le_bytes());
         bytes.extend(told);
     }
-    tracing::info!(%address, "sent the list of members to a process that will join a cluster");
+    // Where dials are screened, each of them asks.
+    if shared.screening().is_none() {
+        tracing::info!(%address, "sent the list of members to a process that will join a cluster");
+    }
     // If the other side is already gone, the answer does not matter.
     let _ = timeout(shared.options.handshake_timeout, stream.write_all(&bytes)).await;
 }

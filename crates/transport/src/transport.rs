@@ -22,6 +22,7 @@ use crate::member_list::Tell;
 use crate::options::{Identity, Options};
 use crate::peer::{Peer, Task};
 use crate::report::{Deliver, Reporter, Tend, WarnLimit, lock};
+use crate::screening::Screening;
 use crate::statistics::PeerStatistics;
 
 #[cfg(test)]
@@ -58,6 +59,7 @@ pub(crate) struct Shared {
     removed: RwLock<BTreeSet<NodeId>>,
     /// Provides the answer to requests for the list of members.
     tell: RwLock<Option<Tell>>,
+    screening: RwLock<Option<Arc<dyn Screening>>>,
     dials: AtomicU64,
     started: Instant,
 }
@@ -94,6 +96,7 @@ impl Transport {
             local_address: RwLock::default(),
             removed: RwLock::default(),
             tell: RwLock::default(),
+            screening: RwLock::default(),
             dials: AtomicU64::new(0),
             started: Instant::now(),
         });
@@ -175,6 +178,11 @@ impl Transport {
         *write(&self.shared.tell) = Some(tell);
     }
 
+    /// Sets what looks at new connections. To see all dials, set it before any peer has an address.
+    pub fn screen_with(&self, screening: Arc<dyn Screening>) {
+        *write(&self.shared.screening) = Some(screening);
+    }
+
     /// Sets what handles frames after they were delivered. Only the first call has an effect.
     pub fn tend_with(&self, tend: Tend) {
         self.shared.reporter.tend_with(tend);
@@ -194,6 +202,7 @@ impl Transport {
         lock(&self.acceptors).clear();
         *write(&self.shared.tell) = None;
         self.set_peers(Vec::new());
+        *write(&self.shared.screening) = None;
         std::mem::take(&mut *write(&self.shared.guests)).values().for_each(|peer| peer.close());
     }
 }
@@ -275,6 +284,10 @@ impl Shared {
     pub(crate) fn tell(&self) -> Option<Bytes> {
         let tell = read(&self.tell).clone();
         tell.map(|tell| tell())
+    }
+
+    pub(crate) fn screening(&self) -> Option<Arc<dyn Screening>> {
+        read(&self.screening).clone()
     }
 
     /// The host names and IP addresses of all peers.
