@@ -14,6 +14,13 @@ pub const MERGE_LOSES_ROWS: u8 = 94;
 pub const LATE_PREWRITE_LOCKS: u8 = 110;
 pub const SAFE_POINT_PASSES_SERVICE: u8 = 111;
 pub const SPLIT_AT_PLAIN_KEY: u8 = 112;
+pub const OWN_CLOCK_TRUSTED: u8 = 120;
+pub const JUMP_UNNOTICED: u8 = 121;
+pub const UNFIT_LEADER_STAYS: u8 = 122;
+pub const CLAIMED_STORE_SERVES: u8 = 123;
+pub const FORGOTTEN_JOIN_SERVES: u8 = 124;
+pub const SILENCE_COUNTS_AS_EMPTY: u8 = 125;
+pub const OLDER_COPY_RUNS: u8 = 126;
 
 /// The writes that do not see the versions of their keys with [`LATE_PREWRITE_LOCKS`]: the prewrite that takes the lock,
 /// and the request that could remove it.

@@ -9,8 +9,12 @@
 mod api;
 mod bug;
 mod client;
+mod clocks;
 mod codec;
 mod command;
+mod founding;
+mod greeting;
+mod lives;
 mod lock;
 mod machine;
 #[cfg(unix)]
@@ -26,13 +30,15 @@ mod settings;
 mod shared;
 mod storage;
 mod store;
+mod strangers;
 mod upkeep;
 
 pub use api::*;
 pub use client::{Client, RawClient, Transaction, TxnError, TxnOptions};
+pub use founding::{NextStep, Standing};
 pub use machine::Machine;
 #[cfg(unix)]
-pub use node::{LocalCluster, LocalService, Node, NodeError, NodeOptions, PeerTls};
+pub use node::{Contacts, LocalCluster, LocalService, Node, NodeError, NodeOptions, PeerTls, Waiting};
 pub use service::Service;
 pub use settings::Settings;
 pub use storage::Unusable as OpenError;

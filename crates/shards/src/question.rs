@@ -4,6 +4,8 @@ use kontiki_txn::{Timestamp, Wait};
 use serde::{Deserialize, Serialize};
 
 use crate::api::{Span, StoreId, StoreLoad};
+use crate::clocks::{Reading, Report};
+use crate::lives::Mark;
 
 /// A question for the leader.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -18,6 +20,8 @@ pub enum Question {
     Wait(Wait, u64),
     /// For placement: it waits no more.
     WaitEnded(Wait),
+    /// For placement: the clock and the mark of a store. A leader of an earlier release gives no answer.
+    Compare(StoreId, Reading, Mark),
 }
 
 /// The answer of the leader.
@@ -33,6 +37,8 @@ pub enum Answer {
     Heard(Vec<Heard>),
     /// Waiting would close this circle.
     Deadlock(Vec<Wait>),
+    /// The clocks and the newest marks of all stores.
+    Compared(Vec<Report>, Vec<(StoreId, Mark)>),
 }
 
 /// The last report of a store.

@@ -10,11 +10,14 @@ use kontiki_world::{Clock, Entropy};
 use tokio::sync::{Notify, watch};
 
 use crate::api::{Error, RangeId, StoreId, StoreInfo};
+use crate::clocks::{Clocks, Time};
+use crate::lives::Lives;
 use crate::lock::lock;
 use crate::placement::Table;
 use crate::replica::Replica;
 use crate::settings::Settings;
 use crate::storage::Storage;
+use crate::strangers::Strangers;
 
 /// What all replicas and requests of a store share.
 pub struct Shared {
@@ -41,6 +44,16 @@ pub struct Shared {
     /// Why the store cannot continue.
     pub failure: watch::Sender<Option<String>>,
     pub counts: Counts,
+    /// When the store was opened.
+    pub started: Duration,
+    pub clocks: Mutex<Clocks>,
+    /// Notified when somebody needs the time, and it is not known.
+    pub time_wanted: Notify,
+    /// Notified after the clocks have been compared.
+    pub compared: Notify,
+    /// Its lock is taken before that of the storage.
+    pub lives: Mutex<Lives>,
+    pub strangers: Strangers,
 }
 
 /// The replicas that a store has, and those that it has had.
@@ -89,12 +102,13 @@ impl Shared {
         settings: Settings,
         clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
-        storage: Storage,
+        (storage, lives): (Storage, Lives),
     ) -> Shared {
         Shared {
             cluster,
             own,
             settings,
+            started: clock.now(),
             clock,
             entropy,
             storage,
@@ -108,6 +122,11 @@ impl Shared {
             frozen: Agenda::default(),
             failure: watch::Sender::default(),
             counts: Counts::default(),
+            clocks: Mutex::default(),
+            time_wanted: Notify::new(),
+            compared: Notify::new(),
+            lives: Mutex::new(lives),
+            strangers: Strangers::default(),
         }
     }
 
@@ -119,9 +138,13 @@ impl Shared {
         self.clock.now()
     }
 
-    /// Seconds since 1970, by which raw values expire.
-    pub fn second(&self) -> u64 {
-        self.clock.time_of_day_ms() / 1_000
+    /// The time of day, unless the clock has to be compared first. Nothing else may rely on the wall clock.
+    pub fn time(&self) -> Option<Time> {
+        let time = lock(&self.clocks).time(self.now(), self.clock.time_of_day_ms());
+        if time.is_none() {
+            self.time_wanted.notify_one();
+        }
+        time
     }
 
     /// No other lock may be taken while this one is held.

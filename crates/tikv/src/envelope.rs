@@ -2,14 +2,21 @@
 //!
 //! They travel like gRPC messages, but are in the format of postcard. A request is a version, an [`Addressee`] and the
 //! request itself. A response is a `Result<Response, Error>`.
+//!
+//! An *inquiry* has another first byte, and asks for the [`Introduction`] of the store. That comes as the only pair of a response.
+//! A store of an earlier release answers with [`Error::Invalid`].
 
 use kontiki_shards::{Error, Request, Response, StoreId};
 
 use crate::grpc::Frame;
+use crate::introduction::Introduction;
 
 /// The path of the call.
 pub(crate) const PATH: &str = "/kontiki.Shards/Call";
 const VERSION: u8 = 1;
+/// The first byte of an inquiry. It is far from the versions to come.
+const INQUIRY: u8 = 0x80;
+const INTRODUCTION: &str = "introduction";
 
 /// Whom a request is for, as far as the sender knows. Another store may have taken over an address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,4 +52,28 @@ pub(crate) fn unpack_response(bytes: &[u8]) -> Result<Response, Error> {
     postcard::from_bytes(bytes).unwrap_or_else(|error| {
         Err(Error::Unknown(format!("the response cannot be read ({error}): use the same release as the store")))
     })
+}
+
+/// The cluster and the address of a store that asks because it was told to join.
+pub(crate) type Joiner = Option<(u64, String)>;
+
+pub(crate) fn pack_inquiry(joiner: Option<(u64, &str)>) -> Frame {
+    let mut frame = Frame::with_capacity(128);
+    postcard::to_io(&(INQUIRY, joiner), frame.buffer()).expect("a vector grows");
+    frame
+}
+
+/// `None` if it is no inquiry.
+pub(crate) fn unpack_inquiry(bytes: &[u8]) -> Option<Joiner> {
+    postcard::from_bytes(bytes.strip_prefix(&[INQUIRY])?).ok()
+}
+
+pub(crate) fn pack_introduction(introduction: &Introduction) -> Response {
+    let bytes = postcard::to_extend(introduction, Vec::new()).expect("a vector grows");
+    Response::Pairs(vec![(INTRODUCTION.into(), bytes.into())])
+}
+
+pub(crate) fn unpack_introduction(response: &Response) -> Option<Introduction> {
+    let Response::Pairs(pairs) = response else { return None };
+    postcard::from_bytes(&pairs.iter().find(|(name, _)| name == INTRODUCTION)?.1).ok()
 }

@@ -9,6 +9,7 @@ mod connection;
 mod convert;
 mod envelope;
 mod grpc;
+mod introduction;
 pub mod operator;
 mod remote;
 mod serve;
@@ -16,8 +17,9 @@ mod services;
 mod shared;
 mod web;
 
+pub use introduction::Introduction;
 pub use remote::{Remote, client};
-pub use serve::{ServerOptions, serve};
+pub use serve::{ServerOptions, serve, serve_waiting};
 
 /// Runs the example in the README as a test.
 #[cfg(doctest)]

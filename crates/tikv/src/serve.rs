@@ -1,11 +1,13 @@
 //! Starts and stops the server.
 
+use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_shards::Store;
+use kontiki_shards::{Store, Waiting};
 use kontiki_tls::{Acceptor, Connector};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::shared::Server;
@@ -13,6 +15,10 @@ use crate::{connection, remote};
 
 /// How long a server that stops waits for open calls.
 const STOP_PATIENCE: Duration = Duration::from_secs(2);
+/// Limit for the connections of a store that waits for its cluster.
+const WAITING_CONNECTIONS_MAX: usize = 256;
+/// Pause after the system has failed to accept one of them.
+const FAILURE_PAUSE: Duration = Duration::from_millis(50);
 
 /// Where and how a store is served.
 #[derive(Debug)]
@@ -46,4 +52,26 @@ pub async fn serve(store: Store, options: ServerOptions, shutdown: impl Future<O
         open.shutdown().await;
     }
     Ok(())
+}
+
+/// Serves the port of a store that waits for its cluster, until the future is dropped: `/livez` succeeds, other new stores hear
+/// its standing, and everything else is refused with the reason. `waiting` comes from its
+/// [`NodeOptions`](kontiki_shards::NodeOptions).
+///
+/// # Errors
+/// If the listener cannot be used.
+pub async fn serve_waiting(options: &ServerOptions, waiting: watch::Receiver<Waiting>) -> io::Result<Infallible> {
+    let (listener, mut open) = (connection::listen(options.listener.try_clone()?)?, JoinSet::new());
+    loop {
+        let accepted = listener.accept().await;
+        while open.try_join_next().is_some() {}
+        match accepted {
+            Ok((stream, _)) if open.len() < WAITING_CONNECTIONS_MAX => {
+                let (tls, waiting) = (options.tls.clone(), waiting.clone());
+                open.spawn(async move { connection::waiting::serve(stream, tls.as_deref(), &waiting).await });
+            }
+            Ok(_) => {}
+            Err(_) => tokio::time::sleep(FAILURE_PAUSE).await,
+        }
+    }
 }

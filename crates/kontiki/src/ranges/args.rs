@@ -196,6 +196,9 @@ pub(super) enum Command {
         /// Keep what reads of this much of the past need, such as 10m or 24h. Older transactions fail
         #[arg(long, value_name = "TIME", value_parser = duration)]
         keep: Duration,
+        /// Count back from the newest timestamp, even if the timestamps are ahead of the clocks of the stores
+        #[arg(long)]
+        by_timestamps: bool,
     },
     /// Save the whole store as it is at one moment
     Backup {

@@ -7,18 +7,24 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
+use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use kontiki_shards::{Client, ClusterStatus, Error, Placement, RangeId, RangeInfo, Request, Response, Service as _};
-use kontiki_shards::{Setting, Span, Steer, StoreId, StoreState, StoreStatus, TxnError};
-use kontiki_tikv::Remote;
+use kontiki_shards::{Setting, Span, Standing, Steer, StoreId, StoreState, StoreStatus, TxnError};
 use kontiki_tikv::operator::findings::RESTORE_MARK;
 use kontiki_tikv::operator::keys::{self, Form};
+use kontiki_tikv::{Introduction, Remote};
 use kontiki_tls::{Connector, ConnectorFiles};
 use kontiki_world::RealClock;
-use tokio::time::timeout;
+use tokio::time::{timeout, timeout_at};
 
 use super::args::{Connection, KeyFlags, SpanArgs};
 use crate::client::failure::Failure;
+
+/// When one endpoint has answered, the others have so much longer to show that they belong to another cluster.
+const OTHERS_PATIENCE: Duration = Duration::from_millis(250);
+/// Longest wait for what a store tells about itself.
+const INTRODUCTION_PATIENCE: Duration = Duration::from_secs(2);
 
 pub struct Cluster {
     pub client: Client,
@@ -26,6 +32,7 @@ pub struct Cluster {
     pub status: ClusterStatus,
     /// How long a request is tried again.
     pub patience: Duration,
+    tls: Option<Arc<Connector>>,
 }
 
 impl Cluster {
@@ -38,16 +45,30 @@ impl Cluster {
             let remote = remote.map_err(|error| Failure::arguments(format!("--endpoints: {error}")))?;
             asking.push(async move {
                 let response = timeout(patience, remote.call(None, Request::Placement(Placement::Cluster))).await;
-                (response.unwrap_or(Err(Error::Unavailable(format!("{endpoint} has not answered in time")))), remote)
+                let late = || Err(Error::Unavailable(format!("{endpoint} has not answered in time")));
+                (response.unwrap_or_else(|_| late()), remote, endpoint)
             });
         }
         let mut reasons = Vec::new();
-        while let Some((response, remote)) = asking.next().await {
+        while let Some((response, remote, endpoint)) = asking.next().await {
             match response {
                 Ok(Response::Cluster(status)) => {
+                    let until = tokio::time::Instant::now() + OTHERS_PATIENCE;
+                    while let Ok(Some((response, _, elsewhere))) = timeout_at(until, asking.next()).await {
+                        if let Ok(Response::Cluster(other)) = response
+                            && other.cluster != status.cluster
+                        {
+                            let text = format!(
+                                "the endpoints belong to two clusters: {endpoint} to cluster {}, and {elsewhere} to cluster {}",
+                                status.cluster, other.cluster
+                            );
+                            let advice = "Run `kontiki ranges` with each of them alone to see what has happened.";
+                            return Err(Failure::error(text).advising(Some(advice.to_owned())));
+                        }
+                    }
                     // The first response has named all other stores.
                     let client = Client::new(Arc::new(remote), Arc::new(RealClock::default())).with_patience(patience);
-                    return Ok(Cluster { client, status: *status, patience });
+                    return Ok(Cluster { client, status: *status, patience, tls });
                 }
                 Ok(_) => return Err(unexpected()),
                 Err(Error::Unknown(reason)) => reasons.push(printable(&reason)),
@@ -57,6 +78,17 @@ impl Cluster {
         let advice = "Give the address of a store with --endpoints or KONTIKI_ENDPOINTS. \
                       `kontiki demo --sharded` starts a cluster to try.";
         Err(Failure::connection(reasons.join("\n  ")).advising(Some(advice.to_owned())))
+    }
+
+    /// What the stores that are up tell about themselves.
+    pub async fn introductions(&self) -> Vec<Introduction> {
+        let ask = async |store: &StoreStatus| {
+            let remote = Remote::new(std::slice::from_ref(&store.info.client_url), self.tls.clone()).ok()?;
+            let introduction = timeout(INTRODUCTION_PATIENCE, remote.introduction(None)).await.ok()?.ok()?;
+            (introduction.standing == Standing::Member(self.status.cluster)).then_some(introduction)
+        };
+        let up = self.status.stores.iter().filter(|store| store.is_up && store.info.state != StoreState::Removed);
+        join_all(up.map(ask)).await.into_iter().flatten().collect()
     }
 
     pub async fn ask(&self, request: Placement) -> Result<Response, Failure> {

@@ -22,6 +22,8 @@ use crate::progress::Progress;
 
 /// Locks that `unlock` reads at a time.
 const PAGE: u32 = 1024;
+/// Timestamps may be so many milliseconds ahead of the clocks in a sound cluster: each new leader of placement skips a second.
+const AHEAD_MS_MAX: u64 = 30_000;
 
 pub async fn list(cluster: &Cluster, args: &SpanArgs, flags: &KeyFlags) -> Result<Answer, Failure> {
     let keyspaces = &cluster.status.keyspaces;
@@ -141,19 +143,29 @@ pub async fn unlock_expired(cluster: &Cluster) -> Result<Answer, Failure> {
     Ok(Answer::new(text, json!({ "transactions": ended.len(), "locks": locks })))
 }
 
-pub async fn collect_garbage(cluster: &Cluster, keep: Duration) -> Result<Answer, Failure> {
+pub async fn collect_garbage(cluster: &Cluster, keep: Duration, by_timestamps: bool) -> Result<Answer, Failure> {
     let now = cluster.client.timestamp().await?;
-    let millis = now.physical().saturating_sub(u64::try_from(keep.as_millis()).unwrap_or(u64::MAX));
+    // Timestamps that have once been ahead stay so. If they have jumped lately, versions are younger than they look.
+    let clocks = cluster.introductions().await.into_iter().filter_map(|introduction| introduction.time_ms).min();
+    let behind = clocks.filter(|clocks| !by_timestamps && clocks.saturating_add(AHEAD_MS_MAX) < now.physical());
+    let millis = behind.unwrap_or(now.physical()).saturating_sub(u64::try_from(keep.as_millis()).unwrap_or(u64::MAX));
     let wanted = Timestamp::of_millis(millis);
     let Response::Settings(_, entries) = cluster.ask(Placement::Settings(holds::span())).await? else {
         return Err(super::cluster::unexpected());
     };
     let safe_point = cluster.client.collect_garbage(holds::allowed(&entries, wanted, now)).await?;
     let at = format!("{} ({safe_point})", time(safe_point));
-    let text = match safe_point.cmp(&wanted) {
+    let mut text = match safe_point.cmp(&wanted) {
         Ordering::Greater => format!("The safe point is at {at} already, and cannot go back."),
         Ordering::Equal => format!("The safe point is at {at}. The stores remove older versions in the background."),
         Ordering::Less => format!("The safe point is only at {at}, because a service still needs later versions."),
     };
+    if let Some(clocks) = behind {
+        text += &format!(
+            "\nThe timestamps are {} ahead of the clocks of the stores, so this counts back from the clocks. If they have \
+             been ahead for longer than --keep, use --by-timestamps.",
+            duration(now.physical() - clocks)
+        );
+    }
     Ok(Answer::new(text, json!({ "safe_point": safe_point.to_string(), "time": time(safe_point) })))
 }

@@ -69,7 +69,7 @@ async fn answer(args: &RangesArgs) -> Result<Answer, Failure> {
         Command::Locks { keys, form } => locks::list(&open().await?, keys, form).await,
         Command::Unlock { transaction: Some(start), force, .. } => locks::unlock(&open().await?, *start, *force).await,
         Command::Unlock { transaction: None, .. } => locks::unlock_expired(&open().await?).await,
-        Command::Gc { keep } => locks::collect_garbage(&open().await?, *keep).await,
+        Command::Gc { keep, by_timestamps } => locks::collect_garbage(&open().await?, *keep, *by_timestamps).await,
         Command::Backup { file } => backup::save(&open().await?, file).await,
         Command::Restore { file } => {
             let checked = backup::Checked::open(file)?;

@@ -1,5 +1,6 @@
 //! The commands that show the cluster: its state, its stores, its ranges and its keyspaces.
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -25,15 +26,22 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 pub async fn overview(cluster: &Cluster) -> Answer {
     let (status, patience) = (&cluster.status, PATIENCE.min(cluster.patience));
-    let (ranges, marks) = tokio::join!(
+    let (introductions, ranges, marks) = tokio::join!(
+        cluster.introductions(),
         timeout(patience, cluster.client.ranges(Span::default())),
         timeout(patience, cluster.settings(findings::marks())),
     );
     let ranges = ranges.ok().and_then(Result::ok).unwrap_or_default();
-    let mut found = findings::with_marks(status, &ranges, &marks.ok().and_then(Result::ok).unwrap_or_default());
+    let marks = marks.ok().and_then(Result::ok);
+    let mut found = findings::with_marks(status, &ranges, marks.as_deref().unwrap_or_default());
     if ranges.is_empty() {
         found.insert(0, findings::no_ranges());
+    } else if marks.is_none() && !found.iter().any(|finding| finding.is_problem) {
+        found.insert(0, findings::unconfirmed());
     }
+    // Several stores may have noticed the same.
+    let warnings: BTreeSet<_> = introductions.into_iter().flat_map(|introduction| introduction.warnings).collect();
+    found.splice(..0, warnings.iter().map(|(what, advice)| Finding::problem(printable(what), printable(advice))));
     let is_healthy = !found.iter().any(|finding| finding.is_problem);
 
     let mut text = format!("{}\n", summary(status, is_healthy));

@@ -140,9 +140,17 @@ pub async fn lead(cluster: &Cluster, range: RangeId, store: StoreId, wait: Wait)
 }
 
 pub async fn drain(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<Answer, Failure> {
-    cluster.store(store)?;
-    check_room(&cluster.status, store)?;
+    let (is_up, room) = (cluster.store(store)?.is_up, check_room(&cluster.status, store));
+    // A store that has lost its disk must be draining before a new one can take its address, and so make the room.
+    let has_room = if is_up { room.map(|()| true)? } else { room.is_ok() };
     cluster.steer(Steer::Drain(store)).await?;
+    if !has_room {
+        let text = format!(
+            "Store {store} is down and is draining, but its replicas have nowhere to go yet. Start a store with an empty \
+             directory and --join, and then run `kontiki ranges remove {store}`."
+        );
+        return Ok(Answer::new(text, json!({ "store": store, "done": false })));
+    }
     let is_done = until_drained(cluster, store, wait).await?;
     let done = format!("Store {store} is drained. `kontiki ranges remove {store}` removes it for good.");
     Ok(outcome(is_done, done, format!("Store {store} is draining."), json!({ "store": store })))
@@ -158,7 +166,10 @@ fn check_room(status: &ClusterStatus, store: StoreId) -> Result<(), Failure> {
     let (wanted, left) = (count(status.replicas, "replica"), count(others, "serving store"));
     let lower = if others > 0 { format!(", or run `kontiki ranges replicas {others}`") } else { String::new() };
     Err(Failure::error(format!("store {store} cannot be drained: each range needs {wanted}, and {left} would be left"))
-        .advising(Some(format!("First add a store with `kontiki store --join`{lower}."))))
+        .advising(Some(format!(
+            "First add a store with `kontiki store --join`{lower}. A store that has been down for some seconds can be \
+             drained without that."
+        ))))
 }
 
 async fn until_drained(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<bool, Failure> {

@@ -17,7 +17,10 @@ const TIB: u64 = 1 << 40;
 
 const EXAMPLES: &str = "\
 Examples:
-  The first store founds the cluster:
+  Three stores with the same --join found a cluster as soon as all of them run. On the first machine:
+    kontiki store --data-dir /var/lib/kontiki --listen 10.0.0.1:2379 --peer-listen 10.0.0.1:2380 \\
+        --join 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379
+  Or one store founds the cluster alone:
     kontiki store --data-dir /var/lib/kontiki --listen 10.0.0.1:2379 --peer-listen 10.0.0.1:2380
   Every other store joins it, and gets its share of the ranges:
     kontiki store --data-dir /var/lib/kontiki --listen 10.0.0.2:2379 --peer-listen 10.0.0.2:2380 --join 10.0.0.1:2379
@@ -43,10 +46,15 @@ pub struct StoreArgs {
     /// The address that other stores are told to use for this one [default: --peer-listen]
     #[arg(long, value_name = "HOST:PORT")]
     pub peer_advertise: Option<String>,
-    /// Join the cluster of these stores: their addresses for clients, separated by commas. Without this flag, a new
-    /// store founds a new cluster. A store that belongs to a cluster ignores it
+    /// Join the cluster of these stores: their addresses for clients, separated by commas. New stores that all have the
+    /// same list, with themselves in it, found a cluster together. Without this flag, a new store founds one alone. A
+    /// store with data stays in its cluster, and reports if the list names another one
     #[arg(long, value_delimiter = ',', value_name = "HOST:PORT")]
     pub join: Vec<String>,
+    /// Run even if other stores know that the data directory is an older copy. Acknowledged writes may be lost: use it
+    /// for one start, and only if most stores have nothing but such copies
+    #[arg(long)]
+    pub accept_older_data: bool,
     /// Do not serve the console under /ui/
     #[arg(long)]
     pub no_console: bool,

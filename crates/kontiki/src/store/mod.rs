@@ -4,12 +4,13 @@
 //! cluster through [`join`].
 
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Parser;
-use kontiki_shards::{Node, NodeError, NodeOptions};
+use kontiki_shards::{Node, NodeError, NodeOptions, Waiting};
 use kontiki_tikv::ServerOptions;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use crate::server::{Signals, check_file_limit, notify, panics, runtime};
 use crate::version;
@@ -21,6 +22,7 @@ mod tls;
 pub mod units;
 
 pub use args::{RangeArgs, StoreArgs};
+use join::Contacts;
 use ports::Ports;
 
 /// Why a store did not start, or why it stopped: a text that says what is wrong, where, and what to do.
@@ -32,6 +34,8 @@ const STOP_PATIENCE: Duration = Duration::from_secs(8);
 const THREADS_PATIENCE: Duration = Duration::from_millis(500);
 /// A store that is not ready after this time says why.
 const READY_PATIENCE: Duration = Duration::from_secs(10);
+/// Most stores join at once. Until then, early clients are better off waiting than being refused.
+const JOIN_PATIENCE: Duration = Duration::from_millis(500);
 
 const AFTER_PANIC: &str = "All acknowledged writes are on disk: start the store again. If the error returns, replace \
                            it by a new store with an empty data directory, and report this line";
@@ -73,7 +77,7 @@ async fn serve(args: &StoreArgs) -> Result<(), Problem> {
         tracing::warn!(%error, "cannot raise the limit of open files; every connection needs one");
     }
     check_file_limit()?;
-    let (options, server) = prepare(args)?;
+    let (options, server, contacts) = prepare(args)?;
     let address = options.client_url.clone();
     tracing::info!(
         data_dir = %options.dir.display(),
@@ -82,17 +86,30 @@ async fn serve(args: &StoreArgs) -> Result<(), Problem> {
         version = version::NUMBER,
         "starting a store"
     );
+    let waiting = options.join.is_some().then(|| options.waiting.subscribe());
     let node = tokio::select! {
         node = Node::start(options) => node?,
+        error = serve_waiting(&server, waiting) => return Err(format!("nobody can be served at {address}: {error}").into()),
         name = signals.next() => {
             tracing::info!(signal = name, "stopping before the start was complete");
             return Ok(());
+        }
+    };
+    // A store that is alone may have been started without --join by mistake. Then it must not serve even for a moment.
+    if let Some(contacts) = contacts.as_ref().filter(|_| node.store().is_alone()) {
+        contacts.compare(node.store(), &address).await;
+    }
+    let comparing = async {
+        match &contacts {
+            Some(contacts) => contacts.keep_comparing(node.store(), &address).await,
+            None => std::future::pending().await,
         }
     };
     let (close, closing) = oneshot::channel::<()>();
     let mut serving = tokio::spawn(kontiki_tikv::serve(node.store().clone(), server, async { drop(closing.await) }));
     let outcome = tokio::select! {
         () = announce(&node, &address) => unreachable!("it never returns"),
+        () = comparing => unreachable!("it never returns"),
         name = signals.next() => {
             tracing::info!(signal = name, "stopping");
             Ok(())
@@ -122,25 +139,44 @@ async fn serve(args: &StoreArgs) -> Result<(), Problem> {
     Ok(outcome?)
 }
 
+/// Answers on the port for clients while a new store looks for its cluster. Returns only if the port fails.
+async fn serve_waiting(server: &ServerOptions, waiting: Option<watch::Receiver<Waiting>>) -> std::io::Error {
+    let Some(waiting) = waiting else { return std::future::pending().await };
+    tokio::time::sleep(JOIN_PATIENCE).await;
+    let Err(error) = kontiki_tikv::serve_waiting(server, waiting).await;
+    error
+}
+
 /// Checks all flags, reads the certificates and opens the ports. The data directory is not changed yet.
-fn prepare(args: &StoreArgs) -> Result<(NodeOptions, ServerOptions), Problem> {
+fn prepare(args: &StoreArgs) -> Result<(NodeOptions, ServerOptions, Option<Arc<Contacts>>), Problem> {
     let settings = args.settings()?;
     let (client_tls, peer_tls) = (args.tls.for_clients()?, args.tls.for_peers()?);
     let ports = Ports::open(args, client_tls.is_some(), peer_tls.is_some())?;
     let (tls, connector) = client_tls.unzip();
-    let join = match (args.join.is_empty(), Node::is_new(&args.data_dir)) {
+    let (waiting, is_new) = (watch::Sender::default(), Node::is_new(&args.data_dir));
+    let read = || Contacts::read(&args.join, &ports, connector.clone(), waiting.subscribe()).map(Arc::new);
+    let contacts = match (args.join.is_empty(), is_new) {
         (true, _) => None,
-        (false, true) => Some(join::service(&args.join, &ports, connector.clone())?),
+        (false, true) => Some(read()?),
         (false, false) => {
-            tracing::info!("--join is ignored, because this store belongs to a cluster already");
-            None
+            tracing::info!("--join is ignored, because this store belongs to a cluster already; it is only checked");
+            read().ok()
         }
     };
+    if args.accept_older_data {
+        tracing::warn!(
+            "--accept-older-data lets this store run on an older copy of its data: leave it out at the next start"
+        );
+    }
     let mut options = NodeOptions::new(&args.data_dir, ports.client.url.to_string(), ports.peer.listener)?;
     (options.peer_url, options.peer_tls) = (ports.peer.url.to_string(), peer_tls);
-    (options.join, options.settings) = (join, settings);
+    (options.waiting, options.settings, options.accept_older_data) = (waiting, settings, args.accept_older_data);
+    if let Some(contacts) = contacts.clone().filter(|_| is_new) {
+        options.join = Some(contacts.clone());
+        options.contacts = Some(contacts);
+    }
     let console = cfg!(feature = "console") && !args.no_console;
-    Ok((options, ServerOptions { listener: ports.client.listener, tls, connector, console }))
+    Ok((options, ServerOptions { listener: ports.client.listener, tls, connector, console }, contacts))
 }
 
 /// Reports when the store is ready. Never returns.
@@ -152,6 +188,9 @@ async fn announce(node: &Node, address: &str) {
             "not ready yet, because placement does not answer. Check that the other stores run, and that they reach \
              this one at its --peer-advertise"
         );
+    }
+    while node.store().refusal().is_some() {
+        tokio::time::sleep(JOIN_PATIENCE).await; // the reason is in the log
     }
     tracing::info!(store, cluster, address, "ready to serve client requests");
     notify::ready();

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod commands;
+mod identities;
 mod mistakes;
 mod ranges;
 mod running;

@@ -7,6 +7,7 @@ mod range;
 mod request;
 mod response;
 mod span;
+mod warning;
 
 pub use cluster::{ClusterStatus, Counters, Keyspace, StoreId, StoreInfo, StoreLoad, StoreState, StoreStatus};
 pub use error::Error;
@@ -18,3 +19,4 @@ pub use request::{
 };
 pub use response::{Checksum, Response, Row, Setting};
 pub use span::Span;
+pub use warning::Warning;

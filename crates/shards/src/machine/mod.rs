@@ -23,6 +23,7 @@ use crate::api::{Error, RangeId, StoreId};
 use crate::bug::{self, planted};
 use crate::codec::{decode, encode};
 use crate::command::{self, Command};
+use crate::lock::lock;
 use crate::placement::Table;
 use crate::placement::leader::Leader;
 use crate::question::{Answer, Question};
@@ -136,8 +137,17 @@ impl Machine {
     }
 
     fn answer(&mut self, now: Duration, question: Question) -> Option<Answer> {
+        if let Question::Compare(store, reading, mark) = question {
+            let reports = self.leader.as_mut()?.compare(store, reading, &self.shared.table(), now);
+            let mut lives = lock(&self.shared.lives);
+            if store != self.shared.id() {
+                lives.witness(store, mark);
+            }
+            let marks = lives.others().into_iter().chain([(self.shared.id(), lives.own())]).collect();
+            return Some(Answer::Compared(reports, marks));
+        }
         let Question::Read(at, spans) = question else {
-            let wall_ms = self.shared.clock.time_of_day_ms();
+            let wall_ms = self.shared.time().map(|time| time.earliest_ms);
             return Some(self.leader.as_mut()?.answer(question, &self.shared.table(), now, wall_ms));
         };
         let mut state = self.replica.state();

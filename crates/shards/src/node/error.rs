@@ -46,6 +46,9 @@ pub enum NodeError {
     /// The store cannot become part of the cluster.
     #[error("cannot join the cluster: {0}")]
     Join(String),
+    /// A cluster has a store at this address, or this store runs at another one.
+    #[error("{0}")]
+    AddressTaken(String),
     /// An operator has removed the store.
     #[error(
         "store {store} was removed from its cluster, and cannot return: delete {}. With an empty directory and --join, \

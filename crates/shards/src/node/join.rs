@@ -5,7 +5,6 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -17,13 +16,9 @@ use super::directory::Directory;
 use super::error::{NodeError, io};
 use super::greeting;
 use super::identity::Identity;
+use super::reception::Claim;
 use crate::api::{Error, Placement, Request, Response, Steer, StoreId, StoreInfo, StoreState};
 use crate::service::Service;
-
-/// The pause after the first attempt. It doubles up to the second value.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
-/// Time between two lines in the log that say why the store waits.
-const REMINDER: Duration = Duration::from_secs(10);
 
 /// A store that wants to join.
 pub struct Applicant<'a> {
@@ -31,10 +26,12 @@ pub struct Applicant<'a> {
     pub client_url: &'a str,
     pub peer_url: &'a str,
     pub connector: Option<&'a Connector>,
+    /// The cluster that calls this store's address.
+    pub claim: Option<Claim>,
 }
 
 /// Why an attempt has failed.
-enum Setback {
+pub enum Setback {
     /// The next one may succeed.
     Wait(String),
     /// An operator must change something.
@@ -43,6 +40,10 @@ enum Setback {
 
 fn refused(reason: String) -> Setback {
     Setback::Final(NodeError::Join(reason))
+}
+
+fn unexpected() -> Setback {
+    refused("its response is not that of a store of this release".to_owned())
 }
 
 impl From<Error> for Setback {
@@ -55,33 +56,16 @@ impl From<Error> for Setback {
 }
 
 impl Applicant<'_> {
-    /// Tries until the cluster has given this store an ID, or has refused it. `begun` is what an earlier start has saved.
-    pub async fn join(&self, service: &dyn Service, mut begun: Option<Identity>) -> Result<Identity, NodeError> {
-        let (mut pause, mut reminded) = (PAUSE.0, None::<Instant>);
-        loop {
-            match self.attempt(service, &mut begun).await {
-                Ok(identity) => return Ok(identity),
-                Err(Setback::Final(error)) => return Err(error),
-                Err(Setback::Wait(reason)) if reminded.is_none_or(|at| at.elapsed() >= REMINDER) => {
-                    tracing::warn!(
-                        reason,
-                        "waiting for the cluster to join. The first store of a cluster is started without --join"
-                    );
-                    reminded = Some(Instant::now());
-                }
-                Err(Setback::Wait(_)) => {}
-            }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSE.1);
-        }
-    }
-
-    async fn attempt(&self, service: &dyn Service, begun: &mut Option<Identity>) -> Result<Identity, Setback> {
-        let unexpected = || refused("its response is not that of a store of this release".to_owned());
+    /// Makes the checks, and saves and returns the identity with which the store will ask. `begun` is what an earlier
+    /// attempt has saved.
+    pub async fn prepare(&self, service: &dyn Service, begun: &mut Option<Identity>) -> Result<Identity, Setback> {
         let Response::Cluster(status) = service.call(None, Request::Placement(Placement::Cluster)).await? else {
             return Err(unexpected());
         };
         let cluster = status.cluster;
+        if let Some(claim) = self.claim.as_ref().filter(|claim| claim.cluster != cluster) {
+            return Err(refused(format!("--join names cluster {cluster}, and {}", claim.explain())));
+        }
         // The same token gets the same ID, so a crash after the request leaves no store behind that never runs.
         let token = begun.as_ref().filter(|begun| begun.cluster == cluster).map_or_else(entropy, |begun| begun.token);
         let stores = status.stores.into_iter().map(|store| store.info);
@@ -96,6 +80,12 @@ impl Applicant<'_> {
         if begun.as_ref() != Some(&identity) {
             *begun = Some(save(self.directory, identity.clone()).await.map_err(Setback::Final)?);
         }
+        Ok(identity)
+    }
+
+    /// Asks the cluster for an ID.
+    pub async fn request(&self, service: &dyn Service, identity: Identity) -> Result<Identity, Setback> {
+        let token = identity.token;
         let (client_url, peer_url) = (self.client_url.to_owned(), self.peer_url.to_owned());
         match service.call(None, Request::Steer(Steer::Join { token, id: None, client_url, peer_url })).await? {
             Response::Number(store) if store != 0 => Ok(Identity { store: Some(StoreId(store)), ..identity }),
@@ -224,7 +214,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let directory = Arc::new(Directory::open(dir.path()).unwrap().0);
         let check = |own: [&str; 2], theirs: [&str; 2]| {
-            let applicant = Applicant { directory: &directory, client_url: own[0], peer_url: own[1], connector: None };
+            let applicant =
+                Applicant { directory: &directory, client_url: own[0], peer_url: own[1], connector: None, claim: None };
             let [client_url, peer_url] = theirs.map(str::to_owned);
             applicant.check_addresses(&StoreInfo { client_url, peer_url, ..StoreInfo::default() })
         };

@@ -118,6 +118,7 @@ impl LocalCluster {
         let mut options =
             NodeOptions::new(dir, client_url.to_owned(), bind(dir)?).map_err(io("open a port for", dir))?;
         options.settings = self.settings;
+        options.listen_before_founding = Duration::ZERO; // the system has just chosen the port
         options.log = kontiki_log::Options { segment_bytes: 1 << 20, reserve: false, ..options.log };
         options.join = (!self.seats.is_empty()).then(|| self.service());
         self.patiently("a store does not start", Node::start(options)).await?

@@ -5,9 +5,13 @@ use std::io;
 use std::net::TcpListener;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use kontiki_tls::{Acceptor, Connector};
+use tokio::sync::watch;
 
+use crate::founding::Standing;
 use crate::service::Service;
 use crate::settings::Settings;
 
@@ -18,6 +22,26 @@ pub struct PeerTls {
     pub acceptor: Arc<Acceptor>,
     /// For connections to other stores.
     pub connector: Arc<Connector>,
+}
+
+/// The stores through which a new store looks for its cluster. If the store itself is among them, they can found one together.
+pub trait Contacts: Send + Sync + 'static {
+    /// Their addresses, sorted.
+    fn list(&self) -> Vec<String>;
+
+    /// Asks the store at one of these addresses, which answers with its [`Waiting::standing`] or with its cluster. The future must
+    /// end within some seconds. The error says why there is no answer.
+    fn ask<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Standing, String>>;
+}
+
+/// The state of a store that has no cluster yet.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Waiting {
+    /// What it tells other stores.
+    pub standing: Standing,
+    /// Why it waits, for people. Empty at first.
+    pub reason: String,
 }
 
 /// What a store needs to start. Begin with [`NodeOptions::new`], and change what you need.
@@ -35,6 +59,15 @@ pub struct NodeOptions {
     pub peer_tls: Option<PeerTls>,
     /// The cluster that a new store joins. Without one, it founds a cluster. A store with data does neither.
     pub join: Option<Arc<dyn Service>>,
+    /// The stores behind `join`, one by one.
+    pub contacts: Option<Arc<dyn Contacts>>,
+    /// Receives the state of a new store until it has a cluster.
+    pub waiting: watch::Sender<Waiting>,
+    /// A new store founds no cluster before it has listened this long for stores that look for one of theirs at its address.
+    /// They try twice in a second.
+    pub listen_before_founding: Duration,
+    /// Use the data even if other stores know that it is an older copy: see [`Store::open_older_copy`](crate::Store::open_older_copy).
+    pub accept_older_data: bool,
     /// Sizes and times.
     pub settings: Settings,
     /// The sizes of the log.
@@ -54,6 +87,10 @@ impl NodeOptions {
             peer_listener,
             peer_tls: None,
             join: None,
+            contacts: None,
+            waiting: watch::Sender::default(),
+            listen_before_founding: Duration::from_millis(1_500),
+            accept_older_data: false,
             settings: Settings::default(),
             log: kontiki_log::Options::default(),
         })

@@ -11,7 +11,7 @@ use std::time::Duration;
 use kontiki_engine::{Event, Inbox};
 use kontiki_raft::NodeId;
 use kontiki_tls::Connector;
-use kontiki_transport::{Identity as PeerIdentity, Listener, Options, Received, Tend, Transport};
+use kontiki_transport::{Identity as PeerIdentity, Listener, Options, Received, Screening, Stranger, Tend, Transport};
 use kontiki_world::entropy;
 use tokio::sync::Notify;
 
@@ -20,6 +20,7 @@ use super::greeting;
 use super::identity::Identity;
 use super::join::save;
 use super::options::PeerTls;
+use super::reception::Claim;
 use crate::api::{StoreId, StoreInfo, StoreState};
 use crate::{Machine, Store};
 
@@ -43,6 +44,20 @@ pub struct Peers {
     expelled: Arc<Notify>,
 }
 
+/// Lets the store see whom it dials, and who calls it from another cluster.
+struct Gate(Store);
+
+impl Screening for Gate {
+    fn may_dial(&self, peer: NodeId, address: &str, answer: &[u8]) -> bool {
+        self.0.read_greeting(StoreId(peer.0), address, answer)
+    }
+
+    fn refuse(&self, stranger: Stranger) -> String {
+        let Claim { cluster, store, address } = Claim::of(&stranger);
+        format!("in cluster {}: {}", self.0.cluster(), self.0.claimed_by(cluster, store, &address).what())
+    }
+}
+
 impl Peers {
     /// Begins to accept connections, and dials the stores that the identity names.
     pub fn connect(port: PeerPort, identity: Identity, store: Store, inbox: &Arc<Inbox<Machine>>) -> io::Result<Peers> {
@@ -64,10 +79,11 @@ impl Peers {
         // The others are dialed only when this store knows its own address, which the first message contains.
         let known = identity.peers.keys().map(|peer| (NodeId(peer.0), Vec::new())).collect();
         let transport = Transport::start(own, listeners, known, connector.clone(), deliver, Options::default())?;
+        transport.screen_with(Arc::new(Gate(store.clone())));
         let (tended, busy) = (Arc::clone(inbox), store.clone());
         transport.tend_with(Tend { turn: Box::new(move || tended.turn()), gathers: Box::new(move || busy.is_busy()) });
-        let (cluster, id, stores) = (identity.cluster, store.id(), store.stores());
-        transport.answer_with(Arc::new(move || greeting::write(cluster, id, &stores.borrow())));
+        let greeter = store.clone();
+        transport.answer_with(Arc::new(move || greeter.greeting()));
         transport.set_own_addresses(vec![port.url]);
         transport.set_peers(addresses(&identity.peers, &[]));
         Ok(Peers { transport: Arc::new(transport), store, identity, connector, expelled })

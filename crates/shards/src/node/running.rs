@@ -7,18 +7,18 @@ use std::time::Duration;
 
 use kontiki_engine::{EngineError, Runtime};
 use kontiki_raft::NodeId;
-use kontiki_transport::{Frame, Transport};
-use kontiki_world::{Clock, RealClock, RealDisk, RealEntropy, entropy};
+use kontiki_transport::{Frame, Transport, ask};
+use kontiki_world::{Clock, RealClock, RealDisk, RealEntropy};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
 use super::directory::Directory;
 use super::error::{NodeError, io};
 use super::identity::Identity;
-use super::join::Applicant;
-use super::options::NodeOptions;
+use super::options::{NodeOptions, PeerTls};
 use super::peers::{PeerPort, Peers};
-use crate::api::{StoreId, StoreInfo, StoreState};
+use super::{greeting, newcomer};
+use crate::api::{StoreInfo, StoreState};
 use crate::{Machine, Opened, Setup, Store};
 
 /// Time between two looks at something that is waited for.
@@ -61,8 +61,14 @@ impl Node {
         let dir = options.dir.clone();
         let (directory, found) = on_thread(&options.dir, move || Directory::open(&dir)).await?;
         let directory = Arc::new(directory);
-        let (id, mut identity) = identify(&options, &directory, found).await?;
-        let NodeOptions { dir, client_url, peer_listener, peer_url, peer_tls, settings, log, join: _ } = options;
+        let mut identity = match found {
+            Some(identity) if identity.store.is_some() => identity,
+            begun => newcomer::identify(&options, &directory, begun).await?,
+        };
+        let id = identity.store.expect("a store that has founded or joined has an ID");
+        let NodeOptions {
+            dir, client_url, peer_listener, peer_url, peer_tls, settings, log, accept_older_data, ..
+        } = options;
         let clock: Arc<dyn Clock> = Arc::new(RealClock::default());
         let state = StoreState::Serving;
         let setup = Setup {
@@ -77,8 +83,9 @@ impl Node {
             settings,
         };
         let locked = Arc::clone(&directory);
-        let opening = move || Ok((open(&locked, &mut identity, setup)?, identity));
+        let opening = move || Ok((open(&locked, &mut identity, setup, accept_older_data)?, identity));
         let (Opened { store, engine, inbox, tasks }, identity) = on_thread(&dir, opening).await?;
+        refuse_twin(&store, &peer_url, peer_tls.as_ref(), &dir).await?;
 
         let port = PeerPort { listener: peer_listener, url: peer_url, tls: peer_tls };
         let peers = Peers::connect(port, identity, store.clone(), &inbox).map_err(io("open the port of", &dir))?;
@@ -171,45 +178,33 @@ impl fmt::Debug for Node {
     }
 }
 
-/// Finds out which store this is. A new one founds or joins a cluster.
-async fn identify(
-    options: &NodeOptions,
-    directory: &Arc<Directory>,
-    found: Option<Identity>,
-) -> Result<(StoreId, Identity), NodeError> {
-    let identity = match (found, &options.join) {
-        (Some(identity), _) if identity.store.is_some() => identity,
-        (begun, Some(service)) => {
-            let connector = options.peer_tls.as_ref().map(|tls| &*tls.connector);
-            let (client_url, peer_url) = (&options.client_url, &options.peer_url);
-            let identity = Applicant { directory, client_url, peer_url, connector }.join(&**service, begun).await?;
-            tracing::info!(cluster = identity.cluster, "joined the cluster");
-            identity
-        }
-        (Some(begun), None) => {
-            return Err(NodeError::Directory(format!(
-                "the store in {} had begun to join cluster {}: start it with --join again. To found a new cluster \
-                 instead, delete the directory",
-                directory.path().display(),
-                begun.cluster
-            )));
-        }
-        (None, None) => {
-            // Some clients keep the ID in a signed number, and all take zero for none.
-            let cluster = (entropy() >> 1).max(1);
-            tracing::info!(cluster, "founding a new cluster, because the directory is empty and there is no --join");
-            Identity { cluster, store: Some(StoreId(1)), token: entropy(), founder: true, ..Identity::default() }
-        }
-    };
-    Ok((identity.store.expect("a store that has founded or joined has an ID"), identity))
+/// Refuses a copy of a data directory whose store still runs at the address that placement has recorded.
+async fn refuse_twin(store: &Store, url: &str, tls: Option<&PeerTls>, dir: &Path) -> Result<(), NodeError> {
+    let (id, cluster) = (store.id(), store.cluster());
+    let recorded = store.stores().borrow().iter().find(|known| known.id == id).map(|known| known.peer_url.clone());
+    let Some(former) = recorded.filter(|former| former != url) else { return Ok(()) };
+    match ask(&former, tls.map(|tls| &*tls.connector), greeting::PATIENCE).await {
+        Ok(answer) if greeting::read(&answer, cluster, id).is_some() => Err(NodeError::AddressTaken(format!(
+            "{} is a copy of the data directory of store {id} of cluster {cluster}, which runs at {former}. To move that \
+             store, stop it first, and copy its directory then. To add a store, start one with an empty directory and --join",
+            dir.display()
+        ))),
+        Ok(_) | Err(_) => Ok(()),
+    }
 }
 
 /// Opens the data. The identity is saved before there is any, and again before the store sends its first message.
-fn open(directory: &Directory, identity: &mut Identity, setup: Setup) -> Result<Opened, NodeError> {
+fn open(
+    directory: &Directory,
+    identity: &mut Identity,
+    setup: Setup,
+    accepts_older: bool,
+) -> Result<Opened, NodeError> {
     if !identity.has_data {
         directory.save(identity)?;
     }
-    let opened = Store::open(setup).map_err(|error| NodeError::Storage(error.reason))?;
+    let opened = if accepts_older { Store::open_older_copy(setup) } else { Store::open(setup) };
+    let opened = opened.map_err(|error| NodeError::Storage(error.reason))?;
     if !identity.has_data {
         identity.has_data = true;
         directory.save(identity)?;

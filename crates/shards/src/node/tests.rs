@@ -26,6 +26,7 @@ fn options(dir: &Path, join: Option<Arc<dyn Service>>) -> NodeOptions {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let mut options = NodeOptions::new(dir, "http://127.0.0.1:1".to_owned(), listener).unwrap();
     (options.join, options.settings) = (join, LocalCluster::quick_settings());
+    options.listen_before_founding = Duration::ZERO;
     options
 }
 

@@ -39,6 +39,8 @@ struct Share {
 
 struct Round<'r> {
     fitness: &'r BTreeMap<StoreId, Fitness>,
+    /// Stores that must lead nothing.
+    wrong_clocks: &'r [StoreId],
     shares: BTreeMap<StoreId, Share>,
     /// What an empty replica weighs.
     replica_weight: u64,
@@ -50,10 +52,12 @@ pub fn plans(
     ranges: &[RangeInfo],
     globals: &Globals,
     fitness: &BTreeMap<StoreId, Fitness>,
+    wrong_clocks: &[StoreId],
     range_bytes: u64,
 ) -> Vec<(RangeId, u64, Plan)> {
     let shares = fitness.keys().map(|id| (*id, Share::default())).collect();
-    let mut round = Round { fitness, shares, replica_weight: (range_bytes / 4).max(1), plans: BTreeMap::new() };
+    let mut round =
+        Round { fitness, wrong_clocks, shares, replica_weight: (range_bytes / 4).max(1), plans: BTreeMap::new() };
     let (ranges, replicas) = (ranges.iter(), globals.replicas as usize);
     ranges.clone().for_each(|range| round.count(range));
     // Ranges that are closest to losing their quorum are repaired first.
@@ -158,6 +162,7 @@ impl Round<'_> {
             .filter(|id| !present.contains(id))
             .chain(&range.plan.leader)
             .any(is_hopeless)
+            || range.plan.leader.is_some_and(|leader| self.wrong_clocks.contains(&leader))
         {
             return self.plan(range, Plan::default());
         }
@@ -203,7 +208,11 @@ impl Round<'_> {
             return;
         };
         let leading = |id: &StoreId| self.shares.get(id).map_or(0, |share| share.leading);
-        let fit = range.descriptor.voters.iter().filter(|id| self.of(**id) >= Fitness::Tight);
+        let fit = range
+            .descriptor
+            .voters
+            .iter()
+            .filter(|id| self.of(**id) >= Fitness::Tight && !self.wrong_clocks.contains(id));
         let Some(to) = fit.min_by_key(|id| leading(id)).copied().filter(|to| *to != from) else { return };
         let weight = range.load + LEADER_WEIGHT;
         if self.of(from) == Fitness::Leaving || is_worth_moving(weight, leading(&from), leading(&to)) {
@@ -229,7 +238,7 @@ mod tests {
     fn settle(table: &mut Table, stores: &[Fitness]) -> Vec<(usize, usize)> {
         let fitness: BTreeMap<_, _> = (1..).map(StoreId).zip(stores.iter().copied()).collect();
         for round in 0.. {
-            let plans = plans(&table.ranges.all().cloned().collect::<Vec<_>>(), &table.globals, &fitness, 1 << 20);
+            let plans = plans(&table.ranges.all().cloned().collect::<Vec<_>>(), &table.globals, &fitness, &[], 1 << 20);
             assert!(round < 100, "it never ends: {plans:?}");
             if plans.is_empty() {
                 break;

@@ -174,8 +174,13 @@ impl Core {
         Some(Heard { silent_ms: heard.silent_ms + self.now().saturating_sub(*at).as_millis() as u64, ..*heard })
     }
 
+    /// A store that has been silent for this long counts as down.
+    pub fn silence_max(&self) -> Duration {
+        self.settings.report_interval * MISSED_REPORTS
+    }
+
     pub fn is_up(&self, store: StoreId) -> bool {
-        let patience = self.settings.report_interval * MISSED_REPORTS;
+        let patience = self.silence_max();
         store == self.id()
             || self.heard_of(store).is_some_and(|heard| Duration::from_millis(heard.silent_ms) < patience)
     }

@@ -11,13 +11,14 @@ pub mod reshape;
 pub mod routing;
 mod safe_points;
 mod steering;
+mod time;
 mod txn;
 
 use std::sync::atomic::Ordering::Relaxed;
 
 use self::core::Core;
 use self::routing::Seat;
-use crate::api::{Error, Operation, Request, Response, Target};
+use crate::api::{Error, Operation, Placement, Request, Response, Target};
 
 /// Limit for the requests that a store works on.
 const REQUESTS_MAX: u64 = 100_000;
@@ -27,6 +28,10 @@ impl Core {
     pub async fn call(&self, request: Request) -> Result<Response, Error> {
         let _counted = self.requests.enter(1, REQUESTS_MAX)?;
         let deadline = self.deadline();
+        let only_looks = matches!(request, Request::Placement(Placement::Cluster) | Request::Counters);
+        if let Some(reason) = self.strangers.refusal(|| self.now()).filter(|_| !only_looks) {
+            return Err(Error::Unavailable(reason));
+        }
         match request {
             Request::Range(target, operation) => {
                 self.counts.requests.fetch_add(1, Relaxed);

@@ -163,6 +163,11 @@ impl Core {
             placement.descriptor =
                 state.record.as_ref().map(|record| record.descriptor(self.placement.id)).unwrap_or_default();
         }
+        // A replica that does not vote remembers its last leader however long that has been silent.
+        let last_answer = lock(&self.heard).0.max(self.started);
+        if self.now() >= last_answer + self.silence_max() + 2 * self.settings.election_timeout() {
+            placement.leader = None;
+        }
         let (globals, keyspaces, stores) = {
             let table = self.table();
             (table.globals, table.keyspaces(), table.stores.values().cloned().collect::<Vec<_>>())
@@ -172,7 +177,7 @@ impl Core {
             let heard = self.heard_of(info.id);
             StoreStatus {
                 load: heard.map(|heard| heard.load).unwrap_or_default(),
-                silent_ms: heard.map_or(0, |heard| heard.silent_ms),
+                silent_ms: heard.map_or(self.now().saturating_sub(self.started).as_millis() as u64, |it| it.silent_ms),
                 is_up: self.is_up(info.id),
                 replicas: count(&|range| range.descriptor.has(info.id)),
                 leaders: count(&|range| range.leader == Some(info.id)),

@@ -120,19 +120,32 @@ impl Core {
         if seat.leads {
             seat.replica.state().load.count(|| first_key(request).map(|key| row_key(space, key)));
         }
-        if let Some(command) = self.raw_command(seat, space, request)? {
+        let lives_from = match request {
+            Raw::Put(puts) if puts.iter().all(|put| put.ttl.is_none()) => 0,
+            Raw::Put(_) | Raw::Swap { put: RawPut { ttl: Some(_), .. }, .. } => {
+                self.known_time(seat).await?.latest_ms / 1_000
+            }
+            _ => 0,
+        };
+        if let Some(mut command) = self.raw_command(seat, space, request, lives_from)? {
+            if let Command::Swap { now, .. } = &mut command {
+                let expires = seat.check(&seat.replica.state())?.usage.expires;
+                *now = self.second_for(seat, expires).await?;
+            }
             if space == Space::Encoded && command.takes_space() {
                 self.note_encoded_keys();
             }
             return self.propose(seat, &command, None).await;
         }
         self.barrier(seat).await?;
-        let reader = Reader { source: Budgeted::new(self.rows(seat, |_| ())?.0), space, now: self.second() };
+        let (rows, expires) = self.rows(seat, |record| record.usage.expires)?;
+        let now = self.second_for(seat, expires).await?;
+        let reader = Reader { source: Budgeted::new(rows), space, now };
         reader.read(request).map_err(|fault| reader.source.explain(self, fault))
     }
 
-    /// Checks a request, and returns its command if it writes.
-    fn raw_command(&self, seat: &Seat, space: Space, request: &Raw) -> Result<Option<Command>, Error> {
+    /// Checks a request, and returns its command if it writes. A time to live begins at the second `lives_from`.
+    fn raw_command(&self, seat: &Seat, space: Space, request: &Raw, lives_from: u64) -> Result<Option<Command>, Error> {
         let column = column(space);
         let checked = |key: &Bytes| {
             let row = row_key(space, key);
@@ -140,7 +153,7 @@ impl Core {
         };
         let row = |RawPut { key, value, ttl }: &RawPut| {
             // Only whole seconds count, as in TiKV.
-            let expires = ttl.map(|seconds| if seconds == 0 { DELETED } else { self.second().saturating_add(seconds) });
+            let expires = ttl.map(|seconds| if seconds == 0 { DELETED } else { lives_from.saturating_add(seconds) });
             Ok::<_, Error>(Row {
                 column,
                 key: checked(key)?,
@@ -172,7 +185,7 @@ impl Core {
                 if put.ttl != Some(0) || !put.value.is_empty() {
                     self.check_quota(seat)?;
                 }
-                Command::Swap { row: row(put)?, expected: expected.clone(), now: self.second() }
+                Command::Swap { row: row(put)?, expected: expected.clone(), now: 0 }
             }
         }))
     }

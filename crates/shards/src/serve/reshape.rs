@@ -55,7 +55,7 @@ impl Core {
     /// Reads a whole range, deletes the raw values that have expired, and records its size.
     pub async fn measure(&self, seat: &Seat) -> Result<Measurement, Error> {
         let (rows, at) = self.rows(seat, |record| record.usage.written)?;
-        let (now, step) = (self.second(), self.settings.range_bytes / SAMPLES);
+        let (now, step) = (self.second_of_expiry().unwrap_or(0), self.settings.range_bytes / SAMPLES);
         let (mut found, mut after, mut expires) =
             (Measurement { bytes: 0, plain_bytes: 0, samples: Vec::new() }, None, None);
         loop {

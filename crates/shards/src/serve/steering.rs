@@ -129,6 +129,9 @@ impl Core {
 
     fn led(&self, range: &RangeInfo, store: StoreId) -> Result<Plan, Error> {
         self.check_serves(store)?;
+        if self.has_wrong_clock(store) {
+            return invalid(format!("the clock of store {store} is wrong: correct it, or choose another store"));
+        }
         if !range.plan.voters.as_ref().unwrap_or(&range.descriptor.voters).contains(&store) {
             return invalid(format!(
                 "store {store} has no replica of range {}: move one there first",

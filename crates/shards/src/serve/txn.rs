@@ -56,7 +56,8 @@ impl Core {
 
     /// A client's timestamp, but not one from the future: all later commits of the range would be there, too.
     async fn believed(&self, at: Timestamp, deadline: Duration) -> Result<Timestamp, Error> {
-        let known = Timestamp(self.newest_timestamp.load(Relaxed)).physical().max(self.clock.time_of_day_ms());
+        let time_ms = self.time().map_or(0, |time| time.earliest_ms);
+        let known = Timestamp(self.newest_timestamp.load(Relaxed)).physical().max(time_ms);
         if at.physical() <= known + TRUSTED_AHEAD_MS {
             return Ok(at);
         }

@@ -15,6 +15,8 @@ pub enum Kind {
     Garbage = b'g',
     /// The incarnation of a replica that has returned to this store.
     Incarnation = b'i',
+    /// The lives of this store, and what it has seen of those of the others.
+    Lives = b'l',
     /// The bounds, members and layout of a replica.
     Shape = b'r',
     /// An area that receives a snapshot.
@@ -41,6 +43,10 @@ impl Kind {
 
 pub fn totals() -> Vec<u8> {
     Kind::Totals.key(&[])
+}
+
+pub fn lives() -> Vec<u8> {
+    Kind::Lives.key(&[])
 }
 
 pub fn garbage(start: &[u8]) -> Vec<u8> {

@@ -1,5 +1,6 @@
 //! The handle of an open store.
 
+mod meetings;
 mod open;
 mod recovery;
 
@@ -159,7 +160,7 @@ impl Store {
         self.0.stores.borrow().iter().any(|known| known.id == self.id() && known.has_addresses_of(&self.0.own))
     }
 
-    /// Set if a reader has found the state file unusable. The process should then end with this message.
+    /// Set if a reader has found the state file unusable, or another store has shown that it is an older copy. The process should then end with this message.
     #[must_use]
     pub fn failure(&self) -> watch::Receiver<Option<String>> {
         self.0.failure.subscribe()

@@ -10,6 +10,8 @@ use kontiki_txn::Fault;
 
 use crate::api::{Column, Epoch, RangeId, RangeInfo, StoreInfo, StoreState};
 use crate::command::Update;
+use crate::lives::{self, Lives};
+use crate::lock::lock;
 use crate::machine::Machine;
 use crate::placement::Table;
 use crate::record::{Bounds, FIRST_INCARNATION, Record, Usage, first_members};
@@ -18,7 +20,7 @@ use crate::serve::core::Core;
 use crate::shared::Shared;
 use crate::storage::{Layout, Storage, Unusable};
 use crate::store::{Opened, Setup, Store, recovery};
-use crate::upkeep;
+use crate::{strangers, upkeep};
 
 impl Store {
     /// Opens the data of a store, or begins with none. This blocks.
@@ -26,6 +28,19 @@ impl Store {
     /// # Errors
     /// If the data cannot be used.
     pub fn open(setup: Setup) -> Result<Opened, Unusable> {
+        Store::open_with(setup, false)
+    }
+
+    /// Like [`Store::open`], but the data is used even if other stores know that it is an older copy. The cluster may then lose
+    /// acknowledged writes, so this is only for a cluster that has lost the newer data of most stores.
+    ///
+    /// # Errors
+    /// If the data cannot be used.
+    pub fn open_older_copy(setup: Setup) -> Result<Opened, Unusable> {
+        Store::open_with(setup, true)
+    }
+
+    fn open_with(setup: Setup, accepts_older: bool) -> Result<Opened, Unusable> {
         let Setup { cluster, store, founder, disk, dir, log, clock, entropy, settings } = setup;
         let identity = Identity { cluster_id: cluster, member_id: store.id.0 };
         let opened = Log::open(Arc::clone(&disk), &dir.join("log"), identity, log);
@@ -40,9 +55,13 @@ impl Store {
         if is_new && !recovered.is_empty() {
             return Err(lost(&format!("{} is missing or empty, although there is a log", dir.join("state").display())));
         }
+        let lives = Lives::begin(&storage, entropy.draw(), accepts_older).map_err(|fault| storage.unusable(fault))?;
+        if lives.is_outdated() {
+            return Err(Unusable { reason: format!("store {}: {}", store.id, lives::OUTDATED), damaged: true });
+        }
         let mut engine = Engine::new(NodeId(store.id.0), log, settings.for_engine(), clock.now());
         engine.let_groups_sleep(settings.election_timeout() / 10, entropy.draw());
-        let shared = Arc::new(Shared::new((cluster, store), settings, clock, entropy, storage));
+        let shared = Arc::new(Shared::new((cluster, store), settings, clock, entropy, (storage, lives)));
         let prepared = if is_new && founder { found_cluster(&shared) } else { Ok(()) };
         let recover = prepared.and_then(|()| recovery::recover(&shared, &engine, &recovered));
         recover.and_then(|()| shared.storage.save_all()).map_err(|fault| shared.storage.unusable(fault))?;
@@ -50,6 +69,9 @@ impl Store {
         let empty = || Arc::new(Replica::new(RangeId::PLACEMENT, FIRST_INCARNATION, None, shared.now()));
         let placement = Arc::clone(shared.registry().replicas.entry(RangeId::PLACEMENT).or_insert_with(empty));
         add_replicas(&shared, &mut engine, recovered)?;
+        if lock(&shared.lives).refuses_clients() {
+            shared.strangers.refuse_until(shared.now() + strangers::AFTER_START);
+        }
         let core = Arc::new(Core::new(shared, engine.orders(), placement));
         Ok(Opened { engine, inbox: Arc::clone(&core.inbox), tasks: upkeep::tasks(&core), store: Store(core) })
     }

@@ -1,7 +1,9 @@
 //! The tasks of a store that no client waits for. Each looks at the present state, does the next step, and looks again. So
 //! none of them has anything to remember when a leader changes or the process ends.
 
+mod comparison;
 mod heartbeat;
+mod leadership;
 mod merges;
 mod replicas;
 mod reports;
@@ -20,6 +22,8 @@ pub type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 pub fn tasks(core: &Arc<Core>) -> Vec<Task> {
     vec![
         Box::pin(heartbeat::run(Arc::clone(core))),
+        Box::pin(comparison::run(Arc::clone(core))),
+        Box::pin(leadership::run(Arc::clone(core))),
         Box::pin(reports::run(Arc::clone(core))),
         Box::pin(replicas::run(Arc::clone(core))),
         Box::pin(merges::run(Arc::clone(core))),

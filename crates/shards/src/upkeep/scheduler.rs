@@ -38,11 +38,12 @@ pub async fn run(core: Arc<Core>) {
             &stores,
             &balance::placement_voters(&voters(&present), &fitness, globals.replicas),
         );
-        if settled.as_ref().is_some_and(|(then, before)| *then == applied && *before == fitness) {
+        let wrong_clocks: Vec<StoreId> = lock(&core.clocks).wrong.keys().copied().collect();
+        if settled.as_ref() == Some(&(applied, fitness.clone(), wrong_clocks.clone())) {
             continue;
         }
-        let plans = balance::plans(&core.all_ranges(), &globals, &fitness, core.settings.range_bytes);
-        settled = plans.is_empty().then_some((applied, fitness));
+        let plans = balance::plans(&core.all_ranges(), &globals, &fitness, &wrong_clocks, core.settings.range_bytes);
+        settled = plans.is_empty().then_some((applied, fitness, wrong_clocks));
         if !plans.is_empty()
             && let Err(error) = core.update(Update::Plans(plans), core.now() + core.settings.election_timeout()).await
         {

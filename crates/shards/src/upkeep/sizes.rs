@@ -58,6 +58,7 @@ fn merge_bytes_max(core: &Core) -> u64 {
 }
 
 fn need(core: &Core, replica: &Replica, period: Duration, searched: &mut BTreeMap<RangeId, Duration>) -> Option<Need> {
+    let expiry = core.second_of_expiry();
     let (settings, now, mut state) = (&core.settings, core.now(), replica.state());
     let middle = state.load.end_period(period, now);
     let record = state.led_by(core.id()).filter(|record| !record.bounds.frozen)?;
@@ -67,8 +68,7 @@ fn need(core: &Core, replica: &Replica, period: Duration, searched: &mut BTreeMa
     if let Some(key) = middle.filter(|key| is_hot && span.contains(key)) {
         return Some(Need::SplitAt(key));
     }
-    let has_expired =
-        usage.expires.is_some_and(|second| second <= core.second()) && !searched.contains_key(&replica.id);
+    let has_expired = usage.expires.is_some_and(|second| Some(second) <= expiry) && !searched.contains_key(&replica.id);
     let is_idle = now >= used + settings.report_interval * IDLE_ROUNDS;
     if has_expired {
         searched.insert(replica.id, now);

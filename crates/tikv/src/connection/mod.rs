@@ -4,6 +4,7 @@ mod accept;
 mod http1;
 mod http2;
 mod socket;
+pub(crate) mod waiting;
 
 use std::time::Duration;
 

@@ -21,12 +21,10 @@ pub(crate) fn region(range: &Descriptor) -> Region {
     }
 }
 
-/// The replica that a client should ask first. If no leader has reported yet, it is any voter: clients wait when they
-/// get none, but a voter sends them on at once.
+/// The last leader that has reported, if it still votes.
 pub(crate) fn leader(range: &RangeInfo) -> Option<Peer> {
     let voters = &range.descriptor.voters;
-    let store = range.leader.filter(|store| voters.contains(store)).or(voters.first().copied());
-    store.map(|store| peer(store, PeerRole::Voter))
+    range.leader.filter(|store| voters.contains(store)).map(|store| peer(store, PeerRole::Voter))
 }
 
 /// How an error reaches a client.
@@ -106,12 +104,12 @@ mod tests {
     }
 
     #[test]
-    fn the_leader_is_always_a_voter() {
+    fn only_a_voter_that_has_reported_is_named_as_the_leader() {
         let descriptor = Descriptor { voters: vec![StoreId(2), StoreId(3)], ..Default::default() };
-        for (reported, named) in [(Some(3), 3), (None, 2), (Some(9), 2)] {
+        for (reported, named) in [(Some(3), Some(3)), (None, None), (Some(9), None)] {
             let range =
                 RangeInfo { descriptor: descriptor.clone(), leader: reported.map(StoreId), ..Default::default() };
-            assert_eq!(leader(&range).unwrap().store_id, named);
+            assert_eq!(leader(&range).map(|peer| peer.store_id), named);
         }
     }
 }

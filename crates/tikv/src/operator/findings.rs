@@ -106,6 +106,15 @@ pub fn no_ranges() -> Finding {
     )
 }
 
+/// The finding for a store that has given its view of the cluster, but could not have it confirmed.
+#[must_use]
+pub fn unconfirmed() -> Finding {
+    Finding::problem(
+        "Placement does not answer, so what the store that was asked knows about the cluster may be old.",
+        "Start the stores that are down, check the network between them, or ask another store.",
+    )
+}
+
 fn silence(store: &StoreStatus) -> Option<Finding> {
     let id = store.info.id;
     (store.info.state != StoreState::Removed && !store.is_up).then(|| Finding {

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::BoxFuture;
-use kontiki_shards::{ClusterStatus, Error, Placement, Request, Response, Service, StoreId, StoreState};
+use kontiki_shards::{ClusterStatus, Error, Placement, Request, Response, Service, Standing, StoreId, StoreState};
 use kontiki_tls::Connector;
 use tokio::time::Instant;
 
-use crate::envelope::Addressee;
+use crate::envelope::{self, Addressee};
+use crate::introduction::Introduction;
 use crate::remote::address::Address;
 use crate::remote::connection::{Lost, OPEN_TIMEOUT};
 use crate::remote::pool::Pool;
@@ -45,6 +46,30 @@ impl Remote {
             return Err(Error::Invalid("there is no endpoint: name a store, like 127.0.0.1:2379".into()));
         }
         Ok(Remote { pool: Pool::new(tls), known: Mutex::new(Known { order, ..Known::default() }) })
+    }
+
+    /// Asks the store at the first endpoint about itself. A store that asks because it was told to join there names its own cluster
+    /// and address as `joiner`, so that the other one notices, too, if they do not belong together.
+    ///
+    /// # Errors
+    /// If no store answers there.
+    pub async fn introduction(&self, joiner: Option<(u64, &str)>) -> Result<Introduction, Error> {
+        let address = self.known().order[0].clone();
+        let inquiry = envelope::pack_inquiry(joiner).finish().map_err(|it| Error::Invalid(it.message().to_owned()))?;
+        let introduction = match self.pool.send(&address, inquiry, OPEN_TIMEOUT).await? {
+            Ok(response) => envelope::unpack_introduction(&response),
+            // A store of an earlier release answers only once it has a cluster.
+            Err(Error::Invalid(_)) => {
+                match self.pool.call(&address, Addressee::default(), &Request::Placement(Placement::Cluster)).await?? {
+                    Response::Cluster(status) => {
+                        Some(Introduction { standing: Standing::Member(status.cluster), ..Introduction::default() })
+                    }
+                    _ => None,
+                }
+            }
+            Err(error) => return Err(error),
+        };
+        introduction.ok_or_else(|| Error::Unknown(format!("the response of {address} is not that of this release")))
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use kontiki_shards::{Error, Operation, Request, Response};
 use kontiki_tls::Connector;
 use tokio::time::{Instant, timeout};
@@ -47,6 +48,16 @@ impl Pool {
             Request::Range(_, Operation::WriteWhenFree(_, millis)) => CALL_TIMEOUT + Duration::from_millis(*millis),
             _ => CALL_TIMEOUT,
         };
+        self.send(address, frame, limit).await
+    }
+
+    /// Sends a finished frame once, and waits at most so long for the response.
+    pub(super) async fn send(
+        &self,
+        address: &Address,
+        frame: Bytes,
+        limit: Duration,
+    ) -> Result<Result<Response, Error>, Lost> {
         let result = match self.connection(address).await {
             Ok(connection) => timeout(limit, connection.call(frame))
                 .await

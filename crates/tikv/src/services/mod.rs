@@ -17,6 +17,7 @@ use tonic::Status;
 
 use crate::envelope;
 use crate::grpc::{Frame, decode};
+use crate::introduction::Introduction;
 use crate::services::keys::{at_range, whole};
 use crate::services::outcome::Outcome;
 use crate::services::placement::{members, regions, safe_points};
@@ -115,7 +116,7 @@ async fn dispatch_rare(server: &Server, method: Method, bytes: Bytes) -> Result<
         Method::SetGCBarrier => run!(safe_points::set_barrier),
         Method::DeleteGCBarrier => run!(safe_points::delete_barrier),
         Method::GetGCState => run!(safe_points::describe),
-        Method::Check => Frame::of(&health(&decode(bytes)?)?),
+        Method::Check => Frame::of(&health(server, &decode(bytes)?)?),
         Method::Range => run!(etcd::range),
         Method::Put => run!(etcd::put),
         Method::DeleteRange => run!(etcd::delete),
@@ -125,6 +126,12 @@ async fn dispatch_rare(server: &Server, method: Method, bytes: Bytes) -> Result<
 }
 
 async fn own_call(server: &Server, bytes: &[u8]) -> Result<Response, Error> {
+    if let Some(joiner) = envelope::unpack_inquiry(bytes) {
+        if let Some((cluster, address)) = joiner {
+            server.store.joined_by(&address, cluster);
+        }
+        return Ok(envelope::pack_introduction(&Introduction::of(&server.store)));
+    }
     let (to, request) = envelope::unpack_request(bytes)?;
     let (cluster, actual) = (server.store.cluster(), server.store.id());
     if let Some(asked) = to.cluster.filter(|asked| *asked != cluster) {
@@ -136,13 +143,14 @@ async fn own_call(server: &Server, bytes: &[u8]) -> Result<Response, Error> {
     server.store.call(request).await
 }
 
-/// A store that can be reached is healthy: clients find out from each request whether its range has a quorum.
-fn health(request: &HealthCheckRequest) -> Result<HealthCheckResponse, Status> {
+/// A store that takes clients is healthy: they find out from each request whether its range has a quorum.
+fn health(server: &Server, request: &HealthCheckRequest) -> Result<HealthCheckResponse, Status> {
     let name = &request.service;
     if !name.is_empty() && !Method::ALL.iter().any(|method| method.names().0 == name) {
         return Err(Status::not_found(format!("there is no service {name:?}")));
     }
-    Ok(HealthCheckResponse { status: ServingStatus::Serving.into() })
+    let status = if server.store.refusal().is_some() { ServingStatus::NotServing } else { ServingStatus::Serving };
+    Ok(HealthCheckResponse { status: status.into() })
 }
 
 /// The error for a method that is not served.

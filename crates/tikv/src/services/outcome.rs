@@ -54,8 +54,11 @@ pub(super) async fn ask(server: &Server, request: Placement) -> Result<Response,
     server.store.call(Request::Placement(request)).await.map_err(status)
 }
 
-/// The cluster as this store knows it.
+/// The cluster as this store knows it. A store that refuses clients shows that only to operators.
 pub(super) async fn cluster(server: &Server) -> Result<ClusterStatus, Status> {
+    if let Some(reason) = server.store.refusal() {
+        return Err(Status::unavailable(reason));
+    }
     match ask(server, Placement::Cluster).await? {
         Response::Cluster(cluster) => Ok(*cluster),
         _ => Err(status(mismatch())),

@@ -94,6 +94,8 @@ async fn state(server: &Server, query: &Query) -> Result<Value, Refusal> {
     if ranges.is_empty() {
         found.insert(0, findings::no_ranges());
     }
+    let warnings = server.store.warnings();
+    found.splice(..0, warnings.iter().map(|warning| findings::Finding::problem(warning.what(), warning.advice())));
     let mut state = json::cluster(&cluster, &found);
 
     // The map has one number for each range: its leader, or 0 if it cannot have one.

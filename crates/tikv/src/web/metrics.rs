@@ -3,7 +3,7 @@
 use std::fmt::{Display, Write as _};
 use std::fs;
 
-use kontiki_shards::{ClusterStatus, Counters, Request, Response, StoreState, StoreStatus};
+use kontiki_shards::{ClusterStatus, Counters, Request, Response, Store, StoreState, StoreStatus, Warning};
 
 use crate::shared::{BUCKETS, Calls, Server};
 use crate::web::responses;
@@ -19,10 +19,20 @@ pub(super) async fn text(server: &Server) -> String {
     if let Ok(Response::Counters(counters)) = server.store.call(Request::Counters).await {
         store(&mut text, &counters);
     }
+    waiting(&mut text, false);
+    warnings(&mut text, &server.store);
     if let Ok(status) = responses::cluster(&server.store).await {
         cluster(&mut text, &status);
     }
     calls(&mut text, &server.calls);
+    process(&mut text);
+    text.0
+}
+
+/// The metrics of a store that has no cluster yet.
+pub(super) fn while_waiting() -> String {
+    let mut text = Text::default();
+    waiting(&mut text, true);
     process(&mut text);
     text.0
 }
@@ -62,6 +72,32 @@ fn store(text: &mut Text, counters: &Counters) {
         ("lock_waits_total", "Requests that have waited for a lock.", counters.lock_waits),
         ("deadlocks_total", "Deadlocks that this store has reported.", counters.deadlocks),
         ("collected_rows_total", "Expired and old rows that this store has removed as a leader.", counters.collected),
+    ] {
+        text.single(&format!("kontiki_store_{name}"), help, value);
+    }
+}
+
+fn waiting(text: &mut Text, waits: bool) {
+    text.single("kontiki_store_waits_for_cluster", "1 if this store has no cluster yet.", u8::from(waits));
+}
+
+fn warnings(text: &mut Text, store: &Store) {
+    let warnings = store.warnings();
+    let is_own = |warning: &Warning| matches!(warning, Warning::WrongClock { store: id, .. } if *id == store.id());
+    let any = |is_so: &dyn Fn(&Warning) -> bool| u8::from(warnings.iter().any(is_so));
+    for (name, help, value) in [
+        ("clock_wrong", "1 if the clock of this store differs from the time of the cluster.", any(&is_own)),
+        (
+            "clocks_disagree",
+            "1 if the clocks of the stores differ, and no majority agrees.",
+            any(&|warning| matches!(warning, Warning::ClocksDisagree { .. })),
+        ),
+        (
+            "sees_other_cluster",
+            "1 if another cluster or an empty store is mixed up with this cluster, by an address or by --join.",
+            any(&|warning| !warning.is_about_clocks()),
+        ),
+        ("refuses_clients", "1 if this store refuses clients for that reason.", store.refusal().is_some().into()),
     ] {
         text.single(&format!("kontiki_store_{name}"), help, value);
     }

@@ -72,6 +72,16 @@ async fn route(server: &Server, request: &Request<Bytes>) -> Result<Response<Byt
     }
 }
 
+/// Answers for a store that has no cluster yet.
+pub(crate) fn while_waiting(path: &str, reason: &str) -> Response<Bytes> {
+    match path {
+        "/livez" | "/status" => responses::typed(StatusCode::OK, "text/plain; charset=utf-8", "ok\n"),
+        "/metrics" => responses::typed(StatusCode::OK, metrics::CONTENT_TYPE, metrics::while_waiting()),
+        "/health" => responses::json(StatusCode::SERVICE_UNAVAILABLE, &json!({ "health": "false", "reason": reason })),
+        _ => Refusal::new(StatusCode::SERVICE_UNAVAILABLE, reason).into_response(),
+    }
+}
+
 /// A store is healthy if it can get a timestamp: then it reaches a leader of placement. The body is that of etcd and PD.
 async fn health(server: &Server) -> Response<Bytes> {
     let asked = server.store.call(StoreRequest::Placement(Placement::Timestamps(1)));

@@ -38,6 +38,21 @@ async fn every_store_describes_the_cluster() {
     let foreign = IsBootstrappedRequest { header: Some(RequestHeader { cluster_id: 7 }) };
     let refused = wire.call::<IsBootstrappedResponse>("/pdpb.PD/IsBootstrapped", foreign).await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition);
+    let foreign = GetMembersRequest { header: Some(RequestHeader { cluster_id: 7 }) };
+    let refused = wire.call::<GetMembersResponse>("/pdpb.PD/GetMembers", foreign).await.unwrap_err();
+    assert_eq!(refused.code(), Code::FailedPrecondition);
+}
+
+#[tokio::test]
+async fn a_store_without_a_majority_names_no_leader() {
+    let mut served = Served::start(3).await;
+    for store in served.cluster.ids().into_iter().filter(|store| *store != FIRST) {
+        served.cluster.stop(store).await;
+    }
+    let ask =
+        async || served.wire.call::<GetMembersResponse>("/pdpb.PD/GetMembers", GetMembersRequest::default()).await;
+    let refused = until(async || ask().await.err()).await;
+    assert!(refused.code() == Code::Unavailable && refused.message().starts_with("no leader"), "{refused:?}");
 }
 
 #[tokio::test]

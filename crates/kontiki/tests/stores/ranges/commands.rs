@@ -118,6 +118,7 @@ async fn replicas_and_leaders_go_where_they_are_sent() {
     terminal.until("", |status| status["healthy"] == false && status["under_replicated"] == 1).await;
     terminal.refuses("", &format!("PROBLEM Store {from} is down")).await;
     terminal.text("backup without-one-store").await;
+    assert!(terminal.text(&format!("drain {from}")).await.contains("nowhere to go yet"));
     terminal.text("replicas 2").await;
     terminal.text(&format!("drain {from}")).await;
 }
@@ -182,6 +183,19 @@ async fn stuck_transactions_are_shown_and_ended() {
     assert!(safe_point.as_str().unwrap().parse::<u64>().unwrap() > commit.0);
     assert_eq!(terminal.json("gc --keep 1h").await["safe_point"], safe_point);
     assert_eq!(terminal.text("get z --txn").await, "new\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn timestamps_that_are_ahead_do_not_put_the_safe_point_into_the_future() {
+    let cluster = Operated::start(1, &[]).await;
+    let now = cluster.client.timestamp().await.unwrap();
+    let timestamp = Timestamp::of_millis(now.physical() + 3_600_000);
+    let jump = kontiki_shards::Steer::Restore { timestamp, safe_point: Timestamp::ZERO, keyspaces: Vec::new() };
+    cluster.client.call(kontiki_shards::Request::Steer(jump)).await.unwrap();
+    for (line, is_ahead) in [("gc --keep 10m", false), ("gc --keep 10m --by-timestamps", true)] {
+        let safe_point = cluster.terminal.json(line).await["safe_point"].as_str().unwrap().parse::<u64>().unwrap();
+        assert_eq!(safe_point > now.0, is_ahead, "{line}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

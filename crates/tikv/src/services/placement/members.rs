@@ -4,31 +4,41 @@ use kontiki_shards::{ClusterStatus, Keyspace, Placement, StoreState, StoreStatus
 use kontiki_tikv_api::keyspacepb::{self, KeyspaceMeta};
 use kontiki_tikv_api::metapb::{self, NodeState};
 use kontiki_tikv_api::pdpb::{self, ErrorType, Member, ServiceMode};
+use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use crate::operator::reshape;
 use crate::services::outcome::{cluster, fresh_cluster, number, status};
 use crate::services::placement::header::{checked, failed, ours};
+use crate::services::placement::regions::{LEADER_PATIENCE, LOOK_AGAIN};
 use crate::shared::Server;
 
 /// The release of TiKV whose behaviour clients may expect. Some choose their features by it.
 const TIKV_VERSION: &str = "8.5.0";
 
 /// Every store answers everything, but the leader of placement has the timestamps without a further hop.
-pub(crate) async fn members(server: &Server, _: pdpb::GetMembersRequest) -> Result<pdpb::GetMembersResponse, Status> {
-    let cluster = cluster(server).await?;
-    let present = || cluster.stores.iter().filter(|store| store.info.state != StoreState::Removed);
-    let leader = present().find(|store| Some(store.info.id) == cluster.placement.leader && store.is_up);
-    let Some(leader) = leader.or_else(|| present().find(|store| store.info.id == cluster.store)).map(member) else {
-        return Err(Status::unavailable("this store is joining the cluster or has left it: ask another one"));
-    };
-    let members = present().map(member).collect();
-    Ok(pdpb::GetMembersResponse {
-        header: ours(server),
-        members,
-        etcd_leader: Some(leader.clone()),
-        leader: Some(leader),
-    })
+///
+/// Clients stay with the first leader that they are told of. So a store that knows none says so, and they ask another one.
+pub(crate) async fn members(
+    server: &Server,
+    request: pdpb::GetMembersRequest,
+) -> Result<pdpb::GetMembersResponse, Status> {
+    let header = checked(server, request.header)?;
+    let until = Instant::now() + LEADER_PATIENCE;
+    loop {
+        let cluster = cluster(server).await?;
+        let present = || cluster.stores.iter().filter(|store| store.info.state != StoreState::Removed);
+        let leader = present().find(|store| Some(store.info.id) == cluster.placement.leader && store.is_up).map(member);
+        if leader.is_some() {
+            let members = present().map(member).collect();
+            return Ok(pdpb::GetMembersResponse { header, members, etcd_leader: leader.clone(), leader });
+        }
+        if Instant::now() >= until {
+            let text = format!("no leader: store {} reaches no leader of placement; ask another store", cluster.store);
+            return Err(Status::unavailable(text));
+        }
+        sleep(LOOK_AGAIN).await;
+    }
 }
 
 fn member(store: &StoreStatus) -> Member {

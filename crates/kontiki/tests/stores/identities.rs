@@ -1,0 +1,177 @@
+//! Volumes come back empty or old, and `--join` is forgotten or wrong. Two clusters are never taken for one.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use kontiki_shards::Space;
+use rustix::process::Signal;
+
+use super::cluster::{Store, client, status, until_voters};
+use crate::support::{PATIENCE, run};
+
+fn get(store: &Store, path: &str) -> String {
+    let (mut stream, mut response) = (TcpStream::connect(&store.address).unwrap(), String::new());
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: store\r\nConnection: close\r\n\r\n").unwrap();
+    stream.read_to_string(&mut response).unwrap();
+    response
+}
+
+/// Waits until `kontiki ranges` reports a problem with these words.
+#[track_caller]
+fn until_reported(store: &Store, words: &str) {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let (status, text, _) = run(store.place(), &["ranges", "--endpoints", &store.address, "--command-timeout=1s"]);
+        if !status.success() && text.contains(words) {
+            return;
+        }
+        assert!(Instant::now() < deadline, "no {words:?}: {text}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+fn copy(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-a").args([from, to]).status().unwrap().success());
+}
+
+/// Three stores that were started with one command, and its flag.
+async fn founded_together() -> ([Store; 3], String) {
+    let mut stores = [(); 3].map(|()| Store::new());
+    let join = format!("--join={}", stores.each_ref().map(|store| &store.address[..]).join(","));
+    stores.iter_mut().for_each(|store| store.start(&[&join]));
+    stores.iter_mut().for_each(Store::until_ready);
+    until_voters(&client(&stores, None), &[1, 2, 3]).await;
+    assert!(!stores.iter().any(|store| store.log().contains("there is a store with an empty")), "{}", stores[0].log());
+    // The founder is first.
+    stores.sort_by_key(|store| store.address.clone());
+    (stores, join)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn stores_with_one_command_found_one_cluster_when_all_of_them_answer() {
+    let mut stores = [(); 3].map(|()| Store::new());
+    stores.sort_by_key(|store| store.address.clone());
+    let join = format!("--join={}", stores.each_ref().map(|store| &store.address[..]).join(","));
+    stores[..2].iter_mut().for_each(|store| store.start(&[&join]));
+    stores[0].until_logged("waiting for the cluster");
+    let (deadline, missing) = (Instant::now() + PATIENCE, format!("cannot reach http://{}", stores[2].address));
+    while !get(&stores[0], "/health").contains(&missing) {
+        assert!(Instant::now() < deadline, "{}", stores[0].log());
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    assert!(get(&stores[0], "/livez").starts_with("HTTP/1.1 200"));
+    assert!(get(&stores[0], "/metrics").contains("kontiki_store_waits_for_cluster 1"));
+
+    stores[2].start(&[&join]);
+    stores[0].until_logged("founding a new cluster");
+    stores[0].end(Signal::KILL);
+    stores[0].start(&[&join]);
+    stores.iter_mut().for_each(Store::until_ready);
+    assert_eq!(status(&client(&stores[1..], None)).await.stores.len(), 3);
+    assert!(!stores[1..].iter().any(|store| store.log().contains("founding a new cluster")));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_empty_store_never_serves_a_second_cluster_at_the_address_of_a_living_one() {
+    let (mut stores, join) = founded_together().await;
+    client(&stores, None).raw(Space::Plain).put("key", "value").await.unwrap();
+    let [first, second, third] = &mut stores;
+    first.end(Signal::KILL);
+    std::fs::remove_dir_all(first.data_dir()).unwrap();
+    first.refuses(&[], "this is the address of store 1 of cluster");
+    first.refuses(&[&join], "run `kontiki ranges drain 1` first");
+
+    // The refusal is remembered. Without that, and while the others are down, nobody can know better.
+    second.end(Signal::KILL);
+    third.end(Signal::KILL);
+    first.refuses(&[], "start it with --join again");
+    std::fs::remove_dir_all(first.data_dir()).unwrap();
+    first.start(&[]);
+    first.until_ready();
+    second.start(&[]);
+    third.start(&[]);
+    until_reported(first, "Store 1 has the address of store 1 of another cluster");
+    until_reported(second, "the address of store 1, there is a store of another cluster");
+    assert!(get(first, "/health").contains("refuses clients"));
+    let metrics = get(first, "/metrics");
+    assert!(metrics.contains("kontiki_store_refuses_clients 1") && metrics.contains("sees_other_cluster 1"));
+    assert_eq!(client(&stores[1..], None).raw(Space::Plain).get("key").await.unwrap().unwrap(), "value");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_join_that_was_forgotten_is_reported_on_both_sides_and_loses_nothing() {
+    let [mut meant, mut forgetful, third] = [(); 3].map(|()| Store::new());
+    meant.start(&[]);
+    forgetful.start(&[]);
+    meant.until_ready();
+    forgetful.until_ready();
+    let raw = client(std::slice::from_ref(&forgetful), None).raw(Space::Plain);
+    raw.put("key", "value").await.unwrap();
+    let both = format!("{},{}", meant.address, forgetful.address);
+    third.refuses(&[&format!("--join={both}")], "--join names stores of two clusters");
+
+    forgetful.end(Signal::TERM);
+    forgetful.start(&[&meant.join()]);
+    forgetful.until_logged("which belongs to another cluster");
+    until_reported(&forgetful, "Store 1 refuses clients");
+    until_reported(&meant, "names this cluster in its --join");
+    assert!(meant.log().contains("names this cluster in its --join") && get(&meant, "/health").contains("true"));
+
+    forgetful.end(Signal::TERM);
+    forgetful.start(&[]);
+    forgetful.until_ready();
+    assert_eq!(raw.get("key").await.unwrap().unwrap(), "value");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_copy_of_a_directory_runs_neither_beside_its_store_nor_after_it() {
+    let (mut stores, _) = founded_together().await;
+    let (client, twin) = (client(&stores, None), Store::new());
+    let store = &mut stores[0];
+    store.end(Signal::TERM);
+    copy(&store.data_dir(), &twin.data_dir());
+    store.start(&[]);
+    store.until_ready();
+    client.raw(Space::Plain).put("key", "value").await.unwrap();
+    twin.refuses(&[], "is a copy of the data directory of store 1");
+
+    // A store has told the others of its start before it has a timestamp.
+    while !get(store, "/health").contains("true") {}
+    store.end(Signal::KILL);
+    std::fs::remove_dir_all(store.data_dir()).unwrap();
+    copy(&twin.data_dir(), &store.data_dir());
+    store.refuses(&[], "was put back from an older time");
+    store.start(&["--accept-older-data"]);
+    store.until_ready();
+    assert_eq!(client.raw(Space::Plain).get("key").await.unwrap().unwrap(), "value");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn stores_whose_directories_are_swapped_go_on_at_their_new_addresses() {
+    let (mut stores, join) = founded_together().await;
+    let raw = client(&stores, None).raw(Space::Plain);
+    raw.put("key", "value").await.unwrap();
+    let [_, second, third] = &mut stores;
+    second.end(Signal::TERM);
+    third.end(Signal::TERM);
+    second.start(&[&join, &format!("--data-dir={}", third.data_dir().display())]);
+    third.start(&[&join, &format!("--data-dir={}", second.data_dir().display())]);
+    stores.iter_mut().for_each(Store::until_ready);
+    stores[0].end(Signal::KILL);
+    assert_eq!(raw.get("key").await.unwrap().unwrap(), "value");
+}
+
+#[test]
+fn the_alerts_for_stores_use_metrics_that_exist() {
+    let alerts = include_str!("../../../../dashboards/sharded-alerts.yaml");
+    let metrics = get(&Store::ready(&[]), "/metrics");
+    let words = alerts.split(|char: char| !char.is_ascii_lowercase() && char != '_');
+    let used: Vec<&str> = words.filter(|word| word.starts_with("kontiki_")).collect();
+    assert!(used.len() >= 5, "{used:?}");
+    for metric in used {
+        assert!(metrics.contains(&format!("# TYPE {metric} ")), "there is no {metric}");
+    }
+}

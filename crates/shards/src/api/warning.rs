@@ -1,0 +1,101 @@
+//! What a store has noticed about clocks and about other clusters.
+
+use crate::api::cluster::StoreId;
+
+/// Something that a store has noticed, and that an operator must put right. It ends by itself when its cause is gone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "the texts explain the fields")]
+pub enum Warning {
+    /// The wall clock of a store differs from the time of the cluster.
+    WrongClock { store: StoreId, ahead_ms: i64 },
+    /// The clocks differ, and nothing shows which is right.
+    ClocksDisagree { by_ms: u64 },
+    /// A store of another cluster, which is at `address`, looks for its store `expected` at the address of `store`.
+    Claimed { store: StoreId, cluster: u64, expected: StoreId, address: String },
+    /// At the address of `store` there is one of another cluster, or an empty one.
+    Replaced { store: StoreId, address: String, cluster: Option<u64> },
+    /// `store` was told to join through `address`, which belongs to another cluster.
+    JoinsOther { store: StoreId, address: String, cluster: u64 },
+    /// The store at `address` was told to join this cluster, but belongs to another one.
+    JoinedByOther { address: String, cluster: u64 },
+    /// A store refuses clients, because they may take it for one of another cluster.
+    RefusesClients { store: StoreId },
+}
+
+impl Warning {
+    /// What is the case.
+    #[must_use]
+    pub fn what(&self) -> String {
+        match self {
+            Warning::WrongClock { store, ahead_ms } => format!(
+                "The clock of store {store} is {} s {} the time of the cluster. It is not used, and the store leads nothing \
+                 that another one can lead.",
+                ahead_ms.unsigned_abs().saturating_add(500) / 1_000,
+                if *ahead_ms > 0 { "ahead of" } else { "behind" }
+            ),
+            Warning::ClocksDisagree { by_ms } => format!(
+                "The clocks of the stores differ by {} s, and no majority agrees. Values may live that much longer than they \
+                 should.",
+                by_ms.saturating_add(500) / 1_000
+            ),
+            Warning::Claimed { store, cluster, expected, address } => format!(
+                "Store {store} has the address of store {expected} of another cluster, {cluster}, which calls it from \
+                 {address}."
+            ),
+            Warning::Replaced { store, address, cluster: Some(cluster) } => {
+                format!("At {address}, the address of store {store}, there is a store of another cluster, {cluster}.")
+            }
+            Warning::Replaced { store, address, cluster: None } => {
+                format!("At {address}, the address of store {store}, there is a store with an empty data directory.")
+            }
+            Warning::JoinsOther { store, address, cluster } => format!(
+                "The --join of store {store} names {address}, which belongs to another cluster, {cluster}. A store with data \
+                 cannot change its cluster."
+            ),
+            Warning::JoinedByOther { address, cluster } => {
+                format!(
+                    "The store at {address} names this cluster in its --join, but belongs to another one, {cluster}."
+                )
+            }
+            Warning::RefusesClients { store } => {
+                format!("Store {store} refuses clients, because they may take it for a store of another cluster.")
+            }
+        }
+    }
+
+    /// What to do.
+    #[must_use]
+    pub fn advice(&self) -> String {
+        match self {
+            Warning::WrongClock { .. } => "Correct the clock. If it is right, correct those of the other stores; if there is \
+                                           no other store, start this one again."
+                .to_owned(),
+            Warning::ClocksDisagree { .. } => "Correct the clocks, for example with NTP.".to_owned(),
+            Warning::Claimed { store, cluster, expected, .. } => format!(
+                "To go on with cluster {cluster}: stop store {store}, move its data directory away, run `kontiki ranges drain \
+                 {expected}` in that cluster, and start the store with --join. To go on with this cluster: stop the stores of \
+                 the other one, or drain and remove store {expected} there, or give store {store} other addresses."
+            ),
+            Warning::Replaced { store, .. } => format!(
+                "If the data directory of store {store} still exists, start the store on it. Otherwise run `kontiki ranges \
+                 drain {store}`, start the store with an empty directory and --join, and run `kontiki ranges remove {store}`."
+            ),
+            Warning::JoinsOther { .. } | Warning::JoinedByOther { .. } => {
+                "If that --join is wrong, start the store without it. If it was forgotten at first, the store has founded a \
+                 cluster of its own: start it without --join, save its keys with `kontiki ranges backup` if you need them, \
+                 move its data directory away, and start it with --join again."
+                    .to_owned()
+            }
+            Warning::RefusesClients { .. } => {
+                "Decide which cluster goes on. The store keeps its data, and serves again some seconds later.".to_owned()
+            }
+        }
+    }
+
+    /// True if it is about clocks, and false if it is about another cluster.
+    #[must_use]
+    pub fn is_about_clocks(&self) -> bool {
+        matches!(self, Warning::WrongClock { .. } | Warning::ClocksDisagree { .. })
+    }
+}

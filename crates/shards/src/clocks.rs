@@ -1,0 +1,259 @@
+//! The time of day by which a store expires values and makes timestamps. It never rests on one wall clock alone.
+//!
+//! Every store tells the leader of placement what its clock shows, hears the same of the others, and [judges](judge) what
+//! time it is. Until the next comparison it carries that time forward with its monotonic clock, which nobody sets. A wall
+//! clock that moves against the monotonic one has jumped, and then the store knows no time until it has compared again.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::api::StoreId;
+use crate::bug::{self, planted};
+
+/// Clocks agree if they differ by at most so many milliseconds. That covers the way of a reading through the network.
+pub const TOLERANCE_MS: u64 = 3_000;
+
+/// What the clocks of one store show, in milliseconds since 1970.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reading {
+    pub wall_ms: u64,
+    /// The time that was agreed last, carried forward. `None` after a start, and while the stores do not agree.
+    pub carried_ms: Option<u64>,
+}
+
+/// What the leader of placement knows of the clock of a store.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Report {
+    pub store: StoreId,
+    /// Milliseconds since the reading arrived. Without one, since the leader first missed it.
+    pub age_ms: u64,
+    /// It is carried forward to now.
+    pub reading: Option<Reading>,
+}
+
+/// The time of day lies between these two. They are equal if the stores agree.
+///
+/// Values expire by the earliest time, and their lives begin at the latest. So none ends early, whichever clock is right.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Time {
+    pub earliest_ms: u64,
+    pub latest_ms: u64,
+}
+
+/// What a store knows about the time.
+#[derive(Default)]
+pub struct Clocks {
+    compared: Option<Comparison>,
+    /// When a jump was noticed that no comparison has explained yet.
+    jumped: Option<Duration>,
+    /// The stores whose wall clocks differ from the agreed time, and by how many milliseconds they are ahead.
+    pub wrong: BTreeMap<StoreId, i64>,
+}
+
+/// The result of a comparison, and what the two clocks of this store showed then.
+#[derive(Clone, Copy)]
+struct Comparison {
+    at: Duration,
+    wall_ms: u64,
+    time: Time,
+}
+
+fn agree(one: u64, other: u64) -> bool {
+    one.abs_diff(other) <= TOLERANCE_MS
+}
+
+impl Reading {
+    /// What the clocks show so many milliseconds later.
+    pub fn after(self, millis: u64) -> Reading {
+        let carried_ms = self.carried_ms.map(|time| time.saturating_add(millis));
+        Reading { wall_ms: self.wall_ms.saturating_add(millis), carried_ms }
+    }
+}
+
+impl Time {
+    fn exactly(millis: u64) -> Time {
+        Time { earliest_ms: millis, latest_ms: millis }
+    }
+
+    /// The span of some times, or the earliest one if they agree.
+    fn covering(times: impl Iterator<Item = u64> + Clone) -> Option<Time> {
+        let (earliest_ms, latest_ms) = (times.clone().min()?, times.max()?);
+        Some(if agree(earliest_ms, latest_ms) { Time::exactly(earliest_ms) } else { Time { earliest_ms, latest_ms } })
+    }
+
+    /// The one time, if the stores agree.
+    pub fn agreed(self) -> Option<u64> {
+        (self.earliest_ms == self.latest_ms).then_some(self.earliest_ms)
+    }
+}
+
+impl Comparison {
+    fn passed_ms(&self, now: Duration) -> u64 {
+        now.saturating_sub(self.at).as_millis() as u64
+    }
+
+    fn carried(&self, now: Duration) -> Time {
+        let (Time { earliest_ms, latest_ms }, passed) = (self.time, self.passed_ms(now));
+        Time { earliest_ms: earliest_ms.saturating_add(passed), latest_ms: latest_ms.saturating_add(passed) }
+    }
+
+    fn has_jumped(&self, now: Duration, wall_ms: u64) -> bool {
+        !agree(self.wall_ms.saturating_add(self.passed_ms(now)), wall_ms)
+    }
+}
+
+/// What time it is, by the readings of a cluster with `stores` stores. `is_complete` says that no more will come.
+fn judge(readings: &[Reading], stores: usize, is_complete: bool) -> Option<Time> {
+    let mut walls: Vec<u64> = readings.iter().map(|reading| reading.wall_ms).collect();
+    walls.sort_unstable();
+    // If most clocks agree, the one in the middle is among them. One clock alone is no majority: nothing confirms it.
+    let middle = *walls.get(walls.len().saturating_sub(1) / 2)?;
+    let agreeing = walls.iter().filter(|wall| agree(**wall, middle)).count();
+    if agreeing >= 2 && 2 * agreeing > if is_complete { walls.len() } else { stores } {
+        return Some(Time::exactly(middle));
+    }
+    // Without a majority, clocks that have not jumped since they were confirmed count for more than the others.
+    let steady = readings.iter().filter(|it| it.carried_ms.is_some_and(|carried| agree(carried, it.wall_ms)));
+    let by_steady = Time::covering(steady.map(|reading| reading.wall_ms));
+    if by_steady.is_some() || !is_complete {
+        return by_steady;
+    }
+    Time::covering(readings.iter().filter_map(|reading| reading.carried_ms))
+        .or_else(|| Time::covering(walls.iter().copied()))
+}
+
+impl Clocks {
+    /// The time, if the monotonic clock shows `now` and the wall clock `wall_ms`. `None` after a start or a jump, until the
+    /// next comparison. The carried time will not do then: the machine may have slept, with its monotonic clock stopped.
+    pub fn time(&self, now: Duration, wall_ms: u64) -> Option<Time> {
+        if planted(bug::OWN_CLOCK_TRUSTED) {
+            return Some(Time::exactly(wall_ms));
+        }
+        let compared = self.compared?;
+        if compared.has_jumped(now, wall_ms) {
+            return planted(bug::JUMP_UNNOTICED).then_some(Time::exactly(wall_ms));
+        }
+        Some(compared.carried(now))
+    }
+
+    /// What this store tells the others.
+    pub fn read(&mut self, now: Duration, wall_ms: u64) -> Reading {
+        let has_jumped = self.compared.is_some_and(|compared| compared.has_jumped(now, wall_ms));
+        self.jumped = has_jumped.then(|| self.jumped.unwrap_or(now));
+        Reading { wall_ms, carried_ms: self.compared.and_then(|compared| compared.carried(now).agreed()) }
+    }
+
+    /// Compares the clock of this store with the reports of the others. One that is older than `patience` is not waited for.
+    /// False if too few have reported yet.
+    pub fn compare(
+        &mut self,
+        own: StoreId,
+        (now, wall_ms): (Duration, u64),
+        reports: &[Report],
+        patience: Duration,
+    ) -> bool {
+        let mut readings = vec![(own, self.read(now, wall_ms))];
+        // All clocks may have been set at once. Readings from before the jump would then outvote the new time.
+        let since_jump = self.jumped.map_or(Duration::MAX, |at| now.saturating_sub(at));
+        let (mut stores, mut is_complete) = (1, true);
+        for report in reports.iter().filter(|report| report.store != own) {
+            let age = Duration::from_millis(report.age_ms);
+            stores += 1;
+            match report.reading {
+                _ if age >= patience => {}
+                Some(reading) if age <= since_jump => readings.push((report.store, reading)),
+                Some(_) | None => is_complete = false,
+            }
+        }
+        let all: Vec<Reading> = readings.iter().map(|(_, reading)| *reading).collect();
+        let Some(time) = judge(&all, stores, is_complete) else { return false };
+        let differing = |(store, reading): &(StoreId, Reading)| {
+            let agreed = time.agreed().filter(|agreed| !agree(*agreed, reading.wall_ms))?;
+            Some((*store, reading.wall_ms.wrapping_sub(agreed).cast_signed()))
+        };
+        self.wrong = readings.iter().filter_map(differing).collect();
+        // A clock that agrees is used as it is, so that delays in the network do not move the time back and forth.
+        let is_right = time.agreed().is_some() && !self.wrong.contains_key(&own);
+        let time = if is_right { Time::exactly(wall_ms) } else { time };
+        (self.compared, self.jumped) = (Some(Comparison { at: now, wall_ms, time }), None);
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOON: u64 = 1_800_000_000_000;
+    const HOUR: u64 = 3_600_000;
+    const PATIENCE: Duration = Duration::from_secs(4);
+    const OWN: StoreId = StoreId(1);
+
+    fn second(number: u64) -> Duration {
+        Duration::from_secs(number)
+    }
+
+    /// Fresh reports of other stores, each with its wall clock and its carried time.
+    fn others(readings: &[(u64, Option<u64>)]) -> Vec<Report> {
+        let report = |(store, &(wall_ms, carried_ms))| Report {
+            store: StoreId(store),
+            age_ms: 0,
+            reading: Some(Reading { wall_ms, carried_ms }),
+        };
+        (2..).zip(readings).map(report).collect()
+    }
+
+    /// A store that was alone at noon.
+    fn settled() -> Clocks {
+        let mut clocks = Clocks::default();
+        assert!(clocks.compare(OWN, (second(0), NOON), &[], PATIENCE));
+        clocks
+    }
+
+    #[test]
+    fn a_jump_in_either_direction_ends_the_knowledge_at_once_and_is_outvoted() {
+        for (wall, ahead) in [(NOON + HOUR, HOUR.cast_signed()), (NOON - HOUR, -HOUR.cast_signed())] {
+            let right = (NOON, Some(NOON));
+            // Clusters of one, two and three stores.
+            for reports in [others(&[]), others(&[right]), others(&[right, right])] {
+                let mut clocks = settled();
+                assert_eq!(clocks.time(second(0), wall), None);
+                assert!(clocks.compare(OWN, (second(0), wall), &reports, PATIENCE));
+                assert_eq!(clocks.time(second(2), wall + 2_000), Some(Time::exactly(NOON + 2_000)));
+                assert_eq!(clocks.wrong, [(OWN, ahead)].into());
+                assert!(clocks.compare(OWN, (second(0), NOON), &reports, PATIENCE) && clocks.wrong.is_empty());
+            }
+        }
+    }
+
+    #[test]
+    fn a_store_that_starts_waits_for_the_clocks_of_the_others() {
+        let (mut clocks, own) = (Clocks::default(), (second(0), NOON + HOUR));
+        let silent = |age_ms| [2, 3].map(|store| Report { store: StoreId(store), age_ms, reading: None });
+        assert!(!clocks.compare(OWN, own, &silent(100), PATIENCE));
+        assert_eq!(clocks.time(own.0, own.1), None);
+        assert!(clocks.compare(OWN, own, &[others(&[(NOON, Some(NOON))])[0], silent(100)[1]], PATIENCE));
+        assert_eq!(clocks.time(own.0, own.1), Some(Time::exactly(NOON)));
+        assert!(Clocks::default().compare(OWN, own, &silent(4_000), PATIENCE));
+    }
+
+    #[test]
+    fn if_nobody_knows_which_of_two_clocks_is_right_the_time_is_between_them() {
+        let mut clocks = Clocks::default();
+        assert!(clocks.compare(OWN, (second(0), NOON + HOUR), &others(&[(NOON, None)]), PATIENCE));
+        assert_eq!(clocks.time(second(0), NOON + HOUR), Some(Time { earliest_ms: NOON, latest_ms: NOON + HOUR }));
+        assert_eq!((clocks.read(second(0), NOON + HOUR).carried_ms, clocks.wrong.len()), (None, 0));
+    }
+
+    #[test]
+    fn clocks_that_are_all_set_at_once_are_believed() {
+        let (mut clocks, later) = (settled(), NOON + HOUR);
+        let mut before = others(&[(NOON, Some(NOON)); 2]);
+        before.iter_mut().for_each(|report| report.age_ms = 500);
+        assert!(!clocks.compare(OWN, (second(0), later), &before, PATIENCE));
+        assert!(clocks.compare(OWN, (second(1), later), &others(&[(later, Some(NOON)); 2]), PATIENCE));
+        assert_eq!((clocks.time(second(1), later), clocks.wrong.len()), (Some(Time::exactly(later)), 0));
+    }
+}

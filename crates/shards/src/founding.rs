@@ -1,0 +1,145 @@
+//! Decides whether an empty store founds a cluster, if all stores have the same list of addresses.
+//!
+//! Only the first store of the sorted list ever founds, and only when all others have said that they are empty and have the
+//! same list. It saves its identity before anybody hears of the cluster, so after a crash it either continues or has left no
+//! trace. If it loses its disk later, every store that has joined or begun to join says so, and it founds nothing.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::bug::{self, planted};
+
+/// What a store says about itself to one that looks for its cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Standing {
+    /// It does not know yet whether a cluster has a store at its address.
+    #[default]
+    Starting,
+    /// It has no data, and no cluster has called it.
+    Empty {
+        /// A random number of its process, by which it finds itself in the list.
+        token: u64,
+        /// The addresses of its `--join`, sorted.
+        list: Vec<String>,
+    },
+    /// It has no data, but has begun to join this cluster, or has the address of one of its stores.
+    Expected(u64),
+    /// It belongs to this cluster.
+    Member(u64),
+}
+
+/// What a store without data does next.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum NextStep {
+    /// It founds a cluster.
+    Found,
+    /// It joins this cluster.
+    Join(u64),
+    /// It asks again later, for this reason.
+    Wait(String),
+    /// It ends, for this reason.
+    Refuse(String),
+}
+
+impl Standing {
+    /// The next step of a store with this standing. `answers` has all addresses of its list in order, each with the standing
+    /// of the store there, or the reason why there is none.
+    #[must_use]
+    pub fn next_step(&self, answers: &[(String, Result<Standing, String>)]) -> NextStep {
+        let mut members = answers.iter().filter_map(|(address, answer)| match answer {
+            Ok(Standing::Member(cluster)) => Some((address, *cluster)),
+            _ => None,
+        });
+        if let Some((address, cluster)) = members.next() {
+            return match members.find(|(_, other)| *other != cluster) {
+                Some((elsewhere, other)) => NextStep::Refuse(format!(
+                    "--join names stores of two clusters: {address} belongs to cluster {cluster}, and {elsewhere} to \
+                     cluster {other}. Name only those of one"
+                )),
+                None => NextStep::Join(cluster),
+            };
+        }
+        self.check_founding(answers).map_or_else(NextStep::Wait, |()| NextStep::Found)
+    }
+
+    fn check_founding(&self, answers: &[(String, Result<Standing, String>)]) -> Result<(), String> {
+        let expected = |whom: &str, cluster: u64| {
+            format!(
+                "{whom} is expected by cluster {cluster}, of which no store in --join answers: start them, or name one that \
+                 runs. To give that cluster up, stop all its stores and empty the data directories"
+            )
+        };
+        let (own, own_list) = match self {
+            Standing::Empty { token, list } => (token, list),
+            Standing::Expected(cluster) | Standing::Member(cluster) => return Err(expected("this store", *cluster)),
+            Standing::Starting => return Err("no store of --join belongs to a cluster yet".to_owned()),
+        };
+        let mut tokens = Vec::new();
+        for (address, answer) in answers {
+            match answer {
+                Ok(Standing::Empty { token, list }) if list == own_list => tokens.push(token),
+                Ok(Standing::Empty { list, .. }) => {
+                    return Err(format!(
+                        "{address} is empty, too, and has another --join ({}): give all stores the same list, with all of \
+                         them in it",
+                        list.join(",").escape_debug()
+                    ));
+                }
+                Ok(Standing::Expected(cluster) | Standing::Member(cluster)) => return Err(expected(address, *cluster)),
+                Ok(Standing::Starting) => return Err(format!("{address} is starting")),
+                Err(_) if planted(bug::SILENCE_COUNTS_AS_EMPTY) => {}
+                Err(reason) => return Err(reason.clone()),
+            }
+        }
+        // One name may lead to any of several stores, and each of them could then take itself for the first.
+        if tokens.len() < 2 || tokens.iter().collect::<BTreeSet<_>>().len() < tokens.len() {
+            return Err("a new cluster needs a --join that names two or more stores, each once".to_owned());
+        }
+        if tokens[0] == own { Ok(()) } else { Err(format!("all are empty, and {} founds the cluster", answers[0].0)) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn empty(token: u64, list: &str) -> Standing {
+        Standing::Empty { token, list: list.chars().map(String::from).collect() }
+    }
+
+    fn step(own: &Standing, answers: [Option<Standing>; 3]) -> NextStep {
+        let answers = ["a", "b", "c"].into_iter().zip(answers);
+        let answers = answers.map(|(name, answer)| (name.to_owned(), answer.ok_or(format!("{name} is silent"))));
+        own.next_step(&answers.collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn only_the_first_founds_and_only_if_all_are_empty_and_have_its_list() {
+        let [a, b, c] = [1, 2, 3].map(|token| empty(token, "abc"));
+        let with = |own, third| step(own, [Some(a.clone()), Some(b.clone()), third]);
+        assert_eq!(with(&a, Some(c.clone())), NextStep::Found);
+        for (own, third, words) in [
+            (&b, Some(c.clone()), "a founds"),
+            (&empty(4, "abc"), Some(c.clone()), "a founds"),
+            (&Standing::Expected(7), Some(c.clone()), "this store is expected by cluster 7"),
+            (&a, None, "c is silent"),
+            (&a, Some(Standing::Starting), "c is starting"),
+            (&a, Some(Standing::Expected(7)), "c is expected by cluster 7"),
+            (&a, Some(empty(3, "bc")), "another --join (b,c)"),
+            (&a, Some(b.clone()), "each once"),
+        ] {
+            let next = with(own, third);
+            assert!(matches!(&next, NextStep::Wait(reason) if reason.contains(words)), "{next:?}");
+        }
+    }
+
+    #[test]
+    fn one_cluster_is_joined_and_two_are_refused() {
+        let (own, member) = (empty(1, "abc"), |cluster| Some(Standing::Member(cluster)));
+        assert_eq!(step(&own, [Some(own.clone()), None, member(7)]), NextStep::Join(7));
+        assert!(matches!(step(&own, [Some(own.clone()), member(8), member(7)]), NextStep::Refuse(_)));
+    }
+}

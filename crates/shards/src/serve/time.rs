@@ -1,0 +1,63 @@
+//! The time of day for requests, and what a store learns about itself from others.
+
+use std::sync::Arc;
+
+use crate::api::{Error, StoreId, Warning};
+use crate::clocks::Time;
+use crate::lives::{self, Mark};
+use crate::lock::lock;
+use crate::serve::core::Core;
+use crate::serve::routing::Seat;
+
+impl Core {
+    /// The time of day. After a start or a jump of the clock, this waits for the next comparison.
+    pub async fn known_time(&self, seat: &Seat) -> Result<Time, Error> {
+        self.wait_for(&self.compared, seat.deadline, || self.time()).await.ok_or_else(|| {
+            Error::Unavailable(format!(
+                "store {} cannot compare its clock with those of the others, so it does not know which values have expired: \
+                 start the stores that are down",
+                self.id()
+            ))
+        })
+    }
+
+    /// The second by which the raw values of a range are read. `expires` is [`Usage::expires`](crate::record::Usage): a range in
+    /// which nothing expires needs no clock.
+    pub async fn second_for(&self, seat: &Seat, expires: Option<u64>) -> Result<u64, Error> {
+        match expires {
+            None => Ok(0),
+            Some(_) => Ok(self.known_time(seat).await?.earliest_ms / 1_000),
+        }
+    }
+
+    /// The second up to which this store may delete values that have expired. `None` unless the stores confirm its clock.
+    pub fn second_of_expiry(&self) -> Option<u64> {
+        let agreed = self.time()?.agreed()?;
+        (!self.has_wrong_clock(self.id())).then_some(agreed / 1_000)
+    }
+
+    pub fn has_wrong_clock(&self, store: StoreId) -> bool {
+        lock(&self.clocks).wrong.contains_key(&store)
+    }
+
+    pub fn clock_warnings(&self) -> Vec<Warning> {
+        let by_ms = self.time().map(|time| time.latest_ms - time.earliest_ms).filter(|by_ms| *by_ms > 0);
+        let wrong = lock(&self.clocks).wrong.clone();
+        let wrong = wrong.into_iter().map(|(store, ahead_ms)| Warning::WrongClock { store, ahead_ms });
+        wrong.chain(by_ms.map(|by_ms| Warning::ClocksDisagree { by_ms })).collect()
+    }
+
+    /// Looks at what another store has seen of this one. If the data directory is outdated, the store ends, and this is false.
+    pub fn check_past(&self, marks: &[(StoreId, Mark)]) -> bool {
+        let mut lives = lock(&self.lives);
+        let seen = marks.iter().find(|(store, _)| *store == self.id());
+        let is_disproved = seen.is_some_and(|(_, mark)| lives.is_disproved_by(*mark, &self.storage));
+        let is_current = !lives.is_outdated();
+        drop(lives);
+        if is_disproved {
+            let shared = Arc::clone(&self.shared);
+            self.save_then(move || shared.end(format!("store {}: {}", shared.id(), lives::OUTDATED)));
+        }
+        is_current
+    }
+}

@@ -1,0 +1,67 @@
+# Alert rules for Prometheus, over the metrics that the stores of a sharded cluster serve at /metrics. Load this file with
+# `rule_files`. For each alert, `kontiki ranges` has the details and says what to do.
+groups:
+  - name: kontiki-sharded
+    rules:
+      - alert: kontikiStoreRefusesClients
+        expr: |
+          kontiki_store_refuses_clients == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: "A store refuses clients, because they may take it for a store of another cluster."
+          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: it has probably lost its volume, or was started without --join. It keeps its data. Run `kontiki ranges --endpoints` with its address, and decide which cluster goes on."
+      - alert: kontikiStoreSeesOtherCluster
+        expr: |
+          kontiki_store_sees_other_cluster == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Another cluster, or an empty store, is mixed up with this cluster."
+          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: it has found one at the address of a store, or through --join. `kontiki ranges` says how to go on."
+      - alert: kontikiStoreWaitsForCluster
+        expr: |
+          kontiki_store_waits_for_cluster == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A new store can neither join nor found a cluster."
+          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: its log and its /health give the reason."
+      - alert: kontikiStoreClockWrong
+        expr: |
+          kontiki_store_clock_wrong == 1 or kontiki_store_clocks_disagree == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The clocks of the stores differ."
+          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: correct the clock that `kontiki ranges` names. A second wrong clock could outvote the right ones."
+      - alert: kontikiPlacementHasNoLeader
+        expr: |
+          kontiki_cluster_placement_has_leader == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "A store reaches no leader of placement."
+          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: it has no timestamps. Start the stores that are down, or check the network between them."
+      - alert: kontikiStoreDown
+        expr: |
+          max by (job, store) (kontiki_cluster_store_up) == 0
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A store does not report."
+          description: "Job {{ $labels.job }}: start store {{ $labels.store }} again, or drain and remove it."
+      - alert: kontikiRangesUnderReplicated
+        expr: |
+          min by (job) (kontiki_cluster_ranges_under_replicated) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Ranges have too few replicas on stores that are up."
+          description: "Job {{ $labels.job }}: {{ $value }} ranges. Start the stores that are down, or add one."
