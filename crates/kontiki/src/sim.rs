@@ -91,10 +91,12 @@ pub fn run(args: &SimArgs) -> ExitCode {
     }
     if args.profiles {
         let of_store = Profile::ALL.map(|profile| (profile.name(), profile.about()));
-        let all = of_store
-            .iter()
-            .chain(GroupsProfile::NAMES)
-            .chain(&[(mistakes::PROFILE, mistakes::ABOUT), (shards::PROFILE, shards::ABOUT)]);
+        let others = [
+            (mistakes::PROFILE, mistakes::ABOUT),
+            (shards::PROFILE, shards::ABOUT),
+            (shards::MISTAKES, shards::ABOUT_MISTAKES),
+        ];
+        let all = of_store.iter().chain(GroupsProfile::NAMES).chain(&others);
         let lines: String = all.map(|(name, about)| format!("{name:<12} {about}\n")).collect();
         return ending(crate::output::print(lines.as_bytes()).map(|()| true));
     }

@@ -116,4 +116,11 @@ pub const PLANTED: &[Planted] = &[
     Planted { number: 110, profile: "shards", breaks: &["liveness"] },
     Planted { number: 111, profile: "shards", breaks: &[] },
     Planted { number: 112, profile: "shards", breaks: &[] },
+    Planted { number: 120, profile: "shard-mistakes", breaks: &[] },
+    Planted { number: 121, profile: "shard-mistakes", breaks: &[] },
+    Planted { number: 122, profile: "shard-mistakes", breaks: &[] },
+    Planted { number: 123, profile: "shard-mistakes", breaks: &[] },
+    Planted { number: 124, profile: "shard-mistakes", breaks: &[] },
+    Planted { number: 125, profile: "shard-mistakes", breaks: &[] },
+    Planted { number: 126, profile: "shard-mistakes", breaks: &[] },
 ];

@@ -67,6 +67,9 @@ fn plan(order: &Order) -> Result<Plan, OrderError> {
         Some(profile) => Plan::draw_for_groups(order.seed, profile),
         None if order.profile == shards::PROFILE => Plan::draw_for_shards(order.seed),
         None if order.profile == mistakes::PROFILE => mistakes::plan(order.seed),
+        None if order.profile == shards::MISTAKES => {
+            Plan { script: Script::default(), ..Plan::draw_for_shards(order.seed) }
+        }
         None => Plan::draw(order.seed, order.profile.parse()?),
     };
     plan.settings.raft.check_quorum = true; // the store always needs it to renew leases safely
@@ -95,8 +98,9 @@ pub fn run(order: &Order, on_line: Option<&mut dyn FnMut(&Line)>) -> Result<Repo
         let profile = order.profile.clone();
         return Ok(Report { seed: order.seed, profile, failure: outcome.err().map(failure), ..report });
     }
-    if order.profile == shards::PROFILE {
-        let ((report, outcome), profile) = (shards::run(plan, on_line), order.profile.clone());
+    if order.profile == shards::PROFILE || order.profile == shards::MISTAKES {
+        let run = if order.profile == shards::PROFILE { shards::run } else { shards::mistakes::run };
+        let ((report, outcome), profile) = (run(plan, on_line), order.profile.clone());
         return Ok(Report { seed: order.seed, profile, failure: outcome.err().map(failure), ..report });
     }
     if order.profile == mistakes::PROFILE {

@@ -94,6 +94,11 @@ pub trait Subject {
     /// The process of a member has ended, and so have the connections to it.
     fn ended(&mut self, member: NodeId, end: &End);
 
+    /// A frame arrives. False if the two processes have refused the connection for it.
+    fn is_connected(&mut self, _from: NodeId, _to: NodeId) -> bool {
+        true
+    }
+
     /// A script wants to destroy the disk of a member. Returns whether that happens, or `None` to let it happen if the
     /// groups can replace the member.
     fn loses_disk(&mut self, _member: NodeId) -> Option<bool> {

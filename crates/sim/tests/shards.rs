@@ -49,3 +49,11 @@ fn twice_as_many_stores_take_far_more_writes() {
     assert!(2 * three.writes_per_second > three.limit, "{three:?}");
     assert!(2 * six.writes_per_second > 3 * three.writes_per_second, "{three:?} and {six:?}");
 }
+
+#[test]
+fn a_wrong_clock_a_second_cluster_and_an_old_directory_do_no_harm() {
+    for (seed, mistake) in (0..).zip(["wrong-clock", "second-cluster", "directory-put-back"]) {
+        let report = holds(&Order { profile: shards::MISTAKES.to_owned(), ..order(seed, None) });
+        assert!(report.faults.contains_key(mistake), "{report:?}");
+    }
+}

@@ -88,12 +88,16 @@ pub fn run(args: &SimArgs, order: &Order) -> Result<bool, String> {
 /// Seeds for a run that ends with its time. They are chosen by their faults, unless a script gives all of them the same, or
 /// the profile has many groups.
 fn endless(first: u64, order: &Order) -> Result<Seeds, String> {
-    let is_own_kind = [shards::PROFILE, mistakes::PROFILE].contains(&order.profile.as_str());
+    let is_own_kind = is_sharded(order) || order.profile == mistakes::PROFILE;
     if order.script.is_some() || GroupsProfile::named(&order.profile).is_some() || is_own_kind {
         return Ok(Box::new(first..u64::MAX));
     }
     let profile = order.profile.parse().map_err(|error: UnknownProfile| error.to_string())?;
     Ok(Box::new(VariedSeeds::new(first, profile)))
+}
+
+fn is_sharded(order: &Order) -> bool {
+    order.profile == shards::PROFILE || order.profile == shards::MISTAKES
 }
 
 /// Immediately reports a seed that fails, and how to run it again.
@@ -146,7 +150,7 @@ fn conclude(args: &SimArgs, order: &Order, summary: &Summary, took: Duration) ->
     };
     text += &list("faults", &summary.faults);
     text += &list("marks", &summary.marks);
-    let is_sharded = order.profile == shards::PROFILE;
+    let is_sharded = is_sharded(order);
     let names = marks::ALL.iter().map(|(name, _)| *name).filter(|name| name.starts_with(marks::SHARDS) == is_sharded);
     let missed: Vec<&str> = names.filter(|name| !summary.marks.contains_key(*name)).collect();
     if !missed.is_empty() && order.profile != mistakes::PROFILE {

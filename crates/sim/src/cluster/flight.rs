@@ -92,7 +92,7 @@ impl<S: Subject> Cluster<S> {
         let (Some(sender), Some(receiver)) = (self.place_of(from), self.place_of(to)) else { return Ok(()) };
         let now = (self.members[sender].life, self.members[receiver].life);
         let ended = now != lives || connection != self.network.connection(from, to);
-        if (ended && !parked) || self.network.is_cut(from, to) {
+        if (ended && !parked) || self.network.is_cut(from, to) || !self.subject.is_connected(from, to) {
             return Ok(());
         }
         if damaged {

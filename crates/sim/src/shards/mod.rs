@@ -11,6 +11,8 @@ mod copies;
 mod driver;
 mod ending;
 mod habits;
+mod machines;
+pub(crate) mod mistakes;
 mod scaling;
 mod site;
 mod subject;
@@ -39,6 +41,11 @@ pub use scaling::{Throughput, throughput};
 pub const PROFILE: &str = "shards";
 /// A description of the profile in one line.
 pub const ABOUT: &str = "a sharded cluster with transactions, splits, merges, moves and faults of all kinds";
+/// The name of the profile in which an operator makes mistakes.
+pub const MISTAKES: &str = "shard-mistakes";
+/// A description of that profile in one line.
+pub const ABOUT_MISTAKES: &str =
+    "a sharded cluster with a wrong clock, a second cluster, or a directory that is put back";
 
 /// Each of the last steps of a run must succeed within this time.
 const RECOVERY: Duration = Duration::from_secs(90);

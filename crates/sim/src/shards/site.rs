@@ -11,6 +11,7 @@ use super::checks::keys::KeyHistory;
 use super::checks::layout::Replicas;
 use super::checks::timestamps::Timestamps;
 use super::habits::Habits;
+use super::machines::Machines;
 use crate::executor::{Scope, Spawner};
 use crate::marks::SharedMarks;
 use crate::observation::Violation;
@@ -36,6 +37,7 @@ pub struct Stores {
     pub dead: Option<StoreId>,
     /// True when the faults have ended.
     pub healed: bool,
+    pub machines: Machines,
 }
 
 /// The processes of the stores, for the subject and the clients.

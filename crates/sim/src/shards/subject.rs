@@ -9,6 +9,7 @@ use kontiki_raft::{GroupId, NodeId};
 use kontiki_shards::{Machine, Opened, Setup, Store, StoreId, StoreInfo};
 
 use super::habits::Habits;
+use super::machines;
 use super::site::{SharedStores, Site};
 use crate::cluster::Cluster;
 use crate::executor::Spawner;
@@ -21,6 +22,8 @@ use crate::trace::Journal;
 /// The store that founds the cluster.
 pub const FOUNDER: StoreId = StoreId(1);
 const CLUSTER: u64 = 7;
+/// The cluster that a machine founds by mistake.
+const SECOND_CLUSTER: u64 = 8;
 
 /// The stores. Each has the number of its member.
 pub struct Shards {
@@ -71,12 +74,17 @@ impl Subject for Shards {
 
     fn start(&mut self, birth: Birth) -> Result<Process<Machine>, StartFailure> {
         let (member, id, dir) = (birth.member, StoreId(birth.member.0), PathBuf::from("/store"));
+        let (copy, at, is_stranger) = {
+            let machines = &mut self.stores.lock().machines;
+            (machines.put_back.remove(&id), *machines.moved.get(&id).unwrap_or(&id), machines.estranged == Some(id))
+        };
         let made = birth.disk.create_dir_all(&dir);
+        let made = made.and_then(|()| machines::put_back(&*birth.disk, &copy.unwrap_or_default()));
         made.map_err(|error| StartFailure { member, reason: error.to_string(), damaged: false })?;
         let setup = Setup {
-            cluster: CLUSTER,
-            store: info(id),
-            founder: id == FOUNDER,
+            cluster: if is_stranger { SECOND_CLUSTER } else { CLUSTER },
+            store: StoreInfo { id: if is_stranger { FOUNDER } else { id }, token: id.0, ..info(at) },
+            founder: id == FOUNDER || is_stranger,
             disk: birth.disk,
             dir,
             log: birth.log,
@@ -92,7 +100,13 @@ impl Subject for Shards {
         })?;
         // The power may have failed during the start. Then the tasks never run, and clients must not find the store.
         let (stores, scope) = (self.stores.clone(), birth.scope);
-        tasks.push(Box::pin(async move { drop(stores.lock().running.insert(id, (store, scope))) }));
+        tasks.push(Box::pin(async move {
+            if is_stranger {
+                stores.lock().machines.stranger = Some(store);
+            } else {
+                stores.lock().running.insert(id, (store, scope));
+            }
+        }));
         Ok(Process { engine, inbox, tasks, waits_for_space: None, log_written: None })
     }
 
@@ -105,16 +119,44 @@ impl Subject for Shards {
         if self.failure(member).is_some() || (matches!(end, End::Itself(_)) && self.stores.lock().healed) {
             self.bury(member, "shards: store damaged");
         }
-        self.stores.lock().running.remove(&StoreId(member.0));
+        let (mut stores, id) = (self.stores.lock(), StoreId(member.0));
+        stores.running.remove(&id);
+        stores.machines.dialed.retain(|(from, to)| *from != id && *to != id);
+    }
+
+    /// Does what the transport does before a connection has frames.
+    fn is_connected(&mut self, from: NodeId, to: NodeId) -> bool {
+        let (mut stores, from, to) = (self.stores.lock(), StoreId(from.0), StoreId(to.0));
+        if stores.machines.dialed.contains(&(from, to)) {
+            return true;
+        }
+        let running = |id| stores.running.get(&id).map(|(store, _)| store);
+        let stranger = stores.machines.stranger.as_ref().filter(|_| stores.machines.estranged == Some(to));
+        let (Some(dialer), Some(called)) = (running(from), running(to).or(stranger)) else {
+            // Only a frame that was held back outlives its sender.
+            return stores.machines.estranged.is_none_or(|machine| machine != from && machine != to);
+        };
+        if !dialer.read_greeting(to, &info(to).peer_url, &called.greeting()) {
+            return false;
+        }
+        if called.cluster() != dialer.cluster() {
+            called.claimed_by(dialer.cluster(), to, &info(from).peer_url);
+            return false;
+        }
+        stores.machines.dialed.insert((from, to))
     }
 
     fn loses_disk(&mut self, member: NodeId) -> Option<bool> {
+        if self.stores.lock().machines.put_back.contains_key(&StoreId(member.0)) {
+            return Some(true);
+        }
         self.bury(member, "shards: disk lost");
         Some(self.stays_down(member))
     }
 
     fn stays_down(&self, member: NodeId) -> bool {
-        self.stores.lock().dead == Some(StoreId(member.0))
+        let (stores, id) = (self.stores.lock(), Some(StoreId(member.0)));
+        stores.dead == id && stores.machines.estranged != id
     }
 
     fn begin(&mut self, _spawner: &Spawner) {}
