@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_engine::{
-    ChangeOutcome, CheckpointJob, Committed, EngineError, FIRST_STATE, InLog, MachineError, Mend, NewGroup, NotCreated,
-    NotTaken, Progress, ReceiveJob, SnapshotSource, StateMachine,
+    ChangeOutcome, CheckpointJob, Committed, EngineError, FIRST_STATE, HistoryConflict, HistoryGuard, InLog,
+    MachineError, Mend, NewGroup, NotCreated, NotTaken, Progress, ReceiveJob, SnapshotSource, StateMachine,
 };
 use kontiki_raft::{Configuration, Exclusion, GroupId, Leadership, LogPosition, NodeId, ReadId, SnapshotMeta, Term};
 use kontiki_txn::Fault;
@@ -335,6 +335,25 @@ impl StateMachine for Machine {
     /// The replica is removed when placement knows this.
     fn excluded(&mut self, exclusion: Exclusion) {
         tracing::debug!(range = self.replica.id.0, %exclusion, "this store is not a member of a range");
+    }
+
+    /// The cluster's ID is random, so a group is founded only once.
+    fn history_guard(&self) -> HistoryGuard {
+        HistoryGuard::Forks
+    }
+
+    /// Stores refuse older copies of their directories, so this happens only if an operator has overridden that.
+    fn history_conflict(&mut self, conflict: Option<&HistoryConflict>) {
+        let Some(conflict) = conflict else { return };
+        for (store, divergence) in &conflict.members {
+            let (own, range, store) = (self.shared.id(), self.replica.id.0, store.0);
+            let text = format!(
+                "stores {own} and {store} have different histories of range {range}: {divergence}. Both keep their data. To \
+                 go on with the majority's history, drain the other store; otherwise start the stores on their newest \
+                 directories"
+            );
+            if conflict.isolated { self.shared.end(text) } else { tracing::error!("{text}") }
+        }
     }
 
     fn tick(&mut self, _now: Duration, _leading: bool) -> Vec<Bytes> {
