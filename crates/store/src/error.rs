@@ -97,7 +97,7 @@ pub enum StopReason {
     /// The member is no longer in the cluster's configuration.
     #[error(
         "the member has been permanently removed from the cluster: member {member:x} is not in its configuration any \
-         more; to bring it back, remove the data directory {dir} and add it to the cluster as a new member"
+         more; to bring it back, move the data directory {dir} away and add it to the cluster as a new member"
     )]
     Removed {
         /// This member.

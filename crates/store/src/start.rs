@@ -32,6 +32,7 @@ use self::join::{JOIN_PATIENCE, Joined};
 mod claim;
 mod etcd_probe;
 mod flags;
+mod force;
 mod join;
 mod logged_urls;
 
@@ -155,7 +156,7 @@ pub fn open(options: Options, surroundings: Surroundings) -> Result<Opened, Star
     open_as(options, None, surroundings)
 }
 
-fn open_as(options: Options, joined: Option<Joined>, surroundings: Surroundings) -> Result<Opened, StartError> {
+fn open_as(mut options: Options, joined: Option<Joined>, surroundings: Surroundings) -> Result<Opened, StartError> {
     let Surroundings { disk, clock, entropy, aside, .. } = &surroundings;
     let auth = auth::Settings::new(&options.auth, &surroundings)?;
     let places = Places::of(&options);
@@ -165,12 +166,13 @@ fn open_as(options: Options, joined: Option<Joined>, surroundings: Surroundings)
     };
     if !disk.exists(&places.identity).map_err(io("look for", &places.identity))? {
         if options.force_new_cluster {
-            return Err(nothing_to_force(&options));
+            return Err(force::nothing_to_force(&options));
         }
         claim::first(disk, &options, joined.as_ref(), &**entropy)?; // fails before anything is created
     }
     disk.create_dir_all(&places.member).map_err(io("make", &places.member))?;
     let lock = Arc::new(data_dir::lock(&**disk, &options.data_dir, &places.member)?);
+    options.force_new_cluster = force::is_wanted(&**disk, &options, &places)?;
     let mut identity = claim::identify(disk, &options, &places, &lock, joined.as_ref(), &**entropy)?;
     disk.create_dir_all(&places.log).map_err(io("make", &places.log))?;
     let log_options = options.tuning.log;
@@ -183,9 +185,9 @@ fn open_as(options: Options, joined: Option<Joined>, surroundings: Surroundings)
     }
     if options.force_new_cluster {
         if recovered.is_empty() {
-            return Err(nothing_to_force(&options));
+            return Err(force::nothing_to_force(&options));
         }
-        warn_of_force(&identity);
+        force::warn_of_force(&identity);
     }
     identity.logged_urls = logged_urls::logged_urls(&log);
     let marker = claim::check_log(disk, &places, recovered.is_empty(), &lock)?;
@@ -197,7 +199,7 @@ fn open_as(options: Options, joined: Option<Joined>, surroundings: Surroundings)
     let mut history = HistoryFile::read(&**disk, &places).map_err(io("read", &places.history))?;
     let (machine, link, boot) = open_state(state, &options, &identity, history.origin, discard, &surroundings)?;
     if options.force_new_cluster && link.configuration.borrow().members() != [NodeId(identity.member_id)] {
-        claim::begin_history(&surroundings, &places, &mut identity, &mut history)?;
+        force::begin_history(&surroundings, &places, &mut identity, &mut history)?;
     }
     link.hear_history_name(history.name);
     let mut engine = Engine::new(NodeId(identity.member_id), log, settings(&options), clock.now());
@@ -305,39 +307,6 @@ fn settings(options: &Options) -> Settings {
     }
 }
 
-/// The error if `--force-new-cluster` finds no data.
-fn nothing_to_force(options: &Options) -> StartError {
-    StartError::Configuration(format!(
-        "--force-new-cluster makes a new cluster with a single member from the data of an old member, but the data \
-         directory {} contains none: correct --data-dir, or remove the flag to start a new member",
-        options.data_dir.display()
-    ))
-}
-
-/// Explains to the operator what `--force-new-cluster` means.
-fn warn_of_force(identity: &Identity) {
-    let member = format!("{:x}", identity.member_id);
-    let others: Vec<&str> = identity
-        .members
-        .iter()
-        .filter(|other| other.id != identity.member_id)
-        .map(|other| other.name.as_str())
-        .collect();
-    tracing::warn!(member, "--force-new-cluster: this member goes on ALONE, as the only member of its cluster");
-    tracing::warn!(
-        member,
-        "everything that the cluster had acknowledged and this member had not received is LOST; restart all clients, \
-         because revisions may be used again"
-    );
-    tracing::warn!(
-        member,
-        former_members = others.join(","),
-        "NEVER start a former member with its old data directory again, because it would form a second cluster; empty \
-         these directories first, and add them as new members"
-    );
-    tracing::warn!(member, "remove --force-new-cluster before the next start");
-}
-
 impl Opened {
     /// Assembles the parts of the store, with the connections to the others.
     #[must_use]
@@ -377,9 +346,12 @@ impl Opened {
             (self.link.clone(), self.surroundings.clock.clone(), self.options.data_dir.clone());
         let flags = FirstFlags::of(&self.options);
         let founders = self.other_founders();
-        let (history, places) = (self.history, Places::of(&self.options));
+        let (history, places, is_forced) = (self.history, Places::of(&self.options), self.options.force_new_cluster);
         let parts = self.assemble(transport.clone(), inbox);
         let MemberParts { engine, inbox, store, mut tasks, timings, waits, lock } = parts;
+        if is_forced {
+            tasks.push(Box::pin(force::record_when_done(store.clone(), places.clone(), lock.clone())));
+        }
         tasks.push(Box::pin(upkeep::naming::name_history(store.clone(), history, places, lock.clone())));
         tasks.push(Box::pin(flags.tell_ignored(store.clone())));
         tasks.push(Box::pin(etcd_probe::yield_to_etcd(store.clone(), founders, dialing)));

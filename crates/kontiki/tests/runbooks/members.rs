@@ -34,8 +34,10 @@ fn quorum_lost() {
         let voters = format!("{0} of {0} voters answer", machine + 1);
         night.shell.until("kontiki ctl status", |_, text| text.contains(&voters));
     }
-    // If the setting had stayed, this would make a cluster of one again.
-    night.on(0, "systemctl restart kontiki", &[]);
+    // The setting is still there on a machine whose operator forgot the last command. It must not count again.
+    night.on(0, "echo 'force-new-cluster: true' >> /etc/kontiki/kontiki.yaml\nsystemctl restart kontiki", &[]);
+    night.logs(0, "--force-new-cluster is ignored");
+    assert!(night.path(0, "/var/lib/kontiki/data").join(page.quotes("member/forced")).exists());
     night.healthy();
     for machine in 0..3 {
         assert_eq!([night.get(machine, "before"), night.get(machine, "alone")], ["kept", "written"]);

@@ -21,6 +21,7 @@ pub struct Places {
     pub member: PathBuf,
     pub identity: PathBuf,
     pub history: PathBuf,
+    pub forced: PathBuf,
     pub started: PathBuf,
     pub state: PathBuf,
     pub log: PathBuf,
@@ -36,6 +37,7 @@ impl Places {
         Places {
             identity: member.join("identity"),
             history: member.join("history"),
+            forced: member.join("forced"),
             started: member.join("started"),
             state: member.join("state"),
             log: wal_dir.unwrap_or_else(|| member.join("wal")),

@@ -15,11 +15,10 @@ use kontiki_raft::Incarnation;
 use kontiki_world::{DirectoryLock, Disk, Entropy, OpenMode};
 
 use super::join::Joined;
-use crate::data_dir::{HistoryFile, Identity, Places, StateDir, log_identity, refuse_unfinished};
+use crate::data_dir::{Identity, Places, StateDir, log_identity, refuse_unfinished};
 use crate::error::{StartError, StoreError};
 use crate::options::Options;
 use crate::store::Store;
-use crate::surroundings::Surroundings;
 
 /// How often to check if the log contains something.
 const MARK_AGAIN: Duration = Duration::from_millis(100);
@@ -70,22 +69,6 @@ pub(crate) fn identify(
     let identity = first(disk, options, joined, entropy)?;
     identity.write(&**disk, &places.member, &places.identity)?;
     Ok(identity)
-}
-
-/// Makes this member the beginning of a new history, because it goes on without the others. With another incarnation,
-/// it has no disk in common with them any more, so that they cannot be taken for its cluster if they return.
-pub(crate) fn begin_history(
-    surroundings: &Surroundings,
-    places: &Places,
-    identity: &mut Identity,
-    history: &mut HistoryFile,
-) -> Result<(), StartError> {
-    let disk = &*surroundings.disk;
-    history.name = None;
-    let failed = |source| StartError::Io { action: "write", path: places.history.clone(), source };
-    history.write(disk, places).map_err(failed)?;
-    identity.incarnation = Incarnation(surroundings.entropy.draw().max(1));
-    identity.write(disk, &places.member, &places.identity)
 }
 
 /// Stores a new name, so that a later start without `--name` uses it. An error does no harm, because the cluster knows

@@ -1,0 +1,99 @@
+//! `--force-new-cluster`: a member goes on alone, and begins a new history.
+//!
+//! People forget to remove the flag. At the next restart it would throw out the members that they have added since, with
+//! all that only those have. So the empty file `member/forced` says that the flag has done its work.
+
+use std::sync::Arc;
+
+use kontiki_raft::Incarnation;
+use kontiki_world::{DirectoryLock, Disk, OpenMode};
+
+use crate::data_dir::{HistoryFile, Identity, Places};
+use crate::error::StartError;
+use crate::options::Options;
+use crate::store::Store;
+use crate::surroundings::Surroundings;
+
+/// True if the flag is given, and is not left over from an earlier start.
+pub(super) fn is_wanted(disk: &dyn Disk, options: &Options, places: &Places) -> Result<bool, StartError> {
+    let failed = |action| move |source| StartError::Io { action, path: places.forced.clone(), source };
+    if !disk.exists(&places.forced).map_err(failed("look for"))? {
+        return Ok(options.force_new_cluster);
+    }
+    if options.force_new_cluster {
+        tracing::warn!(
+            file = %places.forced.display(),
+            "--force-new-cluster is ignored, because an earlier start has carried it out: remove the flag. If the quorum \
+             is really lost again, stop this member, remove that file, and start it with the flag"
+        );
+    } else {
+        disk.remove(&places.forced).and_then(|()| disk.sync_dir(&places.member)).map_err(failed("remove"))?;
+    }
+    Ok(false)
+}
+
+/// Creates `member/forced` when the member has committed that it is alone. After a crash before that, the flag counts again.
+pub(super) async fn record_when_done(store: Store, places: Places, lock: Arc<DirectoryLock>) {
+    if store.caught_up().wait_for(|caught_up| *caught_up).await.is_err() {
+        return;
+    }
+    let disk = store.0.surroundings.disk.clone();
+    (store.0.surroundings.aside)(Box::new(move || {
+        if let Err(error) =
+            disk.open(&places.forced, OpenMode::ExistingOrNew).and_then(|_| disk.sync_dir(&places.member))
+        {
+            let path = places.forced.display();
+            tracing::warn!(%path, %error, "could not record that --force-new-cluster is done: be sure to remove the flag");
+        }
+        drop(lock);
+    }));
+}
+
+/// Makes this member the beginning of a new history, because it goes on without the others. With another incarnation,
+/// it has no disk in common with them any more, so that they cannot be taken for its cluster if they return.
+pub(super) fn begin_history(
+    surroundings: &Surroundings,
+    places: &Places,
+    identity: &mut Identity,
+    history: &mut HistoryFile,
+) -> Result<(), StartError> {
+    let disk = &*surroundings.disk;
+    history.name = None;
+    let failed = |source| StartError::Io { action: "write", path: places.history.clone(), source };
+    history.write(disk, places).map_err(failed)?;
+    identity.incarnation = Incarnation(surroundings.entropy.draw().max(1));
+    identity.write(disk, &places.member, &places.identity)
+}
+
+/// The error if `--force-new-cluster` finds no data.
+pub(super) fn nothing_to_force(options: &Options) -> StartError {
+    StartError::Configuration(format!(
+        "--force-new-cluster makes a new cluster with a single member from the data of an old member, but the data \
+         directory {} contains none: correct --data-dir, or remove the flag to start a new member",
+        options.data_dir.display()
+    ))
+}
+
+/// Explains to the operator what `--force-new-cluster` means.
+pub(super) fn warn_of_force(identity: &Identity) {
+    let member = format!("{:x}", identity.member_id);
+    let others: Vec<&str> = identity
+        .members
+        .iter()
+        .filter(|other| other.id != identity.member_id)
+        .map(|other| other.name.as_str())
+        .collect();
+    tracing::warn!(member, "--force-new-cluster: this member goes on ALONE, as the only member of its cluster");
+    tracing::warn!(
+        member,
+        "everything that the cluster had acknowledged and this member had not received is LOST; restart all clients, \
+         because revisions may be used again"
+    );
+    tracing::warn!(
+        member,
+        former_members = others.join(","),
+        "NEVER start a former member with its old data directory again, because it would form a second cluster; empty \
+         these directories first, and add them as new members"
+    );
+    tracing::warn!(member, "remove --force-new-cluster before the next start");
+}
