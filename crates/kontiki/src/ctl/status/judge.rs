@@ -40,6 +40,7 @@ pub fn judge(facts: &Facts) -> Report {
         alarms(facts, &members, &mut findings);
     }
     one_cluster(&answered, &mut findings);
+    outside_leaders(&members, &answered, &mut findings);
     versions(&rows, &mut findings);
     lagging(&rows, leader, &mut findings);
     own_words(&rows, &answered, &mut findings);
@@ -92,7 +93,8 @@ impl Votes {
                 "no-quorum",
                 format!("{reachable} of {voters} voters answer, {quorum} are needed: nothing can be written"),
                 "first try to start the missing members with their data directories. Only if more than half of the \
-                 members are permanently lost, restore a snapshot (`kontiki snapshot restore`)",
+                 members are permanently lost, start one that is left with --force-new-cluster. If none is left, restore a \
+                 snapshot (`kontiki snapshot restore`)",
             ));
         }
         (are_known && reachable == quorum && voters > 2).then(|| {
@@ -146,7 +148,8 @@ fn way_out(trouble: &Trouble) -> String {
         Cause::Name => "use a name that this machine can resolve, or an IP address".to_string(),
         Cause::Alone => OTHERS_MISSING.to_string(),
         Cause::OtherHistory => KEEP_BOTH.to_string(),
-        Cause::Settings | Cause::Away => {
+        Cause::Away => "try again when a majority of the members runs and responds".to_string(),
+        Cause::Settings => {
             "correct the command line or the ETCDCTL_ variables as described there, and try again".to_string()
         }
     }
@@ -313,6 +316,25 @@ fn one_cluster(answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<Fin
             format!("the endpoints belong to different clusters: {}", ids.join(", ")),
             "give only endpoints of one cluster. If they should be one cluster, a member was started with another \
              --initial-cluster-token or with an old data directory",
+        ));
+    }
+}
+
+/// Finds members that have the ID of the listed ones' cluster, are not in their list, and lead all the same. They do not talk to
+/// each other, so only a client of both can notice it.
+fn outside_leaders(members: &[Member], answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<Finding>) {
+    let cluster = |status: &StatusResponse| status.header.unwrap_or_default().cluster_id;
+    let leaders = || answered.iter().filter(|(id, status)| status.leader == **id);
+    let is_listed = |id: u64| members.iter().any(|member| member.id == id);
+    let Some((inside, listed)) = leaders().find(|(id, _)| is_listed(**id)) else { return };
+    for (id, _) in leaders().filter(|(id, status)| !is_listed(**id) && cluster(status) == cluster(listed)) {
+        findings.push(Finding::problem(
+            "two-histories",
+            format!(
+                "members {inside:x} and {id:x} each lead a cluster of their own with the same ID, as after \
+                 --force-new-cluster on both. Stop the clients. Keep one, and add the other to it with an empty data directory"
+            ),
+            KEEP_BOTH,
         ));
     }
 }

@@ -195,3 +195,10 @@ fn the_reason_is_found_at_an_endpoint_in_another_spelling() {
         judge(&facts(vec![answer(1, |_| ()), answer(2, |_| ()), Answer { endpoint: "c:3".into(), ..gone(3) }]));
     assert!(report.findings[0].what.ends_with("Connection refused"), "{:?}", report.findings);
 }
+
+#[test]
+fn two_members_that_were_both_forced_to_go_on_alone_are_a_problem() {
+    let answers = vec![answer(1, |_| ()), answer(2, |status| status.leader = 2)];
+    let report = judge(&Facts { members: Ok(vec![member(1)]), ..facts(answers) });
+    assert!(problems(&report)[0].starts_with("members 1 and 2 each lead a cluster"), "{:?}", report.findings);
+}
