@@ -85,7 +85,7 @@ pub fn restore(
 ///
 /// # Errors
 /// As [`restore`], and if the revisions cannot be read or do not belong to the snapshot.
-pub fn restore_with_changes(
+pub fn restore_and_replay(
     snapshot: &SnapshotFile,
     changes: RecordedRevisions<'_>,
     options: &RestoreOptions,

@@ -21,5 +21,5 @@ pub fn restore_with_changes(
     progress: &mut dyn FnMut(u64),
 ) -> Result<Restored, SnapshotError> {
     let mut next = |_: &Reader| Ok(changes.next().transpose()?.map(RecordedChange::Revision));
-    restore::restore_with_changes(snapshot, &mut next, options, progress)
+    restore::restore_and_replay(snapshot, &mut next, options, progress)
 }
