@@ -35,15 +35,13 @@ use bytes::Bytes;
 use kontiki_raft::{GroupId, NodeId, Term};
 use kontiki_transport::Frame;
 
+pub(crate) use crate::history::note::PROCESS;
 use crate::shared::Shared;
 pub(crate) use agreement::{Agreement, Offer, Question, Reign, Reliance};
 use contact::Contact;
 use elections::Elections;
 use note::Note;
 pub(crate) use round::Round;
-
-/// Notes between processes are calls to this group. Its number is reserved.
-pub(crate) const PROCESS: GroupId = GroupId(u64::MAX);
 
 /// If more groups are awake, they do not look for leaders independently of each other.
 pub(crate) const FEW_GROUPS: usize = 1_000;

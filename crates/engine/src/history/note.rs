@@ -7,7 +7,9 @@ use kontiki_transport::Frame;
 
 use super::fork::Sample;
 use super::lineage::Lineage;
-use crate::sleep::PROCESS;
+
+/// Notes between processes are calls to this group. Its number is reserved.
+pub(crate) const PROCESS: GroupId = GroupId(u64::MAX);
 
 /// The first number of a note. The notes about sleep, which use the same frames, begin with a small version.
 const TAG: u64 = u64::from_le_bytes(*b"history1");
