@@ -148,7 +148,7 @@ impl Table {
             }
             Update::TimestampLimit(limit) => globals.timestamp_limit = globals.timestamp_limit.max(limit),
             Update::SafePoint(_) if self.settings.contains_key(RESTORE_MARK) => {
-                return invalid("a restore has not finished: raise the safe point afterwards".to_owned());
+                return invalid("a restore has not finished: run `kontiki ranges restore` again first".to_owned());
             }
             Update::SafePoint(safe_point) => {
                 globals.safe_point = globals.safe_point.max(safe_point);
