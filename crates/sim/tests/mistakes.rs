@@ -5,7 +5,7 @@ use kontiki_sim::{Order, Summary, mistakes, run};
 #[test]
 fn some_seeds_hold_with_mistakes_of_every_kind() {
     let mut summary = Summary::default();
-    for seed in 0..16 {
+    for seed in 16..36 {
         let order = Order { seed, profile: mistakes::PROFILE.to_owned(), script: None, planted: 0 };
         summary.add(&run(&order, None).unwrap());
     }

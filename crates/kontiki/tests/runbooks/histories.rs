@@ -46,7 +46,7 @@ fn two_of_three_start_on_empty_volumes() {
     let first_name = name(&night, 0);
     assert_eq!([name(&night, 1), name(&night, 2)], [first_name.clone(), first_name.clone()]);
     on(&mut night, &[0, 1, 2], STOP);
-    on(&mut night, &[1, 2], &format!("rm -r {DATA}\n{START}"));
+    on(&mut night, &[1, 2], &format!("mv {DATA} {DATA}-lost\n{START}"));
     put(&night, &[1, 2], "new");
     assert_ne!(name(&night, 1), first_name);
     on(&mut night, &[0], START);
@@ -108,7 +108,7 @@ fn two_of_three_are_put_back_from_an_older_time() {
     put(&night, &[0, 1, 2], "since");
     night.on(0, "kontiki snapshot save checkpoint.db --endpoints CLIENT_URL", &[]); // needs a checkpoint
     on(&mut night, &[0, 1, 2], STOP);
-    on(&mut night, &[1, 2], &format!("rm -r {DATA}\nmv {DATA}-copy {DATA}\n{START}"));
+    on(&mut night, &[1, 2], &format!("mv {DATA} {DATA}-lost\nmv {DATA}-copy {DATA}\n{START}"));
     put(&night, &[1, 2], "new");
     on(&mut night, &[0], START);
     first_stays_out(&night, "put back from an older time");
