@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use kontiki_engine::{Engine, EngineError, Event, GroupStart, Inbox, Runtime, Settings, Timings};
+use kontiki_engine::{Engine, EngineError, Event, GroupStart, Inbox, Runtime, Settings, StateMachine, Timings};
 use kontiki_kv::{Kv, Options as KvOptions, Proposer};
 use kontiki_log::{Finding, Log};
 use kontiki_raft::{Configuration, NodeId, Settings as RaftSettings};
@@ -198,6 +198,7 @@ fn open_as(mut options: Options, joined: Option<Joined>, surroundings: Surroundi
     let discard: Discard = Box::new(move |retired| aside(Box::new(move || drop(retired))));
     let mut history = HistoryFile::read(&**disk, &places).map_err(io("read", &places.history))?;
     let (machine, link, boot) = open_state(state, &options, &identity, history.origin, discard, &surroundings)?;
+    claim::check_state(&places, &machine.checkpointed(), link.reader().revision(), &log)?;
     if options.force_new_cluster && link.configuration.borrow().members() != [NodeId(identity.member_id)] {
         force::begin_history(&surroundings, &places, &mut identity, &mut history)?;
     }

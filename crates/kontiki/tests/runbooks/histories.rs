@@ -25,7 +25,10 @@ fn first_stays_out(night: &Night, reason: &str) {
     night.logs(0, reason);
     night.shell.until("kontiki ctl status", |healthy, text| !healthy && text.contains("goes on without it"));
     for consistency in ["l", "s"] {
-        let get = format!("kontiki ctl --endpoints {} get old --consistency {consistency}", night.client_urls[0]);
+        let get = format!(
+            "ETCDCTL_COMMAND_TIMEOUT=2s kontiki ctl --endpoints {} get old --consistency {consistency}",
+            night.client_urls[0]
+        );
         night.shell.until(&get, |succeeded, text| !succeeded && text.contains("This member serves nothing"));
     }
     put(night, &[1, 2], "later");
@@ -54,11 +57,11 @@ fn two_of_three_start_on_empty_volumes() {
     night.logs(0, page.quotes("HISTORY CONFLICT"));
     night.doctor_finds(&page, "two-histories", "m1");
 
-    let look = page.commands();
+    let (look, has) = (page.commands(), |dump: &str, key| dump.contains(&format!("key=\"{key}\"")));
     on(&mut night, &[2], STOP);
     let (minority, majority) = (night.on(0, &look, &[]), night.on(1, &look, &[]));
-    assert!(minority.contains("old") && !minority.contains("new"), "{minority}");
-    assert!(majority.contains("new") && !majority.contains("old"), "{majority}");
+    assert!(has(&minority, "old") && !has(&minority, "new"), "{minority}");
+    assert!(has(&majority, "new") && !has(&majority, "old"), "{majority}");
     on(&mut night, &[1, 2], &format!("mv {DATA} {DATA}-other"));
     night.on(0, &Section::named("Quorum lost").commands(), &[]);
     for machine in [1, 2] {
@@ -114,4 +117,17 @@ fn two_of_three_are_put_back_from_an_older_time() {
     first_stays_out(&night, "put back from an older time");
     let kept = night.on(0, &format!("{STOP}\nkontiki dump --keys {DATA}"), &[]);
     assert!(kept.contains("since") && !kept.contains("new"), "{kept}");
+}
+
+#[test]
+fn only_the_state_file_of_a_restore_is_copied_into_place() {
+    let mut night = Night::start(1, "");
+    put(&night, &[0], "old");
+    night.on(0, "kontiki snapshot save old.db --endpoints CLIENT_URL", &[]);
+    put(&night, &[0], "new");
+    let copy = format!(
+        "{STOP}\nkontiki snapshot restore old.db --data-dir other\ncp other/member/state/state.redb {DATA}/member/state"
+    );
+    on(&mut night, &[0], &format!("{copy}\n{START}"));
+    night.logs(0, "belongs to an earlier cluster");
 }

@@ -9,13 +9,15 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_engine::{Payload, decode_payload};
 use kontiki_kv::{Kv, Options as KvOptions};
 use kontiki_log::{Log, Options as LogOptions};
-use kontiki_raft::Incarnation;
+use kontiki_raft::{Incarnation, Index, SnapshotMeta};
 use kontiki_world::{DirectoryLock, Disk, Entropy, OpenMode};
 
 use super::join::Joined;
 use crate::data_dir::{Identity, Places, StateDir, log_identity, refuse_unfinished};
+use crate::entry::GROUP;
 use crate::error::{StartError, StoreError};
 use crate::options::Options;
 use crate::store::Store;
@@ -121,6 +123,33 @@ pub(crate) fn check_log(
             Ok(None)
         }
     }
+}
+
+/// Refuses a restored state beside a log of an earlier cluster, whose entries would be applied to it.
+///
+/// A leader records the members' disks before it takes a command. So a state with keys and without disks comes from a
+/// restore. Its own log begins right after it, or leads to it without a configuration on the way.
+pub(crate) fn check_state(places: &Places, state: &SnapshotMeta, revision: i64, log: &Log) -> Result<(), StartError> {
+    let has_disks = state.configuration.attributes.iter().any(|(_, attributes)| attributes.incarnation.is_some());
+    let (first, at) = (log.first(GROUP), state.position);
+    // A log that begins later is for the engine to judge: the state may only be too old. So is a damaged one.
+    if has_disks || revision <= 1 || log.last(GROUP) == Index(0) || first > at.index {
+        return Ok(());
+    }
+    let Ok(entries) = log.entries(GROUP, first, at.index, u64::MAX) else { return Ok(()) };
+    let has_configuration =
+        entries.iter().any(|entry| matches!(decode_payload(&entry.payload), Ok(Payload::Configuration(_))));
+    let leads_there =
+        at.index <= log.last(GROUP) && entries.last().is_none_or(|last| last.index < at.index || last.term == at.term);
+    if leads_there && !has_configuration {
+        return Ok(());
+    }
+    Err(StartError::Configuration(format!(
+        "the state in {} comes from a restore, but the log in {} belongs to an earlier cluster; both are unchanged. Move \
+         them away and restore again, with --wal-dir if the log has a directory of its own. Do not copy single files",
+        places.state.display(),
+        places.log.display()
+    )))
 }
 
 /// The file `member/started`, before it is created.

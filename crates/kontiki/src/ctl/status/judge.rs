@@ -22,7 +22,7 @@ const OTHERS_MISSING: &str = "start the other members with their data directorie
                               each other at their peer URLs. The log of this member names those that it cannot reach";
 
 /// What to do first if members have different histories.
-const KEEP_BOTH: &str = "delete nothing, and decide which history is to go on. `kontiki dump --keys` shows the keys in the data \
+const KEEP_BOTH: &str = "delete nothing, and decide which history is to go on. `kontiki dump` shows what is in the data \
                          directory of a stopped member";
 
 /// Evaluates the reports.
