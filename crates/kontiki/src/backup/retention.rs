@@ -18,6 +18,8 @@ pub struct Retention {
     pub scheduled: bool,
     /// The number of newest backups that are always kept.
     pub count: usize,
+    /// True if all members make backups. Then the count is that of a single member.
+    pub by_all: bool,
     /// Younger backups are kept. In milliseconds.
     pub age: u64,
 }
@@ -25,7 +27,12 @@ pub struct Retention {
 impl Retention {
     fn expired(&self, good: &[Backup], now: u64) -> Vec<BackupName> {
         let names = good.iter().rev().map(|backup| backup.name);
-        let older = names.filter(|name| name.timeline.is_some() == self.scheduled).skip(self.count.max(1));
+        let mut newer: BTreeMap<Option<u64>, usize> = BTreeMap::new();
+        let older = names.filter(|name| name.timeline.is_some() == self.scheduled).skip_while(|name| {
+            let are_enough = newer.values().any(|count| *count >= self.count.max(1));
+            *newer.entry(self.by_all.then_some(name.member)).or_default() += 1;
+            !are_enough
+        });
         // A backup from the future was made while the clock was wrong. It must not stay until then.
         older.filter(|name| name.time.abs_diff(now) >= self.age).collect()
     }
@@ -83,13 +90,13 @@ mod tests {
     use super::*;
 
     const HOUR: u64 = 3_600_000;
-    const RULE: Retention = Retention { scheduled: true, count: 3, age: 2 * HOUR };
+    const RULE: Retention = Retention { scheduled: true, count: 3, by_all: false, age: 2 * HOUR };
 
     /// The numbers of the expired backups among those that were taken at these hours.
     fn expired(rule: Retention, hours: &[u64], now: u64) -> Vec<u32> {
         let timeline = Some(Timeline { founder: 1, chance: 1 });
         let backup = |(number, hour): (u32, &u64)| Backup {
-            name: BackupName { number, time: hour * HOUR, revision: 1, member: 1, timeline },
+            name: BackupName { number, time: hour * HOUR, revision: 1, member: u64::from(number % 3), timeline },
             bytes: 1,
         };
         let good: Vec<Backup> = (1..).zip(hours).map(backup).collect();
@@ -108,5 +115,7 @@ mod tests {
         assert_eq!(expired(RULE, &[10, 11, 12, 9000], 9000), [1]);
         assert_eq!(expired(RULE, &[9000, 9001, 9002, 10], 10), [1]);
         assert_eq!(expired(Retention { count: 0, age: 0, ..RULE }, &[10, 11], 9000), [1]);
+        let three_members = [10, 10, 10, 11, 11, 11, 12, 9000];
+        assert_eq!(expired(Retention { by_all: true, ..RULE }, &three_members, 9000), [1]);
     }
 }

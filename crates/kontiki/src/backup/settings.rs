@@ -68,7 +68,7 @@ impl BackupSettings {
         }
         // One more backup than fit into the time, so that its first moment can be restored, too.
         let count = usize::try_from(age.as_millis().div_ceil(interval.as_millis()) + 1).unwrap_or(usize::MAX);
-        let retention = (!age.is_zero()).then(|| Retention { scheduled: true, count, age: milliseconds(age) });
+        let retention = (!age.is_zero()).then(|| Retention { scheduled: true, count, by_all, age: milliseconds(age) });
         let changes_interval = Some(changes).filter(|changes| !changes.is_zero());
         Ok(Some(BackupSettings { place, interval, retention, changes_interval, by_all }))
     }
