@@ -59,8 +59,14 @@ async fn a_replica_returns_to_a_store_that_has_had_it_also_over_restarts() {
         (range.voters[0], cluster.stores.ids().into_iter().find(|store| !range.has(*store)).unwrap());
     for round in 0..3 {
         cluster.fill(round * 20..round * 20 + 20).await;
-        until("it may move", async || cluster.steer(Steer::Move { range: range.id, from, to }).await.is_ok()).await;
-        until("it has moved", async || cluster.stores.store(from).replicas().is_empty()).await;
+        // A move is given up if the replica that was at its target before has answered the leader. Then it is ordered again.
+        until("it has moved", async || {
+            if cluster.status().await.moving == 0 {
+                drop(cluster.steer(Steer::Move { range: range.id, from, to }).await);
+            }
+            cluster.stores.store(from).replicas().is_empty()
+        })
+        .await;
         cluster.stores.restart(to).await.unwrap();
         until("it leads", async || {
             drop(cluster.steer(Steer::Lead(range.id, to)).await);
