@@ -17,4 +17,4 @@ pub(crate) const GIVEN_UP_NOT_TOLD: u8 = 82;
 pub(crate) const SILENCE_WAKES_NOBODY: u8 = 83;
 pub(crate) const NEW_RUN_NOT_NOTICED: u8 = 84;
 pub(crate) const SECOND_FOUNDING_HEARD: u8 = 100;
-pub(crate) const FORK_NOT_NOTICED: u8 = 101;
+pub(crate) const PAYLOADS_NOT_COMPARED: u8 = 101;

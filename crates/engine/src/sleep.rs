@@ -32,7 +32,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_raft::{GroupId, NodeId, Term};
+use kontiki_raft::{NodeId, Term};
 use kontiki_transport::Frame;
 
 pub(crate) use crate::history::note::PROCESS;

@@ -91,9 +91,9 @@ impl Own<'_> {
     /// The index at which a frame from a member of the same founding contradicts this replica.
     fn fork(&self, log: &Log, from: NodeId, frame: &Frame) -> Option<Index> {
         let (Some(node), Frame::Raft { group, message, payloads }) = (self.node, frame) else { return None };
-        let at = fork::contradiction(node, self.committed, from, message)
-            .or_else(|| fork::differing_command(log, *group, node, message, payloads));
-        at.filter(|_| !planted(bug::FORK_NOT_NOTICED))
+        let by_payload = || fork::differing_command(log, *group, node, message, payloads);
+        fork::contradiction(node, self.committed, from, message)
+            .or_else(|| by_payload().filter(|_| !planted(bug::PAYLOADS_NOT_COMPARED)))
     }
 
     /// The sender's disk is not recorded here, or not known.
@@ -270,7 +270,7 @@ impl<S: StateMachine> Engine<S> {
     fn compare(&mut self, group: GroupId, from: NodeId, sample: Sample) {
         let Some(Own { node: Some(node), disk: Some(disk), members, .. }) = own!(self, group) else { return };
         // The log of another founding differs anyway, which is no fork.
-        if members.attributes(from).incarnation != Some(sample.disk) || planted(bug::FORK_NOT_NOTICED) {
+        if members.attributes(from).incarnation != Some(sample.disk) || planted(bug::PAYLOADS_NOT_COMPARED) {
             return;
         }
         let (log, leads) = (&self.shared.log, node.role() == RoleKind::Leader);

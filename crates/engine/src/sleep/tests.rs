@@ -1,3 +1,5 @@
+use kontiki_raft::GroupId;
+
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
