@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
@@ -163,6 +164,7 @@ func (c *cluster) bySnapshot(m, leader *member, l *load) {
 		c.lead(leader)
 		sent := strings.Count(leader.log(), "sending a snapshot")
 		m.stop()
+		time.Sleep(2 * time.Second) // a leader keeps the log for a follower that has answered within two election timeouts
 		l.progress()
 		c.checkpoint(leader) // after which its log is cut
 		l.progress()
