@@ -14,6 +14,11 @@ use crate::progress::Progress;
 use crate::ranges::answer::{Answer, time};
 use crate::ranges::cluster::{Cluster, restore_mark};
 
+/// Placement has no compare-and-swap. So a restore that begins writes a setting with this prefix, and goes on only if its
+/// own is the earliest one.
+const CLAIMS: &str = "/kontiki/restore-claims/";
+/// The key after all that have the prefix.
+const CLAIMS_END: &str = "/kontiki/restore-claims0";
 /// Requests that write rows at the same time.
 const AT_ONCE: usize = 8;
 /// A request has so many bytes of rows at most, unless it has only one row.
@@ -22,20 +27,32 @@ const REQUEST_BYTES: usize = 1 << 20;
 pub async fn restore(cluster: &Cluster, backup: Checked) -> Result<Answer, Failure> {
     let head = &backup.head;
     let mark = format!("cluster {} at {}, checksum {:08x}", head.cluster, time(head.timestamp), backup.checksum);
-    match cluster.unfinished_restore().await? {
-        Some(found) if found == mark => {}
-        Some(found) => {
-            let text = format!("the restore of another backup has not finished ({})", keys::escape(&found));
-            return Err(Failure::error(text).advising(Some("Repeat that one, or start a new cluster.".to_owned())));
-        }
-        None => {
-            check_empty(cluster, head).await?;
-            cluster.ask(Placement::PutSetting(Bytes::from_static(RESTORE_MARK), mark.into())).await?;
-        }
-    }
+    let claim = Bytes::from(format!("{CLAIMS}{mark}"));
+    cluster.ask(Placement::PutSetting(claim.clone(), mark.clone().into())).await?;
+    let begun = begin(cluster, head, mark).await;
+    cluster.ask(Placement::DeleteSettings(Span::new(claim.clone(), [&claim[..], &[0]].concat()))).await?;
+    begun?;
     let advice = "The restore has not finished. Keep clients away, and run the same command again.";
     fill(cluster, &backup).await.map_err(|failure| failure.advising(Some(advice.to_owned())))?;
     Ok(describe(&format!("Restored {}.", name(&backup.path)), &backup.path, head, backup.totals))
+}
+
+/// Marks an empty cluster as being restored from this backup, unless it has that mark already.
+async fn begin(cluster: &Cluster, head: &Head, mark: String) -> Result<(), Failure> {
+    // The claims come first: whoever has withdrawn one has set its mark before, or has given up.
+    let claims = cluster.settings(Span::new(CLAIMS, CLAIMS_END)).await?;
+    let earliest = claims.into_iter().min_by_key(|claim| claim.created).map(|claim| claim.value);
+    match cluster.unfinished_restore().await?.or(earliest.filter(|earliest| *earliest != mark)) {
+        Some(found) if found == mark => Ok(()),
+        Some(found) => {
+            let text = format!("the restore of another backup has not finished ({})", keys::escape(&found));
+            Err(Failure::error(text).advising(Some("Repeat that one, or start a new cluster.".to_owned())))
+        }
+        None => {
+            check_empty(cluster, head).await?;
+            cluster.ask(Placement::PutSetting(Bytes::from_static(RESTORE_MARK), mark.into())).await.map(drop)
+        }
+    }
 }
 
 /// This looks at the rows, because a scan would miss the deletions of transactions, which would hide restored values.

@@ -1,7 +1,7 @@
 //! `backup`: copies the whole store into a file, which has a temporary name until it is complete.
 
 use std::fs::{File, Permissions};
-use std::io::{self, BufWriter};
+use std::io::{self, BufReader, BufWriter};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
@@ -14,7 +14,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::capture::Captured;
 use super::checked::{describe, name};
-use super::file::{Head, Totals, Writer};
+use super::file::{Head, Reader, Totals, Writer};
 use crate::client::failure::Failure;
 use crate::progress::Progress;
 use crate::ranges::answer::Answer;
@@ -37,11 +37,22 @@ pub async fn save(cluster: &Cluster, path: &Path) -> Result<Answer, Failure> {
     };
     captured.end().await;
     let totals = copied?;
+    if totals.rows == 0 && has_rows_of_other_cluster(path, head.cluster) {
+        let text = format!("this cluster is empty, and {} is a backup of another one. It was not replaced", name(path));
+        let advice = "To fill this cluster from it, use `restore`. Otherwise choose another name.";
+        return Err(Failure::error(text).advising(Some(advice.to_owned())));
+    }
 
     part.as_file().sync_all().map_err(failed)?;
     part.persist(path).map_err(|error| failed(error.error))?;
     File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed)?;
     Ok(describe(&format!("Saved {}.", name(path)), path, &head, totals))
+}
+
+/// True for a backup that somebody who has typed `backup` for `restore` would lose.
+fn has_rows_of_other_cluster(path: &Path, cluster: u64) -> bool {
+    let begun = File::open(path).ok().and_then(|file| Reader::begin(BufReader::new(file)).ok());
+    begun.is_some_and(|(mut reader, head)| head.cluster != cluster && matches!(reader.rows(), Ok(Some(_))))
 }
 
 /// Ends when the user stops the program, so that the temporary file is removed and the stores are told.

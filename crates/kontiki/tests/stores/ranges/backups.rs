@@ -130,6 +130,7 @@ async fn a_restore_takes_only_a_whole_file_and_an_empty_cluster_and_can_be_repea
     {
         std::fs::write(target.terminal.path(name), bytes).unwrap();
     }
+    target.terminal.refuses("backup large", "is a backup of another one").await;
     target.terminal.refuses("restore cut", "cut is incomplete").await;
     target.terminal.refuses("restore flipped", "flipped is damaged").await;
     assert_eq!(target.terminal.json("").await["healthy"], true);
@@ -157,4 +158,14 @@ async fn a_restore_refuses_a_cluster_with_a_later_safe_point() {
     cluster.terminal.text("backup empty").await;
     cluster.terminal.text("gc --keep 0s").await;
     cluster.terminal.refuses("restore empty", "the safe point of this one was raised").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_gives_way_to_one_that_has_begun_a_moment_earlier() {
+    let cluster = Operated::start(1, &[]).await;
+    cluster.terminal.text("backup empty").await;
+    let claim = Placement::PutSetting("/kontiki/restore-claims/other".into(), "other".into());
+    cluster.client.call(Request::Placement(claim)).await.unwrap();
+    cluster.terminal.refuses("restore empty", "another backup has not finished (other)").await;
+    assert_eq!(cluster.terminal.json("").await["healthy"], true, "it has left no mark");
 }
