@@ -94,6 +94,8 @@ pub struct Link {
     pub isolated: AtomicBool,
     /// True if the alarm CORRUPT names this member, or nobody.
     pub accused: AtomicBool,
+    /// True if the data directory was deleted while the member runs.
+    pub files_gone: AtomicBool,
     history_name: Mutex<Option<HistoryName>>,
     /// A client waits until everything up to this revision that was compacted is also gone from the file.
     pub sweep_wanted: AtomicI64,
@@ -162,6 +164,7 @@ impl Link {
             conflict: watch::Sender::new(None),
             isolated: AtomicBool::new(false),
             accused: AtomicBool::new(false),
+            files_gone: AtomicBool::new(false),
             history_name: Mutex::default(),
             sweep_wanted: AtomicI64::new(0),
             awaiting_checkpoint: AtomicUsize::new(0),

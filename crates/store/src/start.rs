@@ -353,6 +353,7 @@ impl Opened {
         if is_forced {
             tasks.push(Box::pin(force::record_when_done(store.clone(), places.clone(), lock.clone())));
         }
+        tasks.push(Box::pin(upkeep::presence::watch_files(store.clone(), places.clone())));
         tasks.push(Box::pin(upkeep::naming::name_history(store.clone(), history, places, lock.clone())));
         tasks.push(Box::pin(flags.tell_ignored(store.clone())));
         tasks.push(Box::pin(etcd_probe::yield_to_etcd(store.clone(), founders, dialing)));

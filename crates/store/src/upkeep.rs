@@ -13,6 +13,7 @@ mod compactor;
 mod configuration;
 mod connections;
 pub(crate) mod naming;
+pub(crate) mod presence;
 mod publishing;
 mod removal;
 mod renewals;

@@ -131,3 +131,15 @@ fn only_the_state_file_of_a_restore_is_copied_into_place() {
     on(&mut night, &[0], &format!("{copy}\n{START}"));
     night.logs(0, "belongs to an earlier cluster");
 }
+
+#[test]
+fn the_files_are_deleted_under_a_running_member() {
+    let mut night = Night::start(1, "");
+    put(&night, &[0], "old");
+    std::fs::remove_dir_all(night.path(0, DATA)).unwrap();
+    night.shell.until("kontiki ctl status", |healthy, text| !healthy && text.contains("save the data now"));
+    on(&mut night, &[0], &format!("kontiki snapshot save last.db --endpoints CLIENT_URL\n{STOP}"));
+    let restore = "--name NAME --initial-advertise-peer-urls PEER_URL --initial-cluster MEMBERS";
+    on(&mut night, &[0], &format!("kontiki snapshot restore last.db --data-dir {DATA} {restore}\n{START}"));
+    assert_eq!(night.get(0, "old"), "there");
+}

@@ -11,7 +11,7 @@ use super::Store;
 use crate::data_dir::HistoryId;
 use crate::error::StoreError;
 use crate::slow::SlowApplies;
-use crate::status::{Conflict, HistogramSnapshot, PeerStatistics, Statistics, Status};
+use crate::status::{Conflict, FILES_GONE, HistogramSnapshot, PeerStatistics, Statistics, Status};
 
 /// A replica describes itself with its next tick, unless it is damaged or its disk does not respond.
 const DESCRIBED_WITHIN: Duration = Duration::from_secs(1);
@@ -37,6 +37,7 @@ impl Store {
             errors.push(StoreError::NoLeader.to_string());
         }
         errors.extend(self.history_conflict().map(|conflict| conflict.text));
+        errors.extend(parts.link.files_gone.load(Relaxed).then(|| FILES_GONE.to_owned()));
         if parts.link.counters.low_space.load(Relaxed) {
             errors.push("kontiki: a disk of this member is full".to_owned());
         }
