@@ -199,13 +199,18 @@ function lagging(there, leader) {
   }));
 }
 
+/** Begins a member's error about members of another history. */
+const HISTORY_CONFLICT = "HISTORY CONFLICT";
+
 /** @param {Member} member @returns {Finding[]} */
 function ownWords({ name, status }) {
   const own = (status?.errors ?? []).filter((error) => !error.includes("no leader") && !error.includes("alarm"));
   return own.map((error) => ({
     weight: "problem",
-    what: `${name} reports: ${error}`,
-    advice: "see its log for details. If the disk fails, replace the member and its disk",
+    what: `${name} reports: ${error.replace(`${HISTORY_CONFLICT}: `, "")}`,
+    advice: error.startsWith(HISTORY_CONFLICT)
+      ? "delete nothing, and decide which history is to go on. `kontiki dump` shows what is in the data directory of a stopped member"
+      : "see its log for details. If the disk fails, replace the member and its disk",
   }));
 }
 
@@ -242,8 +247,9 @@ function spare({ voters, reachable, quorum, known }, writable, there) {
       weight: "problem",
       what: `${reachable} of ${voters} voters answer, ${quorum} are needed: nothing can be written`,
       reasons: there.flatMap(({ name, raft }) => (raft?.notCommitted ? [`${name}: ${raft.notCommitted}`] : [])),
-      advice: "first try to start the missing members with their data directories. Only if more than half of the members " +
-        "are permanently lost, restore a snapshot (`kontiki snapshot restore`)",
+      advice: "first try to start the missing members with their data directories. Only if half or more of the members " +
+        "are permanently lost, start one that is left with --force-new-cluster. If none is left, restore a snapshot " +
+        "(`kontiki snapshot restore`)",
     }];
   }
   return known && reachable === quorum && voters > 2 ? [{

@@ -92,7 +92,7 @@ impl Votes {
             return Some(Finding::problem(
                 "no-quorum",
                 format!("{reachable} of {voters} voters answer, {quorum} are needed: nothing can be written"),
-                "first try to start the missing members with their data directories. Only if more than half of the \
+                "first try to start the missing members with their data directories. Only if half or more of the \
                  members are permanently lost, start one that is left with --force-new-cluster. If none is left, restore a \
                  snapshot (`kontiki snapshot restore`)",
             ));
