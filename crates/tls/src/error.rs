@@ -118,10 +118,16 @@ pub fn explain(error: &(dyn std::error::Error + 'static)) -> Option<String> {
     None
 }
 
+/// Begins what [`explain`] says about a refused certificate. HTTP/2 libraries pass on only the text of an error.
+pub const CERTIFICATE_REFUSED: &str = "the other side does not accept the certificate";
+
+/// Begins what it says about a missing one.
+pub const CERTIFICATE_WANTED: &str = "the other side wants a certificate";
+
 /// Explains an alert from the other side. `shown` is the certificate that it is about.
 fn told(alert: AlertDescription, shown: Option<&str>) -> String {
     let shown = shown.map(|shown| format!(" {shown}")).unwrap_or_default();
-    let certificate = format!("the other side does not accept the certificate{shown}");
+    let certificate = format!("{CERTIFICATE_REFUSED}{shown}");
     match alert {
         AlertDescription::UnknownCA => {
             format!("{certificate}: it does not trust the authority that issued it (its file of authorities lacks it)")
@@ -136,9 +142,7 @@ fn told(alert: AlertDescription, shown: Option<&str>) -> String {
             format!("{certificate}, perhaps because it has another name; its log says more ({alert:?})")
         }
         AlertDescription::CertificateRequired => {
-            "the other side wants a certificate, and none was shown: give one, with its key (--cert and \
-             --key)"
-                .to_owned()
+            format!("{CERTIFICATE_WANTED}, and none was shown: give one, with its key (--cert and --key)")
         }
         AlertDescription::ProtocolVersion => {
             "the other side supports no version of TLS that is allowed here (--tls-min-version, \

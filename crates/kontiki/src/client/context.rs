@@ -240,7 +240,7 @@ impl Context {
                 names.flag("key")
             ));
         }
-        if tls && trouble.text.contains("the other side does not accept the certificate") {
+        if tls && trouble.text.contains(kontiki_tls::CERTIFICATE_REFUSED) {
             return Trouble::settings(trouble.text); // the member runs, and trying again does not help
         }
         if trouble.is_lasting() || trouble.cause == Cause::Name {
@@ -292,9 +292,7 @@ impl Context {
 /// True if an error is the TLS alert for a missing client certificate. The HTTP/2 library passes on only the text of
 /// the alert or its explanation, not its type.
 fn wants_certificate(error: &str) -> bool {
-    ["CertificateRequired", "BadCertificate", "the other side wants a certificate"]
-        .iter()
-        .any(|alert| error.contains(alert))
+    ["CertificateRequired", "BadCertificate", kontiki_tls::CERTIFICATE_WANTED].iter().any(|alert| error.contains(alert))
 }
 
 /// Explains why the first call on a new connection failed.

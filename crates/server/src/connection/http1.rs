@@ -29,18 +29,24 @@ pub(crate) async fn serve(io: Socket, server: Arc<Server>, arrival: Arrival, com
         async move { Ok::<_, Infallible>(web::respond(&server, arrival.listener_kind, request).await) }
     });
     let head = server.settings.limits.head;
-    let mut connection = std::pin::pin!(
-        Builder::new()
-            .timer(HeadTimer::new(head, io.heard()))
-            .header_read_timeout(head)
-            .max_buf_size(HEAD_BYTES_MAX)
-            .serve_connection(TokioIo::new(io), service)
-            .with_upgrades() // WebSockets
-    );
+    let mut connection = Builder::new()
+        .timer(HeadTimer::new(head, io.heard()))
+        .header_read_timeout(head)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .serve_connection(TokioIo::new(io), service)
+        .with_upgrades(); // WebSockets
     // Errors at the end of a connection concern only the client.
-    tokio::select! {
-        ended = connection.as_mut() => return drop(ended),
-        _ = server.stopped() => connection.as_mut().graceful_shutdown(),
+    let ended = tokio::select! {
+        ended = &mut connection => ended,
+        _ = server.stopped() => {
+            std::pin::Pin::new(&mut connection).graceful_shutdown();
+            return drop(connection.await);
+        }
+    };
+    if let Some(parts) = connection.into_parts().filter(|_| ended.is_ok()) {
+        tokio::select! {
+            () = kontiki_tls::linger(parts.io.into_inner()) => {}
+            _ = server.stopped() => {}
+        }
     }
-    drop(connection.await);
 }

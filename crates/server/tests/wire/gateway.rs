@@ -91,8 +91,12 @@ async fn refusals() {
     assert_eq!((malformed.status, &malformed.json()["code"]), (400, &json!(3)));
     let read = member.get("/v3/kv/range").await;
     assert_eq!((read.status, &read.json()["message"]), (501, &json!("Method Not Allowed")));
-    let large = format!("{{\"key\":\"{}\"}}", "A".repeat(3 * 1024 * 1024));
-    assert_eq!(member.post("/v3/kv/range", &large).await.status, 429);
+    // The second is more than the buffers of the sockets take, so the client is still sending when it is refused.
+    for bytes in [3 << 20, 40 << 20] {
+        let large = format!("{{\"key\":\"{}\"}}", "A".repeat(bytes));
+        assert_eq!(member.post("/v3/kv/range", &large).await.status, 429);
+        assert_eq!(member.post("/v3/no/such", &large).await.status, 404);
+    }
     member.stop().await;
 }
 

@@ -1,7 +1,6 @@
 //! HTTP/1 connections, which only ask for pages and metrics.
 
 use std::convert::Infallible;
-use std::pin::pin;
 
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
@@ -21,16 +20,25 @@ const HEAD_BYTES_MAX: usize = 64 << 10;
 
 /// Serves the connection until it ends. When the server stops, the current request is still answered.
 pub(super) async fn serve(socket: Socket, server: &Server) {
-    let service = service_fn(|request| async { Ok::<_, Infallible>(respond(server, request).await.map(Full::new)) });
+    let service =
+        service_fn(|request| Box::pin(async { Ok::<_, Infallible>(respond(server, request).await.map(Full::new)) }));
     let mut builder = Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(PATIENCE).max_buf_size(HEAD_BYTES_MAX);
-    let mut connection = pin!(builder.serve_connection(TokioIo::new(socket), service));
+    let mut connection = builder.serve_connection(TokioIo::new(socket), service);
     // Errors at the end of a connection concern only the client.
-    tokio::select! {
-        _ = connection.as_mut() => return,
-        () = server.stopping() => connection.as_mut().graceful_shutdown(),
+    let ended = tokio::select! {
+        ended = &mut connection => ended,
+        () = server.stopping() => {
+            std::pin::Pin::new(&mut connection).graceful_shutdown();
+            return drop(connection.await);
+        }
+    };
+    if ended.is_ok() {
+        tokio::select! {
+            () = kontiki_tls::linger(connection.into_parts().io.into_inner()) => {}
+            () = server.stopping() => {}
+        }
     }
-    drop(connection.await);
 }
 
 async fn respond(server: &Server, request: Request<Incoming>) -> Response<Bytes> {

@@ -27,7 +27,7 @@ async fn pages_come_over_both_versions_of_http() {
     assert!(http1(served.address(), ALIVE).await.starts_with("HTTP/1.1 200"));
     assert!(http1(served.address(), "no request\r\n\r\n").await.starts_with("HTTP/1.1 400"));
     let mut sender = connect(served.address()).await;
-    for (method, bytes, status) in [("GET", 0, 200), ("POST", (1 << 20) + 1, 413)] {
+    for (method, bytes, status) in [("GET", 0, 200), ("POST", (1 << 20) + 1, 413), ("POST", 40 << 20, 413)] {
         let request = http::Request::builder().method(method).uri(format!("http://{}/livez", served.address()));
         let (response, mut body) = sender.send_request(request.body(()).unwrap(), false).unwrap();
         body.send_data(vec![0; bytes].into(), true).unwrap();
