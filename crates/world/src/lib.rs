@@ -49,6 +49,8 @@ mod content;
 #[cfg(unix)]
 mod direct;
 mod disk;
+#[cfg(unix)]
+mod displacement;
 mod entropy;
 mod faulty;
 mod hashing;
@@ -67,6 +69,8 @@ pub use clock::{Clock, Sleep, before};
 #[cfg(unix)]
 pub use content::directory_content;
 pub use disk::{Disk, File, OpenMode, is_full, remedy};
+#[cfg(unix)]
+pub use displacement::DirectoryWatch;
 pub use entropy::{Entropy, Random, RealEntropy, SeededEntropy, entropy};
 pub use faulty::{Damage, Fault, FaultId, FaultyDisk, Operation};
 pub use hashing::{NumberHasher, NumberHashing};

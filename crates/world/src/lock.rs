@@ -2,6 +2,9 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use crate::disk::Disk;
 
 /// Name of the lock file.
 pub(crate) const LOCK_NAME: &str = "LOCK";
@@ -10,7 +13,8 @@ pub(crate) const LOCK_NAME: &str = "LOCK";
 #[derive(Debug)]
 pub struct DirectoryLock {
     /// The open file that holds the lock; `None` if no other process can see the directory.
-    _file: Option<fs::File>,
+    #[cfg_attr(not(unix), allow(dead_code, reason = "only the simulated world exists there"))]
+    file: Option<fs::File>,
     path: PathBuf,
 }
 
@@ -18,13 +22,28 @@ impl DirectoryLock {
     /// The lock that this open file holds.
     #[cfg(unix)]
     pub(crate) fn held(file: fs::File, path: PathBuf) -> DirectoryLock {
-        DirectoryLock { _file: Some(file), path }
+        DirectoryLock { file: Some(file), path }
     }
 
     /// The lock of a directory on a simulated disk, which only this process can see.
     #[must_use]
     pub fn unshared(dir: &Path) -> DirectoryLock {
-        DirectoryLock { _file: None, path: dir.join(LOCK_NAME) }
+        DirectoryLock { file: None, path: dir.join(LOCK_NAME) }
+    }
+
+    #[cfg(unix)]
+    pub(crate) fn file(&self) -> Option<&fs::File> {
+        self.file.as_ref()
+    }
+
+    /// A disk for the files of the locked directory. It refuses all paths while another data directory is in its place, as after
+    /// a restore for which the process was not stopped. Files that are open go on working.
+    #[must_use]
+    pub fn fence(&self, disk: Arc<dyn Disk>) -> Arc<dyn Disk> {
+        #[cfg(unix)]
+        return self.fence_real(disk);
+        #[cfg(not(unix))]
+        disk
     }
 
     /// The path of the lock file.
