@@ -3,7 +3,7 @@
 //! Nearly every message comes from a disk that the configuration records, which settles the matter. Only for the others
 //! does a replica ask for the sender's lineage, and keep a record for a while.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kontiki_log::Log;
@@ -28,7 +28,8 @@ const HELD_BYTES_MAX: usize = 1 << 10;
 #[derive(Default)]
 pub(super) struct Histories {
     records: BTreeMap<(GroupId, NodeId), Record>,
-    /// Replicas that have found a fork: the leader that showed it, and the index. They stay out until the process ends.
+    /// Replicas that have found a fork: the leader that showed it, and the index. They stay out until the process ends,
+    /// or that leader [gives way](Engine::hear_of_isolation). Then its own entry names itself.
     forked: BTreeMap<GroupId, (NodeId, Index)>,
     /// What the state machines were told last.
     reported: BTreeMap<GroupId, HistoryConflict>,
@@ -44,6 +45,10 @@ struct Record {
     divergence: Option<Divergence>,
     /// Its last frame, which waits for the lineage.
     held: Option<Frame>,
+    /// The leader because of which it stays out, if it has said so.
+    blames: Option<NodeId>,
+    /// True if it has sent frames, and not only answered. So it counts this replica among its members.
+    has_called: bool,
     next_question: Duration,
     renewed: Duration,
 }
@@ -224,6 +229,7 @@ impl<S: StateMachine> Engine<S> {
         if let Frame::Raft { message, .. } = frame {
             record.disk = message.incarnation;
         }
+        record.has_called = true;
         let is_small = frame.payloads().iter().map(|payload| payload.len()).sum::<usize>() <= HELD_BYTES_MAX;
         (record.renewed, record.held) = (now, (!passes && is_small).then(|| frame.clone()));
         if now >= record.next_question
@@ -261,7 +267,7 @@ impl<S: StateMachine> Engine<S> {
             Note::Sample(sample) => self.compare(group, from, sample),
             Note::Forked(at) if own.node?.leader() == Some(from) => self.isolate(group, from, at),
             Note::Forked(_) => {} // from a former leader
-            Note::Isolated(at) => self.note_fork(group, from, at),
+            Note::Isolated(leader, at) => self.hear_of_isolation(group, from, leader, at),
         }
         None
     }
@@ -277,7 +283,7 @@ impl<S: StateMachine> Engine<S> {
         match sample.contradiction(log, group, node) {
             Some(at) if leads => {
                 self.shared.send(from, Note::Forked(at).frame(group));
-                self.note_fork(group, from, at);
+                self.note_fork(group, from, at, None);
             }
             // A former leader cannot be held against this replica.
             Some(at) if sample.last.term >= node.term() => self.isolate(group, from, at),
@@ -294,15 +300,53 @@ impl<S: StateMachine> Engine<S> {
     /// This replica has entries that its leader contradicts.
     fn isolate(&mut self, group: GroupId, leader: NodeId, at: Index) {
         self.histories.forked.entry(group).or_insert((leader, at));
-        self.shared.send(leader, Note::Isolated(at).frame(group));
+        self.announce_isolation(group);
         self.report_conflict(group);
     }
 
+    fn announce_isolation(&mut self, group: GroupId) {
+        let Some((leader, at)) = self.histories.forked.get(&group).copied() else { return };
+        let members = self.membership(group).map(|members| members.members()).unwrap_or_default();
+        let receivers: BTreeSet<NodeId> =
+            members.into_iter().chain([leader]).filter(|id| *id != self.shared.id).collect();
+        for receiver in receivers {
+            self.shared.send(receiver, Note::Isolated(leader, at).frame(group));
+        }
+    }
+
+    /// Another replica stays out because of `leader`.
+    ///
+    /// A member with the higher term can win an election among a majority that has gone on from older copies. All these then
+    /// stay out, and nobody would serve. So that leader gives way, and they return, as they would after a restart.
+    fn hear_of_isolation(&mut self, group: GroupId, from: NodeId, leader: NodeId, at: Index) {
+        let own = self.shared.id;
+        let Histories { records, forked, .. } = &mut self.histories;
+        if leader == from && forked.get(&group).is_some_and(|(blamed, _)| *blamed == from) {
+            forked.remove(&group);
+            records.retain(|(of, _), record| *of != group || record.blames != Some(from));
+        }
+        // A note that has crossed the leader's own says nothing about the sender any more.
+        let has_given_way = records.get(&(group, leader)).is_some_and(|record| record.blames == Some(leader));
+        if has_given_way && leader != from {
+            return;
+        }
+        self.note_fork(group, from, at, Some(leader));
+        let blames_this = |voter: &&NodeId| {
+            self.histories.records.get(&(group, **voter)).is_some_and(|record| record.blames == Some(own))
+        };
+        let is_quorum = |half: &[NodeId]| half.is_empty() || 2 * half.iter().filter(blames_this).count() > half.len();
+        let is_outvoted = self.membership(group).is_some_and(|all| is_quorum(&all.voters) && is_quorum(&all.outgoing));
+        if leader == own && is_outvoted {
+            self.isolate(group, own, at);
+        }
+    }
+
     /// Another replica has entries that the leader contradicts.
-    fn note_fork(&mut self, group: GroupId, member: NodeId, at: Index) {
+    fn note_fork(&mut self, group: GroupId, member: NodeId, at: Index, blames: Option<NodeId>) {
         let disk = self.membership(group).and_then(|members| members.attributes(member).incarnation);
         let (divergence, renewed) = (Some(Divergence::Fork(at)), self.shared.now);
-        self.histories.records.insert((group, member), Record { disk, divergence, renewed, ..Record::default() });
+        let record = Record { disk, divergence, blames, renewed, ..Record::default() };
+        self.histories.records.insert((group, member), record);
         self.report_conflict(group);
     }
 
@@ -332,13 +376,8 @@ impl<S: StateMachine> Engine<S> {
             lasts || now < record.renewed + timeout * RECORD_TIMEOUTS
         });
         self.histories.records = records;
-        for (group, (_, at)) in self.histories.forked.clone() {
-            let members = self.membership(group).map(|members| members.members()).unwrap_or_default();
-            let own = self.shared.id;
-            for member in members.into_iter().filter(|member| *member != own) {
-                self.shared.send(member, Note::Isolated(at).frame(group));
-            }
-        }
+        let forked: Vec<GroupId> = self.histories.forked.keys().copied().collect();
+        forked.into_iter().for_each(|group| self.announce_isolation(group));
         let groups: Vec<GroupId> = self.histories.reported.keys().copied().collect();
         groups.into_iter().for_each(|group| self.report_conflict(group));
     }
@@ -347,15 +386,26 @@ impl<S: StateMachine> Engine<S> {
     fn report_conflict(&mut self, group: GroupId) {
         let Histories { records, forked, .. } = &self.histories;
         let records = records.range((group, NodeId(0))..=(group, NodeId(u64::MAX)));
+        let is_called = records.clone().any(|(_, record)| record.divergence.is_some() && record.has_called);
+        let (own, fork) = (self.shared.id, forked.get(&group).copied());
+        let blamed = fork.map(|(leader, _)| leader).filter(|leader| *leader != own);
+        // Those that stay out because of the same leader are on this replica's side.
+        let others = records.filter(|(_, record)| blamed.is_none() || record.blames != blamed);
         let mut members: BTreeMap<NodeId, Divergence> =
-            records.filter_map(|((_, member), record)| Some((*member, record.divergence?))).collect();
-        members.extend(forked.get(&group).map(|(leader, at)| (*leader, Divergence::Fork(*at))));
+            others.filter_map(|((_, member), record)| Some((*member, record.divergence?))).collect();
+        if let Some((leader, at)) = fork {
+            let voters = self.membership(group).map(|all| all.voters.clone()).unwrap_or_default();
+            let opponents = if leader == own { voters } else { vec![leader] };
+            members.extend(opponents.into_iter().filter(|id| *id != own).map(|id| (id, Divergence::Fork(at))));
+        }
         let has_no_quorum = |half: &[NodeId]| {
             !half.is_empty() && 2 * half.iter().filter(|voter| members.contains_key(voter)).count() >= half.len()
         };
-        // A member that is alone is its own quorum. But others count on it, and would never see what it accepts.
+        // A member that is alone is its own quorum. But others that count on it would never see what it accepts.
         let is_cut_off = |all: &Configuration| {
-            has_no_quorum(&all.voters) || has_no_quorum(&all.outgoing) || all.members() == [self.shared.id]
+            has_no_quorum(&all.voters)
+                || has_no_quorum(&all.outgoing)
+                || (is_called && all.members() == [self.shared.id])
         };
         let isolated = forked.contains_key(&group) || self.membership(group).is_some_and(|all| is_cut_off(all));
         let conflict = (!members.is_empty()).then_some(HistoryConflict { members, isolated });

@@ -23,8 +23,9 @@ pub(crate) enum Note {
     Answer(Lineage),
     /// A sample of the sender's log.
     Sample(Sample),
-    /// The sender has found a fork at this index, and takes no part in the group.
-    Isolated(Index),
+    /// The sender has found that the log of this leader forks from its own, and takes no part in the group. If it names itself,
+    /// it has led, and a quorum has found that about its log.
+    Isolated(NodeId, Index),
     /// The sender leads, and has found that the receiver's log forks from its own at this index.
     Forked(Index),
 }
@@ -42,7 +43,7 @@ impl Note {
                 let (at, checksum) = command.unwrap_or((LogPosition::START, 0));
                 vec![3, disk.0, last.term.0, last.index.0, at.term.0, at.index.0, checksum.into()]
             }
-            Note::Isolated(at) => vec![4, at.0],
+            Note::Isolated(leader, at) => vec![4, leader.0, at.0],
             Note::Forked(at) => vec![5, at.0],
         };
         let mut body = BytesMut::with_capacity(8 * (2 + numbers.len()));
@@ -73,7 +74,7 @@ impl Note {
                 let checksum = u32::try_from(next()?).ok()?;
                 Note::Sample(Sample { disk, last, command: (at != LogPosition::START).then_some((at, checksum)) })
             }
-            4 => Note::Isolated(Index(next()?)),
+            4 => Note::Isolated(NodeId(next()?), Index(next()?)),
             5 => Note::Forked(Index(next()?)),
             _ => return None,
         };
@@ -94,7 +95,7 @@ mod tests {
             Note::Answer(Lineage { member: from, disk: None, origin: 0, disks: Vec::new() }),
             Note::Sample(Sample { disk: Incarnation(8), last: at, command: Some((at, u32::MAX)) }),
             Note::Sample(Sample { disk: Incarnation(8), last: at, command: None }),
-            Note::Isolated(Index(4)),
+            Note::Isolated(from, Index(4)),
             Note::Forked(Index(5)),
         ] {
             let Frame::Call { body, .. } = note.frame(group) else { panic!("a note is a call") };
