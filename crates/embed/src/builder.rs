@@ -154,7 +154,8 @@ impl<M: StateMachine> Builder<M> {
     /// This node goes on alone in all its groups, with the data that it has. This is the last resort if a majority is
     /// lost for good, or has [another history](crate::Conflict). Commands that only the others had are lost.
     ///
-    /// Stop all other members first, and never start them with their old directories again. Use this for one start only.
+    /// Stop all other members first, and never start them with their old directories again. This works once: later starts
+    /// ignore it, until the node has started without it.
     pub fn force_new_cluster(mut self) -> Self {
         self.forced = true;
         self

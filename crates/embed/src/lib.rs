@@ -228,6 +228,7 @@ mod checked;
 mod conflict;
 mod entry;
 mod error;
+mod forced;
 mod group;
 mod identity;
 mod machine;

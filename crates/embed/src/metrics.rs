@@ -25,6 +25,8 @@ pub struct Metrics {
     pub repairing: usize,
     /// Groups with members of another history. Anything above zero deserves an alert.
     pub in_conflict: usize,
+    /// True if the data directory was deleted, moved or replaced while the node runs. This deserves an alert, too.
+    pub files_gone: bool,
     /// Entries that are committed, and not yet applied here.
     pub unapplied: u64,
     /// Size of the log's files, in bytes.

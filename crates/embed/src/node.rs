@@ -11,7 +11,7 @@ use kontiki_raft::{Configuration, GroupId, NodeId};
 use kontiki_transport::{
     Frame, Identity as PeerIdentity, Listener, Options as TransportOptions, Received, Tend, Transport,
 };
-use kontiki_world::{DirectoryLock, entropy};
+use kontiki_world::{DirectoryLock, DirectoryWatch, entropy};
 use tokio::sync::oneshot;
 
 use crate::adapter::Adapter;
@@ -28,6 +28,8 @@ use crate::transport::{self, Deliver};
 
 /// How often to look whether other members have taken over.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
+const FILES_GONE: &str = "the data directory was deleted or moved while this node runs, so its next start will not find it. If \
+                          it was moved, stop the node and put it back. Otherwise replace this member";
 
 /// One member of a cluster, with its copy of every group. Usually a process has one.
 ///
@@ -60,6 +62,7 @@ pub struct Traffic {
 struct Running<M: StateMachine> {
     _threads: Runtime<Adapter<M>>,
     sockets: Option<Arc<Transport>>,
+    files: DirectoryWatch,
     _lock: DirectoryLock,
 }
 
@@ -84,6 +87,7 @@ impl<M: StateMachine> Builder<M> {
     pub async fn start(self, machine: impl Fn(GroupId) -> M + Send + Sync + 'static) -> Result<Node<M>, StartError> {
         let (plan, place) = (self.plan()?, self.place()?);
         let (clock, listen) = (Arc::clone(&place.clock), self.listen.clone());
+        let needed = vec![place.dir.join("identity"), place.dir.join("log")];
         // This reads files and may look up a name, so it must not block a thread that runs tasks. It has a thread of its
         // own, because what others free of a thread's memory is often not used again while that thread idles in a pool.
         let open = move || {
@@ -97,6 +101,7 @@ impl<M: StateMachine> Builder<M> {
         let panicked =
             |_| StartError::Storage("cannot open the data: a panic, perhaps in the state machine".to_owned());
         let (Opened { mut engine, common, lock }, listener) = opening.await.map_err(panicked)??;
+        let files = lock.watch(needed, FILES_GONE).map_err(io("start a thread of", self.member))?;
         let office = Arc::new(Office::new(common, engine.orders(), Arc::clone(&clock), self.settings));
         let address = listener.as_ref().and_then(|listener| listener.local_addr().ok());
         let (send, sockets) = self.connect(&office, listener, address).map_err(io("connect", self.member))?;
@@ -105,7 +110,7 @@ impl<M: StateMachine> Builder<M> {
         let (inbox, timings) = (Arc::clone(&office.inbox), Arc::new(Timings::default()));
         let threads = Runtime::start_with(engine, inbox, send, clock, Arc::clone(&timings), failed);
         let threads = threads.map_err(io("start the threads of", self.member))?;
-        Ok(Node { office, address, timings, running: Some(Running { _threads: threads, sockets, _lock: lock }) })
+        Ok(Node { office, address, timings, running: Some(Running { _threads: threads, sockets, files, _lock: lock }) })
     }
 
     /// Connects the node with the other members in the way that was chosen. Also returns the sockets, if it has some.
@@ -261,7 +266,8 @@ impl<M: StateMachine> Node<M> {
     /// seconds at most, and from one place.
     #[must_use]
     pub fn metrics(&self) -> Metrics {
-        Metrics::collect(&self.office.common.seats, &self.timings)
+        let files_gone = self.running.as_ref().is_some_and(|running| running.files.is_gone());
+        Metrics { files_gone, ..Metrics::collect(&self.office.common.seats, &self.timings) }
     }
 
     /// What this node and the others have sent each other since it started.

@@ -14,6 +14,7 @@ use kontiki_world::{Clock, DirectoryLock, Disk, Entropy};
 use crate::adapter::Adapter;
 use crate::adapter::common::{Common, Make};
 use crate::error::{StartError, io};
+use crate::forced::groups_to_force;
 use crate::identity::Identity;
 use crate::machine::StateMachine;
 use crate::seat::Seat;
@@ -57,6 +58,7 @@ pub fn open<M: StateMachine>(plan: &Plan, place: &Place, make: Make<M>) -> Resul
         ErrorKind::WouldBlock => StartError::Locked { dir: dir.clone() },
         _ => io("lock", dir.display())(error),
     })?;
+    let disk = &lock.fence(Arc::clone(disk));
     let identity = identify(plan, place)?;
     let log_identity = LogIdentity { cluster_id: plan.cluster, member_id: plan.member.0 };
     let opened = Log::open(Arc::clone(disk), &dir.join("log"), log_identity, place.log);
@@ -67,13 +69,14 @@ pub fn open<M: StateMachine>(plan: &Plan, place: &Place, make: Make<M>) -> Resul
             damage => tracing::warn!(finding = %damage, "opening the log"),
         }
     }
+    let forced = groups_to_force(&**disk, dir, plan.force_new_cluster, &recovered)?;
     let states = States::new(Arc::clone(disk), dir.join("states"));
     let common = Arc::new(Common::new(plan.member, identity.incarnation, states, Arc::clone(entropy), make));
     let mut engine = Engine::new(plan.member, log, plan.engine, clock.now());
     if plan.sleep_after < Duration::MAX {
         engine.let_groups_sleep(plan.sleep_after, entropy.draw());
     }
-    add_groups(&mut engine, &common, &identity, recovered, plan.force_new_cluster)?;
+    add_groups(&mut engine, &common, &identity, recovered, &forced)?;
     refuse_join_after_founding(plan, place, &engine, &identity)?;
     Ok(Opened { engine, common, lock })
 }
@@ -108,7 +111,7 @@ fn add_groups<M: StateMachine>(
     common: &Arc<Common<M>>,
     identity: &Identity,
     mut recovered: BTreeMap<GroupId, Recovered>,
-    force_new_cluster: bool,
+    forced: &BTreeSet<GroupId>,
 ) -> Result<(), StartError> {
     let mut stored = common.states.list()?;
     let mut groups: Vec<GroupId> = identity.groups().chain(recovered.keys().copied()).collect();
@@ -126,8 +129,7 @@ fn add_groups<M: StateMachine>(
             configuration,
             incarnation: Some(identity.incarnation),
             seed: seed.wrapping_add(group.0),
-            // A replica that has received nothing would found its group anew.
-            force_new_cluster: force_new_cluster && recovered.get(&group).is_some_and(|log| log.last.0 > 0),
+            force_new_cluster: forced.contains(&group),
         };
         let adapter = Adapter::open(Arc::clone(common), seat, stored.remove(&group).unwrap_or_default())?;
         children.extend(adapter.children().iter().filter(|child| groups.binary_search(child).is_err()));

@@ -40,6 +40,15 @@ async fn the_survivor_of_two_empty_directories_stays_out_and_keeps_its_data() {
     survivor.shutdown().await;
     let alone = start(node(1).force_new_cluster()).await;
     assert_eq!(add(&alone.group(GROUP), 1).await, Ok(8));
+
+    // The flag is forgotten in its program.
+    let new = start(node(2).data_dir(dir.path().join("new")).join()).await;
+    alone.group(GROUP).add_learner(NodeId(2)).await.unwrap();
+    assert_eq!(add(&new.group(GROUP), 1).await, Ok(9));
+    alone.shutdown().await;
+    let again = start(node(1).force_new_cluster()).await;
+    assert_eq!(add(&again.group(GROUP), 1).await, Ok(10));
+    assert_eq!(sum(&new.group(GROUP)).await, Ok(10), "the new member was thrown out");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -63,4 +72,11 @@ async fn a_node_that_ran_alone_takes_no_commands_once_it_is_added() {
     until("it notices", || nodes[1].group(GROUP).status().unwrap().in_conflict).await;
     assert!(matches!(add(&nodes[1].group(GROUP), 1).await, Err(Error::OtherHistory(_))));
     assert_eq!(add(&nodes[0].group(GROUP), 1).await, Ok(1), "the cluster is not kept from its work");
+    until("the cluster notices", || nodes[0].group(GROUP).status().unwrap().in_conflict).await;
+    nodes[0].group(GROUP).remove(NodeId(2)).await.unwrap();
+    until("the conflict ends", || match nodes[0].group(GROUP).conflict().unwrap() {
+        Some(conflict) if conflict.isolated => panic!("nor after it has removed that member: {conflict:?}"),
+        conflict => conflict.is_none(),
+    })
+    .await;
 }

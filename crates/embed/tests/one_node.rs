@@ -2,7 +2,7 @@
 
 use kontiki_embed::{Bytes, Error, GroupId, Network, Node, NodeId, RestoreError, Snapshot, StartError, StateMachine};
 
-use crate::support::{GROUP, Sum, add, quick, sum};
+use crate::support::{GROUP, Sum, add, quick, sum, until};
 
 async fn start(dir: &std::path::Path, id: u64) -> Result<Node<Sum>, StartError> {
     Node::builder(NodeId(id)).data_dir(dir).settings(quick()).start(|_| Sum::default()).await
@@ -23,6 +23,26 @@ async fn data_is_still_there_after_a_restart() {
         }
         assert_eq!(add(&group, 1).await, Err(Error::Stopped));
         assert_eq!(sum(&group).await, Err(Error::Stopped));
+    }
+}
+
+#[tokio::test]
+async fn a_node_whose_directory_is_replaced_says_so_and_leaves_the_new_one_alone() {
+    let place = tempfile::tempdir().unwrap();
+    let [dir, other, moved] = ["data", "other", "moved"].map(|name| place.path().join(name));
+    let (node, earlier) = (start(&dir, 1).await.unwrap(), start(&other, 1).await.unwrap());
+    add(&earlier.group(GROUP), 1).await.unwrap();
+    earlier.shutdown().await;
+    add(&node.group(GROUP), 10).await.unwrap();
+    assert!(!node.metrics().files_gone);
+    std::fs::rename(&dir, &moved).unwrap();
+    std::fs::rename(&other, &dir).unwrap();
+    until("the node has noticed it", || node.metrics().files_gone).await;
+    node.create_group(GroupId(7), [NodeId(1)]).await.unwrap_err();
+    node.shutdown().await;
+    for (dir, expected) in [(dir, 1), (moved, 10)] {
+        let node = start(&dir, 1).await.unwrap();
+        assert_eq!(sum(&node.group(GROUP)).await, Ok(expected));
     }
 }
 

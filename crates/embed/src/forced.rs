@@ -1,0 +1,64 @@
+//! Makes [`Builder::force_new_cluster`](crate::Builder::force_new_cluster) work once, even if it stays in the program. At
+//! every start it would otherwise throw out the members that were added since, and the commands that only they have.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use bytes::{Buf as _, BufMut as _};
+use kontiki_log::Recovered;
+use kontiki_raft::GroupId;
+use kontiki_world::Disk;
+
+use crate::checked::{Problem, Reader, replace};
+use crate::error::{StartError, io};
+
+/// The file with the groups that were forced, each with the last index of its log before that.
+const FILE: &str = "forced";
+
+/// The groups that go on alone at this start.
+pub fn groups_to_force(
+    disk: &dyn Disk,
+    dir: &Path,
+    is_wanted: bool,
+    logs: &BTreeMap<GroupId, Recovered>,
+) -> Result<BTreeSet<GroupId>, StartError> {
+    let path = dir.join(FILE);
+    if !is_wanted {
+        if disk.exists(&path).map_err(io("look for", path.display()))? {
+            disk.remove(&path).and_then(|()| disk.sync_dir(dir)).map_err(io("remove", path.display()))?;
+        }
+        return Ok(BTreeSet::new());
+    }
+    // A replica that has received nothing would found its group anew.
+    let ends = logs.iter().map(|(group, log)| (*group, log.last.0)).filter(|(_, last)| *last > 0);
+    let unreadable = |problem| {
+        StartError::Storage(format!("{} {problem}: start once without Builder::force_new_cluster", path.display()))
+    };
+    let Some(earlier) = read(disk, &path).map_err(unreadable)? else {
+        let written = replace(disk, &path, |writer| {
+            ends.clone().try_for_each(|(group, last)| {
+                let mut block = Vec::new();
+                [group.0, last].into_iter().for_each(|number| block.put_u64_le(number));
+                writer.write_block(&block)
+            })
+        });
+        written.map_err(io("write", path.display()))?;
+        return Ok(ends.map(|(group, _)| group).collect());
+    };
+    tracing::warn!(
+        "Builder::force_new_cluster has been used at an earlier start, and is ignored: take it out. To use it again, start \
+         once without it"
+    );
+    // Where the log has not grown, the node has ended before the change was on disk.
+    Ok(ends.filter(|end| earlier.contains(end)).map(|(group, _)| group).collect())
+}
+
+fn read(disk: &dyn Disk, path: &Path) -> Result<Option<BTreeSet<(GroupId, u64)>>, Problem> {
+    let Some(mut reader) = Reader::open(disk, path)? else { return Ok(None) };
+    let mut ends = BTreeSet::new();
+    while let Some(block) = reader.next_block()? {
+        let mut block = &block[..];
+        ends.extend(block.try_get_u64_le().ok().map(GroupId).zip(block.try_get_u64_le().ok()));
+    }
+    Ok(Some(ends))
+}
