@@ -3,14 +3,14 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_engine::ChangeOutcome;
 use kontiki_kv::{Reader, Reply, SnapshotSource};
 use kontiki_raft::{Configuration, ReadId};
-use kontiki_world::Clock;
+use kontiki_world::{Clock, DirectoryWatch};
 use tokio::sync::{Semaphore, oneshot, watch};
 
 use crate::auth::{AuthOptions, TokenClock};
@@ -88,14 +88,14 @@ pub struct Link {
     /// True if the state could not be read at the start, and is not complete again. Readers see an empty or partial
     /// state.
     pub stateless: AtomicBool,
-    /// The members of other histories.
-    pub conflict: watch::Sender<Option<Conflict>>,
+    /// What is known of other histories: among the members, and of another cluster that calls this one.
+    conflicts: Mutex<[Option<Conflict>; 2]>,
     /// [`Conflict::isolated`], for every call.
     pub isolated: AtomicBool,
     /// True if the alarm CORRUPT names this member, or nobody.
     pub accused: AtomicBool,
-    /// True if the data directory was deleted while the member runs.
-    pub files_gone: AtomicBool,
+    /// Knows whether the data directory is still in its place. A simulated member has none.
+    pub files: OnceLock<DirectoryWatch>,
     history_name: Mutex<Option<HistoryName>>,
     /// A client waits until everything up to this revision that was compacted is also gone from the file.
     pub sweep_wanted: AtomicI64,
@@ -142,6 +142,28 @@ impl Drop for AwaitsCheckpoint {
 }
 
 impl Link {
+    /// The conflict that matters most.
+    pub fn conflict(&self) -> Option<Conflict> {
+        lock(&self.conflicts).iter().flatten().min_by_key(|conflict| !conflict.isolated).cloned()
+    }
+
+    /// Records the members that have another history.
+    pub fn set_conflict(&self, conflict: Option<Conflict>) {
+        self.replace_conflict(0, conflict);
+    }
+
+    /// Records another cluster that has this member's address, and returns the former record.
+    pub fn set_claim(&self, claim: Option<Conflict>) -> Option<Conflict> {
+        self.replace_conflict(1, claim)
+    }
+
+    fn replace_conflict(&self, kind: usize, conflict: Option<Conflict>) -> Option<Conflict> {
+        let mut conflicts = lock(&self.conflicts);
+        let former = std::mem::replace(&mut conflicts[kind], conflict);
+        self.isolated.store(conflicts.iter().flatten().any(|conflict| conflict.isolated), Relaxed);
+        former
+    }
+
     /// Tokens begin at a random number in each life of a process, so an entry from an earlier life answers nobody.
     pub fn new(reader: Reader, first_token: u64, hub: Hub, configuration: Arc<Configuration>) -> Link {
         let auth_enabled = AtomicBool::new(reader.auth_status().0);
@@ -161,10 +183,10 @@ impl Link {
             stop_reason: watch::Sender::new(None),
             shrink_wanted: AtomicBool::new(false),
             stateless: AtomicBool::new(false),
-            conflict: watch::Sender::new(None),
+            conflicts: Mutex::default(),
             isolated: AtomicBool::new(false),
             accused: AtomicBool::new(false),
-            files_gone: AtomicBool::new(false),
+            files: OnceLock::new(),
             history_name: Mutex::default(),
             sweep_wanted: AtomicI64::new(0),
             awaiting_checkpoint: AtomicUsize::new(0),

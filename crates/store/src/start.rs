@@ -20,6 +20,7 @@ use crate::link::Link;
 use crate::machine::{Discard, MachineOptions, StoreMachine};
 use crate::membership::{MemberList, addresses};
 use crate::options::{Options, QUOTA_BYTES_DEFAULT};
+use crate::status::FILES_GONE;
 use crate::store::{Parts, Running, SpaceWaits, Store};
 use crate::surroundings::{Dialing, Peers, Surroundings};
 use crate::upkeep::{self, Task};
@@ -156,8 +157,8 @@ pub fn open(options: Options, surroundings: Surroundings) -> Result<Opened, Star
     open_as(options, None, surroundings)
 }
 
-fn open_as(mut options: Options, joined: Option<Joined>, surroundings: Surroundings) -> Result<Opened, StartError> {
-    let Surroundings { disk, clock, entropy, aside, .. } = &surroundings;
+fn open_as(mut options: Options, joined: Option<Joined>, mut surroundings: Surroundings) -> Result<Opened, StartError> {
+    let Surroundings { disk, entropy, .. } = &surroundings;
     let auth = auth::Settings::new(&options.auth, &surroundings)?;
     let places = Places::of(&options);
     let io = |action, path: &Path| {
@@ -172,6 +173,8 @@ fn open_as(mut options: Options, joined: Option<Joined>, surroundings: Surroundi
     }
     disk.create_dir_all(&places.member).map_err(io("make", &places.member))?;
     let lock = Arc::new(data_dir::lock(&**disk, &options.data_dir, &places.member)?);
+    surroundings.disk = lock.fence(surroundings.disk);
+    let Surroundings { disk, clock, entropy, aside, .. } = &surroundings;
     options.force_new_cluster = force::is_wanted(&**disk, &options, &places)?;
     let mut identity = claim::identify(disk, &options, &places, &lock, joined.as_ref(), &**entropy)?;
     disk.create_dir_all(&places.log).map_err(io("make", &places.log))?;
@@ -347,14 +350,19 @@ impl Opened {
             (self.link.clone(), self.surroundings.clock.clone(), self.options.data_dir.clone());
         let flags = FirstFlags::of(&self.options);
         let founders = self.other_founders();
+        let has_listed_others = self.options.given.initial_cluster && self.options.initial_cluster.len() > 1;
         let (history, places, is_forced) = (self.history, Places::of(&self.options), self.options.force_new_cluster);
         let parts = self.assemble(transport.clone(), inbox);
         let MemberParts { engine, inbox, store, mut tasks, timings, waits, lock } = parts;
         if is_forced {
             tasks.push(Box::pin(force::record_when_done(store.clone(), places.clone(), lock.clone())));
         }
-        tasks.push(Box::pin(upkeep::presence::watch_files(store.clone(), places.clone())));
+        let files = lock.watch(vec![places.identity.clone(), places.log.clone()], FILES_GONE);
+        let files =
+            files.map_err(|source| StartError::Io { action: "start threads for", path: data_dir.clone(), source })?;
+        stopped.files.get_or_init(|| files);
         tasks.push(Box::pin(upkeep::naming::name_history(store.clone(), history, places, lock.clone())));
+        tasks.push(Box::pin(upkeep::strangers::follow(store.clone(), transport.strangers(), has_listed_others)));
         tasks.push(Box::pin(flags.tell_ignored(store.clone())));
         tasks.push(Box::pin(etcd_probe::yield_to_etcd(store.clone(), founders, dialing)));
         let told = Arc::downgrade(&store.0); // weak, because the store holds the transport

@@ -48,9 +48,10 @@ pub struct Status {
 /// Begins the entry of [`Status::errors`] about members of another history, so that programs can find it.
 pub const HISTORY_CONFLICT: &str = "HISTORY CONFLICT";
 
-/// The entry of [`Status::errors`] about a data directory that was deleted.
-pub(crate) const FILES_GONE: &str = "kontiki: the files of this member were deleted or moved while it runs, so it loses its data \
-    when it stops. Put them back, or save the data now with `kontiki snapshot save`. Then replace this member";
+/// The entry of [`Status::errors`] about a data directory that was deleted, moved or replaced.
+pub(crate) const FILES_GONE: &str = "kontiki: the files of this member were deleted or moved while it runs. It goes on with them, \
+    but its next start will not find them. If they were moved, stop the member, and put the directory that you want into its place. \
+    If they were deleted, save the data now with `kontiki snapshot save`, and then replace this member";
 
 /// Members of this cluster belong to another history than this one.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -13,10 +13,10 @@ mod compactor;
 mod configuration;
 mod connections;
 pub(crate) mod naming;
-pub(crate) mod presence;
 mod publishing;
 mod removal;
 mod renewals;
+pub(crate) mod strangers;
 
 /// A task, to be run as long as the store lives.
 pub type Task = Pin<Box<dyn Future<Output = ()> + Send>>;

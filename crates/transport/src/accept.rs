@@ -81,9 +81,13 @@ async fn welcome(shared: Arc<Shared>, tls: Option<Arc<Acceptor>>, stream: PlainS
         }
         Err(error) => return shared.warn_inbound(address, &error.to_string()),
     };
-    if let Some(screening) = shared.screening().filter(|_| hello.identity.cluster_id != shared.identity.cluster_id) {
-        let stranger = Stranger { identity: hello.identity, expected: hello.expected, addresses, origin: address.ip() };
-        return refuse(&shared, stream, address, screening.refuse(stranger), false).await;
+    if hello.identity.cluster_id != shared.identity.cluster_id {
+        let (identity, expected, origin) = (hello.identity, hello.expected, address.ip());
+        let stranger = Stranger { identity, expected, addresses: addresses.clone(), origin };
+        shared.strangers.send_replace(Some(stranger.clone()));
+        if let Some(screening) = shared.screening() {
+            return refuse(&shared, stream, address, screening.refuse(stranger), false).await;
+        }
     }
     let peer = shared.met(&hello, &addresses);
     if let Some(reason) = hello.objection(shared.identity, peer.is_some(), address) {

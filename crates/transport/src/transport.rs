@@ -11,6 +11,7 @@ use bytes::Bytes;
 use kontiki_raft::NodeId;
 use kontiki_tls::{Acceptor, Connector};
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::accept;
@@ -22,7 +23,7 @@ use crate::member_list::Tell;
 use crate::options::{Identity, Options};
 use crate::peer::{Peer, Task};
 use crate::report::{Deliver, Reporter, Tend, WarnLimit, lock};
-use crate::screening::Screening;
+use crate::screening::{Screening, Stranger};
 use crate::statistics::PeerStatistics;
 
 #[cfg(test)]
@@ -60,6 +61,8 @@ pub(crate) struct Shared {
     /// Provides the answer to requests for the list of members.
     tell: RwLock<Option<Tell>>,
     screening: RwLock<Option<Arc<dyn Screening>>>,
+    /// The last member of another cluster that has dialed.
+    pub(crate) strangers: watch::Sender<Option<Stranger>>,
     dials: AtomicU64,
     started: Instant,
 }
@@ -97,6 +100,7 @@ impl Transport {
             removed: RwLock::default(),
             tell: RwLock::default(),
             screening: RwLock::default(),
+            strangers: watch::Sender::default(),
             dials: AtomicU64::new(0),
             started: Instant::now(),
         });
@@ -181,6 +185,12 @@ impl Transport {
     /// Sets what looks at new connections. To see all dials, set it before any peer has an address.
     pub fn screen_with(&self, screening: Arc<dyn Screening>) {
         *write(&self.shared.screening) = Some(screening);
+    }
+
+    /// Changes whenever a member of another cluster dials this one. It is refused, and tries again within some seconds.
+    #[must_use]
+    pub fn strangers(&self) -> watch::Receiver<Option<Stranger>> {
+        self.shared.strangers.subscribe()
     }
 
     /// Sets what handles frames after they were delivered. Only the first call has an effect.

@@ -103,11 +103,24 @@ fn members_are_restored_from_different_files() {
 
 #[test]
 fn two_of_three_are_put_back_from_an_older_time() {
+    two_are_put_back(0);
+}
+
+/// Its higher term lets the first member win an election among the others.
+#[test]
+fn two_of_three_are_put_back_from_before_several_elections() {
+    two_are_put_back(6);
+}
+
+fn two_are_put_back(elections: usize) {
     let mut night = Night::start(3, "");
     put(&night, &[0, 1, 2], "old");
     on(&mut night, &[0, 1, 2], STOP);
     on(&mut night, &[1, 2], &format!("cp -a {DATA} {DATA}-copy"));
     night.start_all();
+    for election in 0..elections {
+        night.shell.until(&format!("kontiki ctl move-leader {}", night.id(election % 3)), |succeeded, _| succeeded);
+    }
     put(&night, &[0, 1, 2], "since");
     night.on(0, "kontiki snapshot save checkpoint.db --endpoints CLIENT_URL", &[]); // needs a checkpoint
     on(&mut night, &[0, 1, 2], STOP);
@@ -142,4 +155,39 @@ fn the_files_are_deleted_under_a_running_member() {
     let restore = "--name NAME --initial-advertise-peer-urls PEER_URL --initial-cluster MEMBERS";
     on(&mut night, &[0], &format!("kontiki snapshot restore last.db --data-dir {DATA} {restore}\n{START}"));
     assert_eq!(night.get(0, "old"), "there");
+}
+
+#[test]
+fn a_restore_takes_the_place_of_a_member_that_was_not_stopped() {
+    let mut night = Night::start(1, "");
+    put(&night, &[0], "old");
+    on(&mut night, &[0], "kontiki snapshot save last.db --endpoints CLIENT_URL");
+    put(&night, &[0], "new");
+    let restore =
+        "--name NAME --initial-advertise-peer-urls PEER_URL --initial-cluster MEMBERS --initial-cluster-token other";
+    on(&mut night, &[0], &format!("mv {DATA} before\nkontiki snapshot restore last.db --data-dir {DATA} {restore}"));
+    night.shell.until("kontiki ctl status", |healthy, text| !healthy && text.contains("deleted or moved"));
+    night.attempt(0, "kontiki ctl defrag", &[]); // makes a new state file
+    on(&mut night, &[0], &format!("{STOP}\n{START}"));
+    assert_eq!((&night.get(0, "old")[..], &night.get(0, "new")[..]), ("there", ""));
+}
+
+#[test]
+fn one_of_three_is_restored_as_a_cluster_of_its_own() {
+    let mut night = Night::start(3, "");
+    put(&night, &[0, 1, 2], "old");
+    let restore =
+        format!("kontiki snapshot restore s.db --data-dir {DATA} --name NAME --initial-advertise-peer-urls PEER_URL");
+    on(
+        &mut night,
+        &[0],
+        &format!("kontiki snapshot save s.db --endpoints CLIENT_URL\n{STOP}\nmv {DATA} before\n{restore}\n{START}"),
+    );
+    night.logs(0, "This member serves nothing");
+    let get = format!("kontiki ctl --endpoints {} get old", night.client_urls[0]);
+    night.shell.until(&get, |succeeded, text| !succeeded && text.contains("at this member's address"));
+    put(&night, &[1, 2], "later");
+
+    on(&mut night, &[1, 2], STOP);
+    night.shell.until(&get, |succeeded, text| succeeded && text.contains("there"));
 }

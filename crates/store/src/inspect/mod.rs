@@ -26,7 +26,7 @@ pub use record::{DumpRecord, DumpValue};
 #[derive(Debug, thiserror::Error)]
 pub enum InspectError {
     /// The directory is not a data directory.
-    #[error("{} holds no member: name the directory that the member was started with (--data-dir)", .dir.display())]
+    #[error("{} holds no member: name the directory that the member was started with (--data-dir). This command does not read the data of `kontiki store`", .dir.display())]
     NoMember {
         /// The directory.
         dir: PathBuf,

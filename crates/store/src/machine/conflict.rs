@@ -17,8 +17,7 @@ impl StoreMachine {
             Some(Conflict { text, .. }) => tracing::error!("{text}"),
             None => tracing::info!("no member of another history is left"),
         }
-        self.link.isolated.store(conflict.as_ref().is_some_and(|conflict| conflict.isolated), Relaxed);
-        self.link.conflict.send_replace(conflict);
+        self.link.set_conflict(conflict);
     }
 
     fn explain(&self, conflict: &HistoryConflict) -> String {

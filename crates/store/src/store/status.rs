@@ -37,7 +37,7 @@ impl Store {
             errors.push(StoreError::NoLeader.to_string());
         }
         errors.extend(self.history_conflict().map(|conflict| conflict.text));
-        errors.extend(parts.link.files_gone.load(Relaxed).then(|| FILES_GONE.to_owned()));
+        errors.extend(parts.link.files.get().filter(|files| files.is_gone()).map(|_| FILES_GONE.to_owned()));
         if parts.link.counters.low_space.load(Relaxed) {
             errors.push("kontiki: a disk of this member is full".to_owned());
         }
@@ -82,10 +82,10 @@ impl Store {
         self.0.link.history_name().map(|name| name.id)
     }
 
-    /// Says if members of this cluster belong to another history.
+    /// Says if members of this cluster belong to another history, or another cluster has this member's address.
     #[must_use]
     pub fn history_conflict(&self) -> Option<Conflict> {
-        self.0.link.conflict.borrow().clone()
+        self.0.link.conflict()
     }
 
     /// Checks that this member is not known to differ from the others. If it is, clients must not see its data.
