@@ -15,6 +15,9 @@ use crate::bug::{self, planted};
 /// Clocks agree if they differ by at most so many milliseconds. That covers the way of a reading through the network.
 pub const TOLERANCE_MS: u64 = 3_000;
 
+/// A store that is alone cannot check its clock when it starts with data. For this long it only hides expired values.
+pub const PROBATION: Duration = Duration::from_secs(3_600);
+
 /// What the clocks of one store show, in milliseconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reading {
@@ -48,6 +51,10 @@ pub struct Clocks {
     compared: Option<Comparison>,
     /// When a jump was noticed that no comparison has explained yet.
     jumped: Option<Duration>,
+    /// True if the cluster had no other store at the last comparison.
+    is_alone: bool,
+    /// The end of the [`PROBATION`] on the monotonic clock.
+    probation_ends: Duration,
     /// The stores whose wall clocks differ from the agreed time, and by how many milliseconds they are ahead.
     pub wrong: BTreeMap<StoreId, i64>,
 }
@@ -125,6 +132,17 @@ fn judge(readings: &[Reading], stores: usize, is_complete: bool) -> Option<Time>
 }
 
 impl Clocks {
+    /// The store starts with data that it has written by an earlier clock.
+    pub fn begin_probation(&mut self, now: Duration) {
+        self.probation_ends = now + PROBATION;
+    }
+
+    /// True if the time is good enough to delete values by it.
+    pub fn may_delete(&self, own: StoreId, now: Duration) -> bool {
+        let is_on_probation = self.is_alone && now < self.probation_ends;
+        !is_on_probation && !self.wrong.contains_key(&own)
+    }
+
     /// The time, if the monotonic clock shows `now` and the wall clock `wall_ms`. `None` after a start or a jump, until the
     /// next comparison. The carried time will not do then: the machine may have slept, with its monotonic clock stopped.
     pub fn time(&self, now: Duration, wall_ms: u64) -> Option<Time> {
@@ -136,6 +154,12 @@ impl Clocks {
             return planted(bug::JUMP_UNNOTICED).then_some(Time::exactly(wall_ms));
         }
         Some(compared.carried(now))
+    }
+
+    /// The time from which a new value lives. A store that is alone believes its clock at its next start. If that has jumped
+    /// ahead, as after a machine's sleep, values that lived from the former time would all expire then.
+    pub fn start_of_lives_ms(&self, time: Time, wall_ms: u64) -> u64 {
+        if self.is_alone { time.latest_ms.max(wall_ms) } else { time.latest_ms }
     }
 
     /// What this store tells the others.
@@ -178,6 +202,7 @@ impl Clocks {
         let is_right = time.agreed().is_some() && !self.wrong.contains_key(&own);
         let time = if is_right { Time::exactly(wall_ms) } else { time };
         (self.compared, self.jumped) = (Some(Comparison { at: now, wall_ms, time }), None);
+        self.is_alone = stores == 1;
         true
     }
 }
@@ -225,6 +250,26 @@ mod tests {
                 assert_eq!(clocks.wrong, [(OWN, ahead)].into());
                 assert!(clocks.compare(OWN, (second(0), NOON), &reports, PATIENCE) && clocks.wrong.is_empty());
             }
+        }
+    }
+
+    #[test]
+    fn values_that_a_lone_store_takes_after_a_jump_outlive_its_restart() {
+        for (reports, start) in [(others(&[]), NOON + HOUR), (others(&[(NOON, Some(NOON))]), NOON)] {
+            let mut clocks = settled();
+            assert!(clocks.compare(OWN, (second(0), NOON + HOUR), &reports, PATIENCE));
+            let time = clocks.time(second(0), NOON + HOUR).unwrap();
+            assert_eq!((time.earliest_ms, clocks.start_of_lives_ms(time, NOON + HOUR)), (NOON, start));
+        }
+    }
+
+    #[test]
+    fn a_lone_store_deletes_nothing_by_the_clock_with_which_it_has_just_started() {
+        for (reports, at_once) in [(others(&[]), false), (others(&[(NOON, None)]), true)] {
+            let mut clocks = Clocks::default();
+            clocks.begin_probation(second(0));
+            assert!(clocks.compare(OWN, (second(0), NOON), &reports, PATIENCE));
+            assert_eq!((clocks.may_delete(OWN, second(60)), clocks.may_delete(OWN, PROBATION)), (at_once, true));
         }
     }
 

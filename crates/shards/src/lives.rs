@@ -63,12 +63,14 @@ pub struct Lives {
 
 impl Lives {
     /// Begins a life. The caller must make a checkpoint before the store talks to another one.
-    pub fn begin(storage: &Storage, nonce: u64, accepts_older: bool) -> Result<Lives, Fault> {
+    /// `accepted_at` is the time of day in milliseconds, if the directory is to be used although it may be old.
+    pub fn begin(storage: &Storage, nonce: u64, accepted_at: Option<u64>) -> Result<Lives, Fault> {
         let saved = storage.view().get(&meta::lives())?;
         let mut row: Row = saved.map(|row| decode(&row, "the lives of the store")).transpose()?.unwrap_or_default();
         let mut life = row.own.last().map_or(0, |last| last.life) + 1;
-        if accepts_older {
-            (row.own, row.is_outdated, life) = (Vec::new(), false, life + LIVES_SKIPPED);
+        if let Some(millis) = accepted_at {
+            // The same copy may be put back twice, and must then get ahead of its first return.
+            (row.own, row.is_outdated, life) = (Vec::new(), false, (life + LIVES_SKIPPED).max(millis << 16));
         }
         let announced = Mark { life, nonce, step: 0 };
         row.own.push(announced);
@@ -173,7 +175,7 @@ mod tests {
     #[test]
     fn a_step_is_announced_only_when_it_is_durable() {
         let original = storage();
-        let mut lives = Lives::begin(&original, 7, false).unwrap();
+        let mut lives = Lives::begin(&original, 7, None).unwrap();
         let early = copy_of(&original);
         lives.advance(&original);
         lives.advance(&original);
@@ -181,24 +183,26 @@ mod tests {
         original.save_all().unwrap();
         lives.advance(&original);
         assert_eq!(lives.own().step, 1);
-        assert!(!Lives::begin(&original, 8, false).unwrap().is_disproved_by(lives.own(), &original));
-        assert!(Lives::begin(&early, 9, false).unwrap().is_disproved_by(lives.own(), &early));
+        assert!(!Lives::begin(&original, 8, None).unwrap().is_disproved_by(lives.own(), &original));
+        assert!(Lives::begin(&early, 9, None).unwrap().is_disproved_by(lives.own(), &early));
     }
 
     #[test]
     fn of_two_copies_the_second_stays_refused_until_it_is_accepted() {
         let original = storage();
-        let mut witness = Lives::begin(&storage(), 1, false).unwrap();
-        Lives::begin(&original, 2, false).unwrap();
+        let mut witness = Lives::begin(&storage(), 1, None).unwrap();
+        Lives::begin(&original, 2, None).unwrap();
         let copy = copy_of(&original);
         let (mut first, mut second) =
-            (Lives::begin(&original, 3, false).unwrap(), Lives::begin(&copy, 4, false).unwrap());
+            (Lives::begin(&original, 3, None).unwrap(), Lives::begin(&copy, 4, None).unwrap());
         witness.witness(StoreId(2), first.own());
         witness.witness(StoreId(2), second.own());
         let seen = witness.others()[0].1;
         assert!(!first.is_disproved_by(seen, &original) && second.is_disproved_by(seen, &copy));
-        assert!(Lives::begin(&copy, 5, false).unwrap().is_outdated());
-        let mut accepted = Lives::begin(&copy, 6, true).unwrap();
+        assert!(Lives::begin(&copy, 5, None).unwrap().is_outdated());
+        let again = copy_of(&copy);
+        let mut accepted = Lives::begin(&copy, 6, Some(1_800_000_000_000)).unwrap();
+        assert!(!Lives::begin(&again, 7, Some(1_800_000_060_000)).unwrap().is_disproved_by(accepted.own(), &again));
         assert!(!accepted.is_disproved_by(seen, &copy) && !accepted.is_outdated());
         witness.witness(StoreId(2), accepted.own());
         assert!(first.is_disproved_by(witness.others()[0].1, &original));

@@ -1,7 +1,7 @@
 //! What all replicas and requests of a store share.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -35,6 +35,7 @@ pub struct Shared {
     /// Copies of parts of the table.
     pub stores: watch::Sender<Vec<StoreInfo>>,
     safe_point: AtomicU64,
+    pub is_closed: AtomicBool,
     /// Ranges about which placement should hear soon.
     pub unreported: Agenda,
     /// Ranges whose entry in the table has changed.
@@ -117,6 +118,7 @@ impl Shared {
             table_changed: Notify::new(),
             stores: watch::Sender::default(),
             safe_point: AtomicU64::new(0),
+            is_closed: AtomicBool::new(false),
             unreported: Agenda::default(),
             replanned: Agenda::default(),
             frozen: Agenda::default(),
@@ -170,6 +172,7 @@ impl Shared {
     pub fn publish_table(&self) {
         let mut table = self.table();
         self.safe_point.fetch_max(table.globals.safe_point.0, Relaxed);
+        self.is_closed.store(table.closure().is_some(), Relaxed);
         if !self.stores.borrow().iter().eq(table.stores.values()) {
             self.stores.send_replace(table.stores.values().cloned().collect());
         }

@@ -206,7 +206,9 @@ pub async fn remove(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<Ans
         return Err(Failure::error(format!("store {store} is not drained")).advising(first));
     }
     cluster.steer(Steer::Remove(store)).await?;
-    let text = format!("Store {store} is removed. Stop its process if it still runs, and delete its data directory.");
+    let text = format!(
+        "Store {store} is removed. Stop its process if it still runs, and delete its data directory, unless a new store has taken its place."
+    );
     Ok(Answer::new(text, json!({ "store": store, "done": true })))
 }
 

@@ -185,7 +185,7 @@ async fn announce(node: &Node, address: &str) {
     while tokio::time::timeout(READY_PATIENCE, node.until_ready()).await.is_err() {
         tracing::warn!(
             store,
-            "not ready yet, because placement does not answer. Check that the other stores run, and that they reach \
+            "not ready yet, because placement does not answer, or a new cluster lacks its replicas. Check that the other stores run, and that they reach \
              this one at its --peer-advertise"
         );
     }

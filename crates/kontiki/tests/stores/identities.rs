@@ -75,6 +75,33 @@ async fn stores_with_one_command_found_one_cluster_when_all_of_them_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_first_write_to_a_new_cluster_survives_the_disk_of_the_founder() {
+    let mut stores = [(); 3].map(|()| Store::new());
+    stores.sort_by_key(|store| store.address.clone());
+    let join = format!("--join={}", stores.each_ref().map(|store| &store.address[..]).join(","));
+    // With the usual interval, the replicas take long enough for a client to be earlier.
+    stores.iter_mut().for_each(|store| store.start(&[&join, "--report-interval=1s"]));
+    stores[0].until_logged("founding a new cluster");
+    client(&stores[..1], None).raw(Space::Plain).put("key", "value").await.unwrap();
+    stores[0].end(Signal::KILL);
+    std::fs::remove_dir_all(stores[0].data_dir()).unwrap();
+    assert_eq!(client(&stores[1..], None).raw(Space::Plain).get("key").await.unwrap().unwrap(), "value");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_files_are_deleted_under_a_running_store() {
+    let stores = [Store::ready(&[])];
+    client(&stores, None).raw(Space::Plain).put("key", "value").await.unwrap();
+    std::fs::remove_dir_all(stores[0].data_dir()).unwrap();
+    until_reported(&stores[0], "The files of store 1 were deleted");
+    let metrics = get(&stores[0], "/metrics");
+    assert!(metrics.contains("kontiki_store_files_gone 1") && metrics.contains("sees_other_cluster 0"));
+    let (status, text, _) =
+        run(stores[0].place(), &["ranges", "--endpoints", &stores[0].address, "backup", "last", "-wjson"]);
+    assert!(status.success() && text.contains(r#""rows":1"#), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_empty_store_never_serves_a_second_cluster_at_the_address_of_a_living_one() {
     let (mut stores, join) = founded_together().await;
     client(&stores, None).raw(Space::Plain).put("key", "value").await.unwrap();
@@ -139,7 +166,11 @@ async fn a_copy_of_a_directory_runs_neither_beside_its_store_nor_after_it() {
     twin.refuses(&[], "is a copy of the data directory of store 1");
 
     // A store has told the others of its start before it has a timestamp.
-    while !get(store, "/health").contains("true") {}
+    let deadline = Instant::now() + PATIENCE;
+    while !get(store, "/health").contains("true") {
+        assert!(Instant::now() < deadline, "{}", store.log());
+        std::thread::sleep(Duration::from_millis(50));
+    }
     store.end(Signal::KILL);
     std::fs::remove_dir_all(store.data_dir()).unwrap();
     copy(&twin.data_dir(), &store.data_dir());

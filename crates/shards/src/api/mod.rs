@@ -1,5 +1,6 @@
 //! What a store can be asked and what it answers, as plain data.
 
+mod closure;
 mod cluster;
 mod error;
 mod holds;
@@ -9,6 +10,7 @@ mod response;
 mod span;
 mod warning;
 
+pub use closure::{Closure, FOUNDING_MARK};
 pub use cluster::{ClusterStatus, Counters, Keyspace, StoreId, StoreInfo, StoreLoad, StoreState, StoreStatus};
 pub use error::Error;
 pub use holds::{Hold, SafePoints};

@@ -16,8 +16,8 @@ pub const REQUEST_BYTES_MAX: usize = 12 << 20;
 /// Limit for the bytes that one request reads.
 pub const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
-/// The key of a setting that exists while a backup is being restored. Until it is deleted, no garbage is collected and the safe
-/// point cannot be raised, because the versions of a key and the keys of a transaction arrive in any order.
+/// The key of a setting that exists while a backup is being restored. Until it is deleted, clients are refused, no garbage is
+/// collected and the safe point cannot be raised, because the versions of a key and the keys of a transaction arrive in any order.
 pub const RESTORE_MARK: &[u8] = b"/kontiki/unfinished-restore";
 
 /// The key of a setting that exists once the cluster has transactions, or raw keys of [`Space::Encoded`]. TiKV's clients

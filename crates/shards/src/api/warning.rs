@@ -1,4 +1,4 @@
-//! What a store has noticed about clocks and about other clusters.
+//! What a store has noticed about clocks, other clusters and its files.
 
 use crate::api::cluster::StoreId;
 
@@ -21,6 +21,8 @@ pub enum Warning {
     JoinedByOther { address: String, cluster: u64 },
     /// A store refuses clients, because they may take it for one of another cluster.
     RefusesClients { store: StoreId },
+    /// The data directory of a store was deleted, moved or replaced while it runs.
+    FilesGone { store: StoreId },
 }
 
 impl Warning {
@@ -61,6 +63,10 @@ impl Warning {
             Warning::RefusesClients { store } => {
                 format!("Store {store} refuses clients, because they may take it for a store of another cluster.")
             }
+            Warning::FilesGone { store } => format!(
+                "The files of store {store} were deleted or moved while it runs. It goes on with them, but its next start will \
+                 not find them."
+            ),
         }
     }
 
@@ -90,10 +96,20 @@ impl Warning {
             Warning::RefusesClients { .. } => {
                 "Decide which cluster goes on. The store keeps its data, and serves again some seconds later.".to_owned()
             }
+            Warning::FilesGone { store } => format!(
+                "If they were moved, stop the store and put them back. If they were deleted, save the data now with `kontiki \
+                 ranges backup`. Then add a store, and run `kontiki ranges drain {store}` before you stop this one."
+            ),
         }
     }
 
-    /// True if it is about clocks, and false if it is about another cluster.
+    /// True if it is about another cluster.
+    #[must_use]
+    pub fn is_about_other_cluster(&self) -> bool {
+        !self.is_about_clocks() && !matches!(self, Warning::FilesGone { .. })
+    }
+
+    /// True if it is about clocks.
     #[must_use]
     pub fn is_about_clocks(&self) -> bool {
         matches!(self, Warning::WrongClock { .. } | Warning::ClocksDisagree { .. })

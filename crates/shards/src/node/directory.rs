@@ -3,8 +3,9 @@
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use kontiki_world::{DirectoryLock, Disk, OpenMode, Place, RealDisk, Tightened, make_private};
+use kontiki_world::{DirectoryLock, DirectoryWatch, Disk, OpenMode, Place, RealDisk, Tightened, make_private};
 
 use super::error::{NodeError, REPLACE, io};
 use super::identity::{Identity, Unreadable};
@@ -21,7 +22,8 @@ const IDENTITY_BYTES_MAX: u64 = 16 << 20;
 #[derive(Debug)]
 pub struct Directory {
     path: PathBuf,
-    _lock: DirectoryLock,
+    disk: Arc<dyn Disk>,
+    lock: DirectoryLock,
 }
 
 impl Directory {
@@ -45,7 +47,7 @@ impl Directory {
         if let Some(identity) = &identity {
             check_data(path, identity)?;
         }
-        Ok((Directory { path: path.to_owned(), _lock: lock }, identity))
+        Ok((Directory { path: path.to_owned(), disk: lock.fence(Arc::new(RealDisk)), lock }, identity))
     }
 
     /// True if no store has got its ID in this directory yet.
@@ -57,9 +59,21 @@ impl Directory {
         &self.path
     }
 
+    /// The disk for its files.
+    pub fn disk(&self) -> Arc<dyn Disk> {
+        Arc::clone(&self.disk)
+    }
+
+    /// Watches whether the files of a store that has data stay in their places.
+    pub fn watch(&self) -> Result<DirectoryWatch, NodeError> {
+        let needed = DATA.into_iter().chain([IDENTITY]).map(|name| self.path.join(name)).collect();
+        let problem = "the files of this store were deleted or moved while it runs: `kontiki ranges` says what to do";
+        self.lock.watch(needed, problem).map_err(io("start a thread for", &self.path))
+    }
+
     /// Replaces the identity, atomically and durably.
     pub fn save(&self, identity: &Identity) -> Result<(), NodeError> {
-        replace(&RealDisk, &self.path, &identity.encode()).map_err(io("write", &self.path.join(IDENTITY)))
+        replace(&*self.disk, &self.path, &identity.encode()).map_err(io("write", &self.path.join(IDENTITY)))
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use kontiki_engine::{EngineError, Runtime};
 use kontiki_raft::NodeId;
 use kontiki_transport::{Frame, Transport, ask};
-use kontiki_world::{Clock, RealClock, RealDisk, RealEntropy};
+use kontiki_world::{Clock, RealClock, RealEntropy};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
@@ -18,7 +18,8 @@ use super::identity::Identity;
 use super::options::{NodeOptions, PeerTls};
 use super::peers::{PeerPort, Peers};
 use super::{greeting, newcomer};
-use crate::api::{StoreInfo, StoreState};
+use crate::api::{Closure, StoreInfo, StoreState};
+use crate::store::Opening;
 use crate::{Machine, Opened, Setup, Store};
 
 /// Time between two looks at something that is waited for.
@@ -66,16 +67,17 @@ impl Node {
             begun => newcomer::identify(&options, &directory, begun).await?,
         };
         let id = identity.store.expect("a store that has founded or joined has an ID");
-        let NodeOptions {
-            dir, client_url, peer_listener, peer_url, peer_tls, settings, log, accept_older_data, ..
-        } = options;
+        let founders =
+            options.contacts.as_ref().filter(|_| identity.founder).map(|contacts| contacts.list().len() as u64);
+        let how = Opening { accepts_older: options.accept_older_data, founders };
+        let NodeOptions { dir, client_url, peer_listener, peer_url, peer_tls, settings, log, .. } = options;
         let clock: Arc<dyn Clock> = Arc::new(RealClock::default());
         let state = StoreState::Serving;
         let setup = Setup {
             cluster: identity.cluster,
             store: StoreInfo { id, client_url, peer_url: peer_url.clone(), state, token: identity.token },
             founder: identity.founder,
-            disk: Arc::new(RealDisk),
+            disk: directory.disk(),
             dir: dir.clone(),
             log,
             clock: Arc::clone(&clock),
@@ -83,8 +85,9 @@ impl Node {
             settings,
         };
         let locked = Arc::clone(&directory);
-        let opening = move || Ok((open(&locked, &mut identity, setup, accept_older_data)?, identity));
+        let opening = move || Ok((open(&locked, &mut identity, setup, how)?, identity));
         let (Opened { store, engine, inbox, tasks }, identity) = on_thread(&dir, opening).await?;
+        store.watch_files(directory.watch()?);
         refuse_twin(&store, &peer_url, peer_tls.as_ref(), &dir).await?;
 
         let port = PeerPort { listener: peer_listener, url: peer_url, tls: peer_tls };
@@ -119,9 +122,10 @@ impl Node {
 
     /// Waits until placement has recorded this store with its present addresses, and answers. That needs a majority of its
     /// voters. Only then may another store change its address: otherwise each of the two could know only the other's old one.
+    /// In a cluster that several stores found together, it also waits until the first range has its replicas.
     pub async fn until_ready(&self) {
         self.store.catch_up().await;
-        while !self.store.is_recorded() {
+        while !self.store.is_recorded() || self.store.closure() == Some(Closure::Founding) {
             tokio::time::sleep(LOOK_AGAIN).await;
         }
     }
@@ -194,22 +198,30 @@ async fn refuse_twin(store: &Store, url: &str, tls: Option<&PeerTls>, dir: &Path
 }
 
 /// Opens the data. The identity is saved before there is any, and again before the store sends its first message.
-fn open(
-    directory: &Directory,
-    identity: &mut Identity,
-    setup: Setup,
-    accepts_older: bool,
-) -> Result<Opened, NodeError> {
+fn open(directory: &Directory, identity: &mut Identity, setup: Setup, how: Opening) -> Result<Opened, NodeError> {
     if !identity.has_data {
         directory.save(identity)?;
     }
-    let opened = if accepts_older { Store::open_older_copy(setup) } else { Store::open(setup) };
-    let opened = opened.map_err(|error| NodeError::Storage(error.reason))?;
+    warn_of_long_pause(directory.path());
+    let opened = Store::open_with(setup, how).map_err(|error| NodeError::Storage(error.reason))?;
     if !identity.has_data {
         identity.has_data = true;
         directory.save(identity)?;
     }
     Ok(opened)
+}
+
+/// A clock that is wrong since the machine has started looks like a long time without running.
+fn warn_of_long_pause(dir: &Path) {
+    let modified = dir.join("state").metadata().and_then(|state| state.modified());
+    let days = modified.ok().and_then(|modified| modified.elapsed().ok()).map_or(0, |pause| pause.as_secs() / 86_400);
+    if days > 0 {
+        tracing::warn!(
+            days,
+            "by this machine's clock, the store has not run for days. If the clock is wrong, correct it and start the store \
+             again. A store that is alone hides expired values at once, and deletes them an hour after its start"
+        );
+    }
 }
 
 /// Runs work that reads files. It has a thread of its own, because what others free of a thread's memory is often not

@@ -6,7 +6,9 @@ use bytes::Bytes;
 use kontiki_txn::{Fault, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::api::{Error, Keyspace, RESTORE_MARK, RangeId, Response, Row, Setting, StoreId, StoreInfo, StoreState};
+use crate::api::{
+    Closure, Error, Keyspace, RESTORE_MARK, RangeId, Response, Row, Setting, StoreId, StoreInfo, StoreState,
+};
 use crate::codec::{decode, encode};
 use crate::command::Update;
 use crate::placement::ranges::Ranges;
@@ -103,6 +105,11 @@ impl Table {
     pub fn keyspaces(&self) -> Vec<Keyspace> {
         let others = self.keyspaces.iter().map(|(id, name)| Keyspace { id: *id, name: name.clone() });
         [Keyspace { id: 0, name: "DEFAULT".to_owned() }].into_iter().chain(others).collect()
+    }
+
+    /// Why the cluster serves no keys, if that is so.
+    pub fn closure(&self) -> Option<Closure> {
+        Closure::of(|mark| self.settings.contains_key(mark))
     }
 
     /// Applies an update, and adds the rows that it changes.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::{Deref, Range};
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use kontiki_engine::{Event, Inbox, Orders};
@@ -48,6 +48,8 @@ pub struct Core {
     pub released: Notify,
     /// True from a write of encoded keys until placement has the mark for them.
     pub has_seen_encoded_keys: AtomicBool,
+    /// Only a store on a real disk has this.
+    pub are_files_gone: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
 }
 
 /// The part of a backup that is on this store.
@@ -109,6 +111,7 @@ impl Core {
             held_until: AtomicU64::new(0),
             released: Notify::new(),
             has_seen_encoded_keys: AtomicBool::new(false),
+            are_files_gone: OnceLock::new(),
             shared,
         }
     }

@@ -1,5 +1,6 @@
 //! Carries out requests. They run in the tasks of their callers, and need no runtime.
 
+mod admission;
 mod backup;
 pub mod bounds;
 mod budget;
@@ -35,6 +36,9 @@ impl Core {
         match request {
             Request::Range(target, operation) => {
                 self.counts.requests.fetch_add(1, Relaxed);
+                if self.is_closed.load(Relaxed) {
+                    Box::pin(self.admit(&operation, deadline)).await?;
+                }
                 self.operate(target, &operation).await
             }
             Request::Placement(request) => Box::pin(self.placement(request, deadline)).await,

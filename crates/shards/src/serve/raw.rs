@@ -123,7 +123,7 @@ impl Core {
         let lives_from = match request {
             Raw::Put(puts) if puts.iter().all(|put| put.ttl.is_none()) => 0,
             Raw::Put(_) | Raw::Swap { put: RawPut { ttl: Some(_), .. }, .. } => {
-                self.known_time(seat).await?.latest_ms / 1_000
+                self.start_of_lives_ms(seat).await? / 1_000
             }
             _ => 0,
         };

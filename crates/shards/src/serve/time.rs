@@ -21,6 +21,12 @@ impl Core {
         })
     }
 
+    /// The time from which a value that is written now lives.
+    pub async fn start_of_lives_ms(&self, seat: &Seat) -> Result<u64, Error> {
+        let time = self.known_time(seat).await?;
+        Ok(lock(&self.clocks).start_of_lives_ms(time, self.clock.time_of_day_ms()))
+    }
+
     /// The second by which the raw values of a range are read. `expires` is [`Usage::expires`](crate::record::Usage): a range in
     /// which nothing expires needs no clock.
     pub async fn second_for(&self, seat: &Seat, expires: Option<u64>) -> Result<u64, Error> {
@@ -33,7 +39,7 @@ impl Core {
     /// The second up to which this store may delete values that have expired. `None` unless the stores confirm its clock.
     pub fn second_of_expiry(&self) -> Option<u64> {
         let agreed = self.time()?.agreed()?;
-        (!self.has_wrong_clock(self.id())).then_some(agreed / 1_000)
+        lock(&self.clocks).may_delete(self.id(), self.now()).then_some(agreed / 1_000)
     }
 
     pub fn has_wrong_clock(&self, store: StoreId) -> bool {

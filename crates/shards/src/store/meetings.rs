@@ -10,12 +10,15 @@ use crate::store::Store;
 use crate::strangers::printable;
 
 impl Store {
-    /// What this store has noticed about clocks and other clusters. Each store has its own list.
+    /// What this store has noticed about clocks, other clusters and its files. Each store has its own list.
     #[must_use]
     pub fn warnings(&self) -> Vec<Warning> {
         let refuses = self.refusal().map(|_| Warning::RefusesClients { store: self.id() });
         let mut warnings = self.0.strangers.warnings(self.0.now());
         warnings.extend(refuses.into_iter().chain(self.0.clock_warnings()));
+        if self.0.are_files_gone.get().is_some_and(|are_gone| are_gone()) {
+            warnings.push(Warning::FilesGone { store: self.id() });
+        }
         warnings
     }
 

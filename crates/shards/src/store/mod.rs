@@ -4,6 +4,9 @@ mod meetings;
 mod open;
 mod recovery;
 
+#[cfg(unix)]
+pub(crate) use open::Opening;
+
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -14,7 +17,7 @@ use kontiki_txn::Timestamp;
 use kontiki_world::{Clock, Disk, Entropy};
 use tokio::sync::watch;
 
-use crate::api::{Descriptor, Error, RangeId, Request, Response, Row, SafePoints, StoreId, StoreInfo};
+use crate::api::{Closure, Descriptor, Error, RangeId, Request, Response, Row, SafePoints, StoreId, StoreInfo};
 use crate::machine::Machine;
 use crate::replica::Replica;
 use crate::serve::core::Core;
@@ -138,6 +141,18 @@ impl Store {
     #[must_use]
     pub fn has_encoded_keys(&self) -> bool {
         self.0.has_encoded_keys()
+    }
+
+    /// Why the cluster serves no keys, if that is so as far as this store knows.
+    #[must_use]
+    pub fn closure(&self) -> Option<Closure> {
+        self.0.closure()
+    }
+
+    /// Lets the [warnings](Store::warnings) tell if the files are not in their places.
+    #[cfg(unix)]
+    pub(crate) fn watch_files(&self, files: kontiki_world::DirectoryWatch) {
+        self.0.are_files_gone.get_or_init(|| Box::new(move || files.is_gone()));
     }
 
     /// The recorded stores, whenever they change. A new store knows none until it has received the state of placement.

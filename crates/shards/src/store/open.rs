@@ -8,7 +8,7 @@ use kontiki_log::{Finding, Identity, Log, Recovered};
 use kontiki_raft::{GroupId, NodeId};
 use kontiki_txn::Fault;
 
-use crate::api::{Column, Epoch, RangeId, RangeInfo, StoreInfo, StoreState};
+use crate::api::{Column, Epoch, FOUNDING_MARK, RangeId, RangeInfo, StoreInfo, StoreState};
 use crate::command::Update;
 use crate::lives::{self, Lives};
 use crate::lock::lock;
@@ -22,13 +22,21 @@ use crate::storage::{Layout, Storage, Unusable};
 use crate::store::{Opened, Setup, Store, recovery};
 use crate::{strangers, upkeep};
 
+/// What only a [`Node`](crate::Node) can ask for.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Opening {
+    pub accepts_older: bool,
+    /// The number of stores that found the cluster together, if this one begins it for them.
+    pub founders: Option<u64>,
+}
+
 impl Store {
     /// Opens the data of a store, or begins with none. This blocks.
     ///
     /// # Errors
     /// If the data cannot be used.
     pub fn open(setup: Setup) -> Result<Opened, Unusable> {
-        Store::open_with(setup, false)
+        Store::open_with(setup, Opening::default())
     }
 
     /// Like [`Store::open`], but the data is used even if other stores know that it is an older copy. The cluster may then lose
@@ -37,10 +45,10 @@ impl Store {
     /// # Errors
     /// If the data cannot be used.
     pub fn open_older_copy(setup: Setup) -> Result<Opened, Unusable> {
-        Store::open_with(setup, true)
+        Store::open_with(setup, Opening { accepts_older: true, founders: None })
     }
 
-    fn open_with(setup: Setup, accepts_older: bool) -> Result<Opened, Unusable> {
+    pub(crate) fn open_with(setup: Setup, Opening { accepts_older, founders }: Opening) -> Result<Opened, Unusable> {
         let Setup { cluster, store, founder, disk, dir, log, clock, entropy, settings } = setup;
         let identity = Identity { cluster_id: cluster, member_id: store.id.0 };
         let opened = Log::open(Arc::clone(&disk), &dir.join("log"), identity, log);
@@ -55,14 +63,18 @@ impl Store {
         if is_new && !recovered.is_empty() {
             return Err(lost(&format!("{} is missing or empty, although there is a log", dir.join("state").display())));
         }
-        let lives = Lives::begin(&storage, entropy.draw(), accepts_older).map_err(|fault| storage.unusable(fault))?;
+        let lives = Lives::begin(&storage, entropy.draw(), accepts_older.then(|| clock.time_of_day_ms()))
+            .map_err(|fault| storage.unusable(fault))?;
         if lives.is_outdated() {
             return Err(Unusable { reason: format!("store {}: {}", store.id, lives::OUTDATED), damaged: true });
         }
         let mut engine = Engine::new(NodeId(store.id.0), log, settings.for_engine(), clock.now());
         engine.let_groups_sleep(settings.election_timeout() / 10, entropy.draw());
         let shared = Arc::new(Shared::new((cluster, store), settings, clock, entropy, (storage, lives)));
-        let prepared = if is_new && founder { found_cluster(&shared) } else { Ok(()) };
+        if !is_new {
+            lock(&shared.clocks).begin_probation(shared.now());
+        }
+        let prepared = if is_new && founder { found_cluster(&shared, founders) } else { Ok(()) };
         let recover = prepared.and_then(|()| recovery::recover(&shared, &engine, &recovered));
         recover.and_then(|()| shared.storage.save_all()).map_err(|fault| shared.storage.unusable(fault))?;
 
@@ -83,7 +95,7 @@ fn lost(what: &str) -> Unusable {
 }
 
 /// Writes the first states of placement and of the first range. This store is their only member.
-fn found_cluster(shared: &Shared) -> Result<(), Fault> {
+fn found_cluster(shared: &Shared, founders: Option<u64>) -> Result<(), Fault> {
     let (mut writer, own) = (shared.storage.writer(), shared.id());
     let configuration = Arc::new(first_members([NodeId(own.0)]));
     let first = || {
@@ -98,9 +110,9 @@ fn found_cluster(shared: &Shared) -> Result<(), Fault> {
     let (placement, range) = (first()?, first()?);
     let report = RangeInfo { descriptor: range.descriptor(RangeId::FIRST), leader: Some(own), ..RangeInfo::default() };
     let (mut table, mut rows) = (Table::default(), Vec::new());
-    for update in
-        [Update::Join(StoreInfo { state: StoreState::Serving, ..shared.own.clone() }), Update::Report(vec![report])]
-    {
+    let own = StoreInfo { state: StoreState::Serving, ..shared.own.clone() };
+    let mark = founders.map(|founders| Update::PutSetting(FOUNDING_MARK.into(), founders.to_string().into()));
+    for update in [Update::Join(own), Update::Report(vec![report])].into_iter().chain(mark) {
         table.apply(update, &mut rows).map_err(|error| Fault(error.to_string()))?;
     }
     rows.into_iter().for_each(|(key, row)| writer.set(placement.layout.key(Column::Plain, &key), row));

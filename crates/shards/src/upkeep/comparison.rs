@@ -57,7 +57,7 @@ async fn compare(core: &Core) {
 }
 
 /// A leader of an earlier release compares no clocks, but its timestamps show its own. Those of a leader of this release show
-/// the agreed time, so it does no harm to ask one whose answer was only lost.
+/// the agreed time. Timestamps that are ahead, as after a restore, look like a clock that differs: values then live longer.
 async fn timestamp_as_report(core: &Core) -> Option<Report> {
     let answer = core.ask(&core.placement, &Question::Timestamps(1), core.deadline()).await?;
     let Answer::Timestamps { last, limit, .. } = answer else { return None };

@@ -24,6 +24,7 @@ pub async fn run(core: Arc<Core>) {
     loop {
         let ranges = core.table().ranges.all().len();
         core.pause((interval / 10 * (1 + ranges / RANGES_PER_PAUSE) as u32).min(2 * interval)).await;
+        core.finish_founding().await;
         let led = core.placement.state().led_by(core.id()).map(|record| (record.configuration.clone(), record.applied));
         let heard = lock(&core.heard).0;
         let Some((present, applied)) = led.filter(|_| core.now() < heard + 2 * interval) else { continue };

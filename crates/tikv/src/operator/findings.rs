@@ -1,7 +1,8 @@
 //! What needs an operator's attention, and what to do about it.
 
 use kontiki_shards::{
-    ClusterStatus, Descriptor, ENCODED_KEYS_MARK, RangeInfo, Setting, Span, StoreId, StoreState, StoreStatus,
+    ClusterStatus, Descriptor, ENCODED_KEYS_MARK, FOUNDING_MARK, RangeInfo, Setting, Span, StoreId, StoreState,
+    StoreStatus,
 };
 
 pub use kontiki_shards::RESTORE_MARK;
@@ -32,12 +33,15 @@ impl Finding {
 #[must_use]
 pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], restoring: bool) -> Vec<Finding> {
     let mut found = Vec::new();
-    if !has_majority(cluster, &cluster.placement.descriptor) {
+    let can_change = has_majority(cluster, &cluster.placement.descriptor);
+    if !can_change {
+        let mut silent = cluster.placement.descriptor.voters.clone();
+        silent.retain(|store| !is_up(cluster, *store));
         found.push(Finding::problem(
             "Placement has no majority, so there are no timestamps and no range can move.",
             format!(
                 "Start the stores {}. If they run, store {}, which reports all this, is cut off from them.",
-                list(&cluster.placement.descriptor.voters),
+                list(&silent),
                 cluster.store
             ),
         ));
@@ -52,12 +56,13 @@ pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], restoring: bool) -> Vec
     }
     if restoring {
         found.push(Finding::problem(
-            "A restore has not finished, so keys are missing.",
+            "A restore has not finished, so keys are missing, and clients are refused.",
             "If it is not running any more, repeat `kontiki ranges restore` with the same file.",
         ));
     }
-    found.extend(cluster.stores.iter().flat_map(|store| [silence(store), fill(store), draining(store)]).flatten());
-    found.extend(replication(cluster));
+    let of_store = |store| [silence(store, can_change), fill(store), draining(store)];
+    found.extend(cluster.stores.iter().flat_map(of_store).flatten());
+    found.extend(replication(cluster).filter(|_| can_change));
     if !cluster.balancing {
         found.push(Finding::note(
             "Balancing is off: ranges do not split, merge or move by themselves.",
@@ -79,6 +84,14 @@ pub fn marks() -> Span {
 pub fn with_marks(cluster: &ClusterStatus, ranges: &[RangeInfo], marks: &[Setting]) -> Vec<Finding> {
     let has = |mark: &[u8]| marks.iter().any(|setting| setting.key == mark);
     let mut found = of(cluster, ranges, has(RESTORE_MARK));
+    if has(FOUNDING_MARK) {
+        let finding = Finding::problem(
+            "The cluster is new, and serves no keys until they have their replicas.",
+            "Wait a moment, and check that all stores of --join run. If one is gone for good, add another, or lower the \
+             number with `kontiki ranges replicas`.",
+        );
+        found.insert(0, finding);
+    }
     let begins_plain = |range: &&RangeInfo| !Span::new(range.descriptor.span.start.clone(), "").is_encoded();
     let plain: Vec<_> = ranges.iter().filter(begins_plain).collect();
     if let Some(first) = plain.first().filter(|_| has(ENCODED_KEYS_MARK)) {
@@ -115,14 +128,17 @@ pub fn unconfirmed() -> Finding {
     )
 }
 
-fn silence(store: &StoreStatus) -> Option<Finding> {
+/// `can_change` is false if placement has no majority, so that no store can be drained.
+fn silence(store: &StoreStatus, can_change: bool) -> Option<Finding> {
     let id = store.info.id;
     (store.info.state != StoreState::Removed && !store.is_up).then(|| Finding {
         is_problem: store.replicas > 0,
         what: format!("Store {id} is down: it has not reported for {}.", duration(store.silent_ms)),
-        advice: format!(
-            "Start it again. If it is gone for good, run `kontiki ranges drain {id}` and then `remove {id}`."
-        ),
+        advice: if can_change {
+            format!("Start it again. If it is gone for good, run `kontiki ranges drain {id}` and then `remove {id}`.")
+        } else {
+            "Start it again.".to_owned()
+        },
     })
 }
 
@@ -278,7 +294,7 @@ mod tests {
     fn a_plain_bound_is_a_problem_only_beside_encoded_keys() {
         let (cluster, mut range) = healthy();
         let mark = [Setting { key: ENCODED_KEYS_MARK.into(), ..Setting::default() }];
-        assert!(marks().contains(ENCODED_KEYS_MARK) && marks().contains(RESTORE_MARK));
+        assert!([ENCODED_KEYS_MARK, FOUNDING_MARK, RESTORE_MARK].iter().all(|mark| marks().contains(mark)));
         range.descriptor.span.start = kontiki_txn::key::encode(b"greeting").into();
         assert_eq!(with_marks(&cluster, &[range.clone()], &mark), []);
         range.descriptor.span.start = "greeting".into();

@@ -95,9 +95,14 @@ fn warnings(text: &mut Text, store: &Store) {
         (
             "sees_other_cluster",
             "1 if another cluster or an empty store is mixed up with this cluster, by an address or by --join.",
-            any(&|warning| !warning.is_about_clocks()),
+            any(&Warning::is_about_other_cluster),
         ),
         ("refuses_clients", "1 if this store refuses clients for that reason.", store.refusal().is_some().into()),
+        (
+            "files_gone",
+            "1 if the data directory was deleted, moved or replaced while the store runs.",
+            any(&|warning| matches!(warning, Warning::FilesGone { .. })),
+        ),
     ] {
         text.single(&format!("kontiki_store_{name}"), help, value);
     }

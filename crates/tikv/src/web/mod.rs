@@ -87,7 +87,10 @@ async fn health(server: &Server) -> Response<Bytes> {
     let asked = server.store.call(StoreRequest::Placement(Placement::Timestamps(1)));
     let reason = match tokio::time::timeout(HEALTH_PATIENCE, asked).await {
         Ok(Ok(_)) if !server.store.is_recorded() => "placement has not recorded this store's addresses yet".to_owned(),
-        Ok(Ok(_)) => return responses::json(StatusCode::OK, &json!({ "health": "true", "reason": "" })),
+        Ok(Ok(_)) => match server.store.closure() {
+            Some(closure) => closure.to_string(),
+            None => return responses::json(StatusCode::OK, &json!({ "health": "true", "reason": "" })),
+        },
         Ok(Err(error)) => error.to_string(),
         Err(_) => "placement has no leader that this store can reach".to_owned(),
     };

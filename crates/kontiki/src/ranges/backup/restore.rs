@@ -1,5 +1,7 @@
 //! `restore`: fills an empty cluster from a backup. Every step can be repeated, so the whole can.
 
+use std::time::{Duration, Instant};
+
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use kontiki_shards::{Descriptor, Operation, Placement, Row, Span, Steer};
@@ -19,6 +21,8 @@ use crate::ranges::cluster::{Cluster, restore_mark};
 const CLAIMS: &str = "/kontiki/restore-claims/";
 /// The key after all that have the prefix.
 const CLAIMS_END: &str = "/kontiki/restore-claims0";
+/// A claim that has not become a mark after this time is left from a restore that was interrupted.
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(10);
 /// Requests that write rows at the same time.
 const AT_ONCE: usize = 8;
 /// A request has so many bytes of rows at most, unless it has only one row.
@@ -27,30 +31,49 @@ const REQUEST_BYTES: usize = 1 << 20;
 pub async fn restore(cluster: &Cluster, backup: Checked) -> Result<Answer, Failure> {
     let head = &backup.head;
     let mark = format!("cluster {} at {}, checksum {:08x}", head.cluster, time(head.timestamp), backup.checksum);
-    let claim = Bytes::from(format!("{CLAIMS}{mark}"));
-    cluster.ask(Placement::PutSetting(claim.clone(), mark.clone().into())).await?;
-    let begun = begin(cluster, head, mark).await;
-    cluster.ask(Placement::DeleteSettings(Span::new(claim.clone(), [&claim[..], &[0]].concat()))).await?;
+    cluster.ask(Placement::PutSetting(claim(mark.as_bytes()).start, mark.clone().into())).await?;
+    let begun = begin(cluster, head, mark.as_bytes()).await;
+    cluster.ask(Placement::DeleteSettings(claim(mark.as_bytes()))).await?;
     begun?;
-    let advice = "The restore has not finished. Keep clients away, and run the same command again.";
+    let advice = "The restore has not finished. Clients are refused until you run the same command again.";
     fill(cluster, &backup).await.map_err(|failure| failure.advising(Some(advice.to_owned())))?;
     Ok(describe(&format!("Restored {}.", name(&backup.path)), &backup.path, head, backup.totals))
 }
 
+/// The setting with which a restore claims the cluster.
+fn claim(mark: &[u8]) -> Span {
+    let key = [CLAIMS.as_bytes(), mark].concat();
+    Span::new(key.clone(), [&key[..], &[0]].concat())
+}
+
 /// Marks an empty cluster as being restored from this backup, unless it has that mark already.
-async fn begin(cluster: &Cluster, head: &Head, mark: String) -> Result<(), Failure> {
-    // The claims come first: whoever has withdrawn one has set its mark before, or has given up.
-    let claims = cluster.settings(Span::new(CLAIMS, CLAIMS_END)).await?;
-    let earliest = claims.into_iter().min_by_key(|claim| claim.created).map(|claim| claim.value);
-    match cluster.unfinished_restore().await?.or(earliest.filter(|earliest| *earliest != mark)) {
-        Some(found) if found == mark => Ok(()),
-        Some(found) => {
-            let text = format!("the restore of another backup has not finished ({})", keys::escape(&found));
-            Err(Failure::error(text).advising(Some("Repeat that one, or start a new cluster.".to_owned())))
-        }
-        None => {
-            check_empty(cluster, head).await?;
-            cluster.ask(Placement::PutSetting(Bytes::from_static(RESTORE_MARK), mark.into())).await.map(drop)
+async fn begin(cluster: &Cluster, head: &Head, mark: &[u8]) -> Result<(), Failure> {
+    let (mut since, mut is_empty) = (Instant::now(), false);
+    loop {
+        // The claims come first: whoever has withdrawn one has set its mark before, or has given up.
+        let claims = cluster.settings(Span::new(CLAIMS, CLAIMS_END)).await?;
+        let has_claim = claims.iter().any(|claim| claim.value == mark);
+        let earlier = claims.into_iter().min_by_key(|claim| claim.created).filter(|claim| claim.value != mark);
+        match (cluster.unfinished_restore().await?, earlier) {
+            (Some(found), _) if found == mark => return Ok(()),
+            (Some(found), _) => {
+                let text = format!("the restore of another backup has not finished ({})", keys::escape(&found));
+                return Err(Failure::error(text).advising(Some("Repeat that one, or start a new cluster.".to_owned())));
+            }
+            (None, _) if !has_claim => {
+                return Err(Failure::error("another restore has taken over, so this one did nothing"));
+            }
+            (None, Some(_)) if since.elapsed() < CLAIM_TIMEOUT => tokio::time::sleep(CLAIM_TIMEOUT / 50).await,
+            (None, Some(abandoned)) => {
+                cluster.ask(Placement::DeleteSettings(claim(&abandoned.value))).await?;
+                since = Instant::now();
+            }
+            // The check takes time, so the claim is looked at again after it.
+            (None, None) if !is_empty => is_empty = check_empty(cluster, head).await.map(|()| true)?,
+            (None, None) => {
+                let mark = Placement::PutSetting(Bytes::from_static(RESTORE_MARK), Bytes::copy_from_slice(mark));
+                return cluster.ask(mark).await.map(drop);
+            }
         }
     }
 }

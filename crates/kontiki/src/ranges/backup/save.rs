@@ -1,13 +1,13 @@
 //! `backup`: copies the whole store into a file, which has a temporary name until it is complete.
 
+use std::ffi::OsString;
 use std::fs::{File, Permissions};
 use std::io::{self, BufReader, BufWriter};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use futures_util::TryStreamExt as _;
-use kontiki_shards::{Placement, Request, Response, Span};
-use kontiki_tikv::operator::findings::RESTORE_MARK;
+use kontiki_shards::{Closure, Placement, Request, Response, Span};
 use kontiki_txn::Timestamp;
 use tempfile::NamedTempFile;
 use tokio::signal::unix::{SignalKind, signal};
@@ -37,22 +37,30 @@ pub async fn save(cluster: &Cluster, path: &Path) -> Result<Answer, Failure> {
     };
     captured.end().await;
     let totals = copied?;
-    if totals.rows == 0 && has_rows_of_other_cluster(path, head.cluster) {
+    let other = cluster_with_rows(path).filter(|other| *other != head.cluster);
+    if totals.rows == 0 && other.is_some() {
         let text = format!("this cluster is empty, and {} is a backup of another one. It was not replaced", name(path));
         let advice = "To fill this cluster from it, use `restore`. Otherwise choose another name.";
         return Err(Failure::error(text).advising(Some(advice.to_owned())));
     }
 
     part.as_file().sync_all().map_err(failed)?;
+    let mut headline = format!("Saved {}.", name(path));
+    // A refusal would stop the nightly backups of a cluster that was restored, and so has a new ID.
+    if let Some(other) = other {
+        let kept = PathBuf::from(OsString::from_iter([path.as_os_str(), format!(".cluster-{other}").as_ref()]));
+        std::fs::rename(path, &kept).map_err(failed)?;
+        headline += &format!(" The earlier file was a backup of another cluster, and is kept as {}.", name(&kept));
+    }
     part.persist(path).map_err(|error| failed(error.error))?;
     File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed)?;
-    Ok(describe(&format!("Saved {}.", name(path)), path, &head, totals))
+    Ok(describe(&headline, path, &head, totals))
 }
 
-/// True for a backup that somebody who has typed `backup` for `restore` would lose.
-fn has_rows_of_other_cluster(path: &Path, cluster: u64) -> bool {
-    let begun = File::open(path).ok().and_then(|file| Reader::begin(BufReader::new(file)).ok());
-    begun.is_some_and(|(mut reader, head)| head.cluster != cluster && matches!(reader.rows(), Ok(Some(_))))
+/// The cluster of which the file is a backup, if it is one and has keys.
+fn cluster_with_rows(path: &Path) -> Option<u64> {
+    let (mut reader, head) = Reader::begin(BufReader::new(File::open(path).ok()?)).ok()?;
+    matches!(reader.rows(), Ok(Some(_))).then_some(head.cluster)
 }
 
 /// Ends when the user stops the program, so that the temporary file is removed and the stores are told.
@@ -116,8 +124,8 @@ async fn head(cluster: &Cluster, captured: &Captured<'_>) -> Result<Head, Failur
     else {
         return Err(unexpected());
     };
-    if settings.iter().any(|setting| setting.key == RESTORE_MARK) {
-        return Err(Failure::error("a restore into this cluster has not finished, so a backup would lack keys"));
+    if let Some(closure) = Closure::of(|mark| settings.iter().any(|setting| setting.key == mark)) {
+        return Err(Failure::error(format!("no backup was made, because {closure}")));
     }
     Ok(Head {
         cluster: status.cluster,

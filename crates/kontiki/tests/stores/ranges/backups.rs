@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use kontiki_shards::{Client, Placement, Request, Response, Space, Span, TxnError, TxnOptions};
+use kontiki_shards::{Client, Placement, RESTORE_MARK, Request, Response, Space, Span, TxnError, TxnOptions};
 use serde_json::json;
 
 use super::{Operated, range_of};
@@ -138,6 +138,9 @@ async fn a_restore_takes_only_a_whole_file_and_an_empty_cluster_and_can_be_repea
 
     target.terminal.refuses("restore large", "run the same command again").await;
     target.terminal.refuses("", "PROBLEM A restore has not finished").await;
+    for line in ["put k v", "put k v --txn", "get k"] {
+        target.terminal.refuses(&format!("--command-timeout=1s {line}"), "a restore has not finished").await;
+    }
     target.terminal.refuses("gc --keep 0s", "a restore has not finished").await;
     target.terminal.refuses("restore small", "another backup has not finished").await;
     target.terminal.refuses("backup small", "has not finished").await;
@@ -150,6 +153,11 @@ async fn a_restore_takes_only_a_whole_file_and_an_empty_cluster_and_can_be_repea
     assert!(pairs.len() == 12 && pairs.iter().all(|(_, found)| *found == value));
     assert_eq!(target.terminal.json("").await["healthy"], true);
     target.terminal.refuses("restore large", "needs an empty cluster").await;
+
+    let said = target.terminal.text("backup small").await;
+    let kept = format!("small.cluster-{}", super::super::cluster::status(&source.client).await.cluster);
+    assert!(said.contains(&kept) && std::fs::read(target.terminal.path(&kept)).unwrap() == small, "{said}");
+    assert!(!target.terminal.text("backup small").await.contains("is kept"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -161,11 +169,21 @@ async fn a_restore_refuses_a_cluster_with_a_later_safe_point() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restore_gives_way_to_one_that_has_begun_a_moment_earlier() {
+async fn a_restore_gives_way_to_one_that_has_begun_a_moment_earlier_unless_that_was_interrupted() {
     let cluster = Operated::start(1, &[]).await;
     cluster.terminal.text("backup empty").await;
-    let claim = Placement::PutSetting("/kontiki/restore-claims/other".into(), "other".into());
-    cluster.client.call(Request::Placement(claim)).await.unwrap();
-    cluster.terminal.refuses("restore empty", "another backup has not finished (other)").await;
-    assert_eq!(cluster.terminal.json("").await["healthy"], true, "it has left no mark");
+    let ask = async |request| cluster.client.call(Request::Placement(request)).await.unwrap();
+    let claims = || Placement::Settings(Span::new("/kontiki/restore-claims/", "/kontiki/restore-claims0"));
+    ask(Placement::PutSetting("/kontiki/restore-claims/other".into(), "other".into())).await;
+    let other_goes_on = async {
+        while !matches!(ask(claims()).await, Response::Settings(_, all) if all.len() == 2) {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+        ask(Placement::PutSetting(RESTORE_MARK.into(), "other".into())).await;
+    };
+    tokio::join!(cluster.terminal.refuses("restore empty", "another backup has not finished (other)"), other_goes_on);
+
+    ask(Placement::DeleteSettings(Span::new(RESTORE_MARK, ""))).await;
+    cluster.terminal.text("restore empty").await;
+    assert!(matches!(ask(claims()).await, Response::Settings(_, all) if all.is_empty()));
 }

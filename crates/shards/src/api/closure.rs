@@ -1,0 +1,33 @@
+//! The times in which a cluster serves no keys, because it could not keep what clients write.
+
+use crate::api::RESTORE_MARK;
+
+/// The key of a setting that exists until a cluster that several stores found together has its replicas. The value is the
+/// number of these stores, in decimal digits.
+pub const FOUNDING_MARK: &[u8] = b"/kontiki/founding";
+
+/// Why a cluster serves no keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Closure {
+    /// Only the first store has data. If it lost its disk now, the stores would found another cluster.
+    #[error(
+        "the cluster is new, and serves keys when they have their replicas: check that all stores of --join run. If one is \
+         gone for good, add another, or lower the number with `kontiki ranges replicas`"
+    )]
+    Founding,
+    /// Reads would miss keys, and the restore would overwrite what is written.
+    #[error(
+        "a restore has not finished: if it is not running any more, repeat `kontiki ranges restore` with the same file"
+    )]
+    Restore,
+}
+
+impl Closure {
+    /// The reason for a cluster of whose settings `has` knows the keys.
+    #[must_use]
+    pub fn of(has: impl Fn(&[u8]) -> bool) -> Option<Closure> {
+        let marks = [(FOUNDING_MARK, Closure::Founding), (RESTORE_MARK, Closure::Restore)];
+        marks.into_iter().find(|(mark, _)| has(mark)).map(|(_, closure)| closure)
+    }
+}
