@@ -37,10 +37,12 @@ impl Retention {
         older.filter(|name| name.time.abs_diff(now) >= self.age).collect()
     }
 
-    /// Removes what has expired, and returns the number of removed backups. `newest` was just verified, and stays.
-    pub fn apply(&self, shelf: &Shelf, newest: &BackupName, now: u64) -> Result<usize, String> {
+    /// Removes what has expired, and returns the number of removed backups. `newest` was just verified, and stays, as do
+    /// the backups of the members in `spared`.
+    pub fn apply(&self, shelf: &Shelf, newest: &BackupName, spared: &[u64], now: u64) -> Result<usize, String> {
         let mut backups = shelf.backups()?;
-        let own: Vec<Backup> = backups.good.iter().copied().filter(|backup| shelf.owns(&backup.name)).collect();
+        let is_own = |backup: &Backup| shelf.owns(&backup.name) && !spared.contains(&backup.name.member);
+        let own: Vec<Backup> = backups.good.iter().copied().filter(is_own).collect();
         let mut expired = self.expired(&own, now);
         expired.retain(|name| name != newest);
         expired.iter().rev().try_for_each(|name| save::remove(shelf, name))?;

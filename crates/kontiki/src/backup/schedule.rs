@@ -105,6 +105,11 @@ fn holds(shared: &Shared, chosen: &Chosen) -> Result<bool, String> {
 fn take(shared: &Shared, chosen: &Chosen) -> Result<(), String> {
     let shelf = &chosen.shelf;
     let began = Instant::now();
+    // Its backup would count for the retention, and become the base of a restore.
+    shared
+        .store
+        .check_agreement()
+        .map_err(|error| format!("this member's data differs from the cluster's: {error}"))?;
     let stream = shared.ask(async |store| store.snapshot_stream().await)?;
     let mut stream = stream.map_err(|error| format!("cannot take a snapshot: {error}"))?;
     let header = *stream.header();
@@ -132,7 +137,10 @@ fn take(shared: &Shared, chosen: &Chosen) -> Result<(), String> {
     if !holds(shared, chosen)? {
         return Ok(()); // the next writer removes what has expired
     }
-    match shared.settings.retention.map(|rule| rule.apply(shelf, &backup.name, time::now())) {
+    // If all members make backups, each has its own retention, also in a folder that they share.
+    let members = shared.store.members().into_iter().map(|member| member.id);
+    let spared: Vec<u64> = members.filter(|id| shared.settings.by_all && *id != backup.name.member).collect();
+    match shared.settings.retention.map(|rule| rule.apply(shelf, &backup.name, &spared, time::now())) {
         Some(Err(problem)) => shared.failed("cannot remove old backups", &problem),
         Some(Ok(removed @ 1..)) => tracing::info!(removed, "removed old backups"),
         Some(Ok(0)) | None => {}

@@ -96,7 +96,7 @@ pub fn run(args: NowArgs) -> Result<(), Failure> {
     let tidy = || {
         retention::clean(&shelf, &shelf.backups()?, None, time::now())?;
         let rule = keep.map(|keep| Retention { scheduled: false, count: keep.get(), by_all: false, age: 0 });
-        rule.map_or(Ok(0), |rule| rule.apply(&shelf, &backup.name, time::now()))
+        rule.map_or(Ok(0), |rule| rule.apply(&shelf, &backup.name, &[], time::now()))
     };
     tidy().map(drop).map_err(|problem| Failure::error(format!("the backup is good, but old files remain: {problem}")))
 }

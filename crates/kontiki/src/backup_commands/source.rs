@@ -65,8 +65,19 @@ impl Source {
         let address = ["/backups", "/changes"].iter().find_map(|end| address.strip_suffix(end)).unwrap_or(address);
         match address.rsplit_once('/').filter(|(around, _)| found.is_empty() && !around.ends_with('/')) {
             Some((around, name)) if name.len() > 8 && ShelfName::read(name).is_some() => {
-                let chosen = self.cluster.as_deref().filter(|chosen| chosen.starts_with(name)).unwrap_or(name);
-                histories(&location.open(&format!("{around}/"))?, Some(chosen)).map_err(Failure::error)
+                let around = location.open(&format!("{around}/"))?;
+                let mut named = histories(&around, Some(name)).map_err(Failure::error)?;
+                if let Some(cluster) = &self.cluster {
+                    let chosen = histories(&around, Some(cluster)).map_err(Failure::error)?;
+                    named.retain(|named| chosen.iter().any(|chosen| chosen.id == named.id));
+                    if named.is_empty() {
+                        return Err(Failure::error(format!(
+                            "--from names the folder {name}, which has no backups of --cluster {cluster}: name the folder \
+                             around it, or leave --cluster out"
+                        )));
+                    }
+                }
+                Ok(named)
             }
             Some(_) | None => Ok(found),
         }

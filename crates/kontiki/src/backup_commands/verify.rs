@@ -47,16 +47,16 @@ fn check(found: &Found, backups: &[Backup]) -> Result<usize, Failure> {
         problems += usize::from(outcome.is_err());
         print(&outcome.map_or_else(|problem| format!("FAILED: {problem}\n"), |what| format!("ok: {what}\n")))
     };
+    let damage = |name| segment::read(&found.shelf, name).err();
+    // A running member soon replaces its newest notes, so they are read before the large files.
+    let ranges = ranges(backups, &found.segments);
+    let damaged_notes: Vec<Vec<String>> =
+        ranges.iter().map(|range| range.notes.iter().filter_map(damage).collect()).collect();
     for backup in backups {
         report(save::verify(&found.shelf, backup).map(|()| save::shown(&found.shelf, &backup.name)))?;
     }
-    for range in ranges(backups, &found.segments) {
-        let damaged: Vec<String> = range
-            .segments
-            .iter()
-            .chain(&range.notes)
-            .filter_map(|name| segment::read(&found.shelf, name).err())
-            .collect();
+    for (range, damaged_notes) in ranges.iter().zip(damaged_notes) {
+        let damaged: Vec<String> = range.segments.iter().filter_map(damage).chain(damaged_notes).collect();
         if damaged.is_empty() && !range.segments.is_empty() {
             report(Ok(format!("the changes of revisions {} to {}", range.base.name.revision + 1, range.last())))?;
         }

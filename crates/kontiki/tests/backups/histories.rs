@@ -179,7 +179,10 @@ async fn a_cluster_inherits_its_own_backups_of_an_earlier_version_and_no_others(
     start_all(&mut cluster).await;
     assert_eq!(folder.history_at(put(&cluster, 0, "b", "v").await, &[]).await, id);
     let from_first = ["--cluster", &id, "--backup=1", "--revision=3", "--data-dir=from-first"];
-    has(&folder.command("restore", &from_first).unwrap(), "and 2 later revisions");
+    has(
+        &until("the changes are saved", async || folder.command("restore", &from_first).ok()).await,
+        "and 2 later revisions",
+    );
     cluster.kill(0);
     HASTY.iter().for_each(|flag| cluster.add_flag(0, (*flag).to_owned()));
     start_all(&mut cluster).await;

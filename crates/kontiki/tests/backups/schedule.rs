@@ -42,6 +42,31 @@ async fn every_member_can_have_a_folder_of_its_own() {
 }
 
 #[tokio::test]
+async fn in_a_shared_folder_each_member_removes_only_its_own_backups() {
+    let folder = Folder::new();
+    let mut cluster = Cluster::prepare(2, &["--backup-by=all", OFTEN, &folder.flag()]);
+    ["--backup-interval=1s", "--backup-retention=1s"].iter().for_each(|flag| cluster.add_flag(1, (*flag).to_owned()));
+    start_all(&mut cluster).await;
+    let members = || {
+        let backups = folder.list()["backups"].as_array().cloned().unwrap_or_default();
+        backups
+            .iter()
+            .map(|backup| backup["name"].as_str().unwrap().split('-').nth(3).unwrap().to_owned())
+            .collect::<std::collections::BTreeSet<_>>()
+            .len()
+    };
+    until("both have a backup", async || (members() == 2).then_some(())).await;
+    let last = *folder.numbers().last().unwrap();
+    until("the second removes some", async || folder.numbers().last().is_some_and(|it| *it > last + 4).then_some(()))
+        .await;
+    cluster.kill(1);
+    assert!(members() == 2 && folder.numbers().len() < last as usize + 4, "{}", folder.list());
+    let wrong =
+        ["backup", "verify", "--from", folder.list()["folder"].as_str().unwrap(), "--cluster=abc"].map(String::from);
+    has(&crate::support::refused(&folder.path, &wrong.each_ref().map(String::as_str)), "no backups of --cluster abc");
+}
+
+#[tokio::test]
 async fn only_expired_files_of_this_cluster_are_removed() {
     let folder = Folder::new();
     let mut cluster = Cluster::start(1, &[&folder.flag(), OFTEN]).await;

@@ -9,25 +9,13 @@ use std::path::{Path, PathBuf};
 use flate2::read::GzDecoder;
 use serde_json::Value;
 
-use crate::support::{Cluster, run};
+use crate::support::{Cluster, refused, run, told};
 
 /// A member that is not started, and the files of etcd in its directory.
 fn unpacked() -> Cluster {
     let cluster = Cluster::prepare(1, &[]);
     tar::Archive::new(GzDecoder::new(&include_bytes!("files.tar.gz")[..])).unpack(cluster.directory()).unwrap();
     cluster
-}
-
-fn told(dir: &Path, words: &[&str]) -> String {
-    let (status, out, err) = run(dir, words);
-    assert!(status.success(), "{words:?}: {err}");
-    out
-}
-
-fn refused(dir: &Path, words: &[&str]) -> String {
-    let (status, out, err) = run(dir, words);
-    assert!(matches!(status.code(), Some(1..100 | 128)) && !err.contains("panicked"), "{words:?}: {status} {out}{err}");
-    err
 }
 
 fn import(dir: &Path, words: &[&str]) -> Value {

@@ -364,3 +364,17 @@ pub async fn http_get(port: u16, path: &str) -> std::io::Result<String> {
     stream.read_to_end(&mut answer).await?;
     Ok(String::from_utf8_lossy(&answer).into_owned())
 }
+
+/// The output of a command that must succeed.
+pub fn told(dir: &Path, words: &[&str]) -> String {
+    let (status, out, err) = run(dir, words);
+    assert!(status.success(), "{words:?}: {err}");
+    out
+}
+
+/// The message of a command that must fail.
+pub fn refused(dir: &Path, words: &[&str]) -> String {
+    let (status, out, err) = run(dir, words);
+    assert!(matches!(status.code(), Some(1..100 | 128)) && !err.contains("panicked"), "{words:?}: {status} {out}{err}");
+    err
+}
