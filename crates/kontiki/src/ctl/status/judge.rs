@@ -39,7 +39,7 @@ pub fn judge(facts: &Facts) -> Report {
         unreachable(&members, &answered, facts, &mut findings);
         alarms(facts, &members, &mut findings);
     }
-    one_cluster(&answered, &mut findings);
+    one_cluster(facts, &mut findings);
     outside_leaders(&members, &answered, &mut findings);
     versions(&rows, &mut findings);
     lagging(&rows, leader, &mut findings);
@@ -155,9 +155,19 @@ fn way_out(trouble: &Trouble) -> String {
     }
 }
 
-/// The latest status of each member, from any address.
+fn cluster(status: &StatusResponse) -> u64 {
+    status.header.unwrap_or_default().cluster_id
+}
+
+fn statuses(facts: &Facts) -> impl Iterator<Item = &StatusResponse> {
+    facts.answers.iter().filter_map(|answer| answer.status.as_ref().ok())
+}
+
+/// The latest status of each member of the first endpoint's cluster, from any address. Members of another cluster can have
+/// the same IDs.
 fn by_member(facts: &Facts) -> BTreeMap<u64, &StatusResponse> {
-    let answers = facts.answers.iter().filter_map(|answer| answer.status.as_ref().ok());
+    let first = statuses(facts).next().map(cluster);
+    let answers = statuses(facts).filter(|status| Some(cluster(status)) == first);
     answers.map(|status| (status.header.unwrap_or_default().member_id, status)).collect()
 }
 
@@ -294,7 +304,10 @@ fn unreachable(
             ),
             _ => Finding::problem(
                 "member-down",
-                format!("{place} cannot be reached at {urls}: {}", why.map_or("", |trouble| &trouble.text)),
+                format!(
+                    "{place} cannot be reached at {urls}: {}",
+                    why.map_or("somebody else answers there", |trouble| &trouble.text)
+                ),
                 "start it with its data directory. If that is lost, remove the member with `ctl member remove` and \
                  add a new one",
             )
@@ -307,8 +320,8 @@ fn is_in_conflict(status: &&StatusResponse) -> bool {
     status.errors.iter().any(|error| error.starts_with(HISTORY_CONFLICT))
 }
 
-fn one_cluster(answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<Finding>) {
-    let ids: BTreeSet<u64> = answered.values().map(|status| status.header.unwrap_or_default().cluster_id).collect();
+fn one_cluster(facts: &Facts, findings: &mut Vec<Finding>) {
+    let ids: BTreeSet<u64> = statuses(facts).map(cluster).collect();
     if ids.len() > 1 {
         let ids: Vec<String> = ids.iter().map(|id| format!("{id:x}")).collect();
         findings.push(Finding::problem(
@@ -323,11 +336,10 @@ fn one_cluster(answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<Fin
 /// Finds members that have the ID of the listed ones' cluster, are not in their list, and lead all the same. They do not talk to
 /// each other, so only a client of both can notice it.
 fn outside_leaders(members: &[Member], answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<Finding>) {
-    let cluster = |status: &StatusResponse| status.header.unwrap_or_default().cluster_id;
     let leaders = || answered.iter().filter(|(id, status)| status.leader == **id);
     let is_listed = |id: u64| members.iter().any(|member| member.id == id);
-    let Some((inside, listed)) = leaders().find(|(id, _)| is_listed(**id)) else { return };
-    for (id, _) in leaders().filter(|(id, status)| !is_listed(**id) && cluster(status) == cluster(listed)) {
+    let Some((inside, _)) = leaders().find(|(id, _)| is_listed(**id)) else { return };
+    for (id, _) in leaders().filter(|(id, _)| !is_listed(**id)) {
         findings.push(Finding::problem(
             "two-histories",
             format!(

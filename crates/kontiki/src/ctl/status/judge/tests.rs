@@ -187,6 +187,11 @@ fn alarms_clusters_and_new_members() {
     assert!(problems.contains(&"the endpoints belong to different clusters: 7, 8"), "{problems:?}");
     assert!(problems.iter().any(|text| text.starts_with("member 4 was added and never started")), "{problems:?}");
     assert_eq!(report.voters, 3, "a learner has no vote");
+    assert_eq!(
+        (report.reachable, report.rows[2].role),
+        (2, Role::Unreachable),
+        "the other cluster's member 3 is not ours"
+    );
 }
 
 #[test]
