@@ -148,6 +148,7 @@ async fn serve(config: &mut ServerConfig) -> Result<(), ServerError> {
             return Ok(());
         }
     };
+    crate::ctl::restore::end_repetition(&config.data_dir);
     let announced = async {
         member.until_ready().await;
         tracing::info!(address = joined(&config.listen_client), "ready to serve client requests");

@@ -9,7 +9,7 @@ use std::process::{Output, Stdio};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use crate::support::{Cluster, kontiki, run};
+use crate::support::{Cluster, free_ports, kontiki, refused, told};
 
 /// A running member with one key, and its snapshot `s.db`.
 async fn saved() -> Cluster {
@@ -18,18 +18,6 @@ async fn saved() -> Cluster {
     told(cluster.directory(), &["ctl", "put", "a", "1", &endpoint, "--command-timeout=60s"]);
     told(cluster.directory(), &["snapshot", "save", "s.db", &endpoint]);
     cluster
-}
-
-fn told(dir: &Path, words: &[&str]) -> String {
-    let (status, out, err) = run(dir, words);
-    assert!(status.success(), "{words:?}: {err}");
-    out
-}
-
-fn refused(dir: &Path, words: &[&str]) -> String {
-    let (status, out, err) = run(dir, words);
-    assert!(status.code() == Some(1), "{words:?}: {status} {out}{err}");
-    err
 }
 
 fn piped(dir: &Path, words: &[&str], input: &[u8]) -> Output {
@@ -106,6 +94,22 @@ async fn fresh_volumes_are_empty_and_stay_so_after_a_failure() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_snapshot_of_a_cluster_that_came_back_empty_does_not_destroy_the_last_good_one() {
+    let mut cluster = saved().await;
+    let (dir, endpoint) = (cluster.directory().to_owned(), format!("--endpoints={}", cluster.client_url(0)));
+    let good = fs::read(dir.join("s.db")).unwrap();
+    cluster.kill(0);
+    fs::remove_dir_all(dir.join("m0")).unwrap();
+    cluster.spawn(0);
+    cluster.wait_ready(0).await;
+    for warns in [true, false] {
+        let (status, _, error) = crate::support::run(&dir, &["snapshot", "save", "s.db", &endpoint]);
+        assert!(status.success() && error.contains("is kept as s.db.revision-2") == warns, "{error}");
+        assert_eq!(fs::read(dir.join("s.db.revision-2")).unwrap(), good);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_the_same_restore_can_be_repeated() {
     let cluster = saved().await;
     let dir = cluster.directory();
@@ -119,6 +123,15 @@ async fn only_the_same_restore_can_be_repeated() {
     told(dir, &["check", "data"]);
     assert!(refused(dir, &[&restore[..], &["--name=other"]].concat()).contains("is not empty"));
     assert!(refused(dir, &["snapshot", "restore", "s.db", "--data-dir=m0", "--repeatable"]).contains("is not empty"));
+
+    let [client, peer] = [(); 2].map(|()| format!("http://127.0.0.1:{}", free_ports(1)[0]));
+    let mut server = kontiki();
+    server.args(["server", "--data-dir=data", "--listen-client-urls", &client, "--advertise-client-urls", &client]);
+    server.args(["--listen-peer-urls", &peer]).env("KONTIKI_RESTORE_FINISHED", "true").current_dir(dir);
+    let mut server = tokio::process::Command::from(server).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
+    told(dir, &["ctl", "get", "a", "--endpoints", &client, "--dial-timeout=60s", "--command-timeout=60s"]);
+    server.kill().await.unwrap();
+    assert!(refused(dir, &restore).contains("is not empty"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

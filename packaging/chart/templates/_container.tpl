@@ -14,6 +14,7 @@ env:
   - name: POD_NAME
     valueFrom: { fieldRef: { fieldPath: metadata.name } }
   - { name: ETCD_DATA_DIR, value: /var/lib/kontiki/data }
+  - { name: KONTIKI_RESTORE_FINISHED, value: {{ not .Values.restore.enabled | toString | quote }} }
   # With these, `kubectl exec POD -- kontiki ctl …` needs no flags.
   - { name: ETCDCTL_ENDPOINTS, value: {{ include "kontiki.clientUrl" . | quote }} }
   {{- if $client.secretName }}

@@ -1,10 +1,11 @@
 //! Writes a snapshot to a file. It has a temporary name until it is complete. A pipe is written directly.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, Read as _, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use kontiki_store::SnapshotHeader;
 use sha2::{Digest, Sha256};
 
 use crate::client::failure::Failure;
@@ -85,11 +86,37 @@ impl Saving {
             return Ok(());
         }
         self.file.sync_all().map_err(|error| failed("sync", &self.part, &error))?;
+        self.keep_later_state()?;
         fs::rename(&self.part, &self.path).map_err(|error| failed("rename", &self.part, &error))?;
         self.whole = true;
         let parent = self.path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let synced = File::open(parent).and_then(|parent| parent.sync_all());
         synced.map_err(|error| failed("sync", parent, &error))
+    }
+
+    /// Renames the former file if it has a higher revision. The cluster has then lost data, and that file may be the only way
+    /// to get it back. A refusal would stop the backups of a cluster that was restored on purpose.
+    fn keep_later_state(&self) -> Result<(), Failure> {
+        let Some((former, new)) = header(&self.path).zip(header(&self.part)) else { return Ok(()) };
+        if former.revision <= new.revision {
+            return Ok(());
+        }
+        let mut kept = self.path.clone().into_os_string();
+        // If several clusters take turns at one name, the files must not pile up.
+        kept.push(if former.cluster_id == new.cluster_id {
+            format!(".revision-{}", former.revision)
+        } else {
+            format!(".cluster-{:x}", former.cluster_id)
+        });
+        fs::rename(&self.path, &kept).map_err(|error| failed("rename", &self.path, &error))?;
+        eprintln!(
+            "Warning: this snapshot has revision {}, and the one that it replaces had {}. The cluster may have lost data, so \
+             the former file is kept as {}",
+            new.revision,
+            former.revision,
+            kept.display()
+        );
+        Ok(())
     }
 }
 
@@ -99,6 +126,12 @@ impl Drop for Saving {
             let _ = fs::remove_file(&self.part); // if it cannot be removed now, the next attempt removes it
         }
     }
+}
+
+fn header(path: &Path) -> Option<SnapshotHeader> {
+    let mut start = Vec::new();
+    File::open(path).ok()?.take(SECTOR).read_to_end(&mut start).ok()?;
+    SnapshotHeader::at_start_of(&start)
 }
 
 fn failed(action: &str, path: &Path, error: &io::Error) -> Failure {
