@@ -39,6 +39,12 @@ impl fmt::Display for Conflict {
             ". {state}, and both keep their data. To go on with {majority} history, remove {minority} from the group \
              there, and add a node with a new ID and an empty directory. To go on with the history of {minority}, stop all \
              members, start it once with Builder::force_new_cluster, and add nodes with new IDs and empty directories"
-        )
+        )?;
+        if self.isolated && matches!(self.why, Some(Divergence::Fork(_))) {
+            f.write_str(
+                ". If the others have got their newest directories back, delete the file `forks` here and start again",
+            )?;
+        }
+        Ok(())
     }
 }

@@ -73,6 +73,7 @@ pub fn open<M: StateMachine>(plan: &Plan, place: &Place, make: Make<M>) -> Resul
     let states = States::new(Arc::clone(disk), dir.join("states"));
     let common = Arc::new(Common::new(plan.member, identity.incarnation, states, Arc::clone(entropy), make));
     let mut engine = Engine::new(plan.member, log, plan.engine, clock.now());
+    engine.remember_forks(Arc::clone(disk), dir).map_err(io("read the forks in", dir.display()))?;
     if plan.sleep_after < Duration::MAX {
         engine.let_groups_sleep(plan.sleep_after, entropy.draw());
     }

@@ -62,7 +62,8 @@ pub enum StartError {
     #[error(
         "the log of this member is missing: {dir} shows that it has taken part in its cluster, but {log} contains no \
          log. Restore the log, or correct --wal-dir. Without its log this member must not start, because it could \
-         vote twice; remove it from the cluster and add it as a new member with an empty data directory"
+         vote twice; remove it from the cluster and add it as a new member with an empty data directory. If it is \
+         the only member, restore a backup, or the file that `kontiki snapshot save --data-dir` makes of its last checkpoint"
     )]
     LogMissing {
         /// The member's directory.

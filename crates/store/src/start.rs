@@ -207,6 +207,7 @@ fn open_as(mut options: Options, joined: Option<Joined>, mut surroundings: Surro
     }
     link.hear_history_name(history.name);
     let mut engine = Engine::new(NodeId(identity.member_id), log, settings(&options), clock.now());
+    engine.remember_forks(disk.clone(), &places.member).map_err(io("read the forks in", &places.member))?;
     let start = GroupStart {
         group: GROUP,
         configuration: founders(&options, &identity),

@@ -310,12 +310,25 @@ impl Store {
         self.0.link.caught_up.subscribe()
     }
 
+    /// After a start, only what a checkpoint contains is known to be committed. A leader that runs on an older copy of its
+    /// directory could replace the rest unnoticed. A slow or full disk must not hold up the stop for that.
+    async fn last_checkpoint(&self) {
+        let parts = &*self.0;
+        if parts.running.lock().unwrap_or_else(PoisonError::into_inner).is_some() {
+            let (sender, saved) = tokio::sync::oneshot::channel();
+            parts.link.request_snapshot(sender);
+            let _awaits = parts.link.await_checkpoint();
+            parts.within(Duration::from_secs(2), saved).await;
+        }
+    }
+
     /// Stops the store. If this member is the leader, it first transfers the leadership. Everything that was
     /// acknowledged is already durable.
     pub async fn stop(&self) {
         if self.0.link.leadership.borrow().is_leader {
             self.hand_over().await;
         }
+        self.last_checkpoint().await;
         self.0.inbox.close();
         let running = self.0.running.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(Running { waits, runtime, tasks, _lock }) = running {

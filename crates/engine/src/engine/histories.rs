@@ -3,17 +3,23 @@
 //! Nearly every message comes from a disk that the configuration records, which settles the matter. Only for the others
 //! does a replica ask for the sender's lineage, and keep a record for a while.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_log::Log;
 use kontiki_raft::planted::planted;
 use kontiki_raft::{Body, Configuration, GroupId, Incarnation, Index, Message, Node, NodeId, RoleKind};
 use kontiki_transport::Frame;
+use kontiki_world::Disk;
 
 use crate::bug;
 use crate::engine::Engine;
 use crate::history::fork::{self, Sample};
+use crate::history::forks_file::{Forks, ForksFile};
 use crate::history::lineage::{Lineage, Relation};
 use crate::history::note::Note;
 use crate::history::{Divergence, HistoryConflict, HistoryGuard};
@@ -28,9 +34,12 @@ const HELD_BYTES_MAX: usize = 1 << 10;
 #[derive(Default)]
 pub(super) struct Histories {
     records: BTreeMap<(GroupId, NodeId), Record>,
-    /// Replicas that have found a fork: the leader that showed it, and the index. They stay out until the process ends,
-    /// or that leader [gives way](Engine::hear_of_isolation). Then its own entry names itself.
-    forked: BTreeMap<GroupId, (NodeId, Index)>,
+    /// Replicas that have found a fork: the leader that showed it, and the index. They stay out until
+    /// that leader [gives way](Engine::hear_of_isolation). Then its own entry names itself.
+    forked: Forks,
+    /// Where these are remembered, and whether they have changed since they were saved.
+    file: Option<ForksFile>,
+    is_unsaved: bool,
     /// What the state machines were told last.
     reported: BTreeMap<GroupId, HistoryConflict>,
     reviewed: Duration,
@@ -198,6 +207,24 @@ macro_rules! own {
 }
 
 impl<S: StateMachine> Engine<S> {
+    /// Lets replicas that have found a fork stay out after a restart, too, by the file `forks` in `dir`. That ends with
+    /// [`GroupStart::force_new_cluster`](crate::GroupStart), or when the file is deleted. Call this before groups are added.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub fn remember_forks(&mut self, disk: Arc<dyn Disk>, dir: &Path) -> io::Result<()> {
+        let (file, forks) = ForksFile::open(disk, dir)?;
+        (self.histories.file, self.histories.forked) = (Some(file), forks);
+        Ok(())
+    }
+
+    fn save_forks(&mut self) {
+        let Histories { file: Some(file), forked, is_unsaved, .. } = &mut self.histories else { return };
+        let saved =
+            file.save(forked).inspect_err(|error| tracing::error!(%error, "cannot save the forks; trying again"));
+        *is_unsaved = saved.is_err();
+    }
+
     /// True if a frame may reach its replica.
     pub(super) fn admits(&mut self, from: NodeId, frame: &Frame) -> bool {
         let (group, id, now) = (frame.group(), self.shared.id, self.shared.now);
@@ -299,7 +326,10 @@ impl<S: StateMachine> Engine<S> {
 
     /// This replica has entries that its leader contradicts.
     fn isolate(&mut self, group: GroupId, leader: NodeId, at: Index) {
-        self.histories.forked.entry(group).or_insert((leader, at));
+        if let Entry::Vacant(place) = self.histories.forked.entry(group) {
+            place.insert((leader, at));
+            self.save_forks();
+        }
         self.announce_isolation(group);
         self.report_conflict(group);
     }
@@ -324,7 +354,9 @@ impl<S: StateMachine> Engine<S> {
         if leader == from && forked.get(&group).is_some_and(|(blamed, _)| *blamed == from) {
             forked.remove(&group);
             records.retain(|(of, _), record| *of != group || record.blames != Some(from));
+            self.save_forks();
         }
+        let records = &self.histories.records;
         // A note that has crossed the leader's own says nothing about the sender any more.
         let has_given_way = records.get(&(group, leader)).is_some_and(|record| record.blames == Some(leader));
         if has_given_way && leader != from {
@@ -355,9 +387,11 @@ impl<S: StateMachine> Engine<S> {
         self.histories.records.retain(|(_, member), record| *member != peer || record.divergence.is_some());
     }
 
-    /// A replica is removed.
+    /// A replica is removed, or goes on alone.
     pub(super) fn forget_history(&mut self, group: GroupId) {
-        self.histories.forked.remove(&group);
+        if self.histories.forked.remove(&group).is_some() {
+            self.save_forks();
+        }
         self.histories.reported.remove(&group);
     }
 
@@ -377,8 +411,11 @@ impl<S: StateMachine> Engine<S> {
         });
         self.histories.records = records;
         let forked: Vec<GroupId> = self.histories.forked.keys().copied().collect();
-        forked.into_iter().for_each(|group| self.announce_isolation(group));
-        let groups: Vec<GroupId> = self.histories.reported.keys().copied().collect();
+        forked.iter().for_each(|group| self.announce_isolation(*group));
+        if self.histories.is_unsaved {
+            self.save_forks();
+        }
+        let groups: BTreeSet<GroupId> = self.histories.reported.keys().copied().chain(forked).collect();
         groups.into_iter().for_each(|group| self.report_conflict(group));
     }
 

@@ -76,6 +76,9 @@ impl<S: StateMachine> Engine<S> {
         let GroupStart { group, configuration, incarnation, seed, force_new_cluster } = start;
         assert!(self.groups.place(group).is_none() && !self.is_mending(group), "group {group} was already added");
         assert!(!self.was_removed(group), "group {group} was removed");
+        if force_new_cluster {
+            self.forget_history(group);
+        }
         let checkpoint = machine.checkpointed();
         if recovered.is_none() && (checkpoint.position.index > Index(0) || machine.state_lost()) {
             return Err(EngineError::LogLost { group: group.0, checkpoint: checkpoint.position.index.0 });

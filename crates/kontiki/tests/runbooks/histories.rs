@@ -122,14 +122,29 @@ fn two_are_put_back(elections: usize) {
         night.shell.until(&format!("kontiki ctl move-leader {}", night.id(election % 3)), |succeeded, _| succeeded);
     }
     put(&night, &[0, 1, 2], "since");
-    night.on(0, "kontiki snapshot save checkpoint.db --endpoints CLIENT_URL", &[]); // needs a checkpoint
     on(&mut night, &[0, 1, 2], STOP);
     on(&mut night, &[1, 2], &format!("mv {DATA} {DATA}-lost\nmv {DATA}-copy {DATA}\n{START}"));
     put(&night, &[1, 2], "new");
     on(&mut night, &[0], START);
     first_stays_out(&night, "put back from an older time");
-    let kept = night.on(0, &format!("{STOP}\nkontiki dump --keys {DATA}"), &[]);
+    let look = format!("{STOP}\nkontiki dump --keys {DATA}");
+    let kept = night.on(0, &look, &[]);
     assert!(kept.contains("since") && !kept.contains("new"), "{kept}");
+
+    // It does not need a leader to show the fork again. One might send a snapshot instead.
+    on(&mut night, &[1, 2], STOP);
+    on(&mut night, &[0], START);
+    let get = format!("ETCDCTL_COMMAND_TIMEOUT=2s kontiki ctl --endpoints {} get old", night.client_urls[0]);
+    night.shell.until(&get, |succeeded, text| !succeeded && text.contains("member/forks"));
+    if elections == 0 {
+        on(&mut night, &[0], &format!("{STOP}\nmv {DATA}/member/forks .\n{START}"));
+        on(&mut night, &[1, 2], &format!("mv {DATA} {DATA}-other\nmv {DATA}-lost {DATA}\n{START}"));
+        night.healthy();
+    } else {
+        night.on(0, &Section::named("Quorum lost").commands(), &[]);
+        night.shell.until("kontiki ctl status", |healthy, _| healthy);
+    }
+    assert_eq!([night.get(0, "since"), night.get(0, "new")], ["there", ""]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use kontiki_engine::HistoryConflict;
+use kontiki_engine::{Divergence, HistoryConflict};
 use kontiki_kv::Alarm;
 
 use super::StoreMachine;
@@ -33,11 +33,17 @@ impl StoreMachine {
         } else {
             ("This member goes on without it", "this", "that member")
         };
+        let has_forked = conflict.isolated && conflict.members.values().any(|why| matches!(why, Divergence::Fork(_)));
+        let undo = if has_forked {
+            ". If the others have got their newest directories back, delete the file member/forks here and restart this member"
+        } else {
+            ""
+        };
         format!(
             "{HISTORY_CONFLICT}: this member has another history than {others}: {why}. {state}, and both keep their \
              data. To go on with {majority} history, move the data directory of {minority} aside, remove the member and \
              add it again. To go on with the history of {minority}, stop all members, start it once with \
-             --force-new-cluster, and add the others with empty data directories"
+             --force-new-cluster, and add the others with empty data directories{undo}"
         )
     }
 

@@ -1,0 +1,65 @@
+//! The file in which a process remembers the forks that it has found.
+//!
+//! A fork shows only while the leader still has the entries around it. After a restart the leader may send a snapshot instead,
+//! which would replace the very data that the replica stays out to keep.
+//!
+//! Each line has a group, the leader that showed the fork, and its index, in decimal. Without forks there is no file.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use kontiki_raft::{GroupId, Index, NodeId};
+use kontiki_world::{Disk, OpenMode};
+
+const NAME: &str = "forks";
+const NEW_NAME: &str = "forks.new";
+
+/// For each group, the leader and the index.
+pub(crate) type Forks = BTreeMap<GroupId, (NodeId, Index)>;
+
+pub(crate) struct ForksFile {
+    disk: Arc<dyn Disk>,
+    dir: PathBuf,
+}
+
+impl ForksFile {
+    pub fn open(disk: Arc<dyn Disk>, dir: &Path) -> io::Result<(ForksFile, Forks)> {
+        let (path, mut bytes) = (dir.join(NAME), Vec::new());
+        if disk.exists(&path)? {
+            let file = disk.open(&path, OpenMode::Existing)?;
+            bytes.resize(file.len()? as usize, 0);
+            file.read_exact_at(&mut bytes, 0)?;
+        }
+        let fork = |line: &str| {
+            let numbers: Vec<u64> = line.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
+            let [group, leader, at] = numbers[..] else { return None };
+            Some((GroupId(group), (NodeId(leader), Index(at))))
+        };
+        let forks = String::from_utf8_lossy(&bytes).lines().map(fork).collect::<Option<Forks>>().ok_or_else(|| {
+            io::Error::other(format!(
+                "{} is damaged. It records that this member has another history than its leader: save the data directory, \
+                 and then delete the file",
+                path.display()
+            ))
+        })?;
+        Ok((ForksFile { disk, dir: dir.to_owned() }, forks))
+    }
+
+    /// Replaces the content, atomically and durably.
+    pub fn save(&self, forks: &Forks) -> io::Result<()> {
+        let (path, new) = (self.dir.join(NAME), self.dir.join(NEW_NAME));
+        if !forks.is_empty() {
+            let lines = forks.iter().map(|(group, (leader, at))| format!("{} {} {}\n", group.0, leader.0, at.0));
+            let (text, file) = (lines.collect::<String>(), self.disk.open(&new, OpenMode::ExistingOrNew)?);
+            file.write_all_at(text.as_bytes(), 0)?;
+            file.set_len(text.len() as u64)?;
+            file.sync_data()?;
+            self.disk.rename(&new, &path)?;
+        } else if self.disk.exists(&path)? {
+            self.disk.remove(&path)?;
+        }
+        self.disk.sync_dir(&self.dir)
+    }
+}
