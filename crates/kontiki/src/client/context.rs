@@ -157,7 +157,7 @@ impl Context {
         let names = self.settings.names.endpoints();
         let summary = if troubles.is_empty() {
             format!("no endpoint is given: set {names}")
-        } else if troubles.iter().all(|(_, trouble)| trouble.cause == Cause::Settings) {
+        } else if troubles.iter().all(|(_, trouble)| matches!(trouble.cause, Cause::Settings | Cause::OtherHistory)) {
             "no endpoint can be used".to_string()
         } else {
             format!("no endpoint can be reached; start a member there, or give other addresses with {names}")

@@ -119,7 +119,7 @@ function missing(member, there) {
     return {
       weight: "problem",
       what: `member ${hex(member.id)} was added and never started (${member.peerUrls.join(",")})`,
-      advice: "start it with --initial-cluster-state=existing, or remove it with `ctl member remove`",
+      advice: "start it with --initial-cluster-state=existing, or remove it with `ctl member remove`. If it did run before, the others have lost their data: start it and delete nothing",
     };
   }
   const place = `${member.name} (${hex(member.id)})`;

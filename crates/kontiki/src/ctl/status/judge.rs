@@ -51,7 +51,7 @@ pub fn judge(facts: &Facts) -> Report {
     findings.sort_by_key(|finding| finding.weight);
     let header = answered.values().filter_map(|status| status.header).next().unwrap_or_default();
     let term = answered.values().map(|status| status.raft_term).max().unwrap_or_default();
-    let spare = votes.spare().filter(|_| leader != 0);
+    let spare = votes.spare().filter(|_| leader != 0 && !answered.values().any(is_in_conflict));
     let Votes { voters, reachable, quorum, .. } = votes;
     Report { cluster_id: header.cluster_id, leader, term, voters, reachable, quorum, spare, writable, rows, findings }
 }
@@ -219,7 +219,7 @@ fn agreed_leader(answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<F
             0
         }
         Some(leader) if leaders.len() == 1 => {
-            let without = answered.values().filter(|status| status.leader == 0).count();
+            let without = answered.values().filter(|status| status.leader == 0 && !is_in_conflict(status)).count();
             if without > 0 {
                 findings.push(Finding::problem(
                     "member-cut-off",
@@ -284,7 +284,8 @@ fn unreachable(
                 Finding::problem(
                     "member-never-started",
                     format!("member {:x} was added and never started ({})", member.id, member.peer_urls.join(",")),
-                    "start it with --initial-cluster-state=existing, or remove it with `ctl member remove`",
+                    "start it with --initial-cluster-state=existing, or remove it with `ctl member remove`. If it did run \
+                     before, the others have lost their data: start it and delete nothing",
                 )
                 .about(member.id),
             );
