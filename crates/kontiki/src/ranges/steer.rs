@@ -141,6 +141,10 @@ pub async fn lead(cluster: &Cluster, range: RangeId, store: StoreId, wait: Wait)
 
 pub async fn drain(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<Answer, Failure> {
     let (is_up, room) = (cluster.store(store)?.is_up, check_room(&cluster.status, store));
+    check_majorities(cluster, &cluster.status, store).await?;
+    if is_up {
+        check_others_are_up(&cluster.status, store)?;
+    }
     // A store that has lost its disk must be draining before a new one can take its address, and so make the room.
     let has_room = if is_up { room.map(|()| true)? } else { room.is_ok() };
     cluster.steer(Steer::Drain(store)).await?;
@@ -154,6 +158,35 @@ pub async fn drain(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<Answ
     let is_done = until_drained(cluster, store, wait).await?;
     let done = format!("Store {store} is drained. `kontiki ranges remove {store}` removes it for good.");
     Ok(outcome(is_done, done, format!("Store {store} is draining."), json!({ "store": store })))
+}
+
+/// Fails if the replicas of a running store could only go to one that is down.
+fn check_others_are_up(status: &ClusterStatus, store: StoreId) -> Result<(), Failure> {
+    let others = status.stores.iter().filter(|other| other.info.id != store && other.info.state == StoreState::Serving);
+    let (up, down): (Vec<_>, Vec<_>) = others.partition(|other| other.is_up);
+    let Some(down) = down.first().map(|down| down.info.id).filter(|_| (up.len() as u64) < status.replicas) else {
+        return Ok(());
+    };
+    let advice = format!("Start store {down} first. If it is gone for good, drain that one instead.");
+    Err(Failure::error(format!("store {store} cannot be drained while store {down} is down")).advising(Some(advice)))
+}
+
+/// Fails if a store is down, and a range cannot do without it.
+async fn check_majorities(cluster: &Cluster, status: &ClusterStatus, store: StoreId) -> Result<(), Failure> {
+    // Without placement's majority no reports arrive, so all stores seem to be down.
+    if findings::is_up(status, store) || !findings::has_majority(status, &status.placement.descriptor) {
+        return Ok(());
+    }
+    let ranges = cluster.client.ranges(Span::default()).await?;
+    let mut ranges = ranges.iter().map(|range| &range.descriptor);
+    let Some(stuck) = ranges.find(|range| range.voters.contains(&store) && !findings::has_majority(status, range))
+    else {
+        return Ok(());
+    };
+    let text =
+        format!("store {store} cannot be drained: it is down, and range {} has no majority without it", stuck.id);
+    let advice = "Start the stores that are down. If their disks are lost, restore a backup into a new cluster.";
+    Err(Failure::error(text).advising(Some(advice.to_owned())))
 }
 
 /// Fails if the replicas of a store have nowhere to go, however long one waits.
@@ -187,6 +220,7 @@ async fn until_drained(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<
         let left = now.replicas + u64::from(status.placement.descriptor.voters.contains(&store));
         progress.reach(left);
         if left > 0 {
+            check_majorities(cluster, &status, store).await?;
             check_room(&status, store)?;
         }
         Ok(left == 0)

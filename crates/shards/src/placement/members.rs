@@ -53,7 +53,12 @@ pub fn step(
         return Some(Step::HandOver(to));
     }
     let may_shrink = present.voters.len() + usize::from(promotion.is_some()) > wanted.voters.len();
-    let surplus = surplus.filter(|id| may_shrink && store(id) != own);
+    // Once a group has lost its quorum by its own change, it cannot take that change back.
+    let keeps_quorum = |gone: &NodeId| {
+        let left = || present.voters.iter().chain(promotion).filter(|id| *id != gone);
+        2 * left().filter(|id| is_up(store(id))).count() > left().count()
+    };
+    let surplus = surplus.filter(|id| may_shrink && store(id) != own && keeps_quorum(id));
     let surplus = surplus.map(|id| if should_stay(id) { MemberChange::Demote(*id) } else { MemberChange::Remove(*id) });
     let changes: Vec<_> = promotion.map(|id| MemberChange::Promote(*id)).into_iter().chain(surplus).collect();
     (!changes.is_empty()).then_some(Step::Change(changes))
@@ -67,6 +72,31 @@ mod tests {
 
     fn stores(set: u64) -> Vec<StoreId> {
         (1..=5).filter(|id| set >> (id - 1) & 1 == 1).map(StoreId).collect()
+    }
+
+    #[test]
+    fn no_step_leaves_a_group_without_a_quorum_of_stores_that_are_up() {
+        let sets = || (1..32).map(stores);
+        for (from, up) in sets().flat_map(|from| sets().map(move |up| (from.clone(), up))) {
+            let has_quorum = |members: &Configuration| {
+                2 * members.voters.iter().filter(|id| up.contains(&StoreId(id.0))).count() > members.voters.len()
+            };
+            let first = Configuration::of(from.iter().map(|id| NodeId(id.0)));
+            let Some(first_leader) = from.iter().find(|id| up.contains(id) && has_quorum(&first)) else { continue };
+            for to in sets() {
+                let (mut present, mut leader) = (first.clone(), *first_leader);
+                for _ in 0..20 {
+                    match step(&present, &Wanted { voters: &to, learners: &[], leader: None }, leader, |id| {
+                        up.contains(&id)
+                    }) {
+                        Some(Step::Change(changes)) => present = present.changed(&changes).unwrap().left(),
+                        Some(Step::HandOver(next)) => leader = StoreId(next.0),
+                        None => break,
+                    }
+                    assert!(has_quorum(&present), "from {from:?} to {to:?}, with {up:?} up");
+                }
+            }
+        }
     }
 
     #[test]

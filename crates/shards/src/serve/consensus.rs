@@ -150,7 +150,8 @@ impl Core {
         let seat = self.wait_for(&self.placement.changed, deadline, look).await.flatten();
         seat.filter(|_| self.now() < deadline).ok_or_else(|| {
             Error::Unavailable(format!(
-                "store {} does not reach a quorum of placement: start the stores that are down",
+                "store {} does not reach a quorum of placement: start the stores that are down. If their disks are lost, \
+                 restore a backup into a new cluster",
                 self.id()
             ))
         })

@@ -40,7 +40,8 @@ pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], restoring: bool) -> Vec
         found.push(Finding::problem(
             "Placement has no majority, so there are no timestamps and no range can move.",
             format!(
-                "Start the stores {}. If they run, store {}, which reports all this, is cut off from them.",
+                "Start the stores {}. If they run, store {}, which reports all this, is cut off from them. If their disks are \
+                 lost, restore a backup into a new cluster.",
                 list(&silent),
                 cluster.store
             ),
@@ -60,7 +61,8 @@ pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], restoring: bool) -> Vec
             "If it is not running any more, repeat `kontiki ranges restore` with the same file.",
         ));
     }
-    let of_store = |store| [silence(store, can_change), fill(store), draining(store)];
+    let can_change = can_change && stuck.is_empty();
+    let of_store = |store| [silence(store, can_change), fill(store), draining(store).filter(|_| can_change)];
     found.extend(cluster.stores.iter().flat_map(of_store).flatten());
     found.extend(replication(cluster).filter(|_| can_change));
     if !cluster.balancing {
@@ -128,7 +130,7 @@ pub fn unconfirmed() -> Finding {
     )
 }
 
-/// `can_change` is false if placement has no majority, so that no store can be drained.
+/// `can_change` is false if placement or a range has no majority, so that no drain can finish.
 fn silence(store: &StoreStatus, can_change: bool) -> Option<Finding> {
     let id = store.info.id;
     (store.info.state != StoreState::Removed && !store.is_up).then(|| Finding {

@@ -50,8 +50,7 @@ impl<'a> Captured<'a> {
             if began.elapsed() >= cluster.patience {
                 let key = keys::bound_name(&key, &cluster.status.keyspaces, "the lowest key");
                 let text = format!("the ranges cannot be read at one moment: the one at {key} has no steady leader");
-                let advice =
-                    "`kontiki ranges` shows the state of the cluster. If many ranges move, turn balancing off.";
+                let advice = "`kontiki ranges` shows the state of the cluster. Every range needs a majority. If many ranges move, turn balancing off.";
                 let lines: Vec<String> = trouble.into_iter().chain([advice.to_owned()]).collect();
                 return Err(Failure::error(text).advising(Some(lines.join("\n  "))));
             }

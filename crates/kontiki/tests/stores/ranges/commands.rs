@@ -207,3 +207,21 @@ async fn garbage_collection_waits_for_a_service() {
     cluster.client.call(kontiki_shards::Request::Placement(hold)).await.unwrap();
     assert_eq!(cluster.terminal.json("gc --keep 0s").await["safe_point"], held.to_string());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_with_the_last_replica_of_a_range_is_not_drained_in_vain() {
+    let mut cluster = Operated::start(3, &[]).await;
+    cluster.terminal.text("replicas 1").await;
+    let is_settled = |status: &serde_json::Value| {
+        status["moving"] == 0 && status["ranges"][0]["voters"].as_array().is_some_and(|voters| voters.len() == 1)
+    };
+    cluster.terminal.until("", is_settled).await;
+    cluster.terminal.text("balance off").await;
+    let last = cluster.terminal.until("", is_settled).await["ranges"][0]["voters"][0].as_u64().unwrap();
+    cluster.kill(last);
+    let status = cluster.terminal.until("", |status| status.to_string().contains("Most replicas are down")).await;
+    assert!(!status.to_string().contains("ranges drain"), "{status}");
+    cluster.terminal.refuses(&format!("drain {last}"), "restore a backup into a new cluster").await;
+    cluster.terminal.text("replicas 2").await;
+    cluster.terminal.refuses(&format!("drain {}", last % 3 + 1), &format!("while store {last} is down")).await;
+}
