@@ -25,6 +25,7 @@ mod doctor;
 mod dump;
 mod etcd;
 mod export;
+mod file_kinds;
 mod flags;
 mod import;
 mod logging;

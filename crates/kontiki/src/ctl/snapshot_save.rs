@@ -1,14 +1,14 @@
 //! Writes a snapshot to a file. It has a temporary name until it is complete. A pipe is written directly.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, ErrorKind, Read as _, Write};
+use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use kontiki_store::SnapshotHeader;
 use sha2::{Digest, Sha256};
 
 use crate::client::failure::Failure;
+use crate::file_kinds::{is_ranges_backup, snapshot_header};
 use crate::pipes::open_stream;
 
 /// Length of the hash at the end.
@@ -43,6 +43,12 @@ impl Saving {
         };
         if let Some(stream) = open_stream(path).map_err(|error| failed("write", path, &error))? {
             return Ok(saving(stream, path.to_owned()));
+        }
+        if is_ranges_backup(path) {
+            let path = path.display();
+            return Err(Failure::error(format!(
+                "{path} is a backup of a sharded store, and was not replaced: choose another name"
+            )));
         }
         let mut part = path.as_os_str().to_owned();
         part.push(".part");
@@ -97,7 +103,7 @@ impl Saving {
     /// Renames the former file if it has a higher revision. The cluster has then lost data, and that file may be the only way
     /// to get it back. A refusal would stop the backups of a cluster that was restored on purpose.
     fn keep_later_state(&self) -> Result<(), Failure> {
-        let Some((former, new)) = header(&self.path).zip(header(&self.part)) else { return Ok(()) };
+        let Some((former, new)) = snapshot_header(&self.path).zip(snapshot_header(&self.part)) else { return Ok(()) };
         if former.revision <= new.revision {
             return Ok(());
         }
@@ -126,12 +132,6 @@ impl Drop for Saving {
             let _ = fs::remove_file(&self.part); // if it cannot be removed now, the next attempt removes it
         }
     }
-}
-
-fn header(path: &Path) -> Option<SnapshotHeader> {
-    let mut start = Vec::new();
-    File::open(path).ok()?.take(SECTOR).read_to_end(&mut start).ok()?;
-    SnapshotHeader::at_start_of(&start)
 }
 
 fn failed(action: &str, path: &Path, error: &io::Error) -> Failure {

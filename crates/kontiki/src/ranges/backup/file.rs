@@ -6,7 +6,7 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use kontiki_shards::{Column, Keyspace, Row};
 use kontiki_txn::Timestamp;
 
-const MAGIC: &[u8; 16] = b"kontiki-ranges\n\0";
+const MAGIC: &[u8; 16] = crate::file_kinds::RANGES_MAGIC;
 const FORMAT: u32 = 1;
 /// The magic, the format and their checksum.
 const HEADER_BYTES: usize = 24;

@@ -187,3 +187,15 @@ async fn a_restore_gives_way_to_one_that_has_begun_a_moment_earlier_unless_that_
     cluster.terminal.text("restore empty").await;
     assert!(matches!(ask(claims()).await, Response::Settings(_, all) if all.is_empty()));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_store_replaces_a_backup_of_the_other() {
+    let (sharded, etcd) = tokio::join!(Operated::start(1, &[]), crate::support::Cluster::start(1, &[]));
+    let (dir, endpoint) = (sharded.terminal.path(""), format!("--endpoints={}", etcd.client_url(0)));
+    sharded.terminal.text("put k v").await;
+    sharded.terminal.text("backup ranges").await;
+    crate::support::told(&dir, &["snapshot", "save", "etcd", &endpoint]);
+    sharded.terminal.refuses("backup etcd", "It was not replaced").await;
+    assert!(crate::support::refused(&dir, &["snapshot", "save", "ranges", &endpoint]).contains("was not replaced"));
+    sharded.terminal.text("check ranges").await;
+}
