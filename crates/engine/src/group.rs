@@ -421,7 +421,10 @@ impl<S: StateMachine> Group<S> {
         Ok(())
     }
 
-    fn persist(&self, shared: &mut Shared, persist: Persist, payloads: Payloads<'_>) {
+    fn persist(&mut self, shared: &mut Shared, persist: Persist, payloads: Payloads<'_>) {
+        if let Some(append) = &persist.append {
+            self.note_append(append.first);
+        }
         let entries = persist.append.map(|append| entries::entries_of(&append, payloads)).unwrap_or_default();
         let write = Write { group: self.replica.id, ticket: persist.ticket, hard_state: persist.hard_state, entries };
         shared.log.save(write);

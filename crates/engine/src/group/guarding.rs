@@ -26,6 +26,8 @@ const SEAL_HEARTBEATS: u32 = 2;
 pub(super) struct Seals {
     /// The last one in the log when the core started.
     found: Index,
+    /// The last entry that is in the log since the core started. Whether those after the seal are committed is not known.
+    recovered: Index,
     /// When the last command was applied, unless this replica has appended a seal since.
     wanted_since: Option<Duration>,
 }
@@ -43,12 +45,27 @@ impl<S: StateMachine> Group<S> {
 
     /// The log has a seal at this index.
     pub fn with_seal(self, found: Index) -> Group<S> {
-        Group { seals: Seals { found, ..self.seals }, ..self }
+        Group { seals: Seals { found, recovered: self.node.last_index(), ..self.seals }, ..self }
     }
 
     /// The last entry that is known to be committed, by the core or by a seal.
     pub fn known_committed(&self) -> Index {
         self.node.commit_index().max(self.seals.found.previous())
+    }
+
+    /// A leader replaces the entries from `first` on. If they are from before a crash, nothing shows whether it may.
+    pub(super) fn note_append(&mut self, first: Index) {
+        if first <= self.seals.recovered && self.replica.machine.history_guard() != HistoryGuard::Off {
+            tracing::warn!(
+                group = self.replica.id.0,
+                first = first.0,
+                last = self.seals.recovered.0,
+                "the leader replaces log entries that this member had stored before its start. That is normal after a crash, \
+                 and no client was told that they succeeded. But if another member was put back from an older copy, they may \
+                 be acknowledged writes"
+            );
+            self.seals.recovered = first.previous();
+        }
     }
 
     /// Appends a seal if that is due. Called with each tick of a leader that can write.
