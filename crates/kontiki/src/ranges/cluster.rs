@@ -80,15 +80,15 @@ impl Cluster {
         Err(Failure::connection(reasons.join("\n  ")).advising(Some(advice.to_owned())))
     }
 
-    /// What the stores that are up tell about themselves.
-    pub async fn introductions(&self) -> Vec<Introduction> {
+    /// What the stores that count as up tell about themselves, if they answer.
+    pub async fn introductions(&self) -> Vec<(&StoreStatus, Option<Introduction>)> {
         let ask = async |store: &StoreStatus| {
             let remote = Remote::new(std::slice::from_ref(&store.info.client_url), self.tls.clone()).ok()?;
             let introduction = timeout(INTRODUCTION_PATIENCE, remote.introduction(None)).await.ok()?.ok()?;
             (introduction.standing == Standing::Member(self.status.cluster)).then_some(introduction)
         };
         let up = self.status.stores.iter().filter(|store| store.is_up && store.info.state != StoreState::Removed);
-        join_all(up.map(ask)).await.into_iter().flatten().collect()
+        join_all(up.map(async |store| (store, ask(store).await))).await
     }
 
     pub async fn ask(&self, request: Placement) -> Result<Response, Failure> {

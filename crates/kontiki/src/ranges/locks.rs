@@ -146,7 +146,7 @@ pub async fn unlock_expired(cluster: &Cluster) -> Result<Answer, Failure> {
 pub async fn collect_garbage(cluster: &Cluster, keep: Duration, by_timestamps: bool) -> Result<Answer, Failure> {
     let now = cluster.client.timestamp().await?;
     // Timestamps that have once been ahead stay so. If they have jumped lately, versions are younger than they look.
-    let clocks = cluster.introductions().await.into_iter().filter_map(|introduction| introduction.time_ms).min();
+    let clocks = cluster.introductions().await.into_iter().filter_map(|(_, introduction)| introduction?.time_ms).min();
     let behind = clocks.filter(|clocks| !by_timestamps && clocks.saturating_add(AHEAD_MS_MAX) < now.physical());
     let millis = behind.unwrap_or(now.physical()).saturating_sub(u64::try_from(keep.as_millis()).unwrap_or(u64::MAX));
     let wanted = Timestamp::of_millis(millis);

@@ -5,7 +5,7 @@ use std::ffi::OsStr;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use kontiki_shards::{ClusterStatus, Placement, RangeInfo, Span, StoreId, StoreState, StoreStatus};
+use kontiki_shards::{ClusterStatus, Placement, RangeInfo, Span, StoreId, StoreLoad, StoreState, StoreStatus};
 use kontiki_tikv::operator::findings::{self, Finding, count};
 use kontiki_tikv::operator::json;
 use kontiki_tikv::operator::keys::{self, Form};
@@ -39,8 +39,15 @@ pub async fn overview(cluster: &Cluster) -> Answer {
     } else if marks.is_none() && !found.iter().any(|finding| finding.is_problem) {
         found.insert(0, findings::unconfirmed());
     }
+    // A new leader of placement counts a store as up for some seconds, even if it has never had a report of it.
+    let is_unheard = |store: &StoreStatus| store.load == StoreLoad::default() && store.replicas > 0;
+    for (store, _) in introductions.iter().filter(|(store, answer)| answer.is_none() && is_unheard(store)) {
+        let what = format!("Store {} does not answer, and has not reported to placement's new leader.", store.info.id);
+        found.insert(0, Finding::problem(what, "Start it if it is down, and look again in some seconds."));
+    }
     // Several stores may have noticed the same.
-    let warnings: BTreeSet<_> = introductions.into_iter().flat_map(|introduction| introduction.warnings).collect();
+    let warnings: BTreeSet<_> =
+        introductions.into_iter().filter_map(|(_, answer)| answer).flat_map(|answer| answer.warnings).collect();
     found.splice(..0, warnings.iter().map(|(what, advice)| Finding::problem(printable(what), printable(advice))));
     let is_healthy = !found.iter().any(|finding| finding.is_problem);
 

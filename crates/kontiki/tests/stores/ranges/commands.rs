@@ -225,3 +225,17 @@ async fn a_store_with_the_last_replica_of_a_range_is_not_drained_in_vain() {
     cluster.terminal.text("replicas 2").await;
     cluster.terminal.refuses(&format!("drain {}", last % 3 + 1), &format!("while store {last} is down")).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_leader_of_placement_does_not_make_a_dead_store_look_healthy() {
+    let flags = &["--report-interval=1s"];
+    let mut cluster = Operated::start(3, flags).await;
+    [3, 2].into_iter().for_each(|store| cluster.kill(store));
+    cluster.terminal.until("", |status| status["placement"]["leader"].is_null()).await;
+    cluster.stores[1].start(flags);
+    let is_known = |status: &serde_json::Value| {
+        assert_eq!(status["healthy"], false, "{status}");
+        status["stores"][1]["up"] == true && status["stores"][2]["up"] == false
+    };
+    cluster.terminal.until("", is_known).await;
+}
