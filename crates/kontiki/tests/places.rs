@@ -107,6 +107,25 @@ async fn the_snapshot_of_a_cluster_that_came_back_empty_does_not_destroy_the_las
         assert!(status.success() && error.contains("is kept as s.db.revision-2") == warns, "{error}");
         assert_eq!(fs::read(dir.join("s.db.revision-2")).unwrap(), good);
     }
+
+    // A restore raises the revision, with the same ID of the cluster or with another one.
+    for (bump, token, kept) in [("1000000", None, "s.db.revision-1"), ("2000000", Some("other"), "s.db.cluster-")] {
+        cluster.kill(0);
+        fs::remove_dir_all(dir.join("m0")).unwrap();
+        let is_wanted =
+            |flag: &String| ["--name=", "--data-dir=", "--initial-"].iter().any(|start| flag.starts_with(start));
+        let mut flags: Vec<String> = cluster.flags(0).into_iter().filter(is_wanted).collect();
+        if let Some(token) = token {
+            flags.retain(|flag| !flag.contains("token"));
+            flags.push(format!("--initial-cluster-token={token}"));
+        }
+        let restore = ["snapshot", "restore", "s.db", "--mark-compacted", "--bump-revision", bump];
+        told(&dir, &restore.into_iter().chain(flags.iter().map(String::as_str)).collect::<Vec<_>>());
+        cluster.spawn(0);
+        cluster.wait_ready(0).await;
+        let (status, _, error) = crate::support::run(&dir, &["snapshot", "save", "s.db", &endpoint]);
+        assert!(status.success() && error.contains(&format!("is kept as {kept}")), "{error}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -16,6 +16,9 @@ const DIGEST_BYTES: usize = 32;
 /// The length without the hash is a multiple of this.
 const SECTOR: u64 = 512;
 
+/// Revisions grow with the log. If they have grown by this much more, a restore has raised them.
+const BUMP_MIN: u64 = 100_000;
+
 /// The file with its temporary name. Dropping it before it is complete removes it.
 pub struct Saving {
     file: File,
@@ -92,7 +95,7 @@ impl Saving {
             return Ok(());
         }
         self.file.sync_all().map_err(|error| failed("sync", &self.part, &error))?;
-        self.keep_later_state()?;
+        self.keep_other_history()?;
         fs::rename(&self.part, &self.path).map_err(|error| failed("rename", &self.part, &error))?;
         self.whole = true;
         let parent = self.path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -100,11 +103,14 @@ impl Saving {
         synced.map_err(|error| failed("sync", parent, &error))
     }
 
-    /// Renames the former file if it has a higher revision. The cluster has then lost data, and that file may be the only way
-    /// to get it back. A refusal would stop the backups of a cluster that was restored on purpose.
-    fn keep_later_state(&self) -> Result<(), Failure> {
+    /// Renames the former file unless the new one continues it. The cluster may have lost data, and that file may be the only
+    /// way to get it back. A refusal would stop the backups of a cluster that was restored on purpose.
+    fn keep_other_history(&self) -> Result<(), Failure> {
         let Some((former, new)) = snapshot_header(&self.path).zip(snapshot_header(&self.part)) else { return Ok(()) };
-        if former.revision <= new.revision {
+        let revisions = u64::try_from(new.revision.saturating_sub(former.revision)).ok();
+        let grown = revisions.zip(new.index.checked_sub(former.index));
+        let continues = grown.is_some_and(|(revisions, entries)| revisions <= entries.saturating_add(BUMP_MIN));
+        if continues && former.cluster_id == new.cluster_id {
             return Ok(());
         }
         let mut kept = self.path.clone().into_os_string();
@@ -116,9 +122,11 @@ impl Saving {
         });
         fs::rename(&self.path, &kept).map_err(|error| failed("rename", &self.path, &error))?;
         eprintln!(
-            "Warning: this snapshot has revision {}, and the one that it replaces had {}. The cluster may have lost data, so \
-             the former file is kept as {}",
+            "Warning: this snapshot (cluster {:x}, revision {}) does not continue the one that it replaces (cluster {:x}, \
+             revision {}), so that file is kept as {}",
+            new.cluster_id,
             new.revision,
+            former.cluster_id,
             former.revision,
             kept.display()
         );
