@@ -3,6 +3,7 @@
 //! Open files go on working then, so nothing fails until the next start finds no data. And paths lead into the new directory,
 //! where the process would overwrite the files of somebody else, such as a restored backup.
 
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -41,6 +42,12 @@ fn is_missing(path: &Path) -> bool {
     path.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound)
 }
 
+/// True for a directory with segments of a log. Their names invite jobs that clean up `*.log`.
+fn has_segments(dir: &Path) -> bool {
+    let is_segment = |entry: std::fs::DirEntry| entry.path().extension().is_some_and(|extension| extension == "log");
+    dir.read_dir().is_ok_and(|entries| entries.flatten().any(is_segment))
+}
+
 /// Looks at a locked directory every few seconds, until it is dropped. See [`DirectoryLock::watch`].
 #[derive(Debug)]
 pub struct DirectoryWatch {
@@ -57,7 +64,8 @@ impl DirectoryWatch {
 }
 
 impl DirectoryLock {
-    /// Watches whether the directory, and the paths in `needed`, stay in their places. If not, `problem` is logged.
+    /// Watches whether the directory, and the paths in `needed`, stay in their places, and whether a log among them keeps
+    /// its segments. If not, `problem` is logged.
     ///
     /// # Errors
     /// If no thread can be started. It needs its own, because a disk may hang.
@@ -66,9 +74,12 @@ impl DirectoryLock {
         let watch = DirectoryWatch { is_gone: Arc::default(), _stop: stop };
         let Some(lock) = LockFile::of(self) else { return Ok(watch) };
         let shown = Arc::clone(&watch.is_gone);
+        let mut logs: BTreeSet<PathBuf> = needed.iter().filter(|path| has_segments(path)).cloned().collect();
         std::thread::Builder::new().name("kontiki-files".to_owned()).spawn(move || {
             while stopped.recv_timeout(LOOKS_EVERY) == Err(RecvTimeoutError::Timeout) {
                 let is_gone = lock.is_replaced() || needed.iter().any(|path| is_missing(path));
+                let is_gone = is_gone || logs.iter().any(|log| log.read_dir().is_ok() && !has_segments(log));
+                logs.extend(needed.iter().filter(|path| has_segments(path)).cloned());
                 let was_gone = shown.swap(is_gone, Relaxed);
                 if is_gone && !was_gone {
                     tracing::error!(dir = %lock.path.parent().unwrap_or(&lock.path).display(), "{problem}");
@@ -157,6 +168,20 @@ mod tests {
 
     use super::*;
     use crate::RealDisk;
+
+    #[test]
+    fn deleted_segments_are_noticed() {
+        let dir = tempfile::tempdir().unwrap();
+        let (lock, segment) = (DirectoryLock::acquire(dir.path()).unwrap(), dir.path().join("1.log"));
+        fs::write(&segment, "").unwrap();
+        let watch = lock.watch(vec![dir.path().to_owned()], "gone").unwrap();
+        fs::remove_file(&segment).unwrap();
+        let began = std::time::Instant::now();
+        while !watch.is_gone() {
+            assert!(began.elapsed() < 30 * LOOKS_EVERY);
+            std::thread::sleep(LOOKS_EVERY / 20);
+        }
+    }
 
     #[test]
     fn a_directory_that_has_taken_the_place_is_left_alone() {
