@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use sha2::{Digest, Sha256};
 
 use crate::client::failure::Failure;
-use crate::file_kinds::{is_ranges_backup, snapshot_header};
+use crate::file_kinds::{is_live_data, is_ranges_backup, snapshot_header};
 use crate::pipes::open_stream;
 
 /// Length of the hash at the end.
@@ -47,10 +47,10 @@ impl Saving {
         if let Some(stream) = open_stream(path).map_err(|error| failed("write", path, &error))? {
             return Ok(saving(stream, path.to_owned()));
         }
-        if is_ranges_backup(path) {
+        if is_ranges_backup(path) || is_live_data(path) {
             let path = path.display();
             return Err(Failure::error(format!(
-                "{path} is a backup of a sharded store, and was not replaced: choose another name"
+                "{path} is a backup of a sharded store or part of a data directory, and was not replaced: choose another name"
             )));
         }
         let mut part = path.as_os_str().to_owned();

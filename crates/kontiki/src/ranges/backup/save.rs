@@ -16,7 +16,7 @@ use super::capture::Captured;
 use super::checked::{describe, name};
 use super::file::{Head, Reader, Totals, Writer};
 use crate::client::failure::Failure;
-use crate::file_kinds::snapshot_header;
+use crate::file_kinds::{is_live_data, snapshot_header};
 use crate::progress::Progress;
 use crate::ranges::answer::Answer;
 use crate::ranges::cluster::{Cluster, unexpected};
@@ -27,8 +27,11 @@ pub async fn save(cluster: &Cluster, path: &Path) -> Result<Answer, Failure> {
     let interrupted = interruption().map_err(|error| Failure::error(format!("cannot handle signals: {error}")))?;
     tokio::pin!(interrupted);
     let part = temporary(path, directory).map_err(failed)?;
-    if snapshot_header(path).is_some() {
-        let text = format!("{} is a snapshot of `kontiki server`. It was not replaced", name(path));
+    if snapshot_header(path).is_some() || is_live_data(path) {
+        let text = format!(
+            "{} is a snapshot of `kontiki server`, or part of a data directory. It was not replaced",
+            name(path)
+        );
         return Err(Failure::error(text).advising(Some("Choose another name.".to_owned())));
     }
 

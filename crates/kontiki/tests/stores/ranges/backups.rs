@@ -198,4 +198,14 @@ async fn neither_store_replaces_a_backup_of_the_other() {
     sharded.terminal.refuses("backup etcd", "It was not replaced").await;
     assert!(crate::support::refused(&dir, &["snapshot", "save", "ranges", &endpoint]).contains("was not replaced"));
     sharded.terminal.text("check ranges").await;
+
+    let (data, state) = (sharded.stores[0].data_dir(), etcd.directory().join("m0/member/state/state.redb"));
+    sharded.terminal.refuses(&format!("backup {}/state", data.display()), "It was not replaced").await;
+    assert!(
+        crate::support::refused(&dir, &["snapshot", "save", state.to_str().unwrap(), &endpoint])
+            .contains("was not replaced")
+    );
+    for _ in 0..2 {
+        sharded.terminal.text(&format!("backup {}/nightly", data.display())).await;
+    }
 }
