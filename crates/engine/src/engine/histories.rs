@@ -347,7 +347,7 @@ impl<S: StateMachine> Engine<S> {
     /// Another replica stays out because of `leader`.
     ///
     /// A member with the higher term can win an election among a majority that has gone on from older copies. All these then
-    /// stay out, and nobody would serve. So that leader gives way, and they return, as they would after a restart.
+    /// stay out, and nobody would serve. So that leader gives way, and they take part again.
     fn hear_of_isolation(&mut self, group: GroupId, from: NodeId, leader: NodeId, at: Index) {
         let own = self.shared.id;
         let Histories { records, forked, .. } = &mut self.histories;
