@@ -178,8 +178,9 @@ impl Node {
                 self.hear_leader(from, heartbeat.session, effects);
                 self.on_heartbeat(from, heartbeat, effects);
             }
-            (Follower | PreCandidate | Candidate | Leader, Body::InstallSnapshot(_)) => {
-                self.hear_leader(from, Index(0), effects); // the snapshot itself uses its own connection
+            (Follower | PreCandidate | Candidate | Leader, Body::InstallSnapshot(meta)) => {
+                self.hear_leader(from, Index(0), effects);
+                self.on_snapshot_announced(meta.position); // the snapshot itself uses its own connection
             }
 
             (Leader, Body::AppendAccepted(answer)) => {

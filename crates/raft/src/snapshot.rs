@@ -32,6 +32,18 @@ impl Node {
         }
     }
 
+    /// The leader's log begins after `compacted`, and it believes that this replica lacks that entry. It can be wrong: the
+    /// replica may have got its state from another member. Then a reply lets the leader continue with entries.
+    pub(crate) fn on_snapshot_announced(&mut self, compacted: LogPosition) {
+        // Committed entries match even if they are compacted here.
+        let is_held = compacted.index <= self.commit_index
+            && self.log.term_at(compacted.index).is_none_or(|term| term == compacted.term);
+        if is_held && let Role::Follower(follower) = &mut self.role {
+            follower.verified = follower.verified.max(compacted.index);
+            follower.reply_due = true;
+        }
+    }
+
     /// A complete snapshot is on disk. It is installed if it is newer than what is committed here.
     ///
     /// Everything in a snapshot is committed, so all leaders of later terms have it in their logs (Leader
