@@ -35,6 +35,7 @@ use crate::error::EngineError;
 use crate::event::Event;
 use crate::group::{Group, Packed, Release};
 use crate::held::Held;
+use crate::history::commits_file::CommitsFile;
 use crate::machine::StateMachine;
 use crate::mending::Mending;
 use crate::outbox::Outbox;
@@ -204,8 +205,10 @@ impl<S: StateMachine> Engine<S> {
     pub fn next_tick(&self) -> Duration {
         let next = self.last_tick + self.shared.settings.tick;
         // While all groups sleep, only beats are due. The ticks in between are counted in the next turn.
-        let idle =
-            self.sleep.as_ref().filter(|_| self.awake() == 0 && self.mending.is_empty() && self.pinning.is_empty());
+        let has_work = !self.mending.is_empty()
+            || !self.pinning.is_empty()
+            || self.histories.commits.as_ref().is_some_and(CommitsFile::has_news);
+        let idle = self.sleep.as_ref().filter(|_| self.awake() == 0 && !has_work);
         idle.and_then(|sleep| sleep.idle_until()).map_or(next, |until| until.max(next))
     }
 
@@ -240,6 +243,9 @@ impl<S: StateMachine> Engine<S> {
                 self.touch(*place);
             }
             let Some(slot) = self.groups.at(*place) else { continue };
+            if let Some(file) = &mut self.histories.commits {
+                slot.group.note_applied(file);
+            }
             let (id, children) = (slot.group.id(), slot.group.machine_mut().split_off());
             children.into_iter().try_for_each(|child| self.create(child, Some(id)))?;
             let Some(slot) = self.groups.at(*place) else { continue };
@@ -254,6 +260,10 @@ impl<S: StateMachine> Engine<S> {
         }
         self.scrub(outbox);
         self.dispatch(outbox);
+        let tick = self.shared.settings.tick;
+        if let Some(job) = self.histories.commits.as_mut().and_then(|file| file.start_write(now, tick)) {
+            outbox.note_commits(job);
+        }
         Ok(!self.touched.is_empty() || !self.backlog.is_empty())
     }
 

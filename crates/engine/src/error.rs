@@ -18,8 +18,8 @@ pub enum EngineError {
     /// This replica has lost data that no other member has. This stops the group, but not the engine.
     #[error(
         "group {group}: {what} is lost here and no member has it: {said}; the group stays stopped until a member has \
-         a copy: start one that is not running, or restore the members' data directories from a backup; other groups \
-         continue"
+         a copy: start one that is not running. If there is none, keep these directories, and restore the cluster from a \
+         backup; other groups continue"
     )]
     LostEverywhere {
         /// The group.

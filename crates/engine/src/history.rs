@@ -10,6 +10,7 @@
 //!
 //! Neither history is right or wrong, so nothing is repaired. Both keep their data, and the state machines are told.
 
+pub(crate) mod commits_file;
 pub(crate) mod fork;
 pub(crate) mod forks_file;
 pub(crate) mod lineage;

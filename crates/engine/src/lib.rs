@@ -152,6 +152,7 @@ pub use entry::{COMMAND, Payload, PayloadError, decode as decode_payload, decode
 pub use error::{EngineError, MachineError};
 pub use event::Event;
 pub use held::Held;
+pub use history::commits_file::CommitsJob;
 pub use history::{Divergence, HistoryConflict, HistoryGuard};
 pub use machine::{
     ChangeOutcome, CheckpointJob, Committed, InLog, Mend, Progress, ReceiveJob, ScrubStateJob, ScrubbedState,

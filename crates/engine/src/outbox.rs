@@ -5,6 +5,7 @@ use kontiki_raft::{GroupId, NodeId};
 use kontiki_transport::Frame;
 
 use crate::error::MachineError;
+use crate::history::commits_file::CommitsJob;
 use crate::machine::{CheckpointJob, ScrubStateJob, ScrubbedState, StateMachine};
 use crate::transfer::PartJob;
 
@@ -31,6 +32,10 @@ pub trait Outbox<S: StateMachine> {
     /// Runs a part of the scrub on another thread with low priority, and returns the result in
     /// [`crate::Event::Scrubbed`]. There is one at a time.
     fn scrub(&mut self, job: Scrub);
+
+    /// Runs a short write on another thread. It has no result. Without it, a replica that has crashed protects fewer of its
+    /// entries against a majority that goes on from older copies.
+    fn note_commits(&mut self, _job: CommitsJob) {}
 }
 
 /// A part of the scrub.

@@ -18,6 +18,7 @@ use kontiki_world::Disk;
 
 use crate::bug;
 use crate::engine::Engine;
+use crate::history::commits_file::CommitsFile;
 use crate::history::fork::{self, Sample};
 use crate::history::forks_file::{Forks, ForksFile};
 use crate::history::lineage::{Lineage, Relation};
@@ -40,6 +41,7 @@ pub(super) struct Histories {
     /// Where these are remembered, and whether they have changed since they were saved.
     file: Option<ForksFile>,
     is_unsaved: bool,
+    pub commits: Option<CommitsFile>,
     /// What the state machines were told last.
     reported: BTreeMap<GroupId, HistoryConflict>,
     reviewed: Duration,
@@ -192,7 +194,7 @@ macro_rules! own {
                 disk: group.incarnation(),
                 members: group.members(),
                 node: Some(group.node()),
-                committed: group.known_committed(),
+                committed: group.known_committed($engine.histories.commits.as_ref()),
             }),
             None => $engine.mending.get(&$group).map(|mending| Own {
                 guard: mending.replica.machine.history_guard(),
@@ -208,12 +210,14 @@ macro_rules! own {
 
 impl<S: StateMachine> Engine<S> {
     /// Lets replicas that have found a fork stay out after a restart, too, by the file `forks` in `dir`. That ends with
-    /// [`GroupStart::force_new_cluster`](crate::GroupStart), or when the file is deleted. Call this before groups are added.
+    /// [`GroupStart::force_new_cluster`](crate::GroupStart), or when the file is deleted. The file `commits` lets them
+    /// find a fork after a crash, too ([`Outbox::note_commits`](crate::Outbox::note_commits)). Call this before groups are added.
     ///
     /// # Errors
     /// If the file cannot be read.
     pub fn remember_forks(&mut self, disk: Arc<dyn Disk>, dir: &Path) -> io::Result<()> {
-        let (file, forks) = ForksFile::open(disk, dir)?;
+        let (file, forks) = ForksFile::open(Arc::clone(&disk), dir)?;
+        self.histories.commits = Some(CommitsFile::open(disk, dir));
         (self.histories.file, self.histories.forked) = (Some(file), forks);
         Ok(())
     }

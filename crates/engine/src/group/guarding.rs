@@ -9,6 +9,7 @@ use crate::error::EngineError;
 use crate::group::Group;
 use crate::group::entries::Payloads;
 use crate::history::HistoryGuard;
+use crate::history::commits_file::CommitsFile;
 use crate::history::fork::Sample;
 use crate::history::note::Note;
 use crate::machine::StateMachine;
@@ -20,7 +21,7 @@ const SEAL_HEARTBEATS: u32 = 2;
 
 /// A *seal* is an empty entry that is not the first of its term. It says that all entries before it are committed.
 ///
-/// A replica that starts knows only of its checkpoint that it is committed. It would let a leader from an older copy of
+/// A replica that starts may know only of its checkpoint that it is committed. It would let a leader from an older copy of
 /// the directories replace everything after that. So groups that do not make a checkpoint when they are quiet get seals.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Seals {
@@ -48,9 +49,16 @@ impl<S: StateMachine> Group<S> {
         Group { seals: Seals { found, recovered: self.node.last_index(), ..self.seals }, ..self }
     }
 
-    /// The last entry that is known to be committed, by the core or by a seal.
-    pub fn known_committed(&self) -> Index {
-        self.node.commit_index().max(self.seals.found.previous())
+    /// The last entry that is known to be committed, by the core, by a seal or by the file.
+    pub fn known_committed(&self, file: Option<&CommitsFile>) -> Index {
+        let noted = file.and_then(|file| file.committed(self.replica.id, &self.node));
+        self.node.commit_index().max(self.seals.found.previous()).max(noted.unwrap_or_default())
+    }
+
+    pub fn note_applied(&self, file: &mut CommitsFile) {
+        if self.replica.applied.index > FIRST_STATE.index && self.replica.machine.history_guard() != HistoryGuard::Off {
+            file.note(self.replica.id, self.replica.applied);
+        }
     }
 
     /// A leader replaces the entries from `first` on. If they are from before a crash, nothing shows whether it may.

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use kontiki_log::Log;
 use kontiki_raft::{
     AppendEntries, Body, Entries, GroupId, Incarnation, Index, LogPosition, Message, Node, NodeId, RoleKind,
+    SnapshotMeta,
 };
 
 use crate::entry::COMMAND;
@@ -60,10 +61,20 @@ fn command_at(log: &Log, group: GroupId, index: Index) -> Option<(LogPosition, u
 
 /// The index at which a message of a leader contradicts this replica. The core would panic at such a message.
 pub(crate) fn contradiction(node: &Node, committed: Index, from: NodeId, message: &Message) -> Option<Index> {
+    let announced;
     let entries = match &message.body {
         _ if message.term < node.term() => return None, // a former leader may have entries that were never committed
         Body::AppendEntries(append) => Some(&append.entries),
-        Body::Heartbeat(_) | Body::InstallSnapshot(_) => None,
+        Body::InstallSnapshot(SnapshotMeta { position, .. }) => {
+            announced = Entries {
+                prev: *position,
+                last: position.index,
+                runs: Default::default(),
+                configurations: Default::default(),
+            };
+            Some(&announced)
+        }
+        Body::Heartbeat(_) => None,
         _ => return None,
     };
     // A term has one leader (Election Safety).

@@ -13,6 +13,7 @@ use kontiki_world::{Clock, lower_thread_priority};
 use crate::engine::Engine;
 use crate::error::EngineError;
 use crate::event::Event;
+use crate::history::commits_file::CommitsJob;
 use crate::machine::{CheckpointJob, StateMachine};
 use crate::outbox::{Outbox, Scrub};
 use crate::runtime::inbox::{Driver, Inbox};
@@ -110,6 +111,7 @@ fn write_log<S: StateMachine>(jobs: mpsc::Receiver<LogJob>, inbox: &Inbox<S>, cl
             LogJob::Reserve(job) => {
                 inbox.post(Event::LogReserved(job.run()));
             }
+            LogJob::Commits(job) => job.run(),
         }
     }
 }
@@ -145,6 +147,7 @@ fn work_in_background<S: StateMachine>(
 enum LogJob {
     Write(WriteJob),
     Reserve(ReserveJob),
+    Commits(CommitsJob),
 }
 
 /// Jobs that no client waits for.
@@ -185,5 +188,9 @@ impl<S: StateMachine> Outbox<S> for Threads<S> {
 
     fn scrub(&mut self, job: Scrub) {
         let _ = self.background.send(Background::Scrub(job));
+    }
+
+    fn note_commits(&mut self, job: CommitsJob) {
+        let _ = self.writes.send(LogJob::Commits(job));
     }
 }

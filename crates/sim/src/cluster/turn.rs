@@ -54,6 +54,10 @@ impl<M: StateMachine> Outbox<M> for TurnOutput<M> {
     fn scrub(&mut self, job: Scrub) {
         self.background.push(Background::Scrub(job));
     }
+
+    fn note_commits(&mut self, job: kontiki_engine::CommitsJob) {
+        job.run();
+    }
 }
 
 impl<S: Subject> Cluster<S> {
