@@ -7,6 +7,9 @@ use super::names::{BackupName, SegmentName, Timeline};
 use super::shelf::Backup;
 use super::time;
 
+/// By how many milliseconds the clocks of two members may differ.
+const SKEW: u64 = 60_000;
+
 /// What to restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
@@ -122,7 +125,13 @@ pub fn plan(target: Target, bases: &[Backup], backups: &[Backup], segments: &[Se
             reaching.or_else(|| newest(earlier, backups, segments)).ok_or_else(too_early)?
         }
         Target::Time(time) => {
-            newest(bases.iter().filter(|base| base.name.time <= time), backups, segments).ok_or_else(too_early)?
+            let chain = newest(bases.iter().filter(|base| base.name.time <= time), backups, segments);
+            let chain = chain.ok_or_else(too_early)?;
+            // With a single base, the operator has chosen.
+            if bases.len() > 1 {
+                check_clock(time, &chain.base.name, bases, segments)?;
+            }
+            chain
         }
         Target::Latest => newest(bases.iter(), backups, segments).ok_or_else(too_early)?,
     };
@@ -145,6 +154,28 @@ pub fn plan(target: Target, bases: &[Backup], backups: &[Backup], segments: &[Se
     }
 }
 
+/// Refuses a moment that the members' clocks had passed before `base` was made. One clock was wrong, and the files cannot show which.
+fn check_clock(moment: u64, base: &BackupName, bases: &[Backup], segments: &[SegmentName]) -> Result<(), String> {
+    let saved =
+        bases.iter().map(|it| (it.name.revision, it.name.time)).chain(segments.iter().map(|it| (it.last, it.until)));
+    // A time that has not come yet is certainly the wrong one.
+    let later = moment.max(base.time + SKEW) + 1..=time::now();
+    let Some((revision, time)) = saved.filter(|(at, time)| *at < base.revision && later.contains(time)).min() else {
+        return Ok(());
+    };
+    let earlier = bases.iter().rfind(|it| it.name.revision <= revision && it.name.time <= moment);
+    let earlier = earlier.map(|it| format!("If it was behind afterwards, add --backup {}. ", it.name.number));
+    Err(format!(
+        "a member's clock was wrong, so this time can mean two states. Revision {revision} was saved at {}, but the later \
+         revision {} at {}. {}If the clock was ahead before, add --backup {}. Or use --revision",
+        time::show(time),
+        base.revision,
+        time::show(base.time),
+        earlier.unwrap_or_default(),
+        base.number
+    ))
+}
+
 /// The chain of the newest backup. Two backups that are taken at once can get their numbers in the wrong order.
 fn newest<'b>(bases: impl Iterator<Item = &'b Backup>, backups: &[Backup], segments: &[SegmentName]) -> Option<Chain> {
     let base = bases.max_by_key(|base| (base.name.revision, base.name))?;
@@ -153,8 +184,6 @@ fn newest<'b>(bases: impl Iterator<Item = &'b Backup>, backups: &[Backup], segme
 
 /// Divides the backups of a folder without a history into those that can follow each other in one cluster's life.
 pub fn lines(backups: &[Backup], segments: &[SegmentName]) -> Vec<Vec<Backup>> {
-    /// By how many milliseconds the clocks of two members may differ.
-    const SKEW: u64 = 60_000;
     let mut ends: BTreeMap<Timeline, (i64, u64)> = BTreeMap::new();
     let scheduled = backups.iter().filter_map(|it| Some((it.name.timeline?, it.name.revision, it.name.time)));
     for (timeline, revision, time) in scheduled.chain(segments.iter().map(|it| (it.timeline, it.last, it.until))) {
@@ -227,6 +256,18 @@ mod tests {
         let second = [later(4, 22, Some(3)), later(5, 23, None), later(6, 1, None)];
         let lines = lines(&[first, second].concat(), &segments(&[(1, 11, 15), (2, 21, 25)]));
         assert_eq!(lines, [&first[..], &second[..2], &second[2..]]);
+    }
+
+    #[test]
+    fn a_time_that_a_wrong_clock_has_passed_twice_is_refused() {
+        let mut backups = [backup(1, 1000, Some(1)), backup(2, 1010, Some(1)), backup(3, 1020, Some(1))];
+        let (segments, target) = (segments(&[(1, 1001, 1008), (1, 1009, 1020)]), Target::Time(1_005_000));
+        backups[2].name.time = 100_000;
+        let refusal = plan(target, &backups, &backups, &segments).unwrap_err();
+        assert!(refusal.contains("behind afterwards, add --backup 1. If the clock was ahead before, add --backup 3"));
+        assert_eq!(plan(target, &backups[..1], &backups, &segments).unwrap().base.name.number, 1);
+        (backups[1].name.time, backups[2].name.time) = (u64::MAX, 1_020_000);
+        assert_eq!(plan(Target::Time(1_030_000), &backups, &backups, &segments).unwrap().base.name.number, 3);
     }
 
     #[test]

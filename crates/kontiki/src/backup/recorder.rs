@@ -145,6 +145,7 @@ impl Recorder<'_> {
         }
         let notes = self.shared.journal.on(&self.shared.store, first.revision..=last.revision, &self.notes)?;
         self.saved = segment::write(&chosen.shelf, chosen.timeline, &records, notes)?.last;
+        self.shared.saved.store(self.saved, Relaxed);
         self.notes.clear();
         self.has_written();
         Ok(is_full)
@@ -262,6 +263,7 @@ impl Recorder<'_> {
             let _ = shelf.place.remove(path); // if it stays, it expires with the other changes
         }
         self.saved = chain.last();
+        self.shared.saved.store(self.saved, Relaxed);
         self.noted = self.notes.iter().map(|note| note.index).max().unwrap_or(0);
         self.note_files = chain.notes.into_iter().collect();
         *self.shared.chosen() = Some(Chosen { duty, shelf, claim, timeline });
@@ -274,6 +276,7 @@ impl Recorder<'_> {
         // The backup that follows has all of this.
         let reader = self.shared.store.reader();
         (self.noted, self.saved) = (reader.applied().0, reader.revision());
+        self.shared.saved.store(self.saved, Relaxed);
         self.notes.clear();
         self.note_files.clear();
         *self.shared.chosen() = Some(Chosen { duty, shelf, claim, timeline });

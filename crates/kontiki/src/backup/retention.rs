@@ -26,15 +26,14 @@ pub struct Retention {
 
 impl Retention {
     fn expired(&self, good: &[Backup], now: u64) -> Vec<BackupName> {
-        let names = good.iter().rev().map(|backup| backup.name);
         let mut newer: BTreeMap<Option<u64>, usize> = BTreeMap::new();
-        let older = names.filter(|name| name.timeline.is_some() == self.scheduled).skip_while(|name| {
+        let older = good.iter().rev().filter(|it| it.name.timeline.is_some() == self.scheduled).skip_while(|it| {
             let are_enough = newer.values().any(|count| *count >= self.count.max(1));
-            *newer.entry(self.by_all.then_some(name.member)).or_default() += 1;
+            *newer.entry(self.by_all.then_some(it.name.member)).or_default() += usize::from(!it.is_cut());
             !are_enough
         });
         // A backup from the future was made while the clock was wrong. It must not stay until then.
-        older.filter(|name| name.time.abs_diff(now) >= self.age).collect()
+        older.map(|it| it.name).filter(|name| name.time.abs_diff(now) >= self.age).collect()
     }
 
     /// Removes what has expired, and returns the number of removed backups. `newest` was just verified, and stays, as do
@@ -92,6 +91,8 @@ mod tests {
     use super::*;
 
     const HOUR: u64 = 3_600_000;
+    /// The backups of this hour have lost their ends.
+    const CUT: u64 = 50;
     const RULE: Retention = Retention { scheduled: true, count: 3, by_all: false, age: 2 * HOUR };
 
     /// The numbers of the expired backups among those that were taken at these hours.
@@ -99,7 +100,7 @@ mod tests {
         let timeline = Some(Timeline { founder: 1, chance: 1 });
         let backup = |(number, hour): (u32, &u64)| Backup {
             name: BackupName { number, time: hour * HOUR, revision: 1, member: u64::from(number % 3), timeline },
-            bytes: 1,
+            bytes: if *hour == CUT { 512 } else { 544 },
         };
         let good: Vec<Backup> = (1..).zip(hours).map(backup).collect();
         rule.expired(&good, now * HOUR).iter().map(|name| name.number).collect()
@@ -108,6 +109,7 @@ mod tests {
     #[test]
     fn old_backups_expire_and_young_ones_do_not() {
         assert_eq!(expired(RULE, &[10, 11, 12, 13, 14], 14), [2, 1]);
+        assert_eq!(expired(RULE, &[10, 11, 12, CUT, CUT, 60], 60), [1]);
         assert_eq!(expired(RULE, &[13, 13, 13, 14, 14], 14), [0; 0]);
         assert_eq!(expired(Retention { scheduled: false, ..RULE }, &[1, 2, 3, 4, 5], 14), [0; 0]);
     }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::claim::Standing;
 use super::names::{BackupName, ShelfName};
+use super::plan::Chain;
 use super::save::Snapshot;
 use super::shared::{Backoff, Chosen, Shared, TICK};
 use super::shelf::{Backups, Shelf};
@@ -69,7 +70,7 @@ fn watch(shared: &Shared, known: &mut Option<(Vec<ShelfName>, ShelfName)>) -> Re
 /// Lists the backups, sets the metric, and removes what interruptions have left.
 fn look(shared: &Shared, shelf: &Shelf) -> Result<Backups, String> {
     let backups = shelf.backups()?;
-    let newest = backups.good.iter().rfind(|backup| shelf.owns(&backup.name));
+    let newest = backups.good.iter().rfind(|backup| shelf.owns(&backup.name) && !backup.is_cut());
     shared.store.backups().last_success_ms.store(newest.map_or(0, |backup| backup.name.time), Relaxed);
     if let Err(error) = retention::clean(shelf, &backups, Some(shared.store.status().member_id), time::now()) {
         tracing::warn!(error, "cannot remove an unfinished backup");
@@ -84,14 +85,26 @@ fn step(shared: &Shared, chosen: &Chosen) -> Result<Duration, String> {
     let counts = |name: &BackupName| {
         name.timeline == Some(chosen.timeline) && (shelf.name.branch.is_none() || !shelf.is_former(name))
     };
-    let last = look(shared, shelf)?.good.iter().map(|backup| backup.name).rfind(counts);
+    let saved = shared.saved.load(Relaxed); // before the files are listed
+    let last = look(shared, shelf)?.good.into_iter().rfind(|backup| counts(&backup.name) && !backup.is_cut());
     // If the clock was set back, the last backup is in the future. The next one must not wait for that time.
-    let age = last.map_or(interval, |last| Duration::from_millis(last.time.abs_diff(time::now())));
-    if age < interval {
-        return Ok(interval - age);
+    let age = last.map_or(interval, |last| Duration::from_millis(last.name.time.abs_diff(time::now())));
+    let changes_interval = shared.settings.changes_interval;
+    let reached = match last.filter(|_| changes_interval.is_some()) {
+        Some(last) => Chain::of(last, &shelf.segments()?.whole).last(),
+        None => saved,
+    };
+    if age < interval && reached >= saved {
+        let look_again = changes_interval.map_or(LOOK_EVERY, |every| (every * 6).max(Duration::from_secs(5)));
+        return Ok((interval - age).min(look_again));
     }
-    if !holds(shared, chosen)? {
+    // `saved` may be that of another timeline by now.
+    if !holds(shared, chosen)? || shared.current().is_none_or(|now| now.timeline != chosen.timeline) {
         return Ok(Duration::from_secs(1));
+    }
+    if reached < saved {
+        let problem = format!("changes after revision {reached} were saved in {}, and are gone", shelf.show());
+        shared.failed("there is a gap in the saved changes; a new backup follows", &problem);
     }
     take(shared, chosen).map(|()| Duration::ZERO)
 }

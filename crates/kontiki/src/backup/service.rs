@@ -37,6 +37,7 @@ impl BackupService {
             tail: Default::default(),
             journal: Default::default(),
             chosen: Default::default(),
+            saved: 0.into(),
             doubts_claim: Default::default(),
             stopping: Default::default(),
         });

@@ -1,7 +1,7 @@
 //! What the threads that make a member's backups share. They are threads of their own, so a place that is slow or hangs
 //! delays neither clients nor the end of the process.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
@@ -33,6 +33,8 @@ pub struct Shared {
     pub journal: Journal,
     /// Where this member adds its files.
     pub chosen: Mutex<Option<Chosen>>,
+    /// The last revision that the files of the chosen timeline should reach.
+    pub saved: AtomicI64,
     /// True if the claim should be checked at once.
     pub doubts_claim: AtomicBool,
     /// True when the member stops.

@@ -32,6 +32,13 @@ pub struct Backup {
     pub bytes: u64,
 }
 
+impl Backup {
+    /// True if no snapshot has this length, as after a copy that was interrupted.
+    pub fn is_cut(&self) -> bool {
+        self.bytes < 512 || self.bytes % 512 != 32
+    }
+}
+
 /// The backups of a cluster.
 #[derive(Debug, Default)]
 pub struct Backups {

@@ -10,7 +10,7 @@ use super::print;
 use super::source::{Found, Source};
 use crate::backup::plan::{Chain, ranges};
 use crate::backup::shelf::Backup;
-use crate::backup::time::show;
+use crate::backup::time::{now, show};
 use crate::client::failure::Failure;
 use crate::output::Form;
 use crate::output::table::Table;
@@ -40,6 +40,11 @@ fn unfinished(found: &Found) -> usize {
     found.backups.unfinished.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len()
 }
 
+fn restorable(found: &Found) -> Vec<Chain> {
+    let whole: Vec<Backup> = found.backups.good.iter().copied().filter(|backup| !backup.is_cut()).collect();
+    ranges(&whole, &found.segments)
+}
+
 fn text(found: &Found) -> String {
     let row = |Backup { name, bytes }: &Backup| {
         let by = if name.timeline.is_some() { format!("member {:x}", name.member) } else { "backup now".to_owned() };
@@ -48,7 +53,7 @@ fn text(found: &Found) -> String {
     let rows = found.backups.good.iter().map(row).collect();
     let table = Table::new(&["backup", "time", "revision", "bytes", "made by"], rows).draw();
     let mut text = format!("Cluster {:x}\nHistory: --cluster {}\n{table}", found.shelf.name.cluster, found.id);
-    for range in ranges(&found.backups.good, &found.segments) {
+    for range in restorable(found) {
         let (first, since) = (range.base.name.revision, show(range.base.name.time));
         let _ = match range.last() {
             last if last == first => writeln!(text, "Can be restored: revision {first}, of {since}"),
@@ -63,6 +68,18 @@ fn text(found: &Found) -> String {
                 range.last() + 1,
                 beyond.first - 1
             );
+        }
+    }
+    for backup in &found.backups.good {
+        let number = backup.name.number;
+        if backup.is_cut() {
+            let _ = writeln!(
+                text,
+                "Damaged: backup {number} is incomplete. `kontiki backup verify --all` checks the others"
+            );
+        } else if backup.name.time > now() + 60_000 {
+            let _ =
+                writeln!(text, "Backup {number} is dated in the future: check the clocks, and restore by --revision");
         }
     }
     if let count @ 1.. = unfinished(found) {
@@ -99,7 +116,7 @@ fn cluster_json(found: &Found) -> Value {
         "history": found.shelf.name.branch.map(|branch| format!("{:016x}", branch.history)),
         "folder": found.shelf.name.to_string(),
         "backups": found.backups.good.iter().map(backup_json).collect::<Vec<_>>(),
-        "restorable": ranges(&found.backups.good, &found.segments).iter().map(range).collect::<Vec<_>>(),
+        "restorable": restorable(found).iter().map(range).collect::<Vec<_>>(),
         "unfinished": unfinished(found),
     })
 }

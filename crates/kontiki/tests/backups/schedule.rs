@@ -29,6 +29,22 @@ async fn another_leader_continues_the_changes_without_another_backup() {
 }
 
 #[tokio::test]
+async fn files_that_somebody_deletes_or_cuts_are_made_up_for() {
+    let folder = Folder::new();
+    let cluster = Cluster::start(1, &[&folder.flag(), OFTEN]).await;
+    folder.reaches(1).await;
+    folder.reaches(put(&cluster, 0, "k", "v").await).await;
+    folder.files("changes").iter().for_each(|file| std::fs::remove_file(file).unwrap());
+    until("a backup closes the gap", async || (folder.numbers() == [1, 2]).then_some(())).await;
+    assert_eq!(metric(&cluster, 0, "failures_total").await, 1.0);
+
+    let snapshots = folder.files("backups").into_iter().filter(|file| file.extension().is_some_and(|end| end == "db"));
+    snapshots.for_each(|file| std::fs::write(file, "").unwrap());
+    has(&folder.command("list", &[]).unwrap(), "Damaged: backup 2 is incomplete");
+    until("another backup follows", async || (folder.numbers() == [1, 2, 3]).then_some(())).await;
+}
+
+#[tokio::test]
 async fn every_member_can_have_a_folder_of_its_own() {
     let folders = [Folder::new(), Folder::new()];
     let mut cluster = Cluster::prepare(2, &["--backup-by=all", OFTEN]);
