@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
-use kontiki_store::SnapshotHeader;
+use kontiki_store::{HistoryId, SnapshotHeader};
 
 /// The first bytes of a backup of the sharded store.
 pub const RANGES_MAGIC: &[u8; 16] = b"kontiki-ranges\n\0";
@@ -18,6 +18,11 @@ fn start(path: &Path) -> Option<Vec<u8>> {
 /// The header of a file that is a snapshot of the etcd store.
 pub fn snapshot_header(path: &Path) -> Option<SnapshotHeader> {
     SnapshotHeader::at_start_of(&start(path)?)
+}
+
+/// The history of such a snapshot, if it names one.
+pub fn snapshot_history(path: &Path) -> Option<HistoryId> {
+    SnapshotHeader::history_at_start_of(&start(path)?)
 }
 
 /// True for a backup of the sharded store.

@@ -102,14 +102,16 @@ async fn the_snapshot_of_a_cluster_that_came_back_empty_does_not_destroy_the_las
     fs::remove_dir_all(dir.join("m0")).unwrap();
     cluster.spawn(0);
     cluster.wait_ready(0).await;
+    (0..5).for_each(|_| drop(told(&dir, &["ctl", "put", "passes", "the former revision", &endpoint])));
+    let kept = format!("s.db.history-{}", kontiki_store::SnapshotHeader::history_at_start_of(&good).unwrap());
     for warns in [true, false] {
         let (status, _, error) = crate::support::run(&dir, &["snapshot", "save", "s.db", &endpoint]);
-        assert!(status.success() && error.contains("is kept as s.db.revision-2") == warns, "{error}");
-        assert_eq!(fs::read(dir.join("s.db.revision-2")).unwrap(), good);
+        assert!(status.success() && error.contains(&format!("is kept as {kept}")) == warns, "{error}");
+        assert_eq!(fs::read(dir.join(&kept)).unwrap(), good);
     }
 
-    // A restore raises the revision, with the same ID of the cluster or with another one.
-    for (bump, token, kept) in [("1000000", None, "s.db.revision-1"), ("2000000", Some("other"), "s.db.cluster-")] {
+    // A restore raises the revision, with the same ID of the cluster or with another one. Earlier versions named no history.
+    for (bump, token, kept) in [("1000000", None, "s.db.revision-6"), ("2000000", Some("other"), "s.db.cluster-")] {
         cluster.kill(0);
         fs::remove_dir_all(dir.join("m0")).unwrap();
         let is_wanted =
@@ -121,6 +123,11 @@ async fn the_snapshot_of_a_cluster_that_came_back_empty_does_not_destroy_the_las
         }
         let restore = ["snapshot", "restore", "s.db", "--mark-compacted", "--bump-revision", bump];
         told(&dir, &restore.into_iter().chain(flags.iter().map(String::as_str)).collect::<Vec<_>>());
+        let mut former = fs::read(dir.join("s.db")).unwrap();
+        former[73..81].fill(0);
+        let checksum = crc32c::crc32c(&former[..124]);
+        former[124..128].copy_from_slice(&checksum.to_be_bytes());
+        fs::write(dir.join("s.db"), former).unwrap();
         cluster.spawn(0);
         cluster.wait_ready(0).await;
         let (status, _, error) = crate::support::run(&dir, &["snapshot", "save", "s.db", &endpoint]);

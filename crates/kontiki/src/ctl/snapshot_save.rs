@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use sha2::{Digest, Sha256};
 
 use crate::client::failure::Failure;
-use crate::file_kinds::{is_live_data, is_ranges_backup, snapshot_header};
+use crate::file_kinds::{is_live_data, is_ranges_backup, snapshot_header, snapshot_history};
 use crate::pipes::open_stream;
 
 /// Length of the hash at the end.
@@ -110,15 +110,17 @@ impl Saving {
         let revisions = u64::try_from(new.revision.saturating_sub(former.revision)).ok();
         let grown = revisions.zip(new.index.checked_sub(former.index));
         let continues = grown.is_some_and(|(revisions, entries)| revisions <= entries.saturating_add(BUMP_MIN));
-        if continues && former.cluster_id == new.cluster_id {
+        // A cluster that is founded again with the same flags has the same ID, and soon passes the former revision.
+        let other_history = snapshot_history(&self.path).filter(|id| snapshot_history(&self.part) != Some(*id));
+        if continues && former.cluster_id == new.cluster_id && other_history.is_none() {
             return Ok(());
         }
         let mut kept = self.path.clone().into_os_string();
         // If several clusters take turns at one name, the files must not pile up.
-        kept.push(if former.cluster_id == new.cluster_id {
-            format!(".revision-{}", former.revision)
-        } else {
-            format!(".cluster-{:x}", former.cluster_id)
+        kept.push(match other_history {
+            Some(history) => format!(".history-{history}"),
+            None if former.cluster_id == new.cluster_id => format!(".revision-{}", former.revision),
+            None => format!(".cluster-{:x}", former.cluster_id),
         });
         fs::rename(&self.path, &kept).map_err(|error| failed("rename", &self.path, &error))?;
         eprintln!(

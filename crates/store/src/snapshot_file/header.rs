@@ -1,6 +1,7 @@
 //! The header of a snapshot file.
 
 use super::error::HeaderProblem;
+use crate::data_dir::HistoryId;
 
 /// Length of the header.
 pub const HEADER_BYTES: usize = 128;
@@ -8,6 +9,8 @@ pub const HEADER_BYTES: usize = 128;
 const MAGIC: &[u8; 16] = b"kontiki-snapshot";
 /// The format of the file, in `docs/formats/snapshot.md`.
 pub const FORMAT: u32 = 1;
+/// The position of the ID of the history.
+const HISTORY_AT: usize = 73;
 /// The position of bbolt's magic number, and the number.
 const BBOLT: (usize, [u8; 4]) = (16, 0xED0C_DAED_u32.to_le_bytes());
 
@@ -42,8 +45,15 @@ pub struct SnapshotHeader {
 }
 
 impl SnapshotHeader {
+    /// The history that a valid header at the beginning of these bytes names. Files of earlier versions name none.
+    #[must_use]
+    pub fn history_at_start_of(bytes: &[u8]) -> Option<HistoryId> {
+        SnapshotHeader::decode(bytes.first_chunk()?).ok()?;
+        HistoryId::new(u64::from_be_bytes(*bytes[HISTORY_AT..].first_chunk()?))
+    }
+
     /// Encodes the header.
-    pub(crate) fn encode(&self) -> [u8; HEADER_BYTES] {
+    pub(crate) fn encode(&self, history: Option<HistoryId>) -> [u8; HEADER_BYTES] {
         let origin = match self.origin {
             SnapshotOrigin::Confirmed => 0,
             SnapshotOrigin::Alone => 1,
@@ -56,6 +66,8 @@ impl SnapshotHeader {
         out.extend_from_slice(&(HEADER_BYTES as u32).to_be_bytes());
         out.extend(words.iter().flat_map(|word| word.to_be_bytes()));
         out.push(origin);
+        debug_assert_eq!(out.len(), HISTORY_AT);
+        out.extend_from_slice(&history.map_or(0, HistoryId::get).to_be_bytes());
         out.resize(HEADER_BYTES - 4, 0);
         out.extend_from_slice(&crc32c::crc32c(&out).to_be_bytes());
         out.try_into().expect("the parts above make up the header's length")

@@ -7,6 +7,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::header::SnapshotHeader;
 use super::{DIGEST_BYTES, SECTOR};
+use crate::data_dir::HistoryId;
 use crate::error::StoreError;
 use crate::inspect::StoppedMember;
 
@@ -56,9 +57,14 @@ pub(crate) enum Hold {
 }
 
 impl SnapshotStream {
-    pub(crate) fn new(source: SnapshotSource, header: SnapshotHeader, hold: Hold) -> SnapshotStream {
+    pub(crate) fn new(
+        source: SnapshotSource,
+        header: SnapshotHeader,
+        history: Option<HistoryId>,
+        hold: Hold,
+    ) -> SnapshotStream {
         let mut waiting = BytesMut::new();
-        waiting.put_slice(&header.encode());
+        waiting.put_slice(&header.encode(history));
         SnapshotStream {
             header,
             made: waiting.len() as u64,

@@ -33,7 +33,7 @@ fn blobs(keys: u64, value: usize) -> Vec<SnapshotBlob> {
     }
     let done = kv.begin_checkpoint("members".into()).unwrap().run().unwrap();
     drop(kv.finish_checkpoint(done));
-    let mut stream = SnapshotStream::new(kv.snapshot(), HEADER, Hold::Nothing);
+    let mut stream = SnapshotStream::new(kv.snapshot(), HEADER, None, Hold::Nothing);
     std::iter::from_fn(|| stream.next_blob().unwrap()).collect()
 }
 

@@ -67,6 +67,6 @@ impl Store {
             taken_ms: parts.surroundings.clock.time_of_day_ms(),
             origin,
         };
-        Ok(SnapshotStream::new(source, header, Hold::Place(permit)))
+        Ok(SnapshotStream::new(source, header, self.history(), Hold::Place(permit)))
     }
 }

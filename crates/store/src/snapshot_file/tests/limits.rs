@@ -22,9 +22,9 @@ fn with_header(whole: &[u8], change: impl FnOnce(&mut [u8])) -> Vec<u8> {
 fn a_header_survives_and_each_of_its_parts_is_checked() {
     for origin in [SnapshotOrigin::Confirmed, SnapshotOrigin::Alone, SnapshotOrigin::Checkpoint] {
         let header = SnapshotHeader { origin, ..HEADER };
-        assert_eq!(SnapshotHeader::decode(&header.encode()), Ok(header));
+        assert_eq!(SnapshotHeader::decode(&header.encode(None)), Ok(header));
     }
-    let encoded = HEADER.encode();
+    let encoded = HEADER.encode(None);
     let decode = |bytes: Vec<u8>| SnapshotHeader::decode(&bytes.try_into().unwrap()).unwrap_err();
     assert_eq!(decode(with_header(&encoded, |bytes| bytes[72] = 3)), HeaderProblem::Damaged, "an unknown origin");
     for (format, word) in [(0, "of an older version"), (2, "of a newer version")] {
@@ -117,7 +117,7 @@ fn the_estimate_of_the_length_is_close_from_the_beginning() {
     }
     let done = kv.begin_checkpoint("members".into()).unwrap().run().unwrap();
     drop(kv.finish_checkpoint(done));
-    let mut stream = SnapshotStream::new(kv.snapshot(), HEADER, Hold::Nothing);
+    let mut stream = SnapshotStream::new(kv.snapshot(), HEADER, None, Hold::Nothing);
     let (first, mut bytes) = (stream.estimated_bytes(), 0);
     while let Some(blob) = stream.next_blob().unwrap() {
         bytes += blob.bytes.len() as u64;
