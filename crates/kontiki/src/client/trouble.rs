@@ -158,6 +158,11 @@ pub fn advice(refusal: &str, names: Names) -> Option<String> {
         "etcdserver: permission denied" => {
             Some(format!("Log in as a user whose roles allow this ({user}); `user get NAME --detail` lists them."))
         }
+        "etcdserver: unhealthy cluster" => Some(
+            "Nothing was changed, because the members that are up might not be a majority afterwards. `kontiki ctl status` \
+             shows which are down: start or remove those first. A member counts five seconds after its start."
+                .to_owned(),
+        ),
         _ => None,
     }
 }
