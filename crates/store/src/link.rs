@@ -88,8 +88,8 @@ pub struct Link {
     /// True if the state could not be read at the start, and is not complete again. Readers see an empty or partial
     /// state.
     pub stateless: AtomicBool,
-    /// What is known of other histories: among the members, and of another cluster that calls this one.
-    conflicts: Mutex<[Option<Conflict>; 2]>,
+    /// What is known of other histories: among the members, of a cluster that calls this one, and of one that has left it.
+    conflicts: Mutex<[Option<Conflict>; 3]>,
     /// [`Conflict::isolated`], for every call.
     pub isolated: AtomicBool,
     /// True if the alarm CORRUPT names this member, or nobody.
@@ -155,6 +155,11 @@ impl Link {
     /// Records another cluster that has this member's address, and returns the former record.
     pub fn set_claim(&self, claim: Option<Conflict>) -> Option<Conflict> {
         self.replace_conflict(1, claim)
+    }
+
+    /// Records a member that goes on without this cluster, and returns the former record.
+    pub fn set_secession(&self, secession: Option<Conflict>) -> Option<Conflict> {
+        self.replace_conflict(2, secession)
     }
 
     fn replace_conflict(&self, kind: usize, conflict: Option<Conflict>) -> Option<Conflict> {

@@ -11,6 +11,7 @@ use kontiki_log::{Finding, Log};
 use kontiki_raft::{Configuration, NodeId, Settings as RaftSettings};
 use kontiki_transport::{Identity as PeerIdentity, Options as TransportOptions, Received, Tend, Transport};
 use kontiki_world::{DirectoryLock, Disk, RealDisk};
+use tokio::sync::watch;
 
 use crate::auth;
 use crate::data_dir::{self, HistoryFile, Identity, Places, StateDir, log_identity};
@@ -202,6 +203,9 @@ fn open_as(mut options: Options, joined: Option<Joined>, mut surroundings: Surro
     let mut history = HistoryFile::read(&**disk, &places).map_err(io("read", &places.history))?;
     let (machine, link, boot) = open_state(state, &options, &identity, history.origin, discard, &surroundings)?;
     claim::check_state(&places, &machine.checkpointed(), link.reader().revision(), &log)?;
+    if !options.force_new_cluster && !recovered.is_empty() {
+        claim::check_owner(&places, &identity, &machine.checkpointed(), &log)?;
+    }
     if options.force_new_cluster && link.configuration.borrow().members() != [NodeId(identity.member_id)] {
         force::begin_history(&surroundings, &places, &mut identity, &mut history)?;
     }
@@ -346,7 +350,9 @@ impl Opened {
 
     fn run(mut self, dialing: Dialing) -> Result<Store, StartError> {
         let inbox: Arc<Inbox<StoreMachine>> = Arc::default();
-        let transport = self.connect(inbox.clone(), &dialing)?;
+        let (tell_verdict, verdicts) = watch::channel(String::new());
+        let transport = self.connect(inbox.clone(), &dialing, tell_verdict)?;
+        let removed = StopReason::Removed { member: self.identity.member_id, dir: self.options.data_dir.clone() };
         let (stopped, clock, data_dir) =
             (self.link.clone(), self.surroundings.clock.clone(), self.options.data_dir.clone());
         let flags = FirstFlags::of(&self.options);
@@ -364,6 +370,7 @@ impl Opened {
         stopped.files.get_or_init(|| files);
         tasks.push(Box::pin(upkeep::naming::name_history(store.clone(), history, places, lock.clone())));
         tasks.push(Box::pin(upkeep::strangers::follow(store.clone(), transport.strangers(), has_listed_others)));
+        tasks.push(Box::pin(upkeep::strangers::appeal(store.clone(), verdicts, removed)));
         tasks.push(Box::pin(flags.tell_ignored(store.clone())));
         tasks.push(Box::pin(etcd_probe::yield_to_etcd(store.clone(), founders, dialing)));
         let told = Arc::downgrade(&store.0); // weak, because the store holds the transport
@@ -394,7 +401,13 @@ impl Opened {
         others.filter(|_| self.is_fresh()).flat_map(|member| member.peer_urls.clone()).collect()
     }
 
-    fn connect(&mut self, inbox: Arc<Inbox<StoreMachine>>, dialing: &Dialing) -> Result<Arc<Transport>, StartError> {
+    /// `verdicts` gets the address of each peer that says that this member was removed.
+    fn connect(
+        &mut self,
+        inbox: Arc<Inbox<StoreMachine>>,
+        dialing: &Dialing,
+        verdicts: watch::Sender<String>,
+    ) -> Result<Arc<Transport>, StartError> {
         let own = PeerIdentity {
             cluster_id: self.identity.cluster_id,
             member_id: NodeId(self.identity.member_id),
@@ -411,11 +424,12 @@ impl Opened {
         let own_addresses = addresses(&self.options.advertise_peer_urls, own.member_id.0);
         let fresh = self.is_fresh();
         let link = self.link.clone();
-        let removed = StopReason::Removed { member: self.identity.member_id, dir: self.options.data_dir.clone() };
         let deliver = Arc::new(move |received: Vec<Received>| {
             for news in &received {
                 match news {
-                    Received::Refused { removed: true, .. } => link.remove(removed.clone()),
+                    Received::Refused { removed: true, address, .. } => {
+                        drop(verdicts.send_replace(address.to_string()))
+                    }
                     // The cluster has never had a leader, and a peer refuses this member, so they were started with
                     // different flags. As in etcd, that ends the process. In a running cluster it is only logged.
                     Received::Refused { address, reason, .. } if fresh && link.leadership.borrow().term == 0 => {

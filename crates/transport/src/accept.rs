@@ -81,9 +81,9 @@ async fn welcome(shared: Arc<Shared>, tls: Option<Arc<Acceptor>>, stream: PlainS
         }
         Err(error) => return shared.warn_inbound(address, &error.to_string()),
     };
+    let (identity, expected, origin) = (hello.identity, hello.expected, address.ip());
+    let stranger = Stranger { identity, expected, addresses: addresses.clone(), origin };
     if hello.identity.cluster_id != shared.identity.cluster_id {
-        let (identity, expected, origin) = (hello.identity, hello.expected, address.ip());
-        let stranger = Stranger { identity, expected, addresses: addresses.clone(), origin };
         shared.strangers.send_replace(Some(stranger.clone()));
         if let Some(screening) = shared.screening() {
             return refuse(&shared, stream, address, screening.refuse(stranger), false).await;
@@ -95,6 +95,9 @@ async fn welcome(shared: Arc<Shared>, tls: Option<Arc<Acceptor>>, stream: PlainS
         let removed = hello.identity.cluster_id == shared.identity.cluster_id
             && hello.expected == shared.identity.member_id
             && shared.is_removed(hello.identity.member_id);
+        if removed {
+            shared.strangers.send_replace(Some(stranger));
+        }
         return refuse(&shared, stream, address, reason, removed).await;
     }
     let Some(peer) = peer else { return };

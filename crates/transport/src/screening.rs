@@ -6,7 +6,7 @@ use kontiki_raft::NodeId;
 
 use crate::options::Identity;
 
-/// A member of another cluster that has dialed this member. Its connection is refused.
+/// A member of another cluster, or a removed member of this one, that has dialed this member. Its connection is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stranger {
@@ -26,7 +26,7 @@ pub trait Screening: Send + Sync {
     /// Returns false to prevent the dial. Frames leave only on dialed connections, so the peer then gets none.
     fn may_dial(&self, peer: NodeId, address: &str, answer: &[u8]) -> bool;
 
-    /// Takes note of a stranger, and returns the reason for its refusal, which both sides log. Without TLS, anybody who
+    /// Takes note of a member of another cluster, and returns the reason for its refusal, which both sides log. Without TLS, anybody who
     /// reaches the port can cause this call.
     fn refuse(&self, stranger: Stranger) -> String;
 }

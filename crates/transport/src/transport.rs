@@ -61,7 +61,7 @@ pub(crate) struct Shared {
     /// Provides the answer to requests for the list of members.
     tell: RwLock<Option<Tell>>,
     screening: RwLock<Option<Arc<dyn Screening>>>,
-    /// The last member of another cluster that has dialed.
+    /// The last stranger that has dialed.
     pub(crate) strangers: watch::Sender<Option<Stranger>>,
     dials: AtomicU64,
     started: Instant,
@@ -187,7 +187,7 @@ impl Transport {
         *write(&self.shared.screening) = Some(screening);
     }
 
-    /// Changes whenever a member of another cluster dials this one. It is refused, and tries again within some seconds.
+    /// Changes whenever a [`Stranger`] dials this member. It is refused, and tries again within some seconds.
     #[must_use]
     pub fn strangers(&self) -> watch::Receiver<Option<Stranger>> {
         self.shared.strangers.subscribe()

@@ -161,6 +161,20 @@ fn only_the_state_file_of_a_restore_is_copied_into_place() {
 }
 
 #[test]
+fn the_state_file_of_another_founding_is_copied_into_place() {
+    let mut night = Night::start(1, "");
+    put(&night, &[0], "foreign");
+    on(&mut night, &[0], &format!("{STOP}\nmv {DATA} other\n{START}"));
+    ["one", "two"].iter().for_each(|key| put(&night, &[0], key));
+    on(&mut night, &[0], &format!("{STOP}\ncp other/member/state/state.redb {DATA}/member/state\n{START}"));
+    night.logs(0, "this file is from another cluster");
+    let (is_whole, text) = night.attempt(0, &format!("{STOP}\nkontiki check {DATA}"), &[]);
+    assert!(!is_whole && text.contains("this file is from another cluster"), "{text}");
+    on(&mut night, &[0], &format!("mv {DATA}/member/state/state.redb .\nsystemctl start kontiki"));
+    assert_eq!(["one", "two", "foreign"].map(|key| night.get(0, key)), ["there", "there", ""]);
+}
+
+#[test]
 fn the_files_are_deleted_under_a_running_member() {
     let mut night = Night::start(1, "");
     put(&night, &[0], "old");
@@ -205,4 +219,48 @@ fn one_of_three_is_restored_as_a_cluster_of_its_own() {
 
     on(&mut night, &[1, 2], STOP);
     night.shell.until(&get, |succeeded, text| succeeded && text.contains("there"));
+}
+
+#[test]
+fn a_member_that_has_crashed_keeps_what_older_copies_lack() {
+    let mut night = Night::start(3, "");
+    put(&night, &[0, 1, 2], "old");
+    on(&mut night, &[2], STOP);
+    on(&mut night, &[1], &format!("{STOP}\ncp -a {DATA} {DATA}-copy\nsystemctl start kontiki"));
+    // No checkpoint has these, unless the machine is very slow.
+    ["since", "last"].iter().for_each(|key| put(&night, &[0, 1], key));
+    [0, 1].iter().for_each(|machine| night.cluster.kill(*machine));
+    on(&mut night, &[1], &format!("mv {DATA} {DATA}-lost\nmv {DATA}-copy {DATA}"));
+    on(&mut night, &[1, 2], START);
+    put(&night, &[1, 2], "new");
+    on(&mut night, &[0], START);
+    first_stays_out(&night, "put back from an older time");
+    let kept = night.on(0, &format!("{STOP}\nkontiki dump {DATA}"), &[]);
+    assert!(kept.contains("since") && !kept.contains("\"new\""), "{kept}");
+}
+
+#[test]
+fn a_majority_returns_after_a_member_was_forced_to_go_on_alone() {
+    let mut night = Night::start(3, "");
+    put(&night, &[0, 1, 2], "old");
+    on(&mut night, &[0], STOP);
+    put(&night, &[1, 2], "theirs");
+    on(&mut night, &[1, 2], STOP);
+    on(&mut night, &[0], "echo 'force-new-cluster: true' >> /etc/kontiki/kontiki.yaml\nsystemctl start kontiki");
+    on(&mut night, &[0], STOP);
+    on(&mut night, &[1, 2], START);
+    put(&night, &[1, 2], "later");
+    on(&mut night, &[0], START);
+    let get = format!("kontiki ctl --endpoints {} get theirs", night.client_urls[1]);
+    night.shell.until(&get, |succeeded, text| !succeeded && text.contains("which still has a majority"));
+    night.logs(0, "has a majority of its own");
+    put(&night, &[0], "forced");
+
+    on(&mut night, &[0], STOP);
+    night.shell.until(&get, |succeeded, text| succeeded && text.contains("there"));
+
+    // Without a majority it ends.
+    on(&mut night, &[1, 2], STOP);
+    on(&mut night, &[0, 1], START);
+    night.logs(1, "permanently removed");
 }

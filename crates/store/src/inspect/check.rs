@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use kontiki_engine::{Payload, decode_configuration, decode_payload};
 use kontiki_kv::{KvError, StateReport};
 use kontiki_log::{Finding as LogFinding, Inspection, LogError, Recovered, Seen, What, inspect};
-use kontiki_raft::{GroupId, Index, Term};
+use kontiki_raft::{Configuration, GroupId, Index, Term};
 
 use super::{InspectError, StoppedMember, describe};
-use crate::data_dir::{Identity, log_identity};
+use crate::data_dir::{FOREIGN_STATE, FOREIGN_STATE_ADVICE, Identity, is_foreign_state, log_identity};
 use crate::entry::GROUP;
 use crate::error::StartError;
 
@@ -107,7 +108,8 @@ const START: &str =
     "start the member: it repairs this from the other copy. Watch the disk, because it has changed data";
 const WATCH: &str = "nothing: the damaged data is no longer needed. Watch the disk, because it has changed data";
 const FETCH: &str = "start the member while a majority of the others runs: it fetches what it lacks from them before \
-                     it takes part again";
+                     it takes part again. If it is the only member, restore a backup (kontiki backup restore, kontiki \
+                     snapshot restore)";
 const REPLACE: &str = "do not start this member. Restore its directory from a backup of the same member; or remove the \
                        member from the cluster, and add it as a new one with an empty directory (etcdctl member \
                        remove, etcdctl member add). If the others are no longer a majority, restore a snapshot on all \
@@ -133,11 +135,25 @@ pub fn check(
     let member = StoppedMember::open(dir, wal_dir)?;
     let mut report = CheckReport::default();
     let identity = check_identity(&member, &mut report)?;
-    let log = check_log(&member, identity.as_ref(), &mut report, progress)?;
+    let mut logged = Logged::new();
+    let log = check_log(&member, identity.as_ref(), &mut logged, &mut report, progress)?;
     let state = check_state(&member, &mut report, progress)?;
     check_fit(&member, &mut report, log.as_ref(), state)?;
+    if let (Some(identity), Some((index, _)), Ok(Some(state))) = (identity, state, member.state())
+        && let Some(configuration) = decode_configuration(state.opaque())
+        && is_foreign_state(&identity, (Index(index), &configuration), || logged.into_iter().collect())
+    {
+        report.find(
+            Severity::Fatal,
+            format!("{}: {FOREIGN_STATE}", member.state_path().display()),
+            FOREIGN_STATE_ADVICE,
+        );
+    }
     Ok(report)
 }
+
+/// The configurations in a log.
+type Logged = BTreeMap<Index, Configuration>;
 
 fn check_identity(member: &StoppedMember, report: &mut CheckReport) -> Result<Option<Identity>, InspectError> {
     match member.identity() {
@@ -162,6 +178,7 @@ fn check_identity(member: &StoppedMember, report: &mut CheckReport) -> Result<Op
 fn check_log(
     member: &StoppedMember,
     identity: Option<&Identity>,
+    logged: &mut Logged,
     report: &mut CheckReport,
     progress: &mut dyn FnMut(CheckStep),
 ) -> Result<Option<BTreeMap<GroupId, Recovered>>, InspectError> {
@@ -175,7 +192,7 @@ fn check_log(
             segment = seen.segment;
             progress(CheckStep::Log { segment });
         }
-        look_at_entries(&seen, &mut unreadable);
+        look_at_entries(&seen, logged, &mut unreadable);
     });
     for what in unreadable {
         report.find(Severity::Fatal, what, UPGRADE);
@@ -195,12 +212,16 @@ fn check_log(
     }
 }
 
-fn look_at_entries(seen: &Seen, unreadable: &mut Vec<String>) {
+fn look_at_entries(seen: &Seen, logged: &mut Logged, unreadable: &mut Vec<String>) {
     let What::Entries { entries: Some(entries), .. } = &seen.what else { return };
     if seen.group != GROUP {
         return;
     }
     for entry in entries {
+        drop(logged.split_off(&entry.index)); // it replaces these
+        if let Ok(Payload::Configuration(configuration)) = decode_payload(&entry.payload) {
+            logged.insert(entry.index, configuration);
+        }
         if (unreadable.len() as u64) < UNREADABLE_MAX
             && let Err(reason) = describe::payload(&entry.payload)
         {

@@ -16,7 +16,9 @@ use kontiki_raft::{Incarnation, Index, SnapshotMeta};
 use kontiki_world::{DirectoryLock, Disk, Entropy, OpenMode};
 
 use super::join::Joined;
-use crate::data_dir::{Identity, Places, StateDir, log_identity, refuse_unfinished};
+use crate::data_dir::{
+    FOREIGN_STATE, FOREIGN_STATE_ADVICE, Identity, Places, StateDir, is_foreign_state, log_identity, refuse_unfinished,
+};
 use crate::entry::GROUP;
 use crate::error::{StartError, StoreError};
 use crate::options::Options;
@@ -150,6 +152,25 @@ pub(crate) fn check_state(places: &Places, state: &SnapshotMeta, revision: i64, 
         places.state.display(),
         places.log.display()
     )))
+}
+
+/// Refuses a state that was copied from another history.
+pub(crate) fn check_owner(
+    places: &Places,
+    identity: &Identity,
+    state: &SnapshotMeta,
+    log: &Log,
+) -> Result<(), StartError> {
+    let configuration_at = |index| match decode_payload(&log.entries(GROUP, index, index, 0).ok()?.pop()?.payload) {
+        Ok(Payload::Configuration(configuration)) => Some((index, configuration)),
+        Ok(Payload::Blank | Payload::Command(_)) | Err(_) => None,
+    };
+    let logged = || (log.first(GROUP).0..=log.last(GROUP).0).map(Index).filter_map(configuration_at).collect();
+    if !is_foreign_state(identity, (state.position.index, &state.configuration), logged) {
+        return Ok(());
+    }
+    let path = places.state.join("state.redb");
+    Err(StartError::Configuration(format!("{}: {FOREIGN_STATE}: {FOREIGN_STATE_ADVICE}", path.display())))
 }
 
 /// The file `member/started`, before it is created.

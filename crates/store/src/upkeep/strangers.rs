@@ -1,36 +1,121 @@
 //! Notices that another cluster expects one of its members at this member's address, as after a restore of one member alone.
-//! Its clients and load balancers have this address, too.
+//! Its clients and load balancers have this address, too. The members that `--force-new-cluster` has left behind can also be such
+//! a cluster. Then both sides notice it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kontiki_raft::NodeId;
 use kontiki_transport::Stranger;
 use tokio::sync::watch;
 
+use crate::error::StopReason;
 use crate::status::{Conflict, HISTORY_CONFLICT};
 use crate::store::Store;
 
 /// A claim ends this long after the last dial. That is twice the longest time between two.
 const MEMORY: Duration = Duration::from_secs(12);
+/// A member that hears of its removal ends, unless a majority confirms within this time that it is still a member.
+const APPEAL: Duration = Duration::from_secs(4);
+
+/// A removed member that calls this one.
+struct Caller {
+    since: Duration,
+    last: Duration,
+    boot: u64,
+}
 
 /// Runs for as long as the store does. `has_listed_others` is true if `--initial-cluster` names more than this member.
 pub(crate) async fn follow(store: Store, mut strangers: watch::Receiver<Option<Stranger>>, has_listed_others: bool) {
     let link = &store.0.link;
     strangers.mark_changed(); // one may have dialed already
+    let (mut foreign, mut removed) = (None, BTreeMap::<NodeId, Caller>::new());
     loop {
-        let claim = match tokio::time::timeout(MEMORY, strangers.changed()).await {
-            Ok(Ok(())) => strangers.borrow_and_update().as_ref().map(|stranger| stranger.identity.cluster_id),
+        let stranger = match tokio::time::timeout(MEMORY / 4, strangers.changed()).await {
+            Ok(Ok(())) => strangers.borrow_and_update().clone(),
             Ok(Err(_)) => return,
             Err(_) => None,
         };
+        let now = store.0.surroundings.clock.now();
+        match stranger {
+            Some(Stranger { identity, .. }) if identity.cluster_id == store.0.identity.cluster_id => {
+                // A service manager starts a removed member again and again. Only a process that stays has a majority.
+                let same = removed.get(&identity.member_id).filter(|caller| caller.boot == identity.boot);
+                let since = same.map_or(now, |caller| caller.since);
+                removed.insert(identity.member_id, Caller { since, last: now, boot: identity.boot });
+            }
+            Some(Stranger { identity, .. }) => foreign = Some((identity.cluster_id, now)),
+            None => {}
+        }
+        foreign = foreign.filter(|(_, last)| now < *last + MEMORY);
+        removed.retain(|_, caller| now < caller.last + MEMORY);
         // A cluster of several members was made on purpose, and a forgotten member of its predecessor must not stop it.
         let isolated = has_listed_others && link.configuration.borrow().members().len() == 1;
-        let claim = claim.map(|cluster| Conflict { isolated, text: explain(cluster, isolated) });
-        match (link.set_claim(claim.clone()), claim) {
-            (None, Some(Conflict { text, .. })) => tracing::error!("{text}"),
-            (Some(_), None) => tracing::info!("no other cluster calls this member any more"),
-            (None, None) | (Some(_), Some(_)) => {}
-        }
+        let stays = removed.iter().find(|(_, caller)| caller.last >= caller.since + 2 * APPEAL);
+        let claim = foreign
+            .map(|(cluster, _)| Conflict { isolated, text: explain(cluster, isolated) })
+            .or_else(|| stays.map(|(id, _)| left_behind(*id)));
+        log_change(link.set_claim(claim.clone()), claim);
     }
+}
+
+/// Decides what it means when the peer at an address says that this member was removed. Runs for as long as the store does.
+pub(crate) async fn appeal(store: Store, mut verdicts: watch::Receiver<String>, removed: StopReason) {
+    let link = &store.0.link;
+    let mut has_won = false;
+    loop {
+        let conflict = match tokio::time::timeout(MEMORY, verdicts.changed()).await {
+            Ok(Ok(())) => {
+                // A removal by the cluster is committed before anybody says so. After this read it would be applied here.
+                let is_confirmed = async || {
+                    while store.read_barrier().await.is_err() {
+                        tokio::time::sleep(APPEAL / 40).await;
+                    }
+                    store.member_list().is_ok_and(|list| !list.removed.contains(&store.0.identity.member_id))
+                };
+                has_won = has_won || tokio::time::timeout(APPEAL, is_confirmed()).await == Ok(true);
+                if !has_won {
+                    return link.remove(removed);
+                }
+                Some(left_by(&verdicts.borrow_and_update()))
+            }
+            Ok(Err(_)) => return,
+            Err(_) => None,
+        };
+        has_won = conflict.is_some();
+        log_change(link.set_secession(conflict.clone()), conflict);
+    }
+}
+
+fn log_change(former: Option<Conflict>, conflict: Option<Conflict>) {
+    match (former, conflict) {
+        (None, Some(Conflict { text, .. })) => tracing::error!("{text}"),
+        (Some(_), None) => tracing::info!("the other cluster is not heard any more"),
+        (None, None) | (Some(_), Some(_)) => {}
+    }
+}
+
+fn left_behind(member: NodeId) -> Conflict {
+    let text = format!(
+        "{HISTORY_CONFLICT}: the removed member {:x} has a majority of its own, as happens when members return after \
+         --force-new-cluster. They may have writes that this cluster lacks. This member goes on, they serve nothing, and both \
+         keep their data. To go on with this cluster, stop them, move their data directories aside, and add them as new \
+         members. To go on with theirs, stop this cluster",
+        member.0
+    );
+    Conflict { isolated: false, text }
+}
+
+/// It serves nothing, because clients have the addresses of both clusters, and the operator has chosen the other one.
+fn left_by(address: &str) -> Conflict {
+    let text = format!(
+        "{HISTORY_CONFLICT}: the member at {address} has removed this one, which still has a majority, as happens when members \
+         return after --force-new-cluster. This member serves nothing, and both keep their data. To go on with the other \
+         cluster, stop the members of this one, move their data directories aside, and add them there as new members. To go \
+         on with this one, stop the other cluster, and wait {} seconds",
+        MEMORY.as_secs()
+    );
+    Conflict { isolated: true, text }
 }
 
 fn explain(cluster: u64, isolated: bool) -> String {
