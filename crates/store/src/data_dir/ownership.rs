@@ -32,5 +32,54 @@ pub fn is_foreign_state(
         return has_own_disk(in_force);
     }
     let knows_nobody = !identity.members.iter().any(|member| state.is_member(NodeId(member.id)));
-    !logged.iter().any(|(_, later)| has_own_disk(later)) && (disk(state).is_some() || knows_nobody)
+    // If there are others, they judge another disk of this member. It may have been wiped, and got this state from them.
+    let is_another_alone = disk(state).is_some() && state.members().len() == 1;
+    !logged.iter().any(|(_, later)| has_own_disk(later)) && (is_another_alone || knows_nobody)
+}
+
+#[cfg(test)]
+mod tests {
+    use kontiki_raft::{Attributes, Incarnation};
+
+    use super::*;
+    use crate::data_dir::FirstMember;
+
+    fn members(disks: &[(u64, u64)]) -> Configuration {
+        let attributes = |disk| Attributes { incarnation: Some(Incarnation(disk)), ..Attributes::default() };
+        Configuration {
+            voters: disks.iter().map(|(id, _)| NodeId(*id)).collect(),
+            attributes: disks.iter().map(|(id, disk)| (NodeId(*id), attributes(*disk))).collect(),
+            ..Configuration::default()
+        }
+    }
+
+    #[test]
+    fn a_state_is_judged_by_its_disks_and_the_log() {
+        let first = |id| FirstMember { id, name: String::new(), peer_urls: Vec::new() };
+        let identity = Identity {
+            cluster_id: 1,
+            member_id: 1,
+            incarnation: Incarnation(10),
+            name: String::new(),
+            token: String::new(),
+            joined: false,
+            members: vec![first(1), first(2)],
+            logged_urls: Vec::new(),
+        };
+        let (own, without) = ([(1, 10), (2, 20)], [(2, 20)]);
+        let at = |index, disks: &[(u64, u64)]| (Index(index), members(disks));
+        for (why, state, logged, is_foreign) in [
+            ("its own", &own[..], vec![], false),
+            ("not recorded yet", &without, vec![at(9, &own)], false),
+            ("removed", &without, vec![at(2, &own), at(4, &without)], false),
+            ("removed long ago", &without, vec![], false),
+            ("forced", &[(1, 11)], vec![at(9, &[(1, 10)])], false),
+            ("wiped, and then sent a snapshot", &[(1, 11), (2, 20)], vec![], false),
+            ("another founding", &[(1, 11), (2, 21)], vec![at(2, &own)], true),
+            ("another founding, alone", &[(1, 11)], vec![], true),
+            ("another cluster", &[(7, 70), (8, 80)], vec![], true),
+        ] {
+            assert_eq!(is_foreign_state(&identity, (Index(5), &members(state)), || logged), is_foreign, "{why}");
+        }
+    }
 }
