@@ -55,6 +55,8 @@ pub struct Shared {
     /// Its lock is taken before that of the storage.
     pub lives: Mutex<Lives>,
     pub strangers: Strangers,
+    /// The replicas that cannot be repaired at present.
+    pub stopped: Mutex<BTreeSet<RangeId>>,
 }
 
 /// The replicas that a store has, and those that it has had.
@@ -129,6 +131,7 @@ impl Shared {
             compared: Notify::new(),
             lives: Mutex::new(lives),
             strangers: Strangers::default(),
+            stopped: Mutex::default(),
         }
     }
 

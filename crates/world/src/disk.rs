@@ -19,7 +19,9 @@ pub fn is_full(error: &io::Error) -> bool {
 #[must_use]
 pub fn remedy(error: &io::Error) -> &'static str {
     match error.kind() {
-        io::ErrorKind::StorageFull => "free some space on this disk, then start again",
+        io::ErrorKind::StorageFull => {
+            "free some space on this disk, but delete nothing in the data directory; then start again"
+        }
         io::ErrorKind::QuotaExceeded => "raise the quota or free some space, then start again",
         io::ErrorKind::FileTooLarge => {
             "raise the limit on the length of files (ulimit -f, LimitFSIZE= of systemd), then start again"

@@ -102,6 +102,26 @@ async fn the_files_are_deleted_under_a_running_store() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn entries_that_no_store_has_any_more_are_named_in_the_status() {
+    let mut stores = [Store::ready(&[])];
+    let raw = client(&stores, None).raw(Space::Plain);
+    for value in ["what the disk destroys", "second", "third"] {
+        raw.put("key", value).await.unwrap();
+    }
+    stores[0].end(Signal::KILL);
+    for file in std::fs::read_dir(stores[0].data_dir().join("log")).unwrap() {
+        let path = file.unwrap().path();
+        let mut bytes = std::fs::read(&path).unwrap();
+        if let Some(at) = bytes.windows(13).position(|part| part == b"disk destroys") {
+            bytes[at] ^= 1;
+            std::fs::write(path, bytes).unwrap();
+        }
+    }
+    stores[0].start(&[]);
+    until_reported(&stores[0], "1 of its replicas have stopped");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn an_empty_store_never_serves_a_second_cluster_at_the_address_of_a_living_one() {
     let (mut stores, join) = founded_together().await;
     client(&stores, None).raw(Space::Plain).put("key", "value").await.unwrap();

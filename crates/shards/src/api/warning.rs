@@ -23,6 +23,8 @@ pub enum Warning {
     RefusesClients { store: StoreId },
     /// The data directory of a store was deleted, moved or replaced while it runs.
     FilesGone { store: StoreId },
+    /// So many replicas of a store have lost entries of which no other store has a copy.
+    EntriesLost { store: StoreId, replicas: u64 },
 }
 
 impl Warning {
@@ -67,6 +69,10 @@ impl Warning {
                 "The files of store {store} were deleted or moved while it runs. It goes on with them, but its next start will \
                  not find them."
             ),
+            Warning::EntriesLost { store, replicas } => format!(
+                "Store {store} runs, but its log is damaged or has lost files. {replicas} of its replicas have stopped, because no \
+                 other store has what they lack."
+            ),
         }
     }
 
@@ -101,13 +107,16 @@ impl Warning {
                 "If they were moved, stop the store and put them back. If they were deleted, save the data now with `kontiki \
                  ranges backup`. Then add a store, and run `kontiki ranges drain {store}` before you stop this one."
             ),
+            Warning::EntriesLost { .. } => "If files of `log/` were moved, stop the store and put them back. If a store with other \
+                                            replicas is down, start it. Otherwise restore a backup into a new cluster."
+                .to_owned(),
         }
     }
 
     /// True if it is about another cluster.
     #[must_use]
     pub fn is_about_other_cluster(&self) -> bool {
-        !self.is_about_clocks() && !matches!(self, Warning::FilesGone { .. })
+        !self.is_about_clocks() && !matches!(self, Warning::FilesGone { .. } | Warning::EntriesLost { .. })
     }
 
     /// True if it is about clocks.

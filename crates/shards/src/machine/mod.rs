@@ -222,10 +222,12 @@ impl StateMachine for Machine {
     }
 
     fn mended(&mut self, mend: Mend) {
+        lock(&self.shared.stopped).remove(&self.replica.id);
         tracing::info!(range = self.replica.id.0, %mend, "a damaged replica is repaired");
     }
 
     fn stopped(&mut self, reason: &EngineError) {
+        lock(&self.shared.stopped).insert(self.replica.id);
         tracing::error!(range = self.replica.id.0, %reason, "a replica has stopped");
     }
 
@@ -394,6 +396,7 @@ impl StateMachine for Machine {
     }
 
     fn removed(&mut self) -> Option<CheckpointJob<SnapshotMeta>> {
+        lock(&self.shared.stopped).remove(&self.replica.id);
         let id = self.replica.id;
         self.discard();
         self.shared.storage.writer().set(Kind::Incarnation.of(id), None);

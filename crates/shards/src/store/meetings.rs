@@ -19,6 +19,11 @@ impl Store {
         if self.0.are_files_gone.get().is_some_and(|are_gone| are_gone()) {
             warnings.push(Warning::FilesGone { store: self.id() });
         }
+        if let replicas @ 1.. = lock(&self.0.stopped).len() as u64 {
+            warnings.push(Warning::EntriesLost { store: self.id(), replicas });
+        }
+        let is_removed = |id| self.0.stores.borrow().iter().any(|it| it.id == id && it.state == StoreState::Removed);
+        warnings.retain(|warning| !matches!(warning, Warning::Replaced { store, .. } if is_removed(*store)));
         warnings
     }
 
