@@ -59,6 +59,19 @@ pub struct WaitingReads {
     pub stopped: bool,
 }
 
+/// How a member learns of another history.
+#[derive(Clone, Copy, Debug)]
+pub enum ConflictSource {
+    /// From the members of its configuration.
+    Members,
+    /// Another cluster calls it.
+    Caller,
+    /// A peer says that it was removed.
+    Verdict,
+    /// It asks those that `--force-new-cluster` has left behind.
+    FormerPeers,
+}
+
 /// The shared part. The order of the hash maps never matters, because they are only used to look up random tokens.
 #[derive(Debug)]
 pub struct Link {
@@ -88,8 +101,8 @@ pub struct Link {
     /// True if the state could not be read at the start, and is not complete again. Readers see an empty or partial
     /// state.
     pub stateless: AtomicBool,
-    /// What is known of other histories: among the members, of a cluster that calls this one, and of one that has left it.
-    conflicts: Mutex<[Option<Conflict>; 3]>,
+    /// What is known of other histories, from each [`ConflictSource`].
+    conflicts: Mutex<[Option<Conflict>; 4]>,
     /// [`Conflict::isolated`], for every call.
     pub isolated: AtomicBool,
     /// True if the alarm CORRUPT names this member, or nobody.
@@ -147,24 +160,10 @@ impl Link {
         lock(&self.conflicts).iter().flatten().min_by_key(|conflict| !conflict.isolated).cloned()
     }
 
-    /// Records the members that have another history.
-    pub fn set_conflict(&self, conflict: Option<Conflict>) {
-        self.replace_conflict(0, conflict);
-    }
-
-    /// Records another cluster that has this member's address, and returns the former record.
-    pub fn set_claim(&self, claim: Option<Conflict>) -> Option<Conflict> {
-        self.replace_conflict(1, claim)
-    }
-
-    /// Records a member that goes on without this cluster, and returns the former record.
-    pub fn set_secession(&self, secession: Option<Conflict>) -> Option<Conflict> {
-        self.replace_conflict(2, secession)
-    }
-
-    fn replace_conflict(&self, kind: usize, conflict: Option<Conflict>) -> Option<Conflict> {
+    /// Records what a source knows of another history, and returns its former record.
+    pub fn set_conflict(&self, source: ConflictSource, conflict: Option<Conflict>) -> Option<Conflict> {
         let mut conflicts = lock(&self.conflicts);
-        let former = std::mem::replace(&mut conflicts[kind], conflict);
+        let former = std::mem::replace(&mut conflicts[source as usize], conflict);
         self.isolated.store(conflicts.iter().flatten().any(|conflict| conflict.isolated), Relaxed);
         former
     }

@@ -35,6 +35,7 @@ mod claim;
 mod etcd_probe;
 mod flags;
 mod force;
+mod former_peers;
 mod join;
 mod logged_urls;
 
@@ -207,6 +208,7 @@ fn open_as(mut options: Options, joined: Option<Joined>, mut surroundings: Surro
         claim::check_owner(&places, &identity, &machine.checkpointed(), &log)?;
     }
     if options.force_new_cluster && link.configuration.borrow().members() != [NodeId(identity.member_id)] {
+        former_peers::record(&**disk, &places, &identity, &link).map_err(io("write", &places.former_peers))?;
         force::begin_history(&surroundings, &places, &mut identity, &mut history)?;
     }
     link.hear_history_name(history.name);
@@ -363,6 +365,16 @@ impl Opened {
         let MemberParts { engine, inbox, store, mut tasks, timings, waits, lock } = parts;
         if is_forced {
             tasks.push(Box::pin(force::record_when_done(store.clone(), places.clone(), lock.clone())));
+        }
+        let former = former_peers::read(&*store.0.surroundings.disk, &places);
+        if !former.is_empty() {
+            tasks.push(Box::pin(former_peers::watch(
+                store.clone(),
+                former,
+                dialing.clone(),
+                places.clone(),
+                lock.clone(),
+            )));
         }
         let files = lock.watch(vec![places.identity.clone(), places.log.clone()], FILES_GONE);
         let files =

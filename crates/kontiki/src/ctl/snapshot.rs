@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use kontiki_api::rpc::SnapshotRequest;
 use kontiki_etcd_files::Database;
-use kontiki_store::{SnapshotFile, offline_snapshot};
+use kontiki_store::{SnapshotFile, SnapshotHeader, SnapshotOrigin, offline_snapshot};
 
 use super::restore::{self, RestoreArgs};
 use super::show::print;
@@ -94,15 +94,22 @@ async fn save(context: &Context, path: &Path) -> Result<(), Failure> {
     let mut blobs = connection.maintenance().snapshot(SnapshotRequest {}).await.map_err(failed)?.into_inner();
     let mut saving = Saving::begin(path)?;
     let progress = Progress::of_bytes("saving", 0);
-    let (mut version, mut bytes) = (String::new(), 0);
+    let (mut version, mut bytes, mut header) = (String::new(), 0, None);
     while let Some(blob) = blobs.message().await.map_err(failed)? {
         saving.write(&blob.blob)?;
+        header = header.or_else(|| SnapshotHeader::at_start_of(&blob.blob).filter(|_| bytes == 0));
         bytes += blob.blob.len() as u64;
         progress.expect(bytes + blob.remaining_bytes);
         progress.advance(blob.blob.len() as u64);
         version = blob.version;
     }
     drop(progress);
+    if let Some(header) = header.filter(|header| header.origin == SnapshotOrigin::Alone) {
+        eprintln!(
+            "Warning: this member has no leader, so its data (revision {}) may be old. If other members work, save one of them",
+            header.revision
+        );
+    }
     let mut text = format!("Snapshot saved at {}\n", path.display());
     if !version.is_empty() {
         text += &format!("Server version {version}\n");
@@ -123,7 +130,8 @@ fn save_stopped(data_dir: &Path, path: &Path) -> Result<(), Failure> {
     let text = format!(
         "Snapshot saved at {}\nIt contains the member's last checkpoint: revision {}, log index {}. Later log entries \
          are not in it,\nbecause a single member cannot know which of them are committed. While the cluster runs, use \
-         --endpoints instead.\n",
+         --endpoints instead.\nAfter a crash these may be many: `kontiki check` shows where the log ends. To get them, start a \
+         copy of the directory\nwith --force-new-cluster, and save that.\n",
         path.display(),
         header.revision,
         header.index,

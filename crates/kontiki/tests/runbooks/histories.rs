@@ -264,3 +264,24 @@ fn a_majority_returns_after_a_member_was_forced_to_go_on_alone() {
     on(&mut night, &[0, 1], START);
     night.logs(1, "permanently removed");
 }
+
+#[test]
+fn two_survivors_are_both_forced_to_go_on_alone() {
+    let mut night = Night::start(3, "");
+    put(&night, &[0, 1, 2], "old");
+    on(&mut night, &[1, 2], STOP);
+    let save = "kontiki snapshot save --endpoints CLIENT_URL last.db";
+    assert!(night.on(0, save, &[]).contains("this member has no leader, so its data (revision 2) may be old"));
+    let force = "echo 'force-new-cluster: true' >> /etc/kontiki/kontiki.yaml";
+    on(&mut night, &[0], &format!("{STOP}\n{force}\nsystemctl start kontiki\nsystemctl restart kontiki"));
+    on(&mut night, &[1], &format!("{force}\n{START}"));
+    let get = |machine: usize| format!("kontiki ctl --endpoints {} get old", night.client_urls[machine]);
+    let gets = [get(0), get(1)];
+    for get in &gets {
+        night
+            .shell
+            .until(get, |succeeded, text| !succeeded && text.contains("a cluster with the same ID runs without it"));
+    }
+    on(&mut night, &[1], STOP);
+    night.shell.until(&gets[0], |succeeded, text| succeeded && text.contains("there"));
+}

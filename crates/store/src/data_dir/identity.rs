@@ -281,7 +281,7 @@ impl Identity {
 }
 
 /// Reads a small file. `None` if it is no text.
-pub(super) fn read_text(disk: &dyn Disk, path: &Path) -> std::io::Result<Option<String>> {
+pub fn read_text(disk: &dyn Disk, path: &Path) -> std::io::Result<Option<String>> {
     let file = disk.open(path, OpenMode::Existing)?;
     let mut bytes = vec![0; usize::try_from(file.len()?.min(1 << 20)).unwrap_or(0)];
     file.read_exact_at(&mut bytes, 0)?;
@@ -289,7 +289,7 @@ pub(super) fn read_text(disk: &dyn Disk, path: &Path) -> std::io::Result<Option<
 }
 
 /// Replaces a file in `dir` with these lines and their checksum, atomically and durably.
-pub(super) fn replace_text(disk: &dyn Disk, dir: &Path, path: &Path, body: &str) -> std::io::Result<()> {
+pub fn replace_text(disk: &dyn Disk, dir: &Path, path: &Path, body: &str) -> std::io::Result<()> {
     let new = path.with_extension("new");
     let file = disk.open(&new, OpenMode::ExistingOrNew)?;
     file.set_len(0)?;

@@ -13,7 +13,7 @@ mod tests;
 
 pub use content::{check, etcds_file};
 pub use history::{HistoryFile, HistoryId, HistoryName};
-pub use identity::{FirstMember, Identity, added_id, log_identity, member_id};
+pub use identity::{FirstMember, Identity, added_id, log_identity, member_id, read_text, replace_text};
 pub use kept::KeptFiles;
 pub use ownership::{FOREIGN_STATE, FOREIGN_STATE_ADVICE, is_foreign_state};
 pub use places::{Places, UNFINISHED, lock, refuse_unfinished};

@@ -7,6 +7,7 @@ use kontiki_kv::Alarm;
 
 use super::StoreMachine;
 use crate::digests::NOBODY;
+use crate::link::ConflictSource;
 use crate::status::{Conflict, HISTORY_CONFLICT};
 
 impl StoreMachine {
@@ -17,7 +18,7 @@ impl StoreMachine {
             Some(Conflict { text, .. }) => tracing::error!("{text}"),
             None => tracing::info!("no member of another history is left"),
         }
-        self.link.set_conflict(conflict);
+        self.link.set_conflict(ConflictSource::Members, conflict);
     }
 
     fn explain(&self, conflict: &HistoryConflict) -> String {

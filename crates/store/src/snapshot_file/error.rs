@@ -121,7 +121,8 @@ pub enum HeaderProblem {
     /// It is something else.
     #[error(
         "this is no snapshot of Kontiki's, or its first bytes are damaged; name a file that `kontiki snapshot save` \
-         or `etcdctl snapshot save` has written"
+         or `etcdctl snapshot save` has written. A copy of state.redb is none: `kontiki snapshot save --data-dir` makes one \
+         from a whole data directory"
     )]
     Foreign,
     /// The header's checksum is wrong.

@@ -33,5 +33,5 @@ pub fn offline_snapshot(data_dir: &Path) -> Result<SnapshotStream, SnapshotError
         origin: SnapshotOrigin::Checkpoint,
     };
     let name = HistoryFile::read(&*member.disk, &member.places).ok().and_then(|file| file.name);
-    Ok(SnapshotStream::new(source, header, name.map(|name| name.id), Hold::StoppedMember(member)))
+    Ok(SnapshotStream::new(source, header, name.map(|name| name.id), Hold::StoppedMember(Box::new(member))))
 }

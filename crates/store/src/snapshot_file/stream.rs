@@ -50,7 +50,7 @@ pub(crate) enum Hold {
     /// A permit, which limits the number of streams.
     Place(#[allow(dead_code, reason = "it is given back when dropped")] OwnedSemaphorePermit),
     /// The directory of a stopped member.
-    StoppedMember(#[allow(dead_code, reason = "its lock is released when dropped")] StoppedMember),
+    StoppedMember(#[allow(dead_code, reason = "its lock is released when dropped")] Box<StoppedMember>),
     /// Nothing.
     #[cfg(test)]
     Nothing,

@@ -69,7 +69,8 @@ pub(super) fn begin_history(
 pub(super) fn nothing_to_force(options: &Options) -> StartError {
     StartError::Configuration(format!(
         "--force-new-cluster makes a new cluster with a single member from the data of an old member, but the data \
-         directory {} contains none: correct --data-dir, or remove the flag to start a new member",
+         directory {} contains none: correct --data-dir, or remove the flag to start a new member. If only its log is lost, \
+         `kontiki snapshot save --data-dir` saves its keys",
         options.data_dir.display()
     ))
 }

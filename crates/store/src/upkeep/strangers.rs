@@ -10,11 +10,12 @@ use kontiki_transport::Stranger;
 use tokio::sync::watch;
 
 use crate::error::StopReason;
+use crate::link::{ConflictSource, Link};
 use crate::status::{Conflict, HISTORY_CONFLICT};
 use crate::store::Store;
 
 /// A claim ends this long after the last dial. That is twice the longest time between two.
-const MEMORY: Duration = Duration::from_secs(12);
+pub(crate) const MEMORY: Duration = Duration::from_secs(12);
 /// A member that hears of its removal ends, unless a majority confirms within this time that it is still a member.
 const APPEAL: Duration = Duration::from_secs(4);
 
@@ -55,7 +56,7 @@ pub(crate) async fn follow(store: Store, mut strangers: watch::Receiver<Option<S
         let claim = foreign
             .map(|(cluster, _)| Conflict { isolated, text: explain(cluster, isolated) })
             .or_else(|| stays.map(|(id, _)| left_behind(*id)));
-        log_change(link.set_claim(claim.clone()), claim);
+        report(link, ConflictSource::Caller, claim);
     }
 }
 
@@ -83,12 +84,13 @@ pub(crate) async fn appeal(store: Store, mut verdicts: watch::Receiver<String>, 
             Err(_) => None,
         };
         has_won = conflict.is_some();
-        log_change(link.set_secession(conflict.clone()), conflict);
+        report(link, ConflictSource::Verdict, conflict);
     }
 }
 
-fn log_change(former: Option<Conflict>, conflict: Option<Conflict>) {
-    match (former, conflict) {
+/// Records a conflict, and logs its beginning and its end.
+pub(crate) fn report(link: &Link, source: ConflictSource, conflict: Option<Conflict>) {
+    match (link.set_conflict(source, conflict.clone()), conflict) {
         (None, Some(Conflict { text, .. })) => tracing::error!("{text}"),
         (Some(_), None) => tracing::info!("the other cluster is not heard any more"),
         (None, None) | (Some(_), Some(_)) => {}

@@ -113,6 +113,8 @@ fn writable(facts: &Facts, is_led: bool) -> Option<bool> {
     match &facts.quorum {
         _ if facts.answers.iter().all(|answer| answer.status.is_err()) => None,
         _ if facts.alarms.iter().flatten().any(is_full) => Some(false),
+        // A read can be confirmed among members that refuse all clients.
+        Ok(()) if statuses(facts).all(|status| is_in_conflict(&status)) => None,
         Ok(()) => Some(true),
         Err(trouble) if trouble.is_on_this_side() => is_led.then_some(true),
         Err(_) => Some(false),
