@@ -213,7 +213,7 @@ fn one_of_three_is_restored_as_a_cluster_of_its_own() {
         &format!("kontiki snapshot save s.db --endpoints CLIENT_URL\n{STOP}\nmv {DATA} before\n{restore}\n{START}"),
     );
     night.logs(0, "This member serves nothing");
-    let get = format!("kontiki ctl --endpoints {} get old", night.client_urls[0]);
+    let get = format!("ETCDCTL_COMMAND_TIMEOUT=2s kontiki ctl --endpoints {} get old", night.client_urls[0]);
     night.shell.until(&get, |succeeded, text| !succeeded && text.contains("at this member's address"));
     put(&night, &[1, 2], "later");
 
@@ -225,11 +225,15 @@ fn one_of_three_is_restored_as_a_cluster_of_its_own() {
 fn a_member_that_has_crashed_keeps_what_older_copies_lack() {
     let mut night = Night::start(3, "");
     put(&night, &[0, 1, 2], "old");
-    on(&mut night, &[2], STOP);
+    let state = format!("{DATA}/member/state/state.redb");
+    on(&mut night, &[0], &format!("{STOP}\ncp {state} checkpoint\nsystemctl start kontiki"));
+    // The term of the copy goes on, so the others do not use it again, and payloads show nothing.
+    night.shell.until(&format!("kontiki ctl move-leader {}", night.id(0)), |succeeded, _| succeeded);
     on(&mut night, &[1], &format!("{STOP}\ncp -a {DATA} {DATA}-copy\nsystemctl start kontiki"));
-    // No checkpoint has these, unless the machine is very slow.
+    on(&mut night, &[2], STOP);
     ["since", "last"].iter().for_each(|key| put(&night, &[0, 1], key));
     [0, 1].iter().for_each(|machine| night.cluster.kill(*machine));
+    on(&mut night, &[0], &format!("cp checkpoint {state}")); // however slow the test is, no checkpoint has these keys
     on(&mut night, &[1], &format!("mv {DATA} {DATA}-lost\nmv {DATA}-copy {DATA}"));
     on(&mut night, &[1, 2], START);
     put(&night, &[1, 2], "new");
@@ -251,7 +255,7 @@ fn a_majority_returns_after_a_member_was_forced_to_go_on_alone() {
     on(&mut night, &[1, 2], START);
     put(&night, &[1, 2], "later");
     on(&mut night, &[0], START);
-    let get = format!("kontiki ctl --endpoints {} get theirs", night.client_urls[1]);
+    let get = format!("ETCDCTL_COMMAND_TIMEOUT=2s kontiki ctl --endpoints {} get theirs", night.client_urls[1]);
     night.shell.until(&get, |succeeded, text| !succeeded && text.contains("which still has a majority"));
     night.logs(0, "has a majority of its own");
     put(&night, &[0], "forced");
@@ -275,7 +279,9 @@ fn two_survivors_are_both_forced_to_go_on_alone() {
     let force = "echo 'force-new-cluster: true' >> /etc/kontiki/kontiki.yaml";
     on(&mut night, &[0], &format!("{STOP}\n{force}\nsystemctl start kontiki\nsystemctl restart kontiki"));
     on(&mut night, &[1], &format!("{force}\n{START}"));
-    let get = |machine: usize| format!("kontiki ctl --endpoints {} get old", night.client_urls[machine]);
+    let get = |machine: usize| {
+        format!("ETCDCTL_COMMAND_TIMEOUT=2s kontiki ctl --endpoints {} get old", night.client_urls[machine])
+    };
     let gets = [get(0), get(1)];
     for get in &gets {
         night
