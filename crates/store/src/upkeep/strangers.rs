@@ -3,6 +3,7 @@
 //! a cluster. Then both sides notice it.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use kontiki_raft::NodeId;
@@ -74,7 +75,8 @@ pub(crate) async fn appeal(store: Store, mut verdicts: watch::Receiver<String>, 
                     }
                     store.member_list().is_ok_and(|list| !list.removed.contains(&store.0.identity.member_id))
                 };
-                has_won = has_won || tokio::time::timeout(APPEAL, is_confirmed()).await == Ok(true);
+                let is_expected = link.removal_waiters.load(Relaxed) > 0; // a client has asked for it here, and waits
+                has_won = has_won || (!is_expected && tokio::time::timeout(APPEAL, is_confirmed()).await == Ok(true));
                 if !has_won {
                     return link.remove(removed);
                 }
