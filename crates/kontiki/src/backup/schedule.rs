@@ -14,6 +14,8 @@ use super::{lineage, retention, save, time};
 
 /// Every member looks at the place at least this often, for its metrics.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
+/// The changes are tens of thousands of files, and S3 charges for listing each thousand.
+const LIST_REMOTE_CHANGES_EVERY: Duration = Duration::from_secs(600);
 /// The longest pause after a failure.
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 
@@ -21,7 +23,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(300);
 pub fn run(shared: &Shared) {
     let mut backoff = Backoff::default();
     let (mut next, mut before) = (Instant::now(), None);
-    let mut known = None;
+    let (mut known, mut listed) = (None, Instant::now());
     while !shared.is_stopping() {
         let chosen = shared.current();
         let situation = Some((chosen.as_ref().map(|chosen| (chosen.shelf.name, chosen.timeline)), shared.history()));
@@ -29,7 +31,7 @@ pub fn run(shared: &Shared) {
         if (Instant::now() >= next || situation != before) && !backoff.waits() && has_caught_up {
             before = situation;
             let outcome = match &chosen {
-                Some(chosen) => step(shared, chosen),
+                Some(chosen) => step(shared, chosen, &mut listed),
                 None => watch(shared, &mut known).map(|()| shared.settings.interval),
             };
             match outcome {
@@ -78,8 +80,8 @@ fn look(shared: &Shared, shelf: &Shelf) -> Result<Backups, String> {
     Ok(backups)
 }
 
-/// Takes a backup if one is due. Returns when to look again.
-fn step(shared: &Shared, chosen: &Chosen) -> Result<Duration, String> {
+/// Takes a backup if one is due. Returns when to look again. `listed` is when the changes were last found to be whole.
+fn step(shared: &Shared, chosen: &Chosen, listed: &mut Instant) -> Result<Duration, String> {
     let (shelf, interval) = (&chosen.shelf, shared.settings.interval);
     // The folder of a history gets a backup at once, so that it does not depend on what it has inherited.
     let counts = |name: &BackupName| {
@@ -90,10 +92,14 @@ fn step(shared: &Shared, chosen: &Chosen) -> Result<Duration, String> {
     // If the clock was set back, the last backup is in the future. The next one must not wait for that time.
     let age = last.map_or(interval, |last| Duration::from_millis(last.name.time.abs_diff(time::now())));
     let changes_interval = shared.settings.changes_interval;
-    let reached = match last.filter(|_| changes_interval.is_some()) {
+    let may_list = shelf.place.local("").is_some() || listed.elapsed() >= LIST_REMOTE_CHANGES_EVERY;
+    let reached = match last.filter(|_| changes_interval.is_some() && may_list) {
         Some(last) => Chain::of(last, &shelf.segments()?.whole).last(),
         None => saved,
     };
+    if may_list && reached >= saved {
+        *listed = Instant::now();
+    }
     if age < interval && reached >= saved {
         let look_again = changes_interval.map_or(LOOK_EVERY, |every| (every * 6).max(Duration::from_secs(5)));
         return Ok((interval - age).min(look_again));
