@@ -22,6 +22,9 @@ const PATIENCE: u32 = 3;
 
 /// The source may need this many requests' time before it begins to send its state.
 const STATE_PATIENCE: u32 = 20;
+/// Another member becomes the source when so many transfers have broken off. A removed member that is started again and again
+/// begins one in each of its lives.
+const BROKEN_TRANSFERS_MAX: u32 = 2;
 
 /// The first data that is missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,6 +103,10 @@ pub struct Asking {
     source: Option<NodeId>,
     /// Number of requests to the present source since it last helped.
     unhelpful: u32,
+    /// True if parts of its state have arrived since the last requests. None are made while a transfer goes on.
+    has_sent: bool,
+    /// Number of its transfers that have broken off.
+    broken: u32,
 }
 
 impl Asking {
@@ -155,13 +162,17 @@ impl Asking {
     /// Chooses another source if the present one is gone or does not help, or if another member has the only copy. True
     /// if the source must send its state.
     fn choose_source(&mut self, missing: Missing) -> bool {
+        self.broken += u32::from(std::mem::take(&mut self.has_sent));
+        if self.broken >= BROKEN_TRANSFERS_MAX {
+            self.unhelpful = STATE_PATIENCE;
+        }
         let state_source = self.state_source(missing);
         let wants_state = matches!(missing, Missing::State(_)) || state_source.is_some();
         let patience = if wants_state { STATE_PATIENCE } else { PATIENCE };
         let gone = self.source.is_none_or(|source| !self.peers.contains_key(&source));
         if gone || self.unhelpful >= patience || state_source.is_some_and(|other| Some(other) != self.source) {
             self.source = state_source.or_else(|| self.next_source(missing));
-            self.unhelpful = 0;
+            (self.unhelpful, self.broken) = (0, 0);
             if let Some(peer) = self.source.and_then(|source| self.peers.get_mut(&source)) {
                 peer.asked = None;
             }
@@ -222,7 +233,7 @@ impl Asking {
     /// A part of the source's state has arrived.
     pub fn state_arrives(&mut self, from: NodeId) {
         if self.source == Some(from) {
-            self.unhelpful = 0;
+            (self.unhelpful, self.has_sent) = (0, true);
         }
     }
 
@@ -297,6 +308,18 @@ mod tests {
     fn held(last: u64, gap: Option<(u64, u64)>) -> Held {
         let gap = gap.map(|(first, last)| (Index(first), Index(last)));
         Held { asked: Index(5), last: Index(last), gap, ..Held::default() }
+    }
+
+    #[test]
+    fn a_source_whose_transfers_break_off_is_replaced() {
+        let (mut asking, _) = asking(2);
+        let sources = [1, 5, 9].map(|second| {
+            let requests = asking.requests(Duration::from_secs(second), RETRY, 1 << 20, Missing::State(Index(5)));
+            let (source, _) = *requests.iter().find(|(_, request)| request.state).expect("one is asked for its state");
+            asking.state_arrives(source);
+            source.0
+        });
+        assert_eq!(sources, [2, 2, 3]);
     }
 
     #[test]
