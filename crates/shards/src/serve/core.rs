@@ -190,8 +190,7 @@ impl Core {
 
     /// What this store reports, apart from its requests.
     pub fn load(&self) -> StoreLoad {
-        let bytes = self.storage.saved_bytes() + self.storage.unsaved_bytes();
-        StoreLoad { bytes, quota: self.settings.quota_bytes, requests: 0 }
+        StoreLoad { bytes: self.storage.data_bytes(), quota: self.settings.quota_bytes, requests: 0 }
     }
 
     /// Refuses to add data to a range that has a replica on a full store.

@@ -46,6 +46,8 @@ pub struct Storage {
     durable: AtomicU64,
     /// Bytes of the active table.
     unsaved: AtomicU64,
+    /// Bytes of the table that a checkpoint is saving.
+    frozen: AtomicU64,
     next_area: AtomicU32,
     has_garbage: AtomicBool,
 }
@@ -74,6 +76,7 @@ impl Storage {
             writing: Mutex::default(),
             durable: AtomicU64::new(0),
             unsaved: AtomicU64::new(0),
+            frozen: AtomicU64::new(0),
             next_area: AtomicU32::new(totals.map_or(1, |totals| totals.next_area)),
             has_garbage: AtomicBool::new(totals.is_some_and(|totals| totals.has_garbage)),
         };
@@ -116,6 +119,13 @@ impl Storage {
         self.file.row_bytes()
     }
 
+    /// Bytes of all rows, saved or not. A row that is in several places counts in each.
+    pub fn data_bytes(&self) -> u64 {
+        // Bytes move from the active table to the frozen one, and then to the file. They are counted in the next place
+        // before they leave the last one, so reading in this order never misses them.
+        self.unsaved.load(SeqCst) + self.frozen.load(SeqCst) + self.saved_bytes()
+    }
+
     /// Length of the file.
     pub fn file_bytes(&self) -> u64 {
         self.file.len()
@@ -147,6 +157,7 @@ impl Storage {
         let (frozen, generation) = self.freeze()?;
         let commit = Commit { durable: true, next_area: self.next_area.load(SeqCst) };
         let has_garbage = frozen.with_newest(|rows| self.file.write(rows, commit))?;
+        self.frozen.store(0, SeqCst);
         self.has_garbage.store(has_garbage, Relaxed);
         self.publish(true)?;
         self.durable.store(generation, SeqCst);
@@ -164,7 +175,8 @@ impl Storage {
     fn freeze(&self) -> Result<(Arc<Memtable>, Generation), Fault> {
         let mut layers = lock(&self.layers);
         let frozen = layers.view.freeze().ok_or_else(|| Fault("an earlier checkpoint has failed".to_owned()))?;
-        self.unsaved.store(0, Relaxed);
+        self.frozen.store(self.unsaved_bytes(), SeqCst);
+        self.unsaved.store(0, SeqCst);
         layers.generation += 1;
         Ok((frozen, layers.generation - 1))
     }

@@ -97,3 +97,15 @@ fn a_crash_leaves_the_last_checkpoint_and_garbage_goes_in_portions() {
     assert_eq!((storage.has_garbage(), storage.saved_bytes()), (false, alone));
     assert_eq!(storage.view().scan(dropped.all(), false).count(), 0);
 }
+
+#[test]
+fn rows_count_while_a_checkpoint_saves_them() {
+    let storage = open(&SimDisk::new(1));
+    let row = row_key(storage.new_area().unwrap(), Column::Plain, b"large");
+    storage.writer().set(row.clone(), Some(vec![0; 5000].into()));
+    storage.save_all().unwrap();
+    assert_eq!(storage.data_bytes(), storage.saved_bytes());
+    storage.writer().set([&row[..], b"r"].concat(), Some(vec![0; 5000].into()));
+    storage.freeze().unwrap();
+    assert!(storage.data_bytes() >= 10_000, "{}", storage.data_bytes());
+}
