@@ -204,7 +204,7 @@ fn open_as(mut options: Options, joined: Option<Joined>, mut surroundings: Surro
     let mut history = HistoryFile::read(&**disk, &places).map_err(io("read", &places.history))?;
     let (machine, link, boot) = open_state(state, &options, &identity, history.origin, discard, &surroundings)?;
     claim::check_state(&places, &machine.checkpointed(), link.reader().revision(), &log)?;
-    if !options.force_new_cluster && !recovered.is_empty() {
+    if !recovered.is_empty() {
         claim::check_owner(&places, &identity, &machine.checkpointed(), &log)?;
     }
     if options.force_new_cluster && link.configuration.borrow().members() != [NodeId(identity.member_id)] {

@@ -175,6 +175,17 @@ fn the_state_file_of_another_founding_is_copied_into_place() {
 }
 
 #[test]
+fn force_does_not_admit_the_state_file_of_another_founding() {
+    let mut night = Night::start(1, "");
+    put(&night, &[0], "foreign");
+    on(&mut night, &[0], &format!("{STOP}\nmv {DATA} other\n{START}"));
+    ["one", "two"].iter().for_each(|key| put(&night, &[0], key));
+    let force = "echo 'force-new-cluster: true' >> /etc/kontiki/kontiki.yaml";
+    on(&mut night, &[0], &format!("{STOP}\ncp other/member/state/state.redb {DATA}/member/state\n{force}\n{START}"));
+    night.logs(0, "this file is from another cluster");
+}
+
+#[test]
 fn the_files_are_deleted_under_a_running_member() {
     let mut night = Night::start(1, "");
     put(&night, &[0], "old");

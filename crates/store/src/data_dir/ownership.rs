@@ -74,6 +74,8 @@ mod tests {
             ("removed", &without, vec![at(2, &own), at(4, &without)], false),
             ("removed long ago", &without, vec![], false),
             ("forced", &[(1, 11)], vec![at(9, &[(1, 10)])], false),
+            ("a crash while it was forced", &[(1, 9), (2, 20)], vec![at(2, &[(1, 9), (2, 20)])], false),
+            ("the same, with a short log", &[(1, 9), (2, 20)], vec![], false),
             ("wiped, and then sent a snapshot", &[(1, 11), (2, 20)], vec![], false),
             ("another founding", &[(1, 11), (2, 21)], vec![at(2, &own)], true),
             ("another founding, alone", &[(1, 11)], vec![], true),
