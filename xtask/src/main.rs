@@ -17,12 +17,12 @@ const USAGE: &str = "usage: cargo xtask <task>
 tasks:
   codegen [--check]   write src/generated of crates/api and crates/tikv-api from their .proto files; --check only compares
   compatibility [--check]
-                      write docs/compatibility.md from the code's tables and crates/kontiki/src/compatibility/;
+                      write docs/etcd/compatibility.md from the code's tables and crates/kontiki/src/compatibility/;
                       --check only compares
-  evidence            check that docs/reference/raft-bugs.md and docs/reference/raft-rules.md point at what exists
+  evidence            check that docs/internals/raft-bugs.md and docs/internals/raft-rules.md point at what exists
   modules [--check]   build the playground's WebAssembly modules; --check only compares
-  mutants [flags]     change the source in small ways and list the changes that no test notices (docs/testing.md)
-  faults [flags]      break the disks under real members and report what was lost (docs/reference/disk-faults.md); needs root
+  mutants [flags]     change the source in small ways and list the changes that no test notices (docs/internals/testing.md)
+  faults [flags]      break the disks under real members and report what was lost (docs/internals/disk-faults.md); needs root
 ";
 
 fn main() -> ExitCode {
@@ -104,7 +104,7 @@ fn compatibility(check: bool) -> Result<(), String> {
         cargo.env("KONTIKI_WRITE_COMPATIBILITY", "1");
     }
     let status = cargo.status().map_err(|error| format!("cargo cannot be run: {error}"))?;
-    if status.success() { Ok(()) } else { Err("docs/compatibility.md is not what the code says".to_string()) }
+    if status.success() { Ok(()) } else { Err("docs/etcd/compatibility.md is not what the code says".to_string()) }
 }
 
 /// The root of the repository: the folder above this package.

@@ -1,4 +1,4 @@
-//! The checkpoints of all groups of a node (docs/formats/embed.md).
+//! The checkpoints of all groups of a node (docs/internals/formats/embed.md).
 //!
 //! A large checkpoint has a file of its own. Small ones share a [`bundle`], because 100,000 files would need as many
 //! syncs. A group can have one in both places; the newer one counts. [`save`] writes them.

@@ -1,4 +1,4 @@
-//! Names of the planted bugs in this crate. The numbers are those of `docs/reference/planted-bugs.md`.
+//! Names of the planted bugs in this crate. The numbers are those of `docs/internals/planted-bugs.md`.
 
 pub(crate) const OLD_SNAPSHOT_INSTALLED: u8 = 28;
 pub(crate) const LOG_CUT_AT_APPLIED: u8 = 30;

@@ -1,7 +1,7 @@
 //! The payloads of entries, as the engine understands them: the first byte is the kind.
 //!
 //! An empty payload is the blank entry of a new leader. `1` begins a command of the state machine. `2` begins a
-//! configuration; `docs/formats/log.md` describes its bytes.
+//! configuration; `docs/internals/formats/log.md` describes its bytes.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kontiki_raft::{Attributes, Configuration, Incarnation, Lease, NodeId};

@@ -10,7 +10,7 @@ pub enum NotTaken {
 }
 
 impl NotTaken {
-    /// The number in messages between members; see `docs/formats/peer.md`.
+    /// The number in messages between members; see `docs/internals/formats/peer.md`.
     pub(crate) const fn code(self) -> u8 {
         match self {
             NotTaken::TooMuch => 1,

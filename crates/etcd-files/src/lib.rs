@@ -1,4 +1,4 @@
-//! etcd's files, versions 3.4 to 3.7. `docs/formats/etcd-files.md` describes them.
+//! etcd's files, versions 3.4 to 3.7. `docs/internals/formats/etcd-files.md` describes them.
 //!
 //! - [`Database`] reads a bbolt file, which is `member/snap/db` or a snapshot, and [`DatabaseWriter`] writes one.
 //!   [`schema`] has what etcd keeps in it.

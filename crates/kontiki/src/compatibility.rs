@@ -1,4 +1,4 @@
-//! Writes `docs/compatibility.md`: every call, flag, path, command and metric of etcd, and whether Kontiki has it. The
+//! Writes `docs/etcd/compatibility.md`: every call, flag, path, command and metric of etcd, and whether Kontiki has it. The
 //! names come from the lists of etcd's under `etcd/`. The rest comes from the tables in the code, or from `notes.txt`
 //! for what is not in the tables. So the page is always complete and up to date. `cargo xtask compatibility` writes it.
 
@@ -250,7 +250,7 @@ fn page() -> String {
 }
 
 fn path() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/compatibility.md")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/etcd/compatibility.md")
 }
 
 #[test]

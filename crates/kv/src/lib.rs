@@ -50,7 +50,7 @@
 //! To follow a put, read `State::apply` in `apply/entry.rs`, then `RevisionWriter::put_key` in `apply/mvcc.rs` and
 //! `Memtable::push` in `memory/memtable.rs`. To follow a get, begin with [`Reader::range`]. `read/view.rs` explains how
 //! memory and file together are one state, and `read/versions.rs` how a version of a key is found. Every byte of the
-//! state file is described in `docs/formats/state.md`.
+//! state file is described in `docs/internals/formats/state.md`.
 
 mod apply;
 mod damage;

@@ -43,7 +43,7 @@ mod switch {
 #[cfg(feature = "planted")]
 pub use switch::{plant, planted};
 
-/// The bugs that can be planted in this crate, with their numbers in `docs/reference/planted-bugs.md`.
+/// The bugs that can be planted in this crate, with their numbers in `docs/internals/planted-bugs.md`.
 pub(crate) mod bug {
     pub const LEASES_MISSING_IN_SNAPSHOT: u8 = 33;
     pub const FAILED_SYNC_REPEATED: u8 = 46;

@@ -2,7 +2,7 @@
 
 use redb::TableDefinition;
 
-/// The tables. Keys and values are described in `docs/formats/state.md`.
+/// The tables. Keys and values are described in `docs/internals/formats/state.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Table {
     /// The newest version of every key, without its value if that is large.

@@ -21,7 +21,7 @@
 //! torn. [`Log::open`] cuts off a torn batch, which nobody was told about, but never anything that was durable. Entries
 //! whose payloads are lost become *gaps* ([`Recovered::gaps`]): the log still knows their group, index and term, and
 //! [`Log::mend`] fills them with copies from other members. Opening fails only if the log cannot know what is lost.
-//! `docs/formats/log.md` describes every byte and every case.
+//! `docs/internals/formats/log.md` describes every byte and every case.
 //!
 //! Besides writes there are two kinds of work for other threads: a [`ScrubJob`] reads durable data again to find damage
 //! early, and a [`ReserveJob`] keeps space for one more segment. [`inspect()`] reads a log without opening it.

@@ -1,6 +1,6 @@
 //! Planted bugs: known bugs of other systems, built in on purpose to see whether the tests find them.
 //!
-//! A test that never fails proves little. Each bug in `docs/reference/planted-bugs.md` therefore has a number, a name
+//! A test that never fails proves little. Each bug in `docs/internals/planted-bugs.md` therefore has a number, a name
 //! in the module `bug`, and a place in the code that checks `planted(bug::NAME)` and then breaks one rule. Only one bug
 //! is active at a time. The environment (`KONTIKI_PLANTED=13`) or `plant` selects it, and only for the current thread,
 //! so simulations of different bugs can run at the same time.
@@ -47,7 +47,7 @@ mod switch {
 #[cfg(feature = "planted")]
 pub use switch::{plant, planted};
 
-/// The names of the bugs in this crate. The numbers are those of `docs/reference/planted-bugs.md`.
+/// The names of the bugs in this crate. The numbers are those of `docs/internals/planted-bugs.md`.
 pub(crate) mod bug {
     pub const VOTE_SENT_BEFORE_DURABLE: u8 = 1;
     pub const CANDIDACY_NOT_WRITTEN: u8 = 2;

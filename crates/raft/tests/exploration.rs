@@ -21,7 +21,7 @@
 //! cargo test --release -p kontiki-raft --test raft every_scenario -- --nocapture
 //! ```
 //!
-//! `docs/testing.md` says how far these runs get.
+//! `docs/internals/testing.md` says how far these runs get.
 
 #[path = "exploration/disk.rs"]
 mod disk;

@@ -58,7 +58,7 @@ pub struct ServerOptions {
 }
 
 /// Limits for connections. etcd has none, and no flags for them. No legitimate client may reach them, because that
-/// would be an outage caused by the server itself (docs/decisions/0024).
+/// would be an outage caused by the server itself (docs/internals/decisions/0024).
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Largest number of connections, over all listeners of one kind. It is lower if the process may open only few

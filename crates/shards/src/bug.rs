@@ -1,4 +1,4 @@
-//! The planted bugs of this crate. The numbers are those of `docs/reference/planted-bugs.md`.
+//! The planted bugs of this crate. The numbers are those of `docs/internals/planted-bugs.md`.
 
 pub(crate) use kontiki_raft::planted::planted;
 use kontiki_txn::{Guard, Write};

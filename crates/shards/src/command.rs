@@ -1,4 +1,4 @@
-//! The entries in the logs of ranges and of placement (`docs/formats/shards.md`).
+//! The entries in the logs of ranges and of placement (`docs/internals/formats/shards.md`).
 //!
 //! The leader works out what a request changes, and the entry has only the rows. It counts only if it is appended in the
 //! term for which it was made, and only if the bounds of the range are still the same. So a proposer knows that an entry will

@@ -1,4 +1,4 @@
-//! Names of the planted bugs in this crate. The numbers are those of `docs/reference/planted-bugs.md`.
+//! Names of the planted bugs in this crate. The numbers are those of `docs/internals/planted-bugs.md`.
 
 pub const DIRECTORY_NOT_SYNCED: u8 = 32;
 pub const FORMER_LEADER_PROPOSES: u8 = 44;

@@ -1,4 +1,4 @@
-//! The layout of a frame on the wire, which `docs/formats/peer.md` describes:
+//! The layout of a frame on the wire, which `docs/internals/formats/peer.md` describes:
 //!
 //! ```text
 //! u32 length | u32 crc32c | u8 kind | fields | payload count | payload lengths | payload bytes

@@ -1,5 +1,5 @@
 //! The handshake of a connection. The dialer says who it is and whom it wants to reach; the acceptor says who it is and
-//! whether it accepts the connection. `docs/formats/peer.md` describes the layout.
+//! whether it accepts the connection. `docs/internals/formats/peer.md` describes the layout.
 
 use std::fmt;
 use std::io;
@@ -13,7 +13,7 @@ use crate::options::Identity;
 /// The first bytes in both directions.
 const MAGIC: [u8; 8] = *b"kontiki\n";
 
-/// The version of the protocol in `docs/formats/peer.md`.
+/// The version of the protocol in `docs/internals/formats/peer.md`.
 const VERSION: u16 = 4;
 
 /// Length of the magic bytes and the version, which all versions begin with.

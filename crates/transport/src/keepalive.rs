@@ -3,7 +3,7 @@
 
 use kontiki_raft::planted::planted;
 
-/// Planted bugs (docs/reference/planted-bugs.md).
+/// Planted bugs (docs/internals/planted-bugs.md).
 const UNANSWERED_PING_IGNORED: u8 = 85;
 const STUCK_QUEUE_IGNORED: u8 = 86;
 

@@ -52,7 +52,7 @@
 //!
 //! Every member dials every other member twice, once for each [`Class`] of traffic. It sends only on connections that
 //! it dialed, and receives only on those that it accepted. So a snapshot never delays a heartbeat. A connection begins
-//! with a handshake, in which both sides send the IDs of their cluster, member and process (`docs/formats/peer.md`). A
+//! with a handshake, in which both sides send the IDs of their cluster, member and process (`docs/internals/formats/peer.md`). A
 //! member that does not belong to the cluster is refused, with a reason that helps its operator.
 //!
 //! # Guarantees

@@ -1,4 +1,4 @@
-//! Locks and versions as they are stored (docs/formats/txn.md).
+//! Locks and versions as they are stored (docs/internals/formats/txn.md).
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

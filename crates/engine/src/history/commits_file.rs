@@ -1,4 +1,4 @@
-//! The file in which a process notes how far its groups have committed (`docs/formats/identity.md`).
+//! The file in which a process notes how far its groups have committed (`docs/internals/formats/identity.md`).
 //!
 //! Raft stores no commit index. So after a crash a replica would take everything behind its checkpoint for entries that a leader
 //! may replace, also a leader that was elected by older copies of the others.

@@ -1,4 +1,4 @@
-//! What replicas tell each other about their histories, as bytes (`docs/formats/peer.md`). Versions that do not know
+//! What replicas tell each other about their histories, as bytes (`docs/internals/formats/peer.md`). Versions that do not know
 //! these notes ignore them.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};

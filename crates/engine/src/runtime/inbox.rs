@@ -11,7 +11,7 @@
 //! - The thread of the log runs the engine after it has written a single entry. After a larger write it begins the next
 //!   one, and leaves the rest to the engine's thread.
 //! - Everything else is left to the engine's thread: passing time, and work that remains after a turn
-//!   (docs/decisions/0030).
+//!   (docs/internals/decisions/0030).
 //!
 //! The task that reads entries from the leader does not write and sync them itself. When it did, puts took 4 to 8 %
 //! longer.
@@ -234,7 +234,7 @@ impl<S: StateMachine> Inbox<S> {
                 }
                 // The first of many events usually wakes this thread before the others are posted. Yielding once lets
                 // tasks that are ready add theirs. Under load a turn then handles more events; without load this costs
-                // nothing. Measured in docs/performance.md.
+                // nothing. Measured in docs/internals/performance.md.
                 drop(state);
                 std::thread::yield_now();
                 state = self.lock();

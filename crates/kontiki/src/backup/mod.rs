@@ -1,5 +1,5 @@
-//! Backups in a folder or in S3-compatible storage, and the changes between them. `docs/reference/backups.md` describes
-//! them for operators, and `docs/formats/backups.md` the files. The commands are in `backup_commands`.
+//! Backups in a folder or in S3-compatible storage, and the changes between them. `docs/etcd/backups.md` describes
+//! them for operators, and `docs/internals/formats/backups.md` the files. The commands are in `backup_commands`.
 //!
 //! - A [`place`] stores files. The [`shelf`] of a history is its part of a place, and the [`names`] of the files tell
 //!   all that is needed to decide what to do next.

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::names::{BackupName, Timeline};
 use super::shelf::{Backup, RECEIPT, SNAPSHOT, Shelf};
 
-/// The format of a receipt, in `docs/formats/backups.md`.
+/// The format of a receipt, in `docs/internals/formats/backups.md`.
 const FORMAT: u64 = 1;
 
 /// Returns the next bytes of a snapshot, and none at its end.

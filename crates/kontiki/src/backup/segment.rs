@@ -1,4 +1,4 @@
-//! A segment is a file with the changes of consecutive revisions. `docs/formats/backups.md` describes its bytes.
+//! A segment is a file with the changes of consecutive revisions. `docs/internals/formats/backups.md` describes its bytes.
 
 use std::collections::BTreeSet;
 

@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
-/// A connection begins with these bytes, and with the sender's ID at this place (docs/formats/peer.md).
+/// A connection begins with these bytes, and with the sender's ID at this place (docs/internals/formats/peer.md).
 const GREETING: &[u8] = b"kontiki\n";
 const SENDER_AT: usize = 20;
 const HEAD_BYTES: usize = SENDER_AT + 8;

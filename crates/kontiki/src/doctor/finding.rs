@@ -150,10 +150,10 @@ mod tests {
     #[test]
     fn kinds_are_sorted_and_in_the_manual() {
         assert!(KINDS.is_sorted_by_key(|(_, severity)| *severity));
-        let manual = include_str!("../../../../docs/reference/doctor.md");
+        let manual = include_str!("../../../../docs/etcd/doctor.md");
         for (position, (id, _)) in KINDS.iter().enumerate() {
             assert_eq!(rank(id), position, "{id} is there twice");
-            assert!(manual.contains(&format!("`{id}`")), "docs/reference/doctor.md does not explain {id}");
+            assert!(manual.contains(&format!("`{id}`")), "docs/etcd/doctor.md does not explain {id}");
         }
     }
 }

@@ -174,7 +174,7 @@ fn server_options(
         metrics_listeners: metrics,
         request_bytes_max: config.request_bytes_max,
         txn_ops_max: config.txn_operations_max,
-        // No normal client needs more than this, and it costs memory (docs/decisions/0024).
+        // No normal client needs more than this, and it costs memory (docs/internals/decisions/0024).
         streams_max: config.concurrent_streams_max.min(ServerOptions::default().streams_max),
         keepalive_interval: config.keepalive_interval,
         keepalive_timeout: config.keepalive_timeout,

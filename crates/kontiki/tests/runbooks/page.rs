@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-const PAGE: &str = include_str!("../../../../docs/operate.md");
+const PAGE: &str = include_str!("../../../../docs/etcd/operate.md");
 const ALERTS: &str = include_str!("../../../../dashboards/alerts.yaml");
 
 /// The text under a heading, up to the next heading. A test must take all its blocks of commands.

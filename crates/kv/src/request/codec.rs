@@ -1,4 +1,4 @@
-//! Encodes commands for the log. `docs/formats/command.md` describes the bytes, and a golden test fixes them.
+//! Encodes commands for the log. `docs/internals/formats/command.md` describes the bytes, and a golden test fixes them.
 //!
 //! Decoding trusts no input: every length is compared with the bytes that are left, the depth of nesting is limited,
 //! and bytes after the command are an error. Keys and values are slices of the input.

@@ -99,7 +99,7 @@ fn a_blank_entry_changes_only_the_index() {
     assert_eq!(machine.kv.digest(), (index + 1, digest));
 }
 
-/// The digest as `docs/formats/state.md` defines it. Members of different releases compare theirs.
+/// The digest as `docs/internals/formats/state.md` defines it. Members of different releases compare theirs.
 struct Words(Vec<u64>);
 
 impl Words {

@@ -1,4 +1,4 @@
-//! The bytes of segment headers, batch headers and ledger rows. `docs/formats/log.md` describes them in prose.
+//! The bytes of segment headers, batch headers and ledger rows. `docs/internals/formats/log.md` describes them in prose.
 
 use kontiki_raft::planted::planted;
 

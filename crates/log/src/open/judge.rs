@@ -1,4 +1,4 @@
-//! The decision table of `docs/formats/log.md`: what recovery does with the batch that should be at a position.
+//! The decision table of `docs/internals/formats/log.md`: what recovery does with the batch that should be at a position.
 
 use crate::error::Proof;
 

@@ -1,4 +1,4 @@
-//! The bytes of format 2. Whoever changes them changes the format, and must also change `docs/formats/log.md` and the
+//! The bytes of format 2. Whoever changes them changes the format, and must also change `docs/internals/formats/log.md` and the
 //! version.
 
 use super::*;

@@ -1,4 +1,4 @@
-//! All metrics: name, type, labels, meaning. `/metrics` and `docs/compatibility.md` are generated from this table. A
+//! All metrics: name, type, labels, meaning. `/metrics` and `docs/etcd/compatibility.md` are generated from this table. A
 //! family that is never set is shown as zero, so that dashboards and alerts find it; its note gives the reason.
 
 mod debugging;

@@ -16,7 +16,7 @@ use crate::codec::{decode, encode_after};
 use crate::storage::layout::Piece;
 use crate::storage::meta::{self, Kind};
 
-/// The version of everything in the file (`docs/formats/shards.md`).
+/// The version of everything in the file (`docs/internals/formats/shards.md`).
 const FORMAT: u8 = 1;
 const ROWS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("rows");
 /// A checkpoint removes at most so many rows of garbage, so that it does not take long.

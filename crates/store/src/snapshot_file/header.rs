@@ -7,7 +7,7 @@ use crate::data_dir::HistoryId;
 pub const HEADER_BYTES: usize = 128;
 /// The first bytes of every snapshot file.
 const MAGIC: &[u8; 16] = b"kontiki-snapshot";
-/// The format of the file, in `docs/formats/snapshot.md`.
+/// The format of the file, in `docs/internals/formats/snapshot.md`.
 pub const FORMAT: u32 = 1;
 /// The position of the ID of the history.
 const HISTORY_AT: usize = 73;

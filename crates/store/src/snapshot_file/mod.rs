@@ -1,6 +1,6 @@
 //! Snapshots as files, which `Maintenance.Snapshot` sends and people keep, and how to create a member from one.
 //!
-//! `docs/formats/snapshot.md` describes the bytes: a header, pieces from `kontiki-kv`, padding, and a digest of
+//! `docs/internals/formats/snapshot.md` describes the bytes: a header, pieces from `kontiki-kv`, padding, and a digest of
 //! everything before it. [`SnapshotStream`] writes them, [`SnapshotFile`] reads them, [`restore`] creates a data
 //! directory from them, and [`offline_snapshot`] takes a snapshot of a stopped member.
 

@@ -1,4 +1,4 @@
-//! The bytes of the rows, as docs/formats/txn.md describes them. Stored data depends on them.
+//! The bytes of the rows, as docs/internals/formats/txn.md describes them. Stored data depends on them.
 
 use bytes::Bytes;
 use kontiki_txn::*;

@@ -1,4 +1,4 @@
-//! The bytes of a backup file, as `docs/formats/ranges-backup.md` describes them.
+//! The bytes of a backup file, as `docs/internals/formats/ranges-backup.md` describes them.
 
 use std::io::{self, ErrorKind, Read, Write};
 

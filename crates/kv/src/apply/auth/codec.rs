@@ -1,4 +1,4 @@
-//! Encodes the rows of users, roles and tokens. `docs/formats/state.md` describes the bytes.
+//! Encodes the rows of users, roles and tokens. `docs/internals/formats/state.md` describes the bytes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -10,7 +10,7 @@ use crate::damage::DamageKind;
 const USED: &[u8] = b"redb";
 /// The first bytes of a state file.
 const MAGIC: [u8; 8] = *b"KontStat";
-/// The format of the file, as described in `docs/formats/state.md`.
+/// The format of the file, as described in `docs/internals/formats/state.md`.
 pub(crate) const FORMAT: u32 = 3;
 /// Bytes before redb's block.
 const OWN: usize = 44;
