@@ -1,8 +1,12 @@
-//! Reads sections and their commands from the operator's guide.
+//! Reads sections and their commands from the operator's guide and the runbooks.
 
 use std::collections::VecDeque;
 
-const PAGE: &str = include_str!("../../../../docs/etcd/operate.md");
+/// The name and the text of each page.
+const PAGES: [(&str, &str); 2] = [
+    ("operate.md", include_str!("../../../../docs/etcd/operate.md")),
+    ("runbooks.md", include_str!("../../../../docs/etcd/runbooks.md")),
+];
 const ALERTS: &str = include_str!("../../../../dashboards/alerts.yaml");
 
 /// The text under a heading, up to the next heading. A test must take all its blocks of commands.
@@ -15,7 +19,10 @@ pub struct Section {
 
 impl Section {
     pub fn named(title: &'static str) -> Section {
-        let (_, rest) = PAGE.split_once(&format!("# {title}\n")).unwrap_or_else(|| panic!("no section {title}"));
+        let heading = format!("# {title}\n");
+        let mut found = PAGES.iter().filter_map(|(_, page)| page.split_once(&heading));
+        let (_, rest) = found.next().unwrap_or_else(|| panic!("no section {title}"));
+        assert!(found.next().is_none(), "both pages have a section {title}");
         let body = rest.split("\n#").next().unwrap();
         let paragraphs = body.split("\n\n").map(|paragraph| paragraph.trim_matches('\n'));
         let blocks = paragraphs.filter(|paragraph| paragraph.starts_with("    ")).map(str::to_owned).collect();
@@ -48,7 +55,7 @@ fn the_alerts_of_the_runbooks_exist() {
         let rest = word.strip_prefix("etcd").or_else(|| word.strip_prefix("kontiki"));
         rest.is_some_and(|rest| rest.starts_with(char::is_uppercase))
     };
-    let named: Vec<&str> = PAGE.split('`').filter(is_alert).collect();
+    let named: Vec<&str> = PAGES.iter().flat_map(|(_, page)| page.split('`')).filter(is_alert).collect();
     assert!(!named.is_empty());
     for alert in named {
         assert!(ALERTS.contains(&format!("- alert: {alert}\n")), "there is no alert {alert}");
@@ -56,12 +63,14 @@ fn the_alerts_of_the_runbooks_exist() {
 }
 
 #[test]
-fn links_within_the_page_lead_to_a_heading() {
-    let headings = PAGE.lines().filter(|line| line.starts_with('#'));
-    let anchors: Vec<String> =
-        headings.map(|line| line.trim_start_matches(['#', ' ']).to_lowercase().replace(' ', "-")).collect();
-    for link in PAGE.split("](#").skip(1) {
-        let anchor = link.split(')').next().unwrap();
-        assert!(anchors.iter().any(|known| known == anchor), "no heading has the anchor {anchor}");
+fn links_within_a_page_lead_to_a_heading() {
+    for (name, page) in PAGES {
+        let headings = page.lines().filter(|line| line.starts_with('#'));
+        let anchors: Vec<String> =
+            headings.map(|line| line.trim_start_matches(['#', ' ']).to_lowercase().replace(' ', "-")).collect();
+        for link in page.split("](#").skip(1) {
+            let anchor = link.split(')').next().unwrap();
+            assert!(anchors.iter().any(|known| known == anchor), "no heading of {name} has the anchor {anchor}");
+        }
     }
 }
