@@ -3,8 +3,8 @@
 use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use kontiki_txn::Fault;
@@ -70,60 +70,87 @@ pub type FileRows<'s> = Box<dyn Iterator<Item = Result<(Bytes, Bytes), Fault>> +
 /// What a file and its snapshots share.
 struct Health {
     path: PathBuf,
-    has_failed: AtomicBool,
+    /// Set by the first error. Later ones are usually its consequences.
+    failure: OnceLock<Failure>,
+}
+
+/// Why the file cannot be used.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Failure {
+    /// Its content is wrong, so starting again does not help.
+    Damage,
+    /// The content may be whole, and an operator can remove the cause. This says how.
+    Curable(&'static str),
+}
+
+impl Failure {
+    fn advice(self) -> &'static str {
+        match self {
+            Failure::Damage => REPLACE,
+            Failure::Curable(advice) => advice,
+        }
+    }
 }
 
 impl Health {
     fn fault(&self, error: impl Into<redb::Error>) -> Fault {
-        self.has_failed.store(true, Relaxed);
         let error = error.into();
-        let advice = match &error {
-            redb::Error::Io(error) if error.kind() != io::ErrorKind::InvalidData => remedy(error),
-            redb::Error::PreviousIo => "look at the first error",
-            _ => REPLACE,
+        let failure = match &error {
+            redb::Error::Io(error) if error.kind() != io::ErrorKind::InvalidData => Failure::Curable(remedy(error)),
+            redb::Error::PreviousIo => Failure::Curable("look at the first error"),
+            _ => Failure::Damage,
         };
-        Fault(format!("{}: {error}; {advice}", self.path.display()))
+        self.failure.get_or_init(|| failure);
+        Fault(format!("{}: {error}; {}", self.path.display(), failure.advice()))
+    }
+
+    /// Opening a store ends with its first fault. So if the file has failed, this fault is that failure.
+    fn unusable(&self, Fault(reason): Fault) -> Unusable {
+        Unusable { reason, damaged: self.failure.get() == Some(&Failure::Damage) }
     }
 }
 
 impl File {
     /// Opens or creates the file. It has no totals if nothing was ever written.
     pub fn open(disk: &dyn Disk, path: &Path, cache: usize, salt: u64) -> Result<(File, Option<Totals>), Unusable> {
-        let unusable = |error: &dyn Display, advice: &str| Unusable {
-            reason: format!("cannot open {}: {error}; {advice}", path.display()),
-            damaged: advice == REPLACE,
+        let unusable = |error: &dyn Display, failure: Failure| Unusable {
+            reason: format!("cannot open {}: {error}; {}", path.display(), failure.advice()),
+            damaged: failure == Failure::Damage,
         };
-        let system = |error: io::Error| unusable(&error, remedy(&error));
+        let system = |error: io::Error| unusable(&error, Failure::Curable(remedy(&error)));
         let raw = disk.open(path, OpenMode::ExistingOrNew).map_err(system)?;
         disk.sync_dir(&path.parent().map(PathBuf::from).unwrap_or_default()).map_err(system)?;
         let blocks = Blocks { file: Arc::clone(&raw), unsynced: AtomicU64::new(0) };
         let sealed = kontiki_kv::seal_blocks(blocks, salt).map_err(|error| match error {
-            kontiki_kv::KvError::Block(damage) if error.is_damage() => unusable(&damage, REPLACE),
-            error => unusable(&error, "check the disk"),
+            kontiki_kv::KvError::Block(damage) if error.is_damage() => unusable(&damage, Failure::Damage),
+            error => unusable(&error, Failure::Curable("check the disk")),
         })?;
-        let health = Arc::new(Health { path: path.to_owned(), has_failed: AtomicBool::new(false) });
+        let health = Arc::new(Health { path: path.to_owned(), failure: OnceLock::new() });
         let database = redb::Builder::new().set_cache_size(cache).create_with_backend(sealed);
-        let database = database.map_err(|error| explain(health.fault(error)))?;
+        let database = database.map_err(|error| health.unusable(health.fault(error)))?;
         let file = File { database, health, raw, row_bytes: AtomicU64::new(0) };
+        let explain = |fault| file.health.unusable(fault);
         let totals = match file.snapshot().and_then(|rows| rows.get(&meta::totals())).map_err(explain)?.as_deref() {
             None => None,
             Some([FORMAT, totals @ ..]) => Some(decode::<Totals>(totals, "its first row").map_err(explain)?),
             Some(other) => {
                 let found = format!("it has format {}, and this program reads {FORMAT}", other.first().unwrap_or(&0));
-                return Err(unusable(&found, "use the version that wrote it"));
+                return Err(unusable(&found, Failure::Curable("use the version that wrote it")));
             }
         };
         file.row_bytes.store(totals.map_or(0, |totals| totals.row_bytes), Relaxed);
         Ok((file, totals))
     }
 
+    /// Explains the fault that has ended the opening of a store.
     pub fn unusable(&self, fault: Fault) -> Unusable {
-        let path = self.health.path.display().to_string();
-        explain(if fault.0.starts_with(&path) { fault } else { Fault(format!("{path}: {fault}")) })
+        // A failure of the file has its path already. A row that cannot be decoded does not.
+        let path = self.health.path.display();
+        self.health.unusable(if self.has_failed() { fault } else { Fault(format!("{path}: {fault}")) })
     }
 
     pub fn has_failed(&self) -> bool {
-        self.health.has_failed.load(Relaxed)
+        self.health.failure.get().is_some()
     }
 
     pub fn len(&self) -> u64 {
@@ -172,10 +199,6 @@ impl File {
         self.row_bytes.store(totals.row_bytes, Relaxed);
         Ok(has_garbage)
     }
-}
-
-fn explain(fault: Fault) -> Unusable {
-    Unusable { damaged: fault.0.ends_with(REPLACE), reason: fault.0 }
 }
 
 /// The table, with the bytes of its rows.
