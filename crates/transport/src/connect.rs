@@ -11,7 +11,7 @@ use tokio::net::{TcpSocket, TcpStream, UnixStream, lookup_host};
 use tokio::time::timeout;
 
 use crate::listener::Address;
-use crate::member_list::{self, AskError};
+use crate::member_list::{self, AskError, AskFailure};
 
 /// Why a connection could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -112,7 +112,16 @@ impl<'a> Dialer<'a> {
     /// # Errors
     /// If there is no answer in time, or if the other side does not use this protocol.
     pub async fn ask(self, address: &str, patience: Duration) -> Result<Bytes, AskError> {
+        self.ask_in_detail(address, patience).await.map_err(|failure| failure.error)
+    }
+
+    /// The same, for callers that act on the reason of a failure. This is for Kontiki's own crates, and may change.
+    ///
+    /// # Errors
+    /// As for [`Dialer::ask`].
+    #[doc(hidden)]
+    pub async fn ask_in_detail(self, address: &str, patience: Duration) -> Result<Bytes, AskFailure> {
         let asked = async { member_list::ask_on(self.connect(address, patience).await?).await };
-        timeout(patience, asked).await.unwrap_or(Err(AskError::Timeout(patience)))
+        timeout(patience, asked).await.unwrap_or_else(|_| Err(AskError::Timeout(patience).into()))
     }
 }

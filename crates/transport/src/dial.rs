@@ -16,7 +16,7 @@ use crate::error::FrameError;
 use crate::frame::Class;
 use crate::handshake::{self, HandshakeError, Hello};
 use crate::link::{Flushed, Link};
-use crate::member_list::{AskError, ask_on};
+use crate::member_list::{AskFailure, ask_on};
 use crate::peer::Peer;
 use crate::received::Received;
 use crate::stream::Stream;
@@ -33,7 +33,7 @@ enum DialError {
     #[error(transparent)]
     Handshake(#[from] HandshakeError),
     #[error(transparent)]
-    Ask(#[from] AskError),
+    Ask(#[from] AskFailure),
     #[error("this member must not talk to its peers")]
     Prevented,
     #[error("no answer within {0:?}")]

@@ -51,9 +51,32 @@ pub enum AskError {
     Timeout(Duration),
 }
 
-impl From<HandshakeError> for AskError {
-    fn from(error: HandshakeError) -> AskError {
-        AskError::Handshake(error.to_string())
+/// An [`AskError`] with the facts that it has only as text. This is for Kontiki's own crates, and may change.
+#[doc(hidden)]
+#[derive(Debug, thiserror::Error)]
+#[error("{error}")]
+pub struct AskFailure {
+    /// What has happened.
+    pub error: AskError,
+    /// True if the other side is a member, and has refused in the peer protocol.
+    pub is_refusal: bool,
+    /// True if the other side has ended the connection with an alert of TLS.
+    pub is_tls_alert: bool,
+}
+
+impl From<AskError> for AskFailure {
+    fn from(error: AskError) -> AskFailure {
+        AskFailure { error, is_refusal: false, is_tls_alert: false }
+    }
+}
+
+impl From<HandshakeError> for AskFailure {
+    fn from(error: HandshakeError) -> AskFailure {
+        AskFailure {
+            error: AskError::Handshake(error.to_string()),
+            is_refusal: matches!(error, HandshakeError::Refused { .. }),
+            is_tls_alert: matches!(&error, HandshakeError::Io(error) if kontiki_tls::explain(error).is_some()),
+        }
     }
 }
 
@@ -77,21 +100,21 @@ pub async fn ask(address: &str, connector: Option<&Connector>, patience: Duratio
 }
 
 /// Sends the request on an open connection.
-pub(crate) async fn ask_on(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<Bytes, AskError> {
+pub(crate) async fn ask_on(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<Bytes, AskFailure> {
     handshake::ask(&mut stream).await?;
     read(&mut stream).await
 }
 
-async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Bytes, AskError> {
-    let lost = |error| AskError::from(HandshakeError::Io(error));
+async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Bytes, AskFailure> {
+    let lost = |error| AskFailure::from(HandshakeError::Io(error));
     let length = stream.read_u32_le().await.map_err(lost)? as usize;
     let checksum = stream.read_u32_le().await.map_err(lost)?;
     if length > ANSWER_BYTES_MAX {
-        return Err(AskError::Damaged);
+        return Err(AskError::Damaged.into());
     }
     let mut bytes = vec![0; length];
     stream.read_exact(&mut bytes).await.map_err(lost)?;
-    if crc32c::crc32c(&bytes) == checksum { Ok(bytes.into()) } else { Err(AskError::Damaged) }
+    if crc32c::crc32c(&bytes) == checksum { Ok(bytes.into()) } else { Err(AskError::Damaged.into()) }
 }
 
 /// Answers the request on an accepted connection.

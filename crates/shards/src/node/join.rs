@@ -9,7 +9,7 @@ use std::sync::Arc;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use kontiki_tls::Connector;
-use kontiki_transport::{AskError, ask};
+use kontiki_transport::{AskError, AskFailure, Dialer};
 use kontiki_world::entropy;
 
 use super::directory::Directory;
@@ -157,7 +157,7 @@ impl Applicant<'_> {
 
     async fn reach(&self, cluster: u64, other: &StoreInfo) -> Result<(), Setback> {
         let StoreInfo { id, peer_url, .. } = other;
-        let problem = match ask(peer_url, self.connector, greeting::PATIENCE).await {
+        let problem = match Dialer::new(self.connector, None).ask_in_detail(peer_url, greeting::PATIENCE).await {
             Ok(answer) if greeting::read(&answer, cluster, *id).is_some() => return Ok(()),
             Ok(_) => "another store or program answers there".to_owned(),
             Err(error) if is_about_certificates(&error) => {
@@ -180,12 +180,8 @@ impl Applicant<'_> {
 
 /// True if one side does not accept the certificate of the other. With TLS 1.3, the side that dials learns only after
 /// the handshake that its own was refused.
-fn is_about_certificates(error: &AskError) -> bool {
-    match error {
-        AskError::Tls(kontiki_tls::HandshakeError::Failed(_)) => true,
-        AskError::Handshake(reason) => reason.contains("certificate") || reason.contains("alert"),
-        _ => false,
-    }
+fn is_about_certificates(failure: &AskFailure) -> bool {
+    failure.is_tls_alert || matches!(failure.error, AskError::Tls(kontiki_tls::HandshakeError::Failed(_)))
 }
 
 /// Saves an identity without blocking the threads that run tasks, and returns it.

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use kontiki_transport::{AskError, Dialer};
+use kontiki_transport::{AskError, AskFailure, Dialer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
@@ -22,8 +22,8 @@ const BYTES_MAX: usize = 4096;
 /// Stops this member, which is founding a cluster, if etcd runs at one of these peer URLs.
 pub(crate) async fn yield_to_etcd(store: Store, urls: Vec<String>, dialing: Dialing) {
     for url in urls {
-        let Err(error) = dialing.dialer().ask(&url, PATIENCE).await else { continue };
-        if !is_etcd(&url, dialing.dialer(), &error).await {
+        let Err(failure) = dialing.dialer().ask_in_detail(&url, PATIENCE).await else { continue };
+        if !is_etcd(&url, dialing.dialer(), &failure).await {
             continue;
         }
         let reason = format!(
@@ -35,10 +35,10 @@ pub(crate) async fn yield_to_etcd(store: Store, urls: Vec<String>, dialing: Dial
     }
 }
 
-/// True if etcd runs at a peer URL for which [`Dialer::ask`] has returned this error.
-pub(super) async fn is_etcd(url: &str, dialer: Dialer<'_>, error: &AskError) -> bool {
+/// True if etcd runs at a peer URL at which the request for the members has failed in this way.
+pub(super) async fn is_etcd(url: &str, dialer: Dialer<'_>, failure: &AskFailure) -> bool {
     // A member of Kontiki refuses in its own protocol. Only others are asked in HTTP.
-    if !matches!(error, AskError::Handshake(why) if !why.starts_with("refused")) {
+    if failure.is_refusal || !matches!(failure.error, AskError::Handshake(_)) {
         return false;
     }
     let told = timeout(PATIENCE, tells_version(url, dialer)).await;

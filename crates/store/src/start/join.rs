@@ -1,7 +1,7 @@
 //! Joins a running cluster. The process asks the members in its flags who belongs to the cluster, and recognizes itself
 //! in the list by its peer URLs. It begins with an empty log, and the leader sends it the data.
 
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 use std::time::Duration;
 
 use kontiki_raft::Incarnation;
@@ -100,6 +100,23 @@ enum Refusal {
     Final(String),
 }
 
+/// Why a peer URL has not given a list of members.
+enum NoList {
+    /// etcd runs at this URL.
+    Etcd(String),
+    /// Any other reason, as a text for the operator.
+    Other(String),
+}
+
+impl fmt::Display for NoList {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            NoList::Etcd(url) => write!(f, "{url}: {ETCD_RUNS}"),
+            NoList::Other(why) => f.write_str(why),
+        }
+    }
+}
+
 /// This process in its own flags.
 fn own(options: &Options) -> Result<&InitialMember, StartError> {
     options.initial_cluster.iter().find(|member| member.name == options.name).ok_or_else(|| {
@@ -112,17 +129,16 @@ fn own(options: &Options) -> Result<&InitialMember, StartError> {
 }
 
 /// The responses, and the reasons why others have not sent any.
-async fn ask_all(options: &Options, dialing: &Dialing) -> (Vec<ReceivedList>, Vec<String>) {
+async fn ask_all(options: &Options, dialing: &Dialing) -> (Vec<ReceivedList>, Vec<NoList>) {
     let others = options.initial_cluster.iter().filter(|member| member.name != options.name);
     let asked = others.flat_map(|member| &member.peer_urls).map(|url| {
         let (url, at, dialing) = (url.clone(), address(url), dialing.clone());
         tokio::spawn(async move {
-            match dialing.dialer().ask(&at, ANSWER_PATIENCE).await {
-                Ok(bytes) => {
-                    ReceivedList::decode(&bytes).ok_or_else(|| format!("{url}: its answer is of another version"))
-                }
-                Err(error) if is_etcd(&url, dialing.dialer(), &error).await => Err(format!("{url}: {ETCD_RUNS}")),
-                Err(error) => Err(format!("{url}: {error}")),
+            match dialing.dialer().ask_in_detail(&at, ANSWER_PATIENCE).await {
+                Ok(bytes) => ReceivedList::decode(&bytes)
+                    .ok_or_else(|| NoList::Other(format!("{url}: its answer is of another version"))),
+                Err(error) if is_etcd(&url, dialing.dialer(), &error).await => Err(NoList::Etcd(url)),
+                Err(error) => Err(NoList::Other(format!("{url}: {error}"))),
             }
         })
     });
@@ -131,24 +147,23 @@ async fn ask_all(options: &Options, dialing: &Dialing) -> (Vec<ReceivedList>, Ve
         match answer.await {
             Ok(Ok(answer)) => told.push(answer),
             Ok(Err(why)) => silent.push(why),
-            Err(error) => silent.push(error.to_string()),
+            Err(error) => silent.push(NoList::Other(error.to_string())),
         }
     }
     (told, silent)
 }
 
-fn unreachable_text(silent: &[String]) -> String {
-    if silent.iter().any(|why| why.ends_with(ETCD_RUNS)) {
+fn unreachable_text(silent: &[NoList]) -> String {
+    let reasons = silent.iter().map(NoList::to_string).collect::<Vec<_>>().join("; ");
+    if silent.iter().any(|why| matches!(why, NoList::Etcd(_))) {
         return format!(
-            "this member cannot join the cluster of --initial-cluster: {} Start a new cluster of Kontiki with \
-             --initial-cluster-state=new at other addresses, and copy the data into it with `kontiki import`",
-            silent.join("; ")
+            "this member cannot join the cluster of --initial-cluster: {reasons} Start a new cluster of Kontiki with \
+             --initial-cluster-state=new at other addresses, and copy the data into it with `kontiki import`"
         );
     }
     format!(
-        "no member of --initial-cluster could be asked for the cluster's members ({}); check the peer URLs and that \
-         the cluster runs. If this is to be a new cluster, start all its members with --initial-cluster-state=new",
-        silent.join("; ")
+        "no member of --initial-cluster could be asked for the cluster's members ({reasons}); check the peer URLs and \
+         that the cluster runs. If this is to be a new cluster, start all its members with --initial-cluster-state=new"
     )
 }
 

@@ -143,11 +143,12 @@ fn the_member_that_has_applied_most_is_believed_if_all_are_of_one_cluster() {
 
 #[test]
 fn silence_is_explained() {
-    let text = unreachable_text(&["a: refused".into(), "b: refused".into()]);
+    let refused = |url| NoList::Other(format!("{url}: refused"));
+    let text = unreachable_text(&[refused("a"), refused("b")]);
     assert!(
         text.starts_with("no member of --initial-cluster could be asked for the cluster's members (a: refused; b: re")
     );
-    let text = unreachable_text(&["a: refused".into(), format!("b: {ETCD_RUNS}")]);
+    let text = unreachable_text(&[refused("a"), NoList::Etcd("b".into())]);
     assert!(
         text.starts_with("this member cannot join the cluster of --initial-cluster: a: refused; b: etcd runs there")
     );
