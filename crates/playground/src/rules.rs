@@ -2,6 +2,8 @@
 
 use serde::Serialize;
 
+use crate::words::Detail;
+
 /// A rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct RuleView {
@@ -105,15 +107,15 @@ pub const TRANSFER: RuleView = RuleView {
 };
 
 /// The rule behind a kind of event.
-pub fn of_event(kind: &str, text: &str) -> Option<RuleView> {
+pub fn of_event(kind: &str, detail: Option<Detail>) -> Option<RuleView> {
     Some(match kind {
         "timeout" | "quiet" => TIMEOUT,
         "candidate" => PRE_VOTE,
         "vote-granted" => ONE_VOTE,
-        "vote-refused" if text.contains("log") => COMPLETE_LOG,
-        "vote-refused" if text.contains("leader") || text.contains("leads") => STICKY,
+        "vote-refused" if detail == Some(Detail::NewerLog) => COMPLETE_LOG,
+        "vote-refused" if detail == Some(Detail::LeaderLives) => STICKY,
         "vote-refused" | "elected" | "not-elected" => ONE_VOTE,
-        "steps-down" if text.contains("majority") => CHECK_QUORUM,
+        "steps-down" if detail == Some(Detail::NoQuorum) => CHECK_QUORUM,
         "steps-down" | "term" => HIGHER_TERM,
         "append-refused" | "truncated" => CONSISTENCY,
         "committed" => MAJORITY,

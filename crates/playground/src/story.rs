@@ -9,7 +9,7 @@ use kontiki_raft::{GroupId, NodeId, RoleKind};
 use kontiki_sim::{Checker, CoreView, End, Observation, Violation};
 use serde::Serialize;
 
-use crate::words::{self, Told};
+use crate::words::{self, Detail, Told, told};
 
 /// The oldest sent messages are forgotten beyond this number.
 const LETTERS_MAX: usize = 2_000;
@@ -37,6 +37,9 @@ pub struct Happened {
     /// The other member.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer: Option<u64>,
+    /// What the kind leaves open.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub detail: Option<Detail>,
     /// The group; none if it concerns all.
     #[serde(skip)]
     pub group: Option<GroupId>,
@@ -91,7 +94,7 @@ pub fn of(story: &SharedStory) -> MutexGuard<'_, Story> {
 impl Story {
     /// Adds an event, unless the same one was added a moment ago.
     pub fn add(&mut self, at: Duration, member: Option<NodeId>, group: Option<GroupId>, what: Told) {
-        let Told { kind, text, term, peer } = what;
+        let Told { kind, text, term, peer, detail } = what;
         let since = at.saturating_sub(REPEATED_WITHIN).as_micros() as u64;
         let recent = self.events.iter().rev().take_while(|event| event.at >= since);
         if kind == "ignored" && recent.take(REPEATED_AMONG).any(|event| event.text == text && event.group == group) {
@@ -99,12 +102,12 @@ impl Story {
         }
         let id = self.events.len() as u64 + 1;
         let (at, member) = (at.as_micros() as u64, member.map(|member| member.0));
-        self.events.push(Happened { id, at, member, kind, text, term, peer, group });
+        self.events.push(Happened { id, at, member, kind, text, term, peer, detail, group });
     }
 
     /// Adds an event without further details.
     pub fn say(&mut self, at: Duration, member: Option<NodeId>, kind: &'static str, text: String) {
-        self.add(at, member, None, Told { kind, text, term: None, peer: None });
+        self.add(at, member, None, told(kind, text));
     }
 
     fn close_reigns(&mut self, at: Duration, member: NodeId, ends: impl Fn(&Reign) -> bool) {
@@ -139,7 +142,8 @@ impl Checker for Teller {
                     End::Wiped => format!("{member} loses its disk"),
                     End::Itself(why) => format!("{member} stops by itself: {why}"),
                 };
-                story.say(at, Some(*member), "ended", text);
+                let detail = matches!(end, End::Wiped).then_some(Detail::Wiped);
+                story.add(at, Some(*member), None, told("ended", text).detailed(detail));
                 story.close_reigns(at, *member, |_| true);
             }
             Observation::Forced { member } => {
@@ -193,7 +197,7 @@ fn changed(
     } else {
         ("compacted", format!("{member} removes entries up to {up_to} from its log: its snapshot contains them"))
     };
-    story.add(at, Some(member), Some(group), Told { kind, text, term: None, peer: None });
+    story.add(at, Some(member), Some(group), told(kind, text));
 }
 
 /// Counts how often another checker compares something.

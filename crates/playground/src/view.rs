@@ -128,6 +128,8 @@ struct MessageView {
     agrees: Option<bool>,
     term: u64,
     text: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    purpose: Option<words::Purpose>,
     sent: u64,
     arrives: u64,
     held: bool,
@@ -308,7 +310,7 @@ fn link(run: &Run, from: NodeId, to: NodeId) -> Option<LinkView> {
 
 fn message(frame: FrameView) -> MessageView {
     let FrameView { id, from, to, sent, arrives, frame } = frame;
-    let Letter { kind, agrees, term, text } = words::letter(&frame);
+    let Letter { kind, agrees, term, text, purpose } = words::letter(&frame);
     MessageView {
         id,
         from: from.0,
@@ -317,6 +319,7 @@ fn message(frame: FrameView) -> MessageView {
         agrees,
         term,
         text,
+        purpose,
         sent: micros(sent),
         arrives: micros(arrives.unwrap_or(sent)),
         held: arrives.is_none(),

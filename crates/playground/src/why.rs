@@ -10,7 +10,7 @@ use crate::rules::{self, RuleView};
 use crate::run::{Run, TICK};
 use crate::story;
 use crate::view::membership;
-use crate::words;
+use crate::words::{self, Detail};
 
 /// What a question is about. See `About` in `core.d.ts`.
 #[derive(Clone, Debug, Default, Deserialize, PartialEq, Eq)]
@@ -80,9 +80,7 @@ fn leader(run: &Run, group: GroupId) -> Why {
 fn leads(run: &Run, group: GroupId, id: NodeId) -> Why {
     let term = node(run, group, id).map_or(0, |node| node.term().0);
     let story = story::of(run.story());
-    let is_vote = |event: &&story::Happened| {
-        event.kind == "vote-granted" && event.term == Some(term) && event.text.contains("votes for")
-    };
+    let is_vote = |event: &&story::Happened| event.detail == Some(Detail::Vote) && event.term == Some(term);
     let others = story
         .events
         .iter()
@@ -250,7 +248,7 @@ fn of_event(run: &Run, id: u64) -> Result<Why, String> {
         related.take(4).map(|event| format!("Before, at {}: {}.", time(event.at), event.text)).collect();
     before.reverse();
     answer.extend(before);
-    Ok(Why { question: "Why did this happen?".to_owned(), answer, rule: rules::of_event(event.kind, &event.text) })
+    Ok(Why { question: "Why did this happen?".to_owned(), answer, rule: rules::of_event(event.kind, event.detail) })
 }
 
 fn of_check(run: &Run, id: &str) -> Result<Why, String> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kontiki_engine::{Payload, decode_payload};
-use kontiki_raft::{Body, Decision, Ignored, NodeId, Quiet, StepDown, VoteRefusal};
+use kontiki_raft::{AppendEntries, Body, Decision, Ignored, NodeId, Quiet, StepDown, VoteRefusal};
 use kontiki_sim::LogEntry;
 use kontiki_transport::Frame;
 use serde::Serialize;
@@ -20,13 +20,36 @@ pub struct Told {
     pub term: Option<u64>,
     /// The other member.
     pub peer: Option<u64>,
+    /// What the kind leaves open, if code has to know it.
+    pub detail: Option<Detail>,
 }
 
-fn told(kind: &'static str, text: String) -> Told {
-    Told { kind, text, term: None, peer: None }
+/// Tells events of one kind apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Detail {
+    /// What was granted is a vote, not a pre-vote.
+    Vote,
+    /// A vote was refused because the voter's log is newer.
+    NewerLog,
+    /// A vote was refused because the voter believes that there is a leader.
+    LeaderLives,
+    /// A leader has stepped down because it does not hear a majority.
+    NoQuorum,
+    /// A process has ended, and its disk is lost.
+    Wiped,
+}
+
+/// An event without further facts.
+pub fn told(kind: &'static str, text: String) -> Told {
+    Told { kind, text, term: None, peer: None, detail: None }
 }
 
 impl Told {
+    pub fn detailed(self, detail: Option<Detail>) -> Told {
+        Told { detail, ..self }
+    }
+
     fn in_term(mut self, term: kontiki_raft::Term) -> Told {
         self.term = Some(term.0);
         self
@@ -56,11 +79,16 @@ pub fn decision(own: NodeId, decision: &Decision, tick_ms: u64) -> Told {
                 true => format!("{own} tells {to} that it would vote for it in term {term}"),
                 false => format!("{own} votes for {to} in term {term}"),
             };
-            told("vote-granted", text).in_term(*term).with(*to)
+            told("vote-granted", text).in_term(*term).with(*to).detailed((!pre_vote).then_some(Detail::Vote))
         }
         Decision::VoteRefused { to, term, pre_vote, why } => {
             let text = format!("{own} refuses its {} to {to}: {}", vote(pre_vote), refusal(*to, *why));
-            told("vote-refused", text).in_term(*term).with(*to)
+            let detail = match why {
+                VoteRefusal::LogIsNewer { .. } => Some(Detail::NewerLog),
+                VoteRefusal::LeaderIsHeard(_) | VoteRefusal::Promised { .. } => Some(Detail::LeaderLives),
+                VoteRefusal::Voted(_) | VoteRefusal::TermHasBegun(_) | VoteRefusal::FoundsAnother => None,
+            };
+            told("vote-refused", text).in_term(*term).with(*to).detailed(detail)
         }
         Decision::ElectionDecided { term, pre_vote: true, won: true } => {
             told("candidate", format!("{own} could win, so it starts the election of term {term}")).in_term(*term)
@@ -106,7 +134,10 @@ pub fn decision(own: NodeId, decision: &Decision, tick_ms: u64) -> Told {
             format!("{peer} needs entry {next}, which {own} has compacted, so {own} sends a snapshot"),
         )
         .with(*peer),
-        Decision::StepsDown(why) => told("steps-down", format!("{own} no longer leads: {}", step_down(*why))),
+        Decision::StepsDown(why) => {
+            let detail = matches!(why, StepDown::NoQuorum).then_some(Detail::NoQuorum);
+            told("steps-down", format!("{own} no longer leads: {}", step_down(*why))).detailed(detail)
+        }
         Decision::Suspects(leader) => told(
             "suspects",
             format!("{own} believes that {leader} no longer leads: its connection has ended, or it has stepped down"),
@@ -229,6 +260,30 @@ pub struct Letter {
     pub term: u64,
     /// A few words.
     pub text: String,
+    /// For an append: what it is for.
+    pub purpose: Option<Purpose>,
+}
+
+/// What an append is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Purpose {
+    /// It has entries.
+    Entries,
+    /// It only tells how far the leader has committed.
+    Commit,
+    /// It only asks whether the receiver has an entry.
+    Probe,
+}
+
+fn purpose(append: &AppendEntries) -> Purpose {
+    if append.entries.last > append.entries.prev.index {
+        Purpose::Entries
+    } else if append.leader_commit >= append.entries.prev.index {
+        Purpose::Commit
+    } else {
+        Purpose::Probe
+    }
 }
 
 /// Describes a frame.
@@ -247,13 +302,13 @@ pub fn letter(frame: &Frame) -> Letter {
         }
         Body::AppendEntries(append) => {
             let (first, last) = (append.entries.prev.index.next(), append.entries.last);
-            let text = match last.0.checked_sub(first.0) {
-                None if append.leader_commit >= append.entries.prev.index => {
+            let text = match purpose(append) {
+                Purpose::Commit => {
                     format!("Committed: {}.", append.leader_commit)
                 }
-                None => format!("Do you have entry {}?", append.entries.prev.index),
-                Some(0) => format!("Entry {first}. Committed: {}.", append.leader_commit),
-                Some(_) => format!("Entries {first} to {last}. Committed: {}.", append.leader_commit),
+                Purpose::Probe => format!("Do you have entry {}?", append.entries.prev.index),
+                Purpose::Entries if first == last => format!("Entry {first}. Committed: {}.", append.leader_commit),
+                Purpose::Entries => format!("Entries {first} to {last}. Committed: {}.", append.leader_commit),
             };
             ("append", None, text)
         }
@@ -277,7 +332,8 @@ pub fn letter(frame: &Frame) -> Letter {
         }
         Body::ReadIndexReply { index: None, .. } => ("forward", Some(false), "I do not lead.".to_owned()),
     };
-    Letter { kind, agrees, term: message.term.0, text }
+    let purpose = if let Body::AppendEntries(append) = &message.body { Some(purpose(append)) } else { None };
+    Letter { kind, agrees, term: message.term.0, text, purpose }
 }
 
 fn other(frame: &Frame) -> Letter {
@@ -291,7 +347,7 @@ fn other(frame: &Frame) -> Letter {
         Frame::Repair { .. } => ("other", None, "My disk is damaged. What do you have?".to_owned()),
         _ => ("other", None, "…".to_owned()),
     };
-    Letter { kind, agrees, term: 0, text }
+    Letter { kind, agrees, term: 0, text, purpose: None }
 }
 
 fn count(number: usize, one: &str, many: &str) -> String {

@@ -153,6 +153,8 @@ export interface Message {
   agrees: boolean | null;
   term: number;
   text: string;
+  /** For an append: it has entries, only tells how far the leader has committed, or only asks for an entry. */
+  purpose?: "entries" | "commit" | "probe";
   sent: number;
   arrives: number;
   /** Held back by hand. */
@@ -175,6 +177,8 @@ export interface Event {
   term?: number;
   /** The other member, if there is one. */
   peer?: number;
+  /** Tells events of one kind apart. No code looks at the text. */
+  detail?: "vote" | "newer-log" | "leader-lives" | "no-quorum" | "wiped";
 }
 
 export interface Reign {

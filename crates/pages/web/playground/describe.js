@@ -47,7 +47,7 @@ export function noteOf(member, view) {
 /** @param {Member} member @param {View} view */
 function isWiped({ id }, view) {
   const last = view.events.findLast((event) => event.member === id && (event.kind === "started" || event.kind === "ended"));
-  return last?.text.endsWith("loses its disk") ?? false;
+  return last?.detail === "wiped";
 }
 
 /**
@@ -94,10 +94,22 @@ export function headline(view) {
   if (leading.length) return `${name(leading[0].id)} leads in term ${leading[0].core?.term}.`;
   if (!running.length) return "No member runs.";
   if (running.length * 2 <= voters.length) return `No leader: only ${running.length} of ${voters.length} members run.`;
-  if (running.every(({ id }) => reachedBy(view, id).length * 2 <= voters.length)) return "No leader: nobody reaches a majority.";
+  if (lacksLinks(view)) return "No leader: nobody reaches a majority.";
   const asking = running.filter((member) => member.core?.votes).map((member) => name(member.id));
   if (asking.length) return `${list(asking)} ${asking.length > 1 ? "ask" : "asks"} for votes.`;
   return "No leader yet.";
+}
+
+/**
+ * True if nobody leads although a majority runs, because no member reaches one.
+ *
+ * @param {View} view
+ */
+export function lacksLinks(view) {
+  if (view.violation || leaders(view).length) return false;
+  const voters = view.members.filter((member) => member.membership === "voter");
+  const running = voters.filter((member) => member.process === "running");
+  return running.length * 2 > voters.length && running.every(({ id }) => reachedBy(view, id).length * 2 <= voters.length);
 }
 
 /**

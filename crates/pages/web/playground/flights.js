@@ -31,8 +31,8 @@ function make(message) {
   const look = LOOKS[message.kind] ?? LOOKS.other;
   const refuses = message.agrees === false;
   // An append without entries only tells how far the leader has committed, or asks what the other has.
-  const empty = message.kind === "append" && !/^Entr/.test(message.text);
-  const glyph = empty && /^Comm/.test(message.text) ? "check" : look.icon;
+  const empty = message.purpose === "commit" || message.purpose === "probe";
+  const glyph = message.purpose === "commit" ? "check" : look.icon;
   const group = svg("g", { class: `message ${look.form} ${termClass(message.term)}`, "data-hollow": look.hollow || refuses || empty });
   group.append(svg("circle", { class: "touch", r: 20 }));
   if (look.form === "box") {

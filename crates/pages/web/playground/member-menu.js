@@ -63,8 +63,9 @@ export function openMember(session, act, id, anchor) {
   const member = session.view.members[id - 1];
   if (!member) return;
   const answer = el("div", {});
-  const role = ROLES[roleOf(member)].toLowerCase();
-  const article = role === "leader" ? "the " : /^(down|paused|not)/.test(role) ? "" : "a ";
+  const kind = roleOf(member);
+  const role = ROLES[kind].toLowerCase();
+  const article = kind === "leader" ? "the " : ["down", "paused", "outside"].includes(kind) ? "" : "a ";
   const why = el("button", { type: "button", class: "why", onclick: () => {
     session.play(false);
     answer.replaceChildren(explain(session, { member: id }));

@@ -1,6 +1,6 @@
 import { el } from "./common/dom.js";
 import { openPopover } from "./common/popover.js";
-import { headline, name, reachedBy } from "./describe.js";
+import { lacksLinks, name, reachedBy } from "./describe.js";
 import { RULES } from "./rules.js";
 
 /**
@@ -61,7 +61,7 @@ function whatBroke({ view }, about) {
  * @param {import("./core.js").About} about
  */
 function whatIsMissing({ view }, about) {
-  if ("leader" in about) return /reaches/.test(headline(view)) ? ["Links are cut, so that no member can exchange messages with a majority."] : [];
+  if ("leader" in about) return lacksLinks(view) ? ["Links are cut, so that no member can exchange messages with a majority."] : [];
   if (!("entry" in about)) return [];
   const core = view.members[about.member - 1].core;
   const voters = view.members.filter((member) => member.membership === "voter").length;
