@@ -15,6 +15,12 @@ import { merged } from "./metrics.js";
  * @property {number} term zero without a leader
  *
  * @typedef {{ at: Date, text: string, bad: boolean }} Happening
+ *
+ * @typedef {object} Fact something that is true of the cluster in one round
+ * @property {string} text
+ * @property {boolean} [bad]
+ * @property {boolean} [usual] true if it is no news when the page is opened
+ * @property {string} [ended] what to tell when it is no longer true
  */
 
 /** Ten minutes. */
@@ -27,7 +33,7 @@ export function createHistory(cluster) {
   const points = [];
   /** @type {Happening[]} */
   const happenings = [];
-  /** @type {Map<string, string>} */
+  /** @type {Map<string, Fact>} */
   let before = new Map();
 
   /** @param {string} text @param {boolean} [bad] */
@@ -38,26 +44,26 @@ export function createHistory(cluster) {
 
   /** Compares the members with how they were a round before. */
   function compare() {
-    /** @type {Map<string, string>} */
+    /** @type {Map<string, Fact>} */
     const now = new Map();
     const leader = cluster.leader();
-    if (leader) now.set("leader", `${leader.name} leads in term ${leader.status?.term}`);
+    if (leader) now.set("leader", { text: `${leader.name} leads in term ${leader.status?.term}` });
     for (const member of cluster.members()) {
       if (!member.status && !member.wasReached) continue;
       const name = member.name || "A new member";
-      now.set(member.id, member.status ? `${name} responds` : `${name} does not respond`);
+      now.set(member.id, member.status ? { text: `${name} responds`, usual: true } : { text: `${name} does not respond`, bad: true });
       for (const error of member.status?.errors ?? []) {
         const alarm = /alarm:(\w+)/.exec(error);
-        if (alarm) now.set(error, `Alarm ${alarm[1]} is raised`);
+        if (alarm) now.set(error, { text: `Alarm ${alarm[1]} is raised`, bad: true, ended: `Alarm ${alarm[1]} is over` });
       }
     }
     const isFirst = before.size === 0;
-    for (const [what, text] of now) {
-      const isNews = before.get(what) !== text && !(isFirst && text.endsWith(" responds"));
-      if (isNews) tell(text, /does not respond|Alarm/.test(text));
+    for (const [what, { text, bad, usual }] of now) {
+      const isNews = before.get(what)?.text !== text && !(isFirst && usual);
+      if (isNews) tell(text, bad);
     }
     if (before.has("leader") && !now.has("leader")) tell("There is no leader", true);
-    for (const [what, text] of before) if (what.includes("alarm:") && !now.has(what)) tell(text.replace("is raised", "is over"));
+    for (const [what, { ended }] of before) if (ended && !now.has(what)) tell(ended);
     before = now;
   }
 

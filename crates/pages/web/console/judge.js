@@ -10,6 +10,7 @@ import { hex, size } from "./format.js";
  * @property {"problem" | "unknown" | "note"} weight
  * @property {string} what
  * @property {string} advice
+ * @property {boolean} [isAlarm] true if it is an alarm, which an operator can end
  * @property {string[]} [reasons] what the members' replicas say about it
  *
  * @typedef {object} Report
@@ -169,10 +170,12 @@ function alarmed(alarm, members) {
   const name = members.find((member) => member.id === alarm.member)?.name ?? hex(alarm.member);
   return alarm.name === "NOSPACE" ? {
     weight: "problem",
+    isAlarm: true,
     what: `alarm NOSPACE at ${name}: only reads and deletions are served`,
     advice: "free space (`ctl del`, `ctl compaction`, `ctl defrag`) or raise --quota-backend-bytes, then run `ctl alarm disarm`",
   } : {
     weight: "problem",
+    isAlarm: true,
     what: `alarm ${alarm.name} at ${name}: its data differs from that of the other members`,
     advice: "compare the members with `ctl endpoint hashkv --cluster`, replace the one that differs, then run `ctl alarm disarm`",
   };

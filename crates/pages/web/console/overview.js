@@ -138,7 +138,7 @@ function createVerdict(cluster, writes) {
       el("div", {}, el("p", { class: "what" }, `${sentence(finding.what)}.`),
         ...(finding.reasons ?? []).map((reason) => el("p", { class: "reason" }, `${reason}.`)),
         el("p", { class: "muted" }, "What to do: ", ...plain(finding.advice), "."))));
-    const isAlarmed = report.findings.some((finding) => finding.what.startsWith("alarm "));
+    const isAlarmed = report.findings.some((finding) => finding.isAlarm);
     if (writes && isAlarmed) why.append(disarm);
     else disarm.remove();
   }
