@@ -3,6 +3,11 @@
 //! A commit in one phase, or an asynchronous one, gets a timestamp after every read of its keys. So the leader remembers the
 //! newest read. It does not know the reads at earlier leaders, or in ranges that had its keys before. But these came before
 //! any timestamp that it gets from placement now, so it asks for one after every election, split and merge.
+//!
+//! A read and such a commit meet under the lock of the replica. If the read is first, it raises the newest read, and the
+//! commit gets a later timestamp. If the commit is first, it has announced its earliest timestamp in the latches, and a read
+//! at or after that waits until the write has ended, and then finds its lock or its version. So no commit appears below a
+//! read that has not seen it.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -21,6 +26,7 @@ use crate::serve::budget::{Budgeted, check_count};
 use crate::serve::consensus::{Latched, check_size};
 use crate::serve::core::Core;
 use crate::serve::routing::Seat;
+use crate::storage::RangeRows;
 
 /// A client's timestamp is believed if it is at most so many milliseconds ahead of what this store knows.
 const TRUSTED_AHEAD_MS: u64 = 5_000;
@@ -85,7 +91,11 @@ impl Core {
             }
             None => {}
         }
+        // The barrier comes after the announcement. It shows that the leader who has noted the read still led afterwards, and
+        // it brings this replica every write for which the read has waited.
         self.barrier(seat).await?;
+        // Another leader may have collected garbage by a safe point that this store has not heard of. The record has that
+        // one, and it is read together with the rows.
         let (rows, collected) = self.rows(seat, |record| record.usage.safe_point)?;
         let rows = Budgeted::for_keys(rows, if let Read::Get { keys, .. } = read { &keys[..] } else { &[] });
         kontiki_txn::read(&rows, read, collected.max(self.safe_point())).map_err(|fault| rows.explain(self, fault))
@@ -141,15 +151,33 @@ impl Core {
     }
 
     /// Takes the latches of a write, and works out what it changes.
+    ///
+    /// Leader and bounds may change at any moment. That does no harm: the entry names the term and the version of the seat,
+    /// and has no effect in any other. The checks on the way only end such a write early.
     async fn evaluate<'s>(&self, seat: &'s Seat, write: &Write) -> Result<(Latched<'s>, Outcome), Error> {
-        let (replica, keys) = (&*seat.replica, write.keys());
+        debug_assert!(seat.leads, "only the leader has the latches of a range");
+        let keys = write.keys();
+        self.check_write(seat, write, &keys)?;
+        let reads_at = match write.reads_at() {
+            Some(at) => self.believed(at, seat.deadline).await?,
+            None => Timestamp::ZERO,
+        };
+        if write.chooses_commit() {
+            self.cover_earlier_reads(seat).await?;
+        }
+        let latched = self.latch(seat, &keys).await?;
+        let (rows, bounds) = self.view_for_write(seat, write, &latched, reads_at)?;
+        let rows = Budgeted::for_keys(rows, keys);
+        let outcome = kontiki_txn::write(&rows, write, bounds).map_err(|fault| rows.explain(self, fault))?;
+        Ok((latched, outcome))
+    }
+
+    /// Refuses a write that has keys of another range, is too large, or adds data to a full store.
+    fn check_write(&self, seat: &Seat, write: &Write, keys: &[&Bytes]) -> Result<(), Error> {
         self.check_keys(seat, keys.iter().copied())?;
         // Every lock has a copy of the primary key.
-        match write {
-            Write::Prewrite(Prewrite { primary, .. }) | Write::Acquire(Acquire { primary, .. }) => {
-                check_size(primary.len().saturating_mul(keys.len()))?;
-            }
-            _ => {}
+        if let Write::Prewrite(Prewrite { primary, .. }) | Write::Acquire(Acquire { primary, .. }) = write {
+            check_size(primary.len().saturating_mul(keys.len()))?;
         }
         if let Write::Prewrite(prewrite) = write {
             check_size(prewrite.mutations.iter().map(|mutation| mutation.key.len() + mutation.value.len()).sum())?;
@@ -158,38 +186,64 @@ impl Core {
                 self.note_encoded_keys();
             }
         }
-        let mut newest_read = Timestamp::ZERO;
-        if let Some(at) = write.reads_at() {
-            newest_read = self.believed(at, seat.deadline).await?;
+        Ok(())
+    }
+
+    /// Makes the newest read of the replica cover the reads at earlier leaders and with earlier bounds.
+    async fn cover_earlier_reads(&self, seat: &Seat) -> Result<(), Error> {
+        if seat.replica.state().newest_read_for == (seat.term, seat.version) {
+            return Ok(());
         }
-        if write.chooses_commit() && replica.state().newest_read_for != (seat.term, seat.version) {
-            let fresh = Box::pin(self.timestamps(1, seat.deadline)).await?;
-            let mut state = replica.state();
-            seat.check(&state)?;
-            (state.newest_read, state.newest_read_for) = (state.newest_read.max(fresh), (seat.term, seat.version));
-        }
-        let (ticket, free) = replica.state().latches.claim(keys.iter().copied().cloned().collect());
-        let latched = Latched { replica, ticket: Some(ticket) };
+        // The term and the version of the seat began before this request, so the timestamp is after all those reads.
+        let fresh = Box::pin(self.timestamps(1, seat.deadline)).await?;
+        let mut state = seat.replica.state();
+        // After the wait, because an outdated request must not replace the mark of a later term or version.
+        seat.check(&state)?;
+        state.newest_read = state.newest_read.max(fresh);
+        state.newest_read_for = (seat.term, seat.version);
+        Ok(())
+    }
+
+    /// Waits until all earlier writes of these keys have ended.
+    async fn latch<'s>(&self, seat: &'s Seat, keys: &[&Bytes]) -> Result<Latched<'s>, Error> {
+        let (ticket, free) = seat.replica.state().latches.claim(keys.iter().copied().cloned().collect());
+        // Before the wait, so that a request that is dropped or late leaves the queues.
+        let latched = Latched { replica: &seat.replica, ticket: Some(ticket) };
         if let Some(free) = free {
-            before(&*self.clock, seat.deadline, free).await.ok_or_else(|| stuck(seat))?.map_err(|_| stuck(seat))?;
+            before(&*self.clock, seat.deadline, free).await.and_then(Result::ok).ok_or_else(|| stuck(seat))?;
         }
-        let (mut rows, collected) = self.rows(seat, |record| record.usage.safe_point)?;
+        Ok(latched)
+    }
+
+    /// The rows and the bounds by which a write is decided.
+    ///
+    /// The view is taken after the latches. An earlier write of these keys kept them until it was applied or could no longer
+    /// be, so the view has it, and the rows of these keys stay as they are until this write ends.
+    fn view_for_write(
+        &self,
+        seat: &Seat,
+        write: &Write,
+        latched: &Latched<'_>,
+        reads_at: Timestamp,
+    ) -> Result<(RangeRows, Bounds), Error> {
+        let mut state = seat.replica.state();
+        let record = seat.check(&state)?;
+        let (mut rows, collected) = (record.rows(self.storage.view()), record.usage.safe_point);
+        state.newest_read = state.newest_read.max(reads_at);
+        let newest_read = state.newest_read;
+        // The bound is read and the commit is announced under one lock. So no read can come between the two.
+        if let Some(ticket) = latched.ticket.filter(|_| write.chooses_commit()) {
+            debug_assert_eq!(state.newest_read_for, (seat.term, seat.version), "earlier reads are not covered");
+            state.latches.announce_commit(ticket, newest_read.next());
+        }
+        drop(state);
+
         if planted(bug::LATE_PREWRITE_LOCKS) && bug::overlooks_own_commit(write) {
             rows.span = Span::new("\0", "\0");
         }
-        {
-            let mut state = replica.state();
-            newest_read = newest_read.max(state.newest_read);
-            state.newest_read = newest_read;
-            if write.chooses_commit() {
-                state.latches.announce_commit(ticket, newest_read.next());
-            }
-        }
         let is_early = planted(bug::GARBAGE_COLLECTED_EARLY) && matches!(write, Write::CollectGarbage { .. });
         let safe_point = if is_early { newest_read } else { collected.max(self.safe_point()) };
-        let rows = Budgeted::for_keys(rows, keys);
-        let outcome = kontiki_txn::write(&rows, write, Bounds { newest_read, safe_point });
-        Ok((latched, outcome.map_err(|fault| rows.explain(self, fault))?))
+        Ok((rows, Bounds { newest_read, safe_point }))
     }
 
     /// Replicates the changes of a write. If it has none, a quorum confirms that its reply is current.
@@ -209,6 +263,7 @@ impl Core {
             changes.into_iter().map(|change| (change.column.into(), change.key, change.value)).collect();
         let command = if matches!(write, Write::CollectGarbage { .. }) {
             self.counts.collected.fetch_add(changes.len() as u64, Relaxed);
+            // The safe point only grows, so the record gets at least the one by which these changes were chosen.
             Command::Collect(changes, self.safe_point())
         } else {
             Command::Write(changes)
