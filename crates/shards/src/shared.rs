@@ -200,8 +200,12 @@ impl Shared {
         Error::Storage(format!("store {}: {reason}", self.id()))
     }
 
-    /// The store cannot continue.
+    /// The store cannot continue. The first reason is kept.
     pub fn end(&self, reason: String) {
-        self.failure.send_if_modified(|first| first.is_none() && first.replace(reason).is_none());
+        self.failure.send_if_modified(|failure| {
+            let is_first = failure.is_none();
+            failure.get_or_insert(reason);
+            is_first
+        });
     }
 }

@@ -75,6 +75,8 @@ impl Commit {
     /// Takes the transaction to its commit. After an error other than [`TxnError::Undetermined`], the caller should roll
     /// it back.
     pub async fn decide(&self) -> Result<Committed, TxnError> {
+        debug_assert!(self.keys.is_sorted_by(|a, b| a < b), "batches are spans of the keys");
+        debug_assert!(self.keys.iter().eq(self.mutations.iter().map(|mutation| &mutation.key)));
         let batches = self.client().divide(&self.keys, &|at| self.mutations[at].value.len()).await?;
         let request = self.request(batches.len()).await?;
         let asynchronous = request.secondaries.is_some();
@@ -85,6 +87,7 @@ impl Commit {
         }
 
         let mut second_phase = batches.iter().any(|batch| batch.needs_second_phase);
+        // Whoever finishes an asynchronous commit for this client takes the same maximum from the locks, so both agree.
         let mut at = batches.iter().map(|batch| batch.min_commit).max().unwrap_or_default();
         // A try with one phase may have committed, even if later tries after a split have seemed to take locks.
         let one_phase_in_doubt = request.one_phase && batches.iter().any(|batch| batch.delivery.in_doubt);
@@ -93,6 +96,7 @@ impl Commit {
         match (refused, failure) {
             // A key that was certainly never locked rules out every kind of commit.
             (Some(error), _) => return Err(error),
+            // With two phases, nothing is committed before this client commits the primary key.
             (None, Some(error)) if !one_phase_in_doubt && (!asynchronous || second_phase) => return Err(error),
             (None, None) if !one_phase_in_doubt => {}
             (None, failure) => match self.settle(failure).await? {
@@ -222,6 +226,7 @@ impl Commit {
         let batch = batches.into_iter().find(|batch| batch.contains(&primary)).unwrap_or(primary..primary + 1);
         let (keys, position, mut backoff) = (&self.keys[batch.clone()], key::encode(&self.primary), client.backoff());
         loop {
+            // The timestamp is taken when all keys are locked. So a read at a later one meets the locks or the versions.
             let (commit, mut delivery) = (client.timestamp().await?.max(earliest), Delivery::default());
             let operation = |range: &Descriptor, _| {
                 Operation::Write(Write::Commit { keys: keys[within(keys, range)].to_vec(), start, commit })

@@ -81,7 +81,10 @@ impl Applying<'_, '_> {
 
     fn entry(&mut self, entry: Committed, leader: &mut Option<Box<Leader>>) -> Result<(), Fault> {
         let (term, own) = (entry.term.0, self.shared.id());
+        debug_assert!(entry.index > self.record.applied.index, "an entry is applied once, and in order");
         if entry.term > self.record.applied.term {
+            // An entry counts only in the term in which it was proposed, and no entry of an earlier term can follow this one.
+            // So these proposals have certainly failed: their latches are free, and their callers may try again.
             self.state.finish_before(term, &Error::NotLeader { range: self.id, leader: self.state.leader });
             self.state.is_heir = false;
             if self.id == RangeId::PLACEMENT && (self.state.term, self.state.leader) == (term, Some(own)) {
@@ -106,6 +109,10 @@ impl Applying<'_, '_> {
     }
 
     /// Why an entry does not count.
+    ///
+    /// A command was worked out from the rows and bounds that its proposer saw. A leader of another term did not respect the
+    /// proposer's latches, and with another version the keys may belong to another range. The answer depends only on the log,
+    /// so all replicas refuse the same entries.
     fn refusal(&self, head: Head, term: u64, command: &Command) -> Option<Error> {
         if head.term != term {
             return Some(Error::NotLeader { range: self.id, leader: self.state.leader });

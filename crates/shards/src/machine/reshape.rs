@@ -4,6 +4,10 @@
 //!
 //! A merge is two entries. The first freezes a small range for good. The second, in the range before it, has all its rows.
 //! So no replica ever waits for another one on its store, and the two ranges need not have the same stores.
+//!
+//! At most one range accepts writes for a key. A split takes the keys from the old range in the entry that creates the new
+//! one, and a merge gives keys only after their range has stopped for good. The range that gets a key always has a higher
+//! version than the one that had it, so of two descriptions of a key, the one with the higher version is the newer.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -21,6 +25,7 @@ use crate::replica::Replica;
 
 impl Applying<'_, '_> {
     pub fn split(&mut self, parts: Vec<(Bytes, RangeId)>, term: u64) -> Outcome {
+        assert!(!self.record.bounds.frozen, "a frozen range refuses every command");
         let Record { bounds: whole, layout, configuration, usage, .. } = self.record.clone();
         if configuration.is_joint() {
             return Err(Error::Busy); // the new ranges would not know which half has a quorum of their rows
@@ -36,6 +41,7 @@ impl Applying<'_, '_> {
         let (mut end, mut next, mut ranges) = (whole.span.end, whole.next, Vec::new());
         for (start, id) in parts.into_iter().rev() {
             let span = Span { start: start.clone(), end };
+            debug_assert!(!span.is_empty(), "the keys of a split are sorted, and inside the range");
             let layout = Arc::new(layout.part(&span));
             let bounds = Bounds { span, epoch: Epoch { version, members: FIRST_STATE.index.0 }, next, frozen: false };
             let child =
@@ -61,6 +67,7 @@ impl Applying<'_, '_> {
     fn give_birth(&mut self, id: RangeId, child: Record, term: u64) {
         let own = self.shared.id();
         let replica = Arc::new(Replica::new(id, FIRST_INCARNATION, Some(child.clone()), self.shared.now()));
+        // This is against the order of locks, because the storage is locked. But nobody else knows this replica yet.
         let mut state = replica.state();
         (state.leader, state.is_heir) = (self.state.leader, self.state.leader == Some(own));
         state.is_founder = state.is_heir && self.state.term == term;
@@ -88,14 +95,20 @@ impl Applying<'_, '_> {
     }
 
     pub fn absorb(&mut self, range: RangeId, bounds: Bounds, usage: Usage, rows: Vec<Row>) -> Result<Outcome, Fault> {
+        assert!(!self.record.bounds.frozen, "a frozen range refuses every command");
         // An ID is never used again, so this also refuses a merge that has happened before.
         if self.record.bounds.next != Some(range) {
             return Ok(Err(Error::Invalid(format!("range {range} does not follow range {}", self.id))));
         }
+        // Every replica of a frozen range has its final rows, so it does not matter which store has sent them.
+        debug_assert!(bounds.frozen, "only a frozen range is merged");
+        // A range never changes its start, and the end and the next range always change together.
+        debug_assert_eq!(self.record.bounds.span.end, bounds.span.start, "the next range begins where this one ends");
         Arc::make_mut(&mut self.record.layout).extend(&bounds.span, || self.writer.new_area())?;
         let own = &mut self.record;
         (own.bounds.span.end, own.bounds.next) = (bounds.span.end, bounds.next);
         own.bounds.epoch.version = own.bounds.epoch.version.max(bounds.epoch.version) + 1;
+        // The new rows may have been collected further than the old ones.
         own.usage.safe_point = own.usage.safe_point.max(usage.safe_point);
         let lost = usize::from(planted(bug::MERGE_LOSES_ROWS));
         rows.into_iter().skip(lost).for_each(|Row { column, key, value }| self.change((column, key, Some(value))));

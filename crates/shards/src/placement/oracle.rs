@@ -2,6 +2,10 @@
 //!
 //! The leader stays below a limit that is committed, and a new leader begins at that limit. So timestamps grow whatever the
 //! clocks do, and only one in millions needs a write.
+//!
+//! A new leader has applied all limits of earlier terms before it makes its oracle. An old leader may go on below its own
+//! limit without knowing that it was replaced, so the store that has asked uses a timestamp only after a quorum has confirmed
+//! the leader's term (`Core::timestamps`).
 
 use std::time::Duration;
 
@@ -14,6 +18,7 @@ const HINT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The timestamps of one leader.
 pub struct Oracle {
+    /// Later than every timestamp that this leader or an earlier one has handed out.
     next: Timestamp,
     /// A moment on the process's clock, and the milliseconds of the timestamps then.
     anchor: (Duration, u64),
@@ -55,6 +60,8 @@ impl Oracle {
         if last >= limit {
             return (None, Some(higher));
         }
+        // Below the limit, none of the sums above has saturated.
+        assert!(self.next <= first && floor < first, "timestamps only grow");
         self.next = last.next();
         let is_due = last.physical() + WINDOW_MS / 2 >= limit.physical()
             && self.hinted.is_none_or(|hinted| now >= hinted + HINT_PAUSE);

@@ -1,7 +1,7 @@
 //! Latches: while a write of a transaction is worked out and replicated, no other one may use its keys.
 //!
 //! A write joins the queues of all its keys at once, and goes on when it is the first in all of them. So writes are served in
-//! order, and never wait for each other in a circle.
+//! order, and never wait for each other in a circle: every queue is sorted by ticket, so a write only waits for lower tickets.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound::{Included, Unbounded};
@@ -18,6 +18,7 @@ pub type Ticket = u64;
 /// The latches of a range.
 #[derive(Default)]
 pub struct Latches {
+    /// No queue is empty, and every ticket in one has a claim. The first one has the key.
     queues: BTreeMap<Bytes, VecDeque<Ticket>>,
     claims: BTreeMap<Ticket, Claim>,
     next: Ticket,
@@ -35,6 +36,7 @@ struct Claim {
 impl Latches {
     /// Claims keys. If others have some of them, the receiver says when all are free.
     pub fn claim(&mut self, mut keys: Vec<Bytes>) -> (Ticket, Option<oneshot::Receiver<()>>) {
+        // A write that stood twice in one queue would wait for itself.
         keys.sort_unstable();
         keys.dedup();
         self.next += 1;
@@ -59,6 +61,7 @@ impl Latches {
             match queue.front().and_then(|first| self.claims.get_mut(first)) {
                 None => drop(self.queues.remove(&key)),
                 Some(first) if was_first => {
+                    debug_assert!(first.blocked > 0, "a write that was second in a queue is counted as blocked");
                     first.blocked -= 1;
                     if let Some(wake) = first.wake.take_if(|_| first.blocked == 0) {
                         let _ = wake.send(()); // a write that has gone releases its claim by itself
@@ -72,6 +75,8 @@ impl Latches {
     /// Takes note that a write may commit at this timestamp or a later one.
     pub fn announce_commit(&mut self, ticket: Ticket, from: Timestamp) {
         if let Some(claim) = self.claims.get_mut(&ticket) {
+            // Readers look only at the first claim of each queue.
+            assert_eq!(claim.blocked, 0, "a write announces its commit only when it has all its keys");
             claim.commits_from = Some(from);
         }
     }

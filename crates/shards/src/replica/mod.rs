@@ -31,6 +31,9 @@ pub struct Replica {
 }
 
 /// The state of a replica. Its lock is taken before that of the storage, and both before those of the store's tables.
+///
+/// Entries are applied under this lock. So a view of the storage that is taken under it has exactly the rows that belong to
+/// the record.
 #[derive(Default)]
 pub struct State {
     /// `None` until a snapshot has arrived.
@@ -58,7 +61,7 @@ pub struct State {
     pub questions: BTreeMap<u64, oneshot::Sender<Option<Answer>>>,
     pub latches: Latches,
     pub lock_waits: LockWaits,
-    /// The latest timestamp at which the range was read.
+    /// The latest timestamp at which the range was read. It only grows.
     pub newest_read: Timestamp,
     /// The term and version for which `newest_read` also covers the reads at earlier leaders.
     pub newest_read_for: (u64, u64),
@@ -95,6 +98,9 @@ impl Replica {
 
 impl State {
     /// The record, if this store leads and has applied everything that earlier leaders have committed.
+    ///
+    /// An entry of its own term proves that: terms never fall along the log, so no entry of an earlier term can follow. Until
+    /// then, the latches know nothing of writes that may still take effect.
     pub fn led_by(&self, own: StoreId) -> Option<&Record> {
         let leads = self.leader == Some(own) && !self.is_gone;
         self.record.as_ref().filter(|record| leads && record.applied.term.0 == self.term)

@@ -23,7 +23,8 @@ const PROPOSED_BYTES_MAX: u64 = 256 << 20;
 /// Limit for an entry. It is higher than that for requests, because rows are longer than keys and values.
 const ENTRY_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX + (4 << 20);
 
-/// The latches of a write. They are released when this is dropped, unless a proposal has taken them over.
+/// The latches of a write. They are released when this is dropped, unless a proposal has taken them over. Dropping it locks
+/// the replica, so it must not be dropped under that lock.
 pub struct Latched<'r> {
     pub replica: &'r Replica,
     pub ticket: Option<Ticket>,
@@ -85,8 +86,11 @@ impl Core {
         {
             let mut state = replica.state();
             seat.check(&state)?;
+            // The entry may be applied after its caller has given up. If the latches ended with the caller, the next write of
+            // these keys could be worked out from rows that lack it.
             let ticket = latched.as_mut().and_then(|latched| latched.ticket.take());
-            state.proposals.insert(token, Proposal { term: seat.term, sender, ticket });
+            let former = state.proposals.insert(token, Proposal { term: seat.term, sender, ticket });
+            debug_assert!(former.is_none(), "a token is used once");
         }
         let mut waiting = Waiting(replica, Some(token));
         self.post(Event::Propose { group: GroupId(replica.id.0), payload });
@@ -123,6 +127,7 @@ impl Core {
             self.post(Event::Read(GroupId(replica.id.0)));
         }
         match before(&*self.clock, seat.deadline, receiver).await {
+            // What was applied meanwhile may have been a split, after which another range has newer rows of these keys.
             Some(Ok(())) => seat.check(&replica.state()).map(|_| ()),
             Some(Err(_)) => Err(Error::NotLeader { range: replica.id, leader: None }),
             None => Err(Error::Unavailable(format!("no quorum of range {} has answered in time", replica.id))),

@@ -40,7 +40,7 @@ pub type Generation = u64;
 pub struct Storage {
     file: File,
     layers: Mutex<Layers>,
-    /// Held while the file is written.
+    /// Held while the file is written. It is taken before `layers`, so nobody may make a checkpoint while holding a [`Writer`].
     writing: Mutex<()>,
     /// All generations up to this one are in the file.
     durable: AtomicU64,
@@ -155,10 +155,13 @@ impl Storage {
     pub fn save_all(&self) -> Result<(), Fault> {
         let _writing = lock(&self.writing);
         let (frozen, generation) = self.freeze()?;
+        debug_assert!(!self.is_durable(generation), "checkpoints run one at a time, in the order of their generations");
+        // This is read after the table was frozen, so it is beyond every area that the table uses.
         let commit = Commit { durable: true, next_area: self.next_area.load(SeqCst) };
         let has_garbage = frozen.with_newest(|rows| self.file.write(rows, commit))?;
         self.frozen.store(0, SeqCst);
         self.has_garbage.store(has_garbage, Relaxed);
+        // Readers lose the frozen table and get the new file in one step, so they never miss a row.
         self.publish(true)?;
         self.durable.store(generation, SeqCst);
         Ok(())

@@ -3,6 +3,10 @@
 //! Most of that is left to Raft, which applies the log again. Three things do not wait for a checkpoint, because clients would
 //! have to wait with them, and so they are repeated here: the removal of a replica, the birth of one in a split, and the
 //! installation of a snapshot.
+//!
+//! This works because a checkpoint shows all replicas at one moment. Either it has a split, and with it the new range, or it
+//! has the parent from before the split. Then the parent's log still has that entry: a log is compacted only up to a
+//! checkpoint, and a parent is not removed before a checkpoint has its last split (`Machine::may_be_removed`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -92,6 +96,7 @@ fn repeat_splits(shared: &Shared, log: &Log, orphans: &mut BTreeSet<RangeId>) ->
         let Some(applied) = parent.state().record.as_ref().map(|record| record.applied) else { continue };
         let mut entries = entries_after(log, GroupId(parent.id.0), applied);
         let bears_orphan = |entry: &Committed| match entry.command.as_deref().map(Command::decode) {
+            // An entry that was appended in another term than it was proposed in has no effect.
             Some(Ok((head, Command::Split(parts)))) => {
                 head.term == entry.term.0 && parts.iter().any(|(_, id)| orphans.contains(id))
             }
@@ -110,6 +115,7 @@ fn repeat_splits(shared: &Shared, log: &Log, orphans: &mut BTreeSet<RangeId>) ->
 /// The entries after a position, as far as they can be read.
 fn entries_after(log: &Log, group: GroupId, position: LogPosition) -> Vec<Committed> {
     let (mut found, mut next) = (Vec::new(), position.index.next());
+    // After a snapshot, the log may be one that does not continue the state.
     if log.term_at(group, position.index) != Some(position.term) {
         return found;
     }
