@@ -64,6 +64,9 @@ impl Batch {
 
     /// Writes the version for a lock.
     pub fn commit(&mut self, entry: &Entry<'_>, lock: Lock, commit: Timestamp) -> Result<(), Fault> {
+        // The search for the fate of a transaction ends at its start, and would miss an earlier version.
+        assert!(commit > lock.start, "a transaction commits after its start");
+        assert!(lock.kind != Kind::Pessimistic, "only a prewritten lock becomes a version");
         // A timestamp that a range has chosen can also be the start of another transaction, whose rollback must stay.
         let protected = entry.record_at(commit)?.is_some_and(|record| record.rolls_back(commit));
         let record = Record { commit, kind: lock.kind, start: lock.start, protected, value: lock.value };
@@ -97,6 +100,7 @@ impl Batch {
         if lock.kind == Kind::Put && lock.value.is_none() {
             self.set_value(entry, lock.start, None);
         }
+        // The primary key decides the transaction, so its rollback must stay for whoever asks later.
         self.roll_back(entry, lock.start, entry.key == lock.primary)
     }
 }

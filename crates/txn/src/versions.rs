@@ -67,6 +67,8 @@ impl<'a> Entry<'a> {
         }
     }
 
+    /// What has become of a transaction at this key. Its rollback is stored at its start and its commit later, so older
+    /// versions need not be read.
     pub fn fate(&self, start: Timestamp) -> Result<Option<Fate>, Fault> {
         for record in self.records(Timestamp::MAX) {
             let record = record?;

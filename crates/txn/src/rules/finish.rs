@@ -37,6 +37,7 @@ fn check_order(start: Timestamp, commit: Timestamp) -> Result<(), Stop> {
 
 fn commit_lock(batch: &mut Batch, entry: &Entry<'_>, lock: Lock, commit: Timestamp) -> Result<(), Stop> {
     let Lock { start, min_commit, .. } = lock;
+    // Readers before `min_commit` have passed this lock, so a commit below it would change what they have read.
     if commit < min_commit {
         // Earlier releases let a late prewrite lock a committed key again, with a bound above that commit.
         if matches!(entry.fate(start)?, Some(Fate::Committed(_))) {
@@ -70,6 +71,7 @@ fn end(batch: &mut Batch, entry: &Entry<'_>, start: Timestamp, lock: Option<Lock
     match (entry.fate(start)?, lock) {
         (Some(Fate::Committed(commit)), _) => Err(KeyError::Committed { key: entry.key.clone(), start, commit }.into()),
         (_, Some(lock)) => Ok(batch.roll_back_lock(entry, &lock)?),
+        // The prewrite may still be on its way, and only a recorded rollback can refuse it.
         (_, None) => Ok(batch.roll_back(entry, start, protect)?),
     }
 }

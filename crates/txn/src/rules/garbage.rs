@@ -33,6 +33,7 @@ pub(super) fn collect(batch: &mut Batch, entry: &Entry<'_>, safe_point: Timestam
         if allowed == 0 {
             return Ok(());
         } else if visible.is_none() && record.is_change() {
+            // A read at the safe point still sees this one. No read is earlier, so none sees those behind it.
             visible = Some(record);
         } else {
             batch.remove(entry, &record);

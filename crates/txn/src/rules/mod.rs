@@ -1,4 +1,12 @@
 //! The rules of all requests.
+//!
+//! A transaction has the same fate at all its keys, because one thing decides it:
+//!
+//! - With two phases, the lock of the primary key. A commit and a rollback both remove it, and writes of one key run one after
+//!   the other, so only the first succeeds (`finish.rs`, `status.rs`). The other keys follow what the primary key says.
+//! - With an asynchronous commit, whether all keys get their locks. Whoever finds a key without one leaves a rollback there,
+//!   which refuses a prewrite that is still on its way (`check_secondaries` in `status.rs`).
+//! - With one phase, the one write that has all keys (`prewrite.rs`).
 
 mod acquire;
 mod finish;
@@ -9,6 +17,8 @@ mod status;
 
 pub use garbage::find_garbage;
 pub use read::read;
+
+use std::collections::BTreeSet;
 
 use crate::batch::{Batch, Stop};
 use crate::reply::Reply;
@@ -35,10 +45,19 @@ pub struct Outcome {
 pub fn write(rows: &dyn Snapshot, write: &Write, bounds: Bounds) -> Result<Outcome, Fault> {
     let mut batch = Batch::default();
     match decide(rows, &mut batch, write, bounds) {
-        Ok(reply) => Ok(Outcome { reply, changes: batch.into_changes() }),
+        Ok(reply) => {
+            let changes = batch.into_changes();
+            debug_assert!(changes_only_own_keys(write, &changes), "the caller protects only the keys of the write");
+            Ok(Outcome { reply, changes })
+        }
         Err(Stop::Refused(errors)) => Ok(Outcome { reply: Reply::Refused(errors), changes: Vec::new() }),
         Err(Stop::Fault(fault)) => Err(fault),
     }
+}
+
+fn changes_only_own_keys(write: &Write, changes: &[Change]) -> bool {
+    let keys: BTreeSet<&[u8]> = write.keys().into_iter().map(|key| &key[..]).collect();
+    changes.iter().all(|change| crate::key::decode(&change.key).is_some_and(|(key, _)| keys.contains(&key[..])))
 }
 
 fn decide(rows: &dyn Snapshot, batch: &mut Batch, write: &Write, bounds: Bounds) -> Result<Reply, Stop> {

@@ -158,6 +158,9 @@ fn check_conflicts(entry: &Entry<'_>, request: &Prewrite, guard: Guard) -> Resul
 }
 
 /// The timestamp that the range chooses for the commit, or `None` if the transaction needs a second phase.
+///
+/// It is after every read that could not see the new locks, so that such a read has the same result when it is repeated. And
+/// it is after `for_update`, so that the new version comes after the one that a pessimistic transaction has read.
 fn choose_commit(request: &Prewrite, keys: &[Checked<'_>], newest_read: Timestamp) -> Option<Timestamp> {
     if !request.one_phase && request.secondaries.is_none() {
         return None;
@@ -183,9 +186,11 @@ fn choose_commit(request: &Prewrite, keys: &[Checked<'_>], newest_read: Timestam
 
 fn write(batch: &mut Batch, request: &Prewrite, keys: Vec<Checked<'_>>, newest_read: Timestamp) -> Result<Reply, Stop> {
     let chosen = choose_commit(request, &keys, newest_read);
+    // Others may have seen the lock of an earlier try, and must then learn the fate from the primary key.
     let committed = chosen.filter(|_| request.one_phase && keys.iter().all(|key| key.earlier_try().is_none()));
     let min_commit = chosen.filter(|_| request.secondaries.is_some());
     for Checked { entry, mutation, own } in keys.into_iter().filter(|key| key.earlier_try().is_none()) {
+        debug_assert!(chosen.is_none_or(|commit| commit > newest_read), "a commit is after the reads that missed it");
         let kind = match mutation.kind {
             MutationKind::Put | MutationKind::Insert => Kind::Put,
             MutationKind::Delete => Kind::Delete,

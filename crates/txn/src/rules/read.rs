@@ -68,6 +68,7 @@ fn see_lock(entry: &Entry<'_>, lock: Lock, view: &View) -> Option<Seen> {
     match view.isolation {
         Isolation::ReadCommitted => None,
         Isolation::CheckNewer => Some(Seen::newer(entry, view, lock.start, Timestamp::ZERO, lock.primary)),
+        // A commit is after the start and not before `min_commit`, so this one will be after the read.
         Isolation::Snapshot if lock.start > view.at || lock.min_commit > view.at => None,
         // While its primary key is locked, a transaction with two phases has not committed.
         Isolation::Snapshot if view.at == Timestamp::MAX && lock.primary == entry.key && lock.secondaries.is_none() => {
