@@ -216,8 +216,10 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
         if at == self.saved.meta.position {
             return None;
         }
+        debug_assert!(at.index >= self.saved.meta.position.index, "a checkpoint never replaces a later one");
         let meta = SnapshotMeta { position: at, configuration: Arc::clone(configuration) };
         let (common, group) = (Arc::clone(&self.common), self.group());
+        // The state and the children are taken here and not in the job, because more entries are applied while that runs.
         let head = Head { meta: meta.clone(), children: self.children().to_vec() };
         let request = common.states.request(group, Some((head, self.machine.snapshot())));
         (self.unsaved, self.work().writing) = (0, Some(Arc::clone(&request)));
@@ -307,6 +309,7 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
             reason: format!("the snapshot at {} was not received completely", meta.position),
             damaged: false,
         })?;
+        // This comes before the new file gets its name. Otherwise a checkpoint that is being written could replace it.
         self.abandon_checkpoint();
         let (states, path) = (&self.common.states, self.common.states.path(group));
         give_name(&*states.disk, &states.received_path(group), &path)

@@ -41,6 +41,7 @@ impl<M: StateMachine> Office<M> {
     /// Sends a request of `bytes` bytes, and waits for its result. `send` gets the token of the caller.
     pub async fn call(&self, bytes: usize, send: impl FnOnce(u64) -> Result<(), Error>) -> Result<Bytes, Error> {
         let deadline = self.deadline();
+        // The caller waits before it sends, because the result can come before `send` returns.
         let mut expected = self.common.proposals.expect(bytes)?;
         send(expected.token())?;
         self.until(deadline, expected.result()).await.flatten().unwrap_or(Err(Error::Unknown))
@@ -71,6 +72,7 @@ impl<M: StateMachine> Office<M> {
     /// Stops the engine and ends all calls.
     pub fn stop(&self) {
         self.stopped.store(true, Relaxed);
+        // The inbox closes first. A read is added before it is posted, so either its post fails, or it is dropped below.
         self.inbox.close();
         self.common.proposals.stop();
         self.common.changes.stop();

@@ -1,4 +1,8 @@
 //! Reads of a group: functions that wait until they may see the state machine.
+//!
+//! A read is linearizable because it only joins a batch that has not begun. The leader's commit index for the batch is then
+//! noted after the read was asked for, and the read runs when that index is applied here. A read that comes while a batch is
+//! being confirmed waits for the next one.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -81,7 +85,10 @@ impl<M> Gathering<M> {
     /// Returns the reads of a batch that could not be confirmed. Those for which nobody waits any more are dropped.
     pub fn put_back(&self, mut batch: Reads<M>) {
         batch.retain(|_, read| read.is_awaited());
-        lock(&self.0).reads.get_or_insert_default().append(&mut batch);
+        let mut gathered = lock(&self.0);
+        let reads = gathered.reads.get_or_insert_default();
+        debug_assert!(batch.keys().all(|number| !reads.contains_key(number)), "a number belongs to one read");
+        reads.append(&mut batch);
     }
 }
 

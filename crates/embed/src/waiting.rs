@@ -25,7 +25,9 @@ pub struct Waiting<T>(Mutex<Callers<T>>);
 struct Callers<T> {
     by_token: BTreeMap<u64, Caller<T>>,
     next_token: u64,
+    /// The sum of the bytes of all callers.
     bytes: usize,
+    /// It is under the same lock as the callers, so nobody can begin to wait after the others were told of the stop.
     stopped: bool,
 }
 
@@ -40,6 +42,7 @@ impl<T> Callers<T> {
     fn remove(&mut self, token: u64) -> Option<oneshot::Sender<T>> {
         let caller = self.by_token.remove(&token)?;
         self.bytes -= caller.bytes;
+        debug_assert!(self.bytes == 0 || !self.by_token.is_empty(), "bytes are counted only for callers that wait");
         Some(caller.sender)
     }
 }
@@ -71,7 +74,8 @@ impl<T> Waiting<T> {
         let token = callers.next_token;
         callers.next_token = token.wrapping_add(1);
         callers.bytes += bytes;
-        callers.by_token.insert(token, Caller { sender, bytes });
+        let former = callers.by_token.insert(token, Caller { sender, bytes });
+        debug_assert!(former.is_none(), "a token belongs to one caller");
         Ok(Expected { waiting: self, token, receiver })
     }
 

@@ -51,6 +51,7 @@ impl<M: StateMachine> Adapter<M> {
     /// Executes a split. If it succeeds, the new group answers the caller.
     pub(super) fn split(&mut self, proposer: Proposer, child: GroupId, argument: &[u8]) -> Result<(), Error> {
         let state = self.machine.split(child, argument).map_err(|reason| Error::Rejected { reason })?;
+        // These are the members at this entry of the log, so all replicas found the new group with the same ones.
         let (members, own) = (self.seat.configuration(), self.common.member);
         let is_member = members.is_member(own)
             && members.attributes(own).incarnation.is_none_or(|disk| disk == self.common.incarnation);
@@ -85,6 +86,7 @@ impl<M: StateMachine> Adapter<M> {
 
     /// The engine has created this replica, or refused to.
     pub(super) fn announce(&mut self, result: Result<(), NotCreated>) {
+        // The group is in the table before its creator hears of it, so the creator's next call finds it.
         if result.is_ok() {
             self.common.seats.insert(Arc::clone(&self.seat));
         }

@@ -88,6 +88,7 @@ impl States {
             }
         }
         let Some(&(first, ..)) = bundled.first() else { return Ok(()) };
+        assert!(bundled.iter().all(|(group, ..)| group.0 % BUCKETS == first.0 % BUCKETS), "a bundle has one bucket");
         let path = self.bundle_path(first);
         // Going on without it would lose the states of all its groups, so this is no damage of a single one.
         let unreadable =
@@ -100,6 +101,7 @@ impl States {
             };
         }
         bundle::write(&*self.disk, &path, &images).map_err(|error| disk_failure(first, &path, &error))?;
+        // A group's own file goes only now that the bundle is durable, so a crash never leaves it without a checkpoint.
         for (group, image, request) in bundled {
             let abandoned = lock(&request.abandoned);
             if !*abandoned {
