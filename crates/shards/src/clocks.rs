@@ -169,14 +169,14 @@ impl Clocks {
         Reading { wall_ms, carried_ms: self.compared.and_then(|compared| compared.carried(now).agreed()) }
     }
 
-    /// Compares the clock of this store with the reports of the others. One that is older than `patience` is not waited for.
+    /// Compares the clock of this store with the reports of the others. One that is older than `timeout` is not waited for.
     /// False if too few have reported yet.
     pub fn compare(
         &mut self,
         own: StoreId,
         (now, wall_ms): (Duration, u64),
         reports: &[Report],
-        patience: Duration,
+        timeout: Duration,
     ) -> bool {
         let mut readings = vec![(own, self.read(now, wall_ms))];
         // All clocks may have been set at once. Readings from before the jump would then outvote the new time.
@@ -186,7 +186,7 @@ impl Clocks {
             let age = Duration::from_millis(report.age_ms);
             stores += 1;
             match report.reading {
-                _ if age >= patience => {}
+                _ if age >= timeout => {}
                 Some(reading) if age <= since_jump => readings.push((report.store, reading)),
                 Some(_) | None => is_complete = false,
             }
@@ -213,7 +213,7 @@ mod tests {
 
     const NOON: u64 = 1_800_000_000_000;
     const HOUR: u64 = 3_600_000;
-    const PATIENCE: Duration = Duration::from_secs(4);
+    const TIMEOUT: Duration = Duration::from_secs(4);
     const OWN: StoreId = StoreId(1);
 
     fn second(number: u64) -> Duration {
@@ -233,7 +233,7 @@ mod tests {
     /// A store that was alone at noon.
     fn settled() -> Clocks {
         let mut clocks = Clocks::default();
-        assert!(clocks.compare(OWN, (second(0), NOON), &[], PATIENCE));
+        assert!(clocks.compare(OWN, (second(0), NOON), &[], TIMEOUT));
         clocks
     }
 
@@ -245,10 +245,10 @@ mod tests {
             for reports in [others(&[]), others(&[right]), others(&[right, right])] {
                 let mut clocks = settled();
                 assert_eq!(clocks.time(second(0), wall), None);
-                assert!(clocks.compare(OWN, (second(0), wall), &reports, PATIENCE));
+                assert!(clocks.compare(OWN, (second(0), wall), &reports, TIMEOUT));
                 assert_eq!(clocks.time(second(2), wall + 2_000), Some(Time::exactly(NOON + 2_000)));
                 assert_eq!(clocks.wrong, [(OWN, ahead)].into());
-                assert!(clocks.compare(OWN, (second(0), NOON), &reports, PATIENCE) && clocks.wrong.is_empty());
+                assert!(clocks.compare(OWN, (second(0), NOON), &reports, TIMEOUT) && clocks.wrong.is_empty());
             }
         }
     }
@@ -257,7 +257,7 @@ mod tests {
     fn values_that_a_lone_store_takes_after_a_jump_outlive_its_restart() {
         for (reports, start) in [(others(&[]), NOON + HOUR), (others(&[(NOON, Some(NOON))]), NOON)] {
             let mut clocks = settled();
-            assert!(clocks.compare(OWN, (second(0), NOON + HOUR), &reports, PATIENCE));
+            assert!(clocks.compare(OWN, (second(0), NOON + HOUR), &reports, TIMEOUT));
             let time = clocks.time(second(0), NOON + HOUR).unwrap();
             assert_eq!((time.earliest_ms, clocks.start_of_lives_ms(time, NOON + HOUR)), (NOON, start));
         }
@@ -268,7 +268,7 @@ mod tests {
         for (reports, at_once) in [(others(&[]), false), (others(&[(NOON, None)]), true)] {
             let mut clocks = Clocks::default();
             clocks.begin_probation(second(0));
-            assert!(clocks.compare(OWN, (second(0), NOON), &reports, PATIENCE));
+            assert!(clocks.compare(OWN, (second(0), NOON), &reports, TIMEOUT));
             assert_eq!((clocks.may_delete(OWN, second(60)), clocks.may_delete(OWN, PROBATION)), (at_once, true));
         }
     }
@@ -277,17 +277,17 @@ mod tests {
     fn a_store_that_starts_waits_for_the_clocks_of_the_others() {
         let (mut clocks, own) = (Clocks::default(), (second(0), NOON + HOUR));
         let silent = |age_ms| [2, 3].map(|store| Report { store: StoreId(store), age_ms, reading: None });
-        assert!(!clocks.compare(OWN, own, &silent(100), PATIENCE));
+        assert!(!clocks.compare(OWN, own, &silent(100), TIMEOUT));
         assert_eq!(clocks.time(own.0, own.1), None);
-        assert!(clocks.compare(OWN, own, &[others(&[(NOON, Some(NOON))])[0], silent(100)[1]], PATIENCE));
+        assert!(clocks.compare(OWN, own, &[others(&[(NOON, Some(NOON))])[0], silent(100)[1]], TIMEOUT));
         assert_eq!(clocks.time(own.0, own.1), Some(Time::exactly(NOON)));
-        assert!(Clocks::default().compare(OWN, own, &silent(4_000), PATIENCE));
+        assert!(Clocks::default().compare(OWN, own, &silent(4_000), TIMEOUT));
     }
 
     #[test]
     fn if_nobody_knows_which_of_two_clocks_is_right_the_time_is_between_them() {
         let mut clocks = Clocks::default();
-        assert!(clocks.compare(OWN, (second(0), NOON + HOUR), &others(&[(NOON, None)]), PATIENCE));
+        assert!(clocks.compare(OWN, (second(0), NOON + HOUR), &others(&[(NOON, None)]), TIMEOUT));
         assert_eq!(clocks.time(second(0), NOON + HOUR), Some(Time { earliest_ms: NOON, latest_ms: NOON + HOUR }));
         assert_eq!((clocks.read(second(0), NOON + HOUR).carried_ms, clocks.wrong.len()), (None, 0));
     }
@@ -297,8 +297,8 @@ mod tests {
         let (mut clocks, later) = (settled(), NOON + HOUR);
         let mut before = others(&[(NOON, Some(NOON)); 2]);
         before.iter_mut().for_each(|report| report.age_ms = 500);
-        assert!(!clocks.compare(OWN, (second(0), later), &before, PATIENCE));
-        assert!(clocks.compare(OWN, (second(1), later), &others(&[(later, Some(NOON)); 2]), PATIENCE));
+        assert!(!clocks.compare(OWN, (second(0), later), &before, TIMEOUT));
+        assert!(clocks.compare(OWN, (second(1), later), &others(&[(later, Some(NOON)); 2]), TIMEOUT));
         assert_eq!((clocks.time(second(1), later), clocks.wrong.len()), (Some(Time::exactly(later)), 0));
     }
 }

@@ -20,7 +20,7 @@ use crate::storage::Storage;
 use crate::strangers::Strangers;
 
 /// What all replicas and requests of a store share.
-pub struct Shared {
+pub struct StoreContext {
     pub cluster: u64,
     /// This store, with its present addresses.
     pub own: StoreInfo,
@@ -37,11 +37,11 @@ pub struct Shared {
     safe_point: AtomicU64,
     pub is_closed: AtomicBool,
     /// Ranges about which placement should hear soon.
-    pub unreported: Agenda,
+    pub unreported: PendingRanges,
     /// Ranges whose entry in the table has changed.
-    pub replanned: Agenda,
+    pub replanned: PendingRanges,
     /// Replicas that have become frozen.
-    pub frozen: Agenda,
+    pub frozen: PendingRanges,
     /// Why the store cannot continue.
     pub failure: watch::Sender<Option<String>>,
     pub counts: Counts,
@@ -68,7 +68,7 @@ pub struct Registry {
 
 /// Ranges that one task in the background should look at.
 #[derive(Default)]
-pub struct Agenda {
+pub struct PendingRanges {
     ranges: Mutex<BTreeSet<RangeId>>,
     /// Notified when there are new ones.
     pub bell: Notify,
@@ -88,7 +88,7 @@ pub struct Counts {
     pub collected: AtomicU64,
 }
 
-impl Agenda {
+impl PendingRanges {
     pub fn add(&self, ranges: impl IntoIterator<Item = RangeId>) {
         lock(&self.ranges).extend(ranges);
         self.bell.notify_one();
@@ -99,15 +99,15 @@ impl Agenda {
     }
 }
 
-impl Shared {
+impl StoreContext {
     pub fn new(
         (cluster, own): (u64, StoreInfo),
         settings: Settings,
         clock: Arc<dyn Clock>,
         entropy: Arc<dyn Entropy>,
         (storage, lives): (Storage, Lives),
-    ) -> Shared {
-        Shared {
+    ) -> StoreContext {
+        StoreContext {
             cluster,
             own,
             settings,
@@ -121,9 +121,9 @@ impl Shared {
             stores: watch::Sender::default(),
             safe_point: AtomicU64::new(0),
             is_closed: AtomicBool::new(false),
-            unreported: Agenda::default(),
-            replanned: Agenda::default(),
-            frozen: Agenda::default(),
+            unreported: PendingRanges::default(),
+            replanned: PendingRanges::default(),
+            frozen: PendingRanges::default(),
             failure: watch::Sender::default(),
             counts: Counts::default(),
             clocks: Mutex::default(),

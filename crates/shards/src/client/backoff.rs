@@ -15,8 +15,8 @@ pub(super) struct Backoff<'a> {
 }
 
 impl<'a> Backoff<'a> {
-    pub fn new(clock: &'a dyn Clock, patience: Duration) -> Backoff<'a> {
-        Backoff { clock, until: clock.now().saturating_add(patience), pause: FIRST_PAUSE }
+    pub fn new(clock: &'a dyn Clock, timeout: Duration) -> Backoff<'a> {
+        Backoff { clock, until: clock.now().saturating_add(timeout), pause: FIRST_PAUSE }
     }
 
     pub fn left(&self) -> Duration {

@@ -54,7 +54,7 @@ impl Heartbeat {
         let heartbeat =
             Write::Heartbeat { primary: self.primary.clone(), start: self.life.start, ttl: self.life.ttl() };
         let client =
-            self.life.client.clone().with_patience(self.life.client.patience.min(self.life.client.lock_ttl / 3));
+            self.life.client.clone().with_patience(self.life.client.timeout.min(self.life.client.lock_ttl / 3));
         // If the lock is lost, the commit finds that out.
         let _ = client.write_at(&self.primary, heartbeat).await;
         self.due = self.life.next_beat();

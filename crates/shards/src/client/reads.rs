@@ -92,7 +92,7 @@ impl Client {
     /// key is locked.
     ///
     /// # Errors
-    /// If the range cannot be reached, or a lock stays longer than the client's patience.
+    /// If the range cannot be reached, or a lock stays longer than the client's timeout.
     pub async fn latest(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>, TxnError> {
         let key = Prefix::for_transactions(self.keyspace).add(key.as_ref())?;
         Reader { client: self.clone(), at: Timestamp::MAX, any_replica: false }.get(&key).await

@@ -24,13 +24,13 @@ const RANGES_IN_A_PAGE: u32 = 1024;
 /// A client of a cluster. Its clones share what they know about the ranges.
 #[derive(Clone)]
 pub struct Client {
-    shared: Arc<Shared>,
-    pub(super) patience: Duration,
+    shared: Arc<ClientState>,
+    pub(super) timeout: Duration,
     pub(super) lock_ttl: Duration,
     pub(super) keyspace: Option<u32>,
 }
 
-struct Shared {
+struct ClientState {
     service: Arc<dyn Service>,
     clock: Arc<dyn Clock>,
     cache: Mutex<Cache>,
@@ -57,7 +57,7 @@ enum Effect {
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Client")
-            .field("patience", &self.patience)
+            .field("patience", &self.timeout)
             .field("keyspace", &self.keyspace)
             .finish_non_exhaustive()
     }
@@ -66,14 +66,14 @@ impl fmt::Debug for Client {
 impl Client {
     /// A client that reaches the stores through this service.
     pub fn new(service: Arc<dyn Service>, clock: Arc<dyn Clock>) -> Client {
-        let shared = Arc::new(Shared { service, clock, cache: Mutex::default(), turn: AtomicUsize::new(0) });
-        Client { shared, patience: Duration::from_secs(20), lock_ttl: Duration::from_secs(3), keyspace: None }
+        let shared = Arc::new(ClientState { service, clock, cache: Mutex::default(), turn: AtomicUsize::new(0) });
+        Client { shared, timeout: Duration::from_secs(20), lock_ttl: Duration::from_secs(3), keyspace: None }
     }
 
     /// Sets how long the client repeats a request or waits for a lock. The default is 20 seconds.
     #[must_use]
-    pub fn with_patience(self, patience: Duration) -> Client {
-        Client { patience, ..self }
+    pub fn with_patience(self, timeout: Duration) -> Client {
+        Client { timeout, ..self }
     }
 
     /// Sets how long after its last sign of life others may roll back a transaction of this client. The default is 3
@@ -98,7 +98,7 @@ impl Client {
     /// Sends a request to any store, and repeats it where that is safe. For a range, use [`Client::at_key`].
     ///
     /// # Errors
-    /// If the store refuses it, or the client's patience ends.
+    /// If the store refuses it, or the client's timeout ends.
     pub async fn call(&self, request: Request) -> Result<Response, Error> {
         let (effect, mut delivery, mut backoff) = (effect_of(&request), Delivery::default(), self.backoff());
         let store = if let Request::Range(target, _) = &request { target.store } else { None };
@@ -128,7 +128,7 @@ impl Client {
     /// `operation` is called for every try, with the range as it is known then.
     ///
     /// # Errors
-    /// If the store refuses it, or the client's patience ends. A raw write, a split or a merge is never repeated after
+    /// If the store refuses it, or the client's timeout ends. A raw write, a split or a merge is never repeated after
     /// [`Error::Unknown`].
     pub async fn at_key(
         &self,
@@ -179,12 +179,12 @@ impl Client {
     }
 
     pub(super) fn backoff(&self) -> Backoff<'_> {
-        Backoff::new(self.clock(), self.patience)
+        Backoff::new(self.clock(), self.timeout)
     }
 
     /// A client for work that others will finish if it fails.
     pub(super) fn hasty(&self) -> Client {
-        self.clone().with_patience(self.patience / 4)
+        self.clone().with_patience(self.timeout / 4)
     }
 
     fn cache(&self) -> MutexGuard<'_, Cache> {
@@ -259,7 +259,7 @@ impl Client {
             Error::Busy | Error::Unknown(_) => last,
             _ => Error::Unavailable(format!(
                 "range {} has not responded within {:?}: check that most of its stores are running (last error: {last})",
-                range.id, self.patience
+                range.id, self.timeout
             )),
         }
     }

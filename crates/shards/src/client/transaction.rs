@@ -85,7 +85,7 @@ impl Client {
     }
 
     /// Runs `body` in a transaction and commits it. After a [conflict](TxnError::is_conflict) or a deadlock, it runs
-    /// `body` again in a new transaction, until the client's patience ends.
+    /// `body` again in a new transaction, until the client's timeout ends.
     ///
     /// In a task that is spawned, `body` has to be an `async move` closure that holds no references. Otherwise the
     /// compiler cannot prove that the future is `Send`, and reports that an implementation "is not general enough".

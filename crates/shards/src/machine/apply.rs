@@ -14,7 +14,7 @@ use crate::placement::leader::Leader;
 use crate::raw_value::{self, RawValue};
 use crate::record::Record;
 use crate::replica::{Replica, State};
-use crate::shared::Shared;
+use crate::shared::StoreContext;
 use crate::storage::{Generation, Writer};
 
 /// What a row counts in addition to its key and value.
@@ -27,7 +27,7 @@ pub type Outcome = Result<Response, Error>;
 
 /// A replica while entries are applied. Readers and checkpoints see all of them, or none.
 pub struct Applying<'a, 's> {
-    pub shared: &'a Shared,
+    pub shared: &'a StoreContext,
     pub id: RangeId,
     pub state: &'s mut State,
     pub record: Record,
@@ -47,7 +47,7 @@ pub struct Applied {
 impl Applying<'_, '_> {
     /// Applies entries. `leader` is set if they make this replica the leader of placement.
     pub fn all(
-        shared: &Shared,
+        shared: &StoreContext,
         replica: &Replica,
         entries: Vec<Committed>,
         leader: &mut Option<Box<Leader>>,

@@ -29,13 +29,13 @@ use crate::placement::leader::Leader;
 use crate::question::{Answer, Question};
 use crate::record::Record;
 use crate::replica::Replica;
-use crate::shared::Shared;
+use crate::shared::StoreContext;
 use crate::storage::Generation;
 use crate::storage::meta::Kind;
 
 /// A replica of a range or of placement, as the engine sees it.
 pub struct Machine {
-    shared: Arc<Shared>,
+    shared: Arc<StoreContext>,
     replica: Arc<Replica>,
     /// The state is in the file at least up to here, or can be recovered from the log of the range that it was split from.
     saved: SnapshotMeta,
@@ -67,7 +67,7 @@ fn no_state() -> SnapshotMeta {
 
 impl Machine {
     /// The state machine of a replica whose record counts as saved.
-    pub(crate) fn new(shared: &Arc<Shared>, replica: Arc<Replica>) -> Machine {
+    pub(crate) fn new(shared: &Arc<StoreContext>, replica: Arc<Replica>) -> Machine {
         let saved = replica.state().record.as_ref().map_or_else(no_state, Record::meta);
         let shared = Arc::clone(shared);
         Machine {
@@ -83,7 +83,7 @@ impl Machine {
     }
 
     /// A replica for the engine to create: with its first state, or empty.
-    pub(crate) fn new_group(shared: &Arc<Shared>, replica: Arc<Replica>) -> NewGroup<Machine> {
+    pub(crate) fn new_group(shared: &Arc<StoreContext>, replica: Arc<Replica>) -> NewGroup<Machine> {
         let (group, incarnation) = (GroupId(replica.id.0), Some(replica.incarnation));
         let machine = Machine::new(shared, replica);
         let configuration = Arc::clone(&machine.saved.configuration);
@@ -91,7 +91,7 @@ impl Machine {
     }
 
     /// Lets the store know a record that was not reached by applying entries.
-    pub(crate) fn announce(shared: &Shared, id: RangeId, record: &Record) -> Result<(), Fault> {
+    pub(crate) fn announce(shared: &StoreContext, id: RangeId, record: &Record) -> Result<(), Fault> {
         if id == RangeId::PLACEMENT {
             let mut table = Table::load(&record.rows(shared.storage.view()).page(None, usize::MAX)?)?;
             let mut present = shared.table();

@@ -16,7 +16,7 @@ use crate::codec::{decode, encode, encode_after};
 use crate::lock::lock;
 use crate::record::{Bounds, Record, Usage};
 use crate::replica::Replica;
-use crate::shared::Shared;
+use crate::shared::StoreContext;
 use crate::storage::{Area, Layout, RangeRows, View, Writer, meta, row_key};
 
 /// Received rows are written when they have so many bytes.
@@ -99,7 +99,7 @@ impl SnapshotSource for Source {
 
 /// A snapshot that is being received. Unless it is installed, its rows become garbage when this is dropped.
 pub struct Staging {
-    shared: Arc<Shared>,
+    shared: Arc<StoreContext>,
     replica: Arc<Replica>,
     meta: SnapshotMeta,
     area: Area,
@@ -119,7 +119,7 @@ struct Progress {
 }
 
 impl Staging {
-    pub fn new(shared: &Arc<Shared>, replica: &Arc<Replica>, meta: SnapshotMeta) -> Result<Staging, Fault> {
+    pub fn new(shared: &Arc<StoreContext>, replica: &Arc<Replica>, meta: SnapshotMeta) -> Result<Staging, Fault> {
         let area = shared.storage.new_area()?;
         Ok(Staging { shared: Arc::clone(shared), replica: Arc::clone(replica), meta, area, progress: Mutex::default() })
     }

@@ -11,7 +11,7 @@ use crate::api::StoreId;
 use crate::greeting::Greeting;
 
 /// Longest wait for the greeting of a store.
-pub const PATIENCE: Duration = Duration::from_secs(2);
+pub const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The addresses in a greeting. `None` if it is not from this store.
 pub fn read(greeting: &[u8], cluster: u64, store: StoreId) -> Option<Vec<(StoreId, String)>> {
@@ -29,7 +29,7 @@ pub async fn ask_all(
     peers: &BTreeMap<StoreId, String>,
     connector: Option<&Connector>,
 ) -> Vec<(StoreId, String)> {
-    let one = async |store: StoreId, url: &str| read(&ask(url, connector, PATIENCE).await.ok()?, cluster, store);
+    let one = async |store: StoreId, url: &str| read(&ask(url, connector, TIMEOUT).await.ok()?, cluster, store);
     let answers = join_all(peers.iter().map(|(store, url)| one(*store, url))).await;
     answers.into_iter().flatten().flatten().collect()
 }

@@ -157,7 +157,7 @@ impl Applicant<'_> {
 
     async fn reach(&self, cluster: u64, other: &StoreInfo) -> Result<(), Setback> {
         let StoreInfo { id, peer_url, .. } = other;
-        let problem = match Dialer::new(self.connector, None).ask_in_detail(peer_url, greeting::PATIENCE).await {
+        let problem = match Dialer::new(self.connector, None).ask_in_detail(peer_url, greeting::TIMEOUT).await {
             Ok(answer) if greeting::read(&answer, cluster, *id).is_some() => return Ok(()),
             Ok(_) => "another store or program answers there".to_owned(),
             Err(error) if is_about_certificates(&error) => {

@@ -18,7 +18,7 @@ use crate::service::Service;
 use crate::settings::Settings;
 
 /// Longest wait for a cluster to be ready.
-const PATIENCE: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 /// Takes requests to stores in this process, without a network.
@@ -65,12 +65,12 @@ pub struct LocalCluster {
     dir: PathBuf,
     settings: Settings,
     service: Arc<LocalService>,
-    seats: BTreeMap<StoreId, Seat>,
+    stores: BTreeMap<StoreId, LocalStore>,
 }
 
 /// A store, which may be stopped. It keeps its port for clients, and gets a new one for peers at every start.
 #[derive(Debug)]
-struct Seat {
+struct LocalStore {
     dir: PathBuf,
     listener: TcpListener,
     client_url: String,
@@ -90,7 +90,7 @@ impl LocalCluster {
     /// If a store does not start, or the cluster is not ready within a minute.
     pub async fn start(dir: &Path, stores: usize, settings: Settings) -> Result<LocalCluster, NodeError> {
         let mut cluster =
-            LocalCluster { dir: dir.to_owned(), settings, service: Arc::default(), seats: BTreeMap::new() };
+            LocalCluster { dir: dir.to_owned(), settings, service: Arc::default(), stores: BTreeMap::new() };
         for _ in 0..stores {
             cluster.add().await?;
         }
@@ -103,14 +103,14 @@ impl LocalCluster {
     /// # Errors
     /// If it does not start, or is not ready within a minute.
     pub async fn add(&mut self) -> Result<StoreId, NodeError> {
-        let dir = self.dir.join(format!("store{}", self.seats.len() + 1));
+        let dir = self.dir.join(format!("store{}", self.stores.len() + 1));
         let listener = bind(&dir)?;
         let client_url = format!("http://{}", listener.local_addr().map_err(io("open a port for", &dir))?);
         let node = self.start_node(&dir, &client_url).await?;
         self.patiently("a new store is not ready", node.until_ready()).await?;
         let store = node.store().id();
         self.service.insert(node.store().clone());
-        self.seats.insert(store, Seat { dir, listener, client_url, node: Some(node) });
+        self.stores.insert(store, LocalStore { dir, listener, client_url, node: Some(node) });
         Ok(store)
     }
 
@@ -120,7 +120,7 @@ impl LocalCluster {
         options.settings = self.settings;
         options.listen_before_founding = Duration::ZERO; // the system has just chosen the port
         options.log = kontiki_log::Options { segment_bytes: 1 << 20, reserve: false, ..options.log };
-        options.join = (!self.seats.is_empty()).then(|| self.service());
+        options.join = (!self.stores.is_empty()).then(|| self.service());
         self.patiently("a store does not start", Node::start(options)).await?
     }
 
@@ -133,13 +133,13 @@ impl LocalCluster {
     /// The IDs of all stores, including stopped ones.
     #[must_use]
     pub fn ids(&self) -> Vec<StoreId> {
-        self.seats.keys().copied().collect()
+        self.stores.keys().copied().collect()
     }
 
     /// A store that is running.
     #[must_use]
     pub fn node(&self, store: StoreId) -> &Node {
-        self.seats[&store].node.as_ref().expect("the store is running")
+        self.stores[&store].node.as_ref().expect("the store is running")
     }
 
     /// The handle of a store that is running.
@@ -151,7 +151,7 @@ impl LocalCluster {
     /// The URL that a store has for clients.
     #[must_use]
     pub fn client_url(&self, store: StoreId) -> &str {
-        &self.seats[&store].client_url
+        &self.stores[&store].client_url
     }
 
     /// The port of that URL.
@@ -159,13 +159,13 @@ impl LocalCluster {
     /// # Errors
     /// If the process has too many open files.
     pub fn listener(&self, store: StoreId) -> std::io::Result<TcpListener> {
-        self.seats[&store].listener.try_clone()
+        self.stores[&store].listener.try_clone()
     }
 
     /// Stops a store, which first hands over the ranges that it leads.
     pub async fn stop(&mut self, store: StoreId) {
         self.service.remove(store);
-        if let Some(node) = self.seats.get_mut(&store).expect("the store exists").node.take() {
+        if let Some(node) = self.stores.get_mut(&store).expect("the store exists").node.take() {
             node.stop().await;
         }
     }
@@ -176,9 +176,9 @@ impl LocalCluster {
     /// If it does not start.
     pub async fn restart(&mut self, store: StoreId) -> Result<(), NodeError> {
         self.stop(store).await;
-        let node = self.start_node(&self.seats[&store].dir, &self.seats[&store].client_url).await?;
+        let node = self.start_node(&self.stores[&store].dir, &self.stores[&store].client_url).await?;
         self.service.insert(node.store().clone());
-        self.seats.get_mut(&store).expect("the store exists").node = Some(node);
+        self.stores.get_mut(&store).expect("the store exists").node = Some(node);
         Ok(())
     }
 
@@ -201,7 +201,7 @@ impl LocalCluster {
         let Ok(Response::Ranges(ranges)) = ask(Placement::Ranges(Span::default(), u32::MAX)).await else {
             return false;
         };
-        let running = self.seats.values().filter(|seat| seat.node.is_some()).count();
+        let running = self.stores.values().filter(|store| store.node.is_some()).count();
         let wanted = running.min(status.replicas as usize);
         status.placement.descriptor.voters.len() >= running.min(3)
             && !ranges.is_empty()
@@ -209,8 +209,9 @@ impl LocalCluster {
     }
 
     async fn patiently<T>(&self, problem: &str, future: impl Future<Output = T>) -> Result<T, NodeError> {
-        let late = |_| NodeError::Failed { dir: self.dir.clone(), reason: format!("{problem} within {PATIENCE:?}") };
-        tokio::time::timeout(PATIENCE, future).await.map_err(late)
+        let late =
+            |_| NodeError::Failed { dir: self.dir.clone(), reason: format!("{problem} within {READY_TIMEOUT:?}") };
+        tokio::time::timeout(READY_TIMEOUT, future).await.map_err(late)
     }
 }
 

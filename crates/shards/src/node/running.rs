@@ -187,7 +187,7 @@ async fn refuse_twin(store: &Store, url: &str, tls: Option<&PeerTls>, dir: &Path
     let (id, cluster) = (store.id(), store.cluster());
     let recorded = store.stores().borrow().iter().find(|known| known.id == id).map(|known| known.peer_url.clone());
     let Some(former) = recorded.filter(|former| former != url) else { return Ok(()) };
-    match ask(&former, tls.map(|tls| &*tls.connector), greeting::PATIENCE).await {
+    match ask(&former, tls.map(|tls| &*tls.connector), greeting::TIMEOUT).await {
         Ok(answer) if greeting::read(&answer, cluster, id).is_some() => Err(NodeError::AddressTaken(format!(
             "{} is a copy of the data directory of store {id} of cluster {cluster}, which runs at {former}. To move that \
              store, stop it first, and copy its directory then. To add a store, start one with an empty directory and --join",

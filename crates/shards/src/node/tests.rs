@@ -14,7 +14,7 @@ use super::{LocalCluster, Node, NodeError, NodeOptions};
 use crate::api::{Error, Placement, Request, Response, Space, Steer, StoreId};
 use crate::{Client, Service};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn cluster(dir: &Path, stores: usize) -> (LocalCluster, Client) {
     let cluster = LocalCluster::start(dir, stores, LocalCluster::quick_settings()).await.unwrap();
@@ -41,7 +41,7 @@ async fn every_store_returns_with_its_data_at_a_new_address() {
         raw.put(store.to_string(), "while it was away").await.unwrap();
         cluster.restart(store).await.unwrap();
         assert_eq!(cluster.store(store).id(), store);
-        timeout(PATIENCE, cluster.node(store).until_ready()).await.unwrap();
+        timeout(TIMEOUT, cluster.node(store).until_ready()).await.unwrap();
     }
     assert_eq!(raw.scan(Default::default(), 10).await.unwrap().len(), 3);
 }
@@ -52,7 +52,7 @@ async fn a_store_at_a_new_address_finds_a_leader_that_has_moved_meanwhile() {
     let (mut cluster, client) = cluster(dir.path(), 3).await;
     cluster.stop(StoreId(3)).await;
     cluster.restart(StoreId(2)).await.unwrap();
-    timeout(PATIENCE, cluster.node(StoreId(2)).until_ready()).await.unwrap();
+    timeout(TIMEOUT, cluster.node(StoreId(2)).until_ready()).await.unwrap();
     let leading = async {
         let ask = || client.call(Request::Placement(Placement::Cluster));
         while !matches!(ask().await, Ok(Response::Cluster(status)) if status.placement.leader == Some(StoreId(2))) {
@@ -60,9 +60,9 @@ async fn a_store_at_a_new_address_finds_a_leader_that_has_moved_meanwhile() {
             sleep(Duration::from_millis(20)).await;
         }
     };
-    timeout(PATIENCE, leading).await.unwrap();
+    timeout(TIMEOUT, leading).await.unwrap();
     cluster.restart(StoreId(3)).await.unwrap();
-    timeout(PATIENCE, cluster.node(StoreId(3)).until_ready()).await.unwrap();
+    timeout(TIMEOUT, cluster.node(StoreId(3)).until_ready()).await.unwrap();
 }
 
 /// Passes requests on, but never returns the response to a request to join.
@@ -93,8 +93,8 @@ async fn a_store_that_ends_while_it_joins_gets_the_same_id_again() {
     }
     let error = Node::start(options(&new, None)).await.unwrap_err().to_string();
     assert!(error.contains("start it with --join again"), "{error}");
-    let node = timeout(PATIENCE, Node::start(options(&new, Some(cluster.service())))).await.unwrap().unwrap();
-    timeout(PATIENCE, node.until_ready()).await.unwrap();
+    let node = timeout(TIMEOUT, Node::start(options(&new, Some(cluster.service())))).await.unwrap().unwrap();
+    timeout(TIMEOUT, node.until_ready()).await.unwrap();
     assert_eq!((node.store().id(), node.store().stores().borrow().len()), (StoreId(2), 2));
 }
 
@@ -121,7 +121,7 @@ async fn a_removed_store_ends_and_does_not_start_again() {
         }
         cluster.node(store).failed().await
     };
-    assert!(matches!(timeout(PATIENCE, removing).await.unwrap(), NodeError::Removed { .. }));
+    assert!(matches!(timeout(TIMEOUT, removing).await.unwrap(), NodeError::Removed { .. }));
     assert!(matches!(cluster.restart(store).await, Err(NodeError::Removed { .. })));
     client.raw(Space::Plain).put("the others", "go on").await.unwrap();
 }

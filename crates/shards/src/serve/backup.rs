@@ -15,7 +15,7 @@ use crate::lock::lock;
 use crate::raw_value::RawValue;
 use crate::serve::consensus::check_size;
 use crate::serve::core::{Captured, CapturedRange, Core};
-use crate::serve::routing::Seat;
+use crate::serve::routing::RequestContext;
 
 const HOLD_MAX: Duration = Duration::from_secs(1);
 /// A backup that is not used for this long is forgotten. Until then its pages of the file are not used again.
@@ -100,8 +100,10 @@ impl Core {
         }
         let confirmed = join_all(ranges.into_iter().map(|(replica, term, descriptor)| async move {
             // The bounds may have changed since.
-            while let Some(seat) = self.own_seat(&replica).filter(|seat| seat.term == term && self.now() < deadline) {
-                if self.barrier(&Seat { deadline, ..seat }).await.is_ok() {
+            while let Some(context) =
+                self.own_context(&replica).filter(|context| context.term == term && self.now() < deadline)
+            {
+                if self.barrier(&RequestContext { deadline, ..context }).await.is_ok() {
                     return Some(RangeInfo { descriptor, leader: Some(self.id()), term, ..RangeInfo::default() });
                 }
             }
@@ -110,18 +112,18 @@ impl Core {
         Ok(Response::Ranges(confirmed.await.into_iter().flatten().collect()))
     }
 
-    pub(super) async fn ingest(&self, seat: &Seat, rows: &[Row]) -> Result<Response, Error> {
+    pub(super) async fn ingest(&self, context: &RequestContext, rows: &[Row]) -> Result<Response, Error> {
         // The last row of a page may be as long as a whole request.
         check_size(rows.iter().map(|row| row.key.len() + row.value.len()).sum::<usize>() / 2)?;
-        self.check_quota(seat)?;
+        self.check_quota(context)?;
         for row @ Row { key, .. } in rows {
-            seat.check_key(&key.slice(..key.len().min(crate::api::KEY_BYTES_MAX)), key)?;
+            context.check_key(&key.slice(..key.len().min(crate::api::KEY_BYTES_MAX)), key)?;
             if !is_readable(row) {
                 return Err(Error::Invalid(format!("the row {key:?} of the backup has an unknown form")));
             }
         }
         let changes = rows.iter().map(|row| (row.column, row.key.clone(), Some(row.value.clone())));
-        self.propose(seat, &Command::Write(changes.collect()), None).await
+        self.propose(context, &Command::Write(changes.collect()), None).await
     }
 }
 

@@ -12,7 +12,7 @@ use crate::api::{Column, ENCODED_KEYS_MARK, Error, Span};
 use crate::bug::{self, planted};
 use crate::command::Update;
 use crate::serve::core::Core;
-use crate::serve::routing::Seat;
+use crate::serve::routing::RequestContext;
 
 /// The key if it is encoded, and otherwise an encoded one shortly before it. Empty if there is none. The ninth byte of an
 /// encoded key is a marker, so it cannot come between plain keys whose first eight bytes are the same.
@@ -52,14 +52,14 @@ impl Core {
 
     /// True if a range may split only at encoded keys. One that has a plain bound is lost to those clients anyway, so a
     /// stray transaction does not keep a cluster of raw keys from growing.
-    pub fn needs_encoded_bounds(&self, seat: &Seat) -> Result<bool, Error> {
+    pub fn needs_encoded_bounds(&self, context: &RequestContext) -> Result<bool, Error> {
         // The rows may be from a release that left no mark.
-        let rows = self.rows(seat, |_| ())?.0;
+        let rows = self.rows(context, |_| ())?.0;
         let has_rows = |column| rows.rows(column, &Span::default(), false).next().is_some();
         if !self.has_encoded_keys() && [Column::Encoded, Column::Write].into_iter().any(has_rows) {
             self.note_encoded_keys();
         }
-        Ok(self.has_encoded_keys() && seat.span.is_encoded() && !planted(bug::SPLIT_AT_PLAIN_KEY))
+        Ok(self.has_encoded_keys() && context.span.is_encoded() && !planted(bug::SPLIT_AT_PLAIN_KEY))
     }
 }
 

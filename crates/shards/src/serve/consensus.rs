@@ -16,7 +16,7 @@ use crate::question::{Answer, Question};
 use crate::replica::latches::Ticket;
 use crate::replica::{Proposal, Replica};
 use crate::serve::core::Core;
-use crate::serve::routing::Seat;
+use crate::serve::routing::RequestContext;
 
 /// Limit for the bytes of all proposals that are under way.
 const PROPOSED_BYTES_MAX: u64 = 256 << 20;
@@ -61,20 +61,20 @@ pub fn check_size(bytes: usize) -> Result<(), Error> {
 
 impl Core {
     /// Refuses to add data to a range that has a replica on a full store.
-    pub fn check_quota(&self, seat: &Seat) -> Result<(), Error> {
-        let members = std::sync::Arc::clone(&seat.check(&seat.replica.state())?.configuration);
+    pub fn check_quota(&self, context: &RequestContext) -> Result<(), Error> {
+        let members = std::sync::Arc::clone(&context.check(&context.replica.state())?.configuration);
         self.check_room(members.voters.iter().map(|id| StoreId(id.0)))
     }
 
     /// Replicates and applies a command.
     pub async fn propose(
         &self,
-        seat: &Seat,
+        context: &RequestContext,
         command: &Command,
         mut latched: Option<Latched<'_>>,
     ) -> Result<Response, Error> {
-        let (replica, token) = (&*seat.replica, self.token());
-        let payload = command.encode(Head { store: self.id(), token, term: seat.term, version: seat.version });
+        let (replica, token) = (&*context.replica, self.token());
+        let payload = command.encode(Head { store: self.id(), token, term: context.term, version: context.version });
         if payload.len() > ENTRY_BYTES_MAX {
             return Err(Error::TooLarge { bytes: payload.len() as u64, limit: ENTRY_BYTES_MAX as u64 });
         }
@@ -85,16 +85,16 @@ impl Core {
         let (sender, receiver) = oneshot::channel();
         {
             let mut state = replica.state();
-            seat.check(&state)?;
+            context.check(&state)?;
             // The entry may be applied after its caller has given up. If the latches ended with the caller, the next write of
             // these keys could be worked out from rows that lack it.
             let ticket = latched.as_mut().and_then(|latched| latched.ticket.take());
-            let former = state.proposals.insert(token, Proposal { term: seat.term, sender, ticket });
+            let former = state.proposals.insert(token, Proposal { term: context.term, sender, ticket });
             debug_assert!(former.is_none(), "a token is used once");
         }
         let mut waiting = Waiting(replica, Some(token));
         self.post(Event::Propose { group: GroupId(replica.id.0), payload });
-        let Some(Ok(result)) = before(&*self.clock, seat.deadline, receiver).await else {
+        let Some(Ok(result)) = before(&*self.clock, context.deadline, receiver).await else {
             return Err(Error::Unknown(format!("no quorum of range {} has answered in time", replica.id)));
         };
         waiting.1 = None;
@@ -112,23 +112,23 @@ impl Core {
     }
 
     /// Waits until this replica has applied everything that was committed before this call.
-    pub async fn barrier(&self, seat: &Seat) -> Result<(), Error> {
-        if planted(bug::READ_WITHOUT_QUORUM) && seat.replica.id != self.placement.id {
+    pub async fn barrier(&self, context: &RequestContext) -> Result<(), Error> {
+        if planted(bug::READ_WITHOUT_QUORUM) && context.replica.id != self.placement.id {
             return Ok(());
         }
-        let (replica, (sender, receiver)) = (&*seat.replica, oneshot::channel());
+        let (replica, (sender, receiver)) = (&*context.replica, oneshot::channel());
         let is_first = {
             let mut state = replica.state();
-            seat.check(&state)?;
+            context.check(&state)?;
             state.reads.push(sender);
             state.reads.len() == 1
         };
         if is_first {
             self.post(Event::Read(GroupId(replica.id.0)));
         }
-        match before(&*self.clock, seat.deadline, receiver).await {
+        match before(&*self.clock, context.deadline, receiver).await {
             // What was applied meanwhile may have been a split, after which another range has newer rows of these keys.
-            Some(Ok(())) => seat.check(&replica.state()).map(|_| ()),
+            Some(Ok(())) => context.check(&replica.state()).map(|_| ()),
             Some(Err(_)) => Err(Error::NotLeader { range: replica.id, leader: None }),
             None => Err(Error::Unavailable(format!("no quorum of range {} has answered in time", replica.id))),
         }
@@ -144,16 +144,20 @@ impl Core {
         before(&*self.clock, until, receiver).await?.ok()?
     }
 
-    /// The replica of placement, once it knows a leader. What is sent to that may get lost, so the seat ends early enough
+    /// The replica of placement, once it knows a leader. What is sent to that may get lost, so the context ends early enough
     /// for another attempt.
-    pub async fn placement_seat(&self, deadline: Duration) -> Result<Seat, Error> {
+    pub async fn placement_context(&self, deadline: Duration) -> Result<RequestContext, Error> {
         let look = || {
             let (state, until) =
                 (self.placement.state(), deadline.min(self.now() + 2 * self.settings.election_timeout()));
-            if state.is_gone { Some(None) } else { Seat::of(&self.placement, &state, self.id(), until).map(Some) }
+            if state.is_gone {
+                Some(None)
+            } else {
+                RequestContext::of(&self.placement, &state, self.id(), until).map(Some)
+            }
         };
-        let seat = self.wait_for(&self.placement.changed, deadline, look).await.flatten();
-        seat.filter(|_| self.now() < deadline).ok_or_else(|| {
+        let context = self.wait_for(&self.placement.changed, deadline, look).await.flatten();
+        context.filter(|_| self.now() < deadline).ok_or_else(|| {
             Error::Unavailable(format!(
                 "store {} does not reach a quorum of placement: start the stores that are down. If their disks are lost, \
                  restore a backup into a new cluster",
@@ -167,8 +171,8 @@ impl Core {
         let may_repeat = !matches!(update, Update::PutSetting(..) | Update::DeleteSettings(_));
         let (command, mut doubt) = (Command::Placement(update), None);
         loop {
-            let seat = self.placement_seat(deadline).await.map_err(|error| doubt.clone().unwrap_or(error))?;
-            match self.propose(&seat, &command, None).await {
+            let context = self.placement_context(deadline).await.map_err(|error| doubt.clone().unwrap_or(error))?;
+            match self.propose(&context, &command, None).await {
                 Err(error @ Error::Unknown(_)) if may_repeat => doubt = Some(error),
                 Err(Error::NotLeader { .. } | Error::Busy) => self.pause(self.settings.engine.tick).await,
                 result => return result,
@@ -178,7 +182,7 @@ impl Core {
 
     /// Waits until the table here has everything that was committed before this call.
     pub async fn refresh_table(&self, deadline: Duration) -> Result<(), Error> {
-        while self.barrier(&self.placement_seat(deadline).await?).await.is_err() {}
+        while self.barrier(&self.placement_context(deadline).await?).await.is_err() {}
         Ok(())
     }
 }

@@ -16,7 +16,7 @@ use crate::lock::lock;
 use crate::machine::{Machine, stop};
 use crate::question::Heard;
 use crate::replica::Replica;
-use crate::shared::Shared;
+use crate::shared::StoreContext;
 use crate::storage::RangeRows;
 
 /// With more requests than this, it is faster if the engine handles them together on its own thread.
@@ -26,7 +26,7 @@ const MISSED_REPORTS: u32 = 4;
 
 /// A store as its requests and its tasks see it.
 pub struct Core {
-    pub shared: Arc<Shared>,
+    pub shared: Arc<StoreContext>,
     pub inbox: Arc<Inbox<Machine>>,
     pub orders: Orders<Machine>,
     /// The replica of placement.
@@ -88,15 +88,15 @@ impl Drop for Entered<'_> {
 }
 
 impl Deref for Core {
-    type Target = Shared;
+    type Target = StoreContext;
 
-    fn deref(&self) -> &Shared {
+    fn deref(&self) -> &StoreContext {
         &self.shared
     }
 }
 
 impl Core {
-    pub fn new(shared: Arc<Shared>, orders: Orders<Machine>, placement: Arc<Replica>) -> Core {
+    pub fn new(shared: Arc<StoreContext>, orders: Orders<Machine>, placement: Arc<Replica>) -> Core {
         Core {
             inbox: Arc::default(),
             orders,
@@ -183,9 +183,9 @@ impl Core {
     }
 
     pub fn is_up(&self, store: StoreId) -> bool {
-        let patience = self.silence_max();
+        let silence_max = self.silence_max();
         store == self.id()
-            || self.heard_of(store).is_some_and(|heard| Duration::from_millis(heard.silent_ms) < patience)
+            || self.heard_of(store).is_some_and(|heard| Duration::from_millis(heard.silent_ms) < silence_max)
     }
 
     /// What this store reports, apart from its requests.

@@ -18,7 +18,7 @@ mod txn;
 use std::sync::atomic::Ordering::Relaxed;
 
 use self::core::Core;
-use self::routing::Seat;
+use self::routing::RequestContext;
 use crate::api::{Error, Operation, Placement, Request, Response, Target};
 
 /// Limit for the requests that a store works on.
@@ -54,28 +54,30 @@ impl Core {
         let deadline = self.deadline();
         let may_follow = target.any_replica && is_read(operation);
         loop {
-            let seat = self.seat(target, may_follow, deadline).await?;
-            match self.attempt(&seat, operation).await {
+            let context = self.context(target, may_follow, deadline).await?;
+            match self.attempt(&context, operation).await {
                 Err(Error::NotLeader { .. } | Error::EpochNotMatch { .. }) if self.now() < deadline => {}
                 result => return result,
             }
         }
     }
 
-    async fn attempt(&self, seat: &Seat, operation: &Operation) -> Result<Response, Error> {
+    async fn attempt(&self, context: &RequestContext, operation: &Operation) -> Result<Response, Error> {
         match operation {
-            Operation::Raw(space, request) => self.raw(seat, *space, request).await,
-            Operation::Read(read) => self.read(seat, read).await.map(Response::Txn),
-            Operation::Write(write) => self.write(seat, write).await.map(Response::Txn),
+            Operation::Raw(space, request) => self.raw(context, *space, request).await,
+            Operation::Read(read) => self.read(context, read).await.map(Response::Txn),
+            Operation::Write(write) => self.write(context, write).await.map(Response::Txn),
             Operation::WriteWhenFree(write, millis) => {
-                Box::pin(self.write_when_free(seat, write, *millis)).await.map(Response::Txn)
+                Box::pin(self.write_when_free(context, write, *millis)).await.map(Response::Txn)
             }
-            Operation::ResolveAll(fates) => Box::pin(self.resolve_all(seat, fates)).await,
-            Operation::ReleaseAll { start, for_update } => Box::pin(self.release_all(seat, *start, *for_update)).await,
-            Operation::Destroy(span) => Box::pin(self.destroy(seat, span)).await,
-            Operation::Split(keys) => Box::pin(self.split_and_report(seat, keys.clone())).await,
-            Operation::Merge => Box::pin(self.merge(seat, reshape::MERGE_BYTES_MAX)).await,
-            Operation::Ingest(rows) => Box::pin(self.ingest(seat, rows)).await,
+            Operation::ResolveAll(fates) => Box::pin(self.resolve_all(context, fates)).await,
+            Operation::ReleaseAll { start, for_update } => {
+                Box::pin(self.release_all(context, *start, *for_update)).await
+            }
+            Operation::Destroy(span) => Box::pin(self.destroy(context, span)).await,
+            Operation::Split(keys) => Box::pin(self.split_and_report(context, keys.clone())).await,
+            Operation::Merge => Box::pin(self.merge(context, reshape::MERGE_BYTES_MAX)).await,
+            Operation::Ingest(rows) => Box::pin(self.ingest(context, rows)).await,
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::lock::lock;
 use crate::placement::Table;
 use crate::question::{Answer, Question};
 use crate::serve::core::Core;
-use crate::serve::routing::Seat;
+use crate::serve::routing::RequestContext;
 
 /// Limit for the timestamps of one request.
 const TIMESTAMPS_MAX: u32 = 1 << 17;
@@ -73,7 +73,7 @@ impl Core {
             return Err(Error::Invalid(format!("{count} timestamps were asked for: ask for 1 to {TIMESTAMPS_MAX}")));
         }
         loop {
-            let seat = self.placement_seat(deadline).await?;
+            let context = self.placement_context(deadline).await?;
             match self.ask(&self.placement, &Question::Timestamps(count), deadline).await {
                 Some(Answer::Timestamps { last: None, limit: Some(limit), .. }) => {
                     self.update(Update::TimestampLimit(limit), deadline).await?;
@@ -81,11 +81,11 @@ impl Core {
                 Some(Answer::Timestamps { term, last: Some(last), limit }) => {
                     if let Some(limit) = limit {
                         // This is sent at once, and nobody waits for it.
-                        let hasty = Seat { deadline: Duration::ZERO, ..self.renewed(&seat) };
+                        let hasty = RequestContext { deadline: Duration::ZERO, ..self.renewed(&context) };
                         drop(self.propose(&hasty, &Command::Placement(Update::TimestampLimit(limit)), None).await);
                     }
                     // A leader that was replaced may not know it yet, and its timestamps would be too low.
-                    if term == seat.term && self.barrier(&seat).await.is_ok() {
+                    if term == context.term && self.barrier(&context).await.is_ok() {
                         self.newest_timestamp.fetch_max(last.0, Relaxed);
                         self.counts.timestamps.fetch_add(count.into(), Relaxed);
                         return Ok(last);

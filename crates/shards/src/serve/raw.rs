@@ -11,7 +11,7 @@ use crate::raw_value::{DELETED, RawValue};
 use crate::serve::budget::{Budgeted, check_apart, check_count};
 use crate::serve::consensus::check_size;
 use crate::serve::core::Core;
-use crate::serve::routing::Seat;
+use crate::serve::routing::RequestContext;
 
 static CRC: Crc<u64> = Crc::<u64>::new(&CRC_64_XZ);
 
@@ -116,40 +116,46 @@ fn first_key(request: &Raw) -> Option<&Bytes> {
 }
 
 impl Core {
-    pub(super) async fn raw(&self, seat: &Seat, space: Space, request: &Raw) -> Result<Response, Error> {
-        if seat.leads {
-            seat.replica.state().load.count(|| first_key(request).map(|key| row_key(space, key)));
+    pub(super) async fn raw(&self, context: &RequestContext, space: Space, request: &Raw) -> Result<Response, Error> {
+        if context.leads {
+            context.replica.state().load.count(|| first_key(request).map(|key| row_key(space, key)));
         }
         let lives_from = match request {
             Raw::Put(puts) if puts.iter().all(|put| put.ttl.is_none()) => 0,
             Raw::Put(_) | Raw::Swap { put: RawPut { ttl: Some(_), .. }, .. } => {
-                self.start_of_lives_ms(seat).await? / 1_000
+                self.start_of_lives_ms(context).await? / 1_000
             }
             _ => 0,
         };
-        if let Some(mut command) = self.raw_command(seat, space, request, lives_from)? {
+        if let Some(mut command) = self.raw_command(context, space, request, lives_from)? {
             if let Command::Swap { now, .. } = &mut command {
-                let expires = seat.check(&seat.replica.state())?.usage.expires;
-                *now = self.second_for(seat, expires).await?;
+                let expires = context.check(&context.replica.state())?.usage.expires;
+                *now = self.second_for(context, expires).await?;
             }
             if space == Space::Encoded && command.takes_space() {
                 self.note_encoded_keys();
             }
-            return self.propose(seat, &command, None).await;
+            return self.propose(context, &command, None).await;
         }
-        self.barrier(seat).await?;
-        let (rows, expires) = self.rows(seat, |record| record.usage.expires)?;
-        let now = self.second_for(seat, expires).await?;
+        self.barrier(context).await?;
+        let (rows, expires) = self.rows(context, |record| record.usage.expires)?;
+        let now = self.second_for(context, expires).await?;
         let reader = Reader { source: Budgeted::new(rows), space, now };
         reader.read(request).map_err(|fault| reader.source.explain(self, fault))
     }
 
     /// Checks a request, and returns its command if it writes. A time to live begins at the second `lives_from`.
-    fn raw_command(&self, seat: &Seat, space: Space, request: &Raw, lives_from: u64) -> Result<Option<Command>, Error> {
+    fn raw_command(
+        &self,
+        context: &RequestContext,
+        space: Space,
+        request: &Raw,
+        lives_from: u64,
+    ) -> Result<Option<Command>, Error> {
         let column = column(space);
         let checked = |key: &Bytes| {
             let row = row_key(space, key);
-            seat.check_key(key, &row).map(|()| row)
+            context.check_key(key, &row).map(|()| row)
         };
         let row = |RawPut { key, value, ttl }: &RawPut| {
             // Only whole seconds count, as in TiKV.
@@ -171,7 +177,7 @@ impl Core {
             Raw::Checksum(spans) => return check_apart(spans).map(|()| None),
             Raw::Put(puts) => {
                 check_size(puts.iter().map(size).sum())?;
-                self.check_quota(seat)?;
+                self.check_quota(context)?;
                 let changes = puts.iter().map(|put| row(put).map(|row| (column, row.key, Some(row.value))));
                 Command::Write(changes.collect::<Result<_, _>>()?)
             }
@@ -183,7 +189,7 @@ impl Core {
             Raw::Swap { put, expected } => {
                 check_size(size(put))?;
                 if put.ttl != Some(0) || !put.value.is_empty() {
-                    self.check_quota(seat)?;
+                    self.check_quota(context)?;
                 }
                 Command::Swap { row: row(put)?, expected: expected.clone(), now: 0 }
             }

@@ -11,7 +11,7 @@ use crate::machine::apply::ROW_OVERHEAD;
 use crate::raw_value;
 use crate::serve::bounds::encoded_bound;
 use crate::serve::core::Core;
-use crate::serve::routing::Seat;
+use crate::serve::routing::RequestContext;
 
 /// A larger range is not merged, because all its rows are in one entry.
 pub const MERGE_BYTES_MAX: u64 = 8 << 20;
@@ -53,8 +53,8 @@ fn bound(key: &Bytes) -> Bytes {
 
 impl Core {
     /// Reads a whole range, deletes the raw values that have expired, and records its size.
-    pub async fn measure(&self, seat: &Seat) -> Result<Measurement, Error> {
-        let (rows, at) = self.rows(seat, |record| record.usage.written)?;
+    pub async fn measure(&self, context: &RequestContext) -> Result<Measurement, Error> {
+        let (rows, at) = self.rows(context, |record| record.usage.written)?;
         let (now, step) = (self.second_of_expiry().unwrap_or(0), self.settings.range_bytes / SAMPLES);
         let (mut found, mut after, mut expires) =
             (Measurement { bytes: 0, plain_bytes: 0, samples: Vec::new() }, None, None);
@@ -79,14 +79,14 @@ impl Core {
             }
             if !expired.is_empty() {
                 self.counts.collected.fetch_add(expired.len() as u64, std::sync::atomic::Ordering::Relaxed);
-                self.propose(&self.renewed(seat), &Command::Expire { keys: expired, now }, None).await?;
+                self.propose(&self.renewed(context), &Command::Expire { keys: expired, now }, None).await?;
             }
             let is_full = page.iter().map(|row| row.key.len() + row.value.len()).sum::<usize>() >= PAGE_BYTES;
             let Some(last) = page.last().filter(|_| is_full) else { break };
             after = Some((last.column, last.key.clone()));
             self.pause(Duration::from_micros(100)).await;
         }
-        if self.needs_encoded_bounds(seat)? {
+        if self.needs_encoded_bounds(context)? {
             found.samples.iter_mut().for_each(|(key, _)| *key = encoded_bound(std::mem::take(key)));
         }
         found.samples.sort_unstable();
@@ -95,45 +95,50 @@ impl Core {
             *sum += if key == kept { *bytes } else { 0 };
             key == kept
         });
-        self.propose(&self.renewed(seat), &Command::Measured { bytes: found.bytes, at, expires }, None).await?;
+        self.propose(&self.renewed(context), &Command::Measured { bytes: found.bytes, at, expires }, None).await?;
         Ok(found)
     }
 
-    /// The same seat with new time, for a step of long work.
-    pub fn renewed(&self, seat: &Seat) -> Seat {
-        Seat { replica: seat.replica.clone(), span: seat.span.clone(), deadline: self.deadline(), ..*seat }
+    /// The same context with new time, for a step of long work.
+    pub fn renewed(&self, context: &RequestContext) -> RequestContext {
+        RequestContext {
+            replica: context.replica.clone(),
+            span: context.span.clone(),
+            deadline: self.deadline(),
+            ..*context
+        }
     }
 
     /// Splits a range, and returns all its parts.
-    pub async fn split(&self, seat: &Seat, keys: Vec<Bytes>) -> Result<Vec<RangeInfo>, Error> {
+    pub async fn split(&self, context: &RequestContext, keys: Vec<Bytes>) -> Result<Vec<RangeInfo>, Error> {
         if keys.len() > PARTS_MAX || keys.iter().any(|key| key.len() > 2 * KEY_BYTES_MAX) {
             return Err(Error::Invalid(format!("a split takes at most {PARTS_MAX} keys of {KEY_BYTES_MAX} bytes")));
         }
-        if let Some(key) = keys.iter().find(|key| !seat.span.contains(key)) {
-            seat.check_key(&key.slice(..key.len().min(KEY_BYTES_MAX)), key)?;
+        if let Some(key) = keys.iter().find(|key| !context.span.contains(key)) {
+            context.check_key(&key.slice(..key.len().min(KEY_BYTES_MAX)), key)?;
         }
-        let mut keys: Vec<Bytes> = keys.iter().map(bound).filter(|key| *key > seat.span.start).collect();
+        let mut keys: Vec<Bytes> = keys.iter().map(bound).filter(|key| *key > context.span.start).collect();
         keys.sort_unstable();
         keys.dedup();
         if keys.is_empty() {
-            let descriptor = self.rows(seat, |record| record.descriptor(seat.replica.id))?.1;
+            let descriptor = self.rows(context, |record| record.descriptor(context.replica.id))?.1;
             return Ok(vec![RangeInfo { descriptor, leader: Some(self.id()), ..RangeInfo::default() }]);
         }
         loop {
             // After a crash, the ID of a range shows which entry has made it. So no two entries may have the same one.
-            let ids = self.new_ids(keys.len() as u64, seat.deadline).await?.map(RangeId);
-            match self.propose(seat, &Command::Split(keys.iter().cloned().zip(ids).collect()), None).await {
+            let ids = self.new_ids(keys.len() as u64, context.deadline).await?.map(RangeId);
+            match self.propose(context, &Command::Split(keys.iter().cloned().zip(ids).collect()), None).await {
                 Ok(Response::Ranges(parts)) => return Ok(parts),
                 Ok(other) => unreachable!("a split has the response {other:?}"),
-                Err(Error::Busy) if self.now() < seat.deadline => self.pause(self.settings.engine.tick).await,
+                Err(Error::Busy) if self.now() < context.deadline => self.pause(self.settings.engine.tick).await,
                 Err(error) => return Err(error),
             }
         }
     }
 
     /// Splits a range, and waits a moment until placement knows the parts, because the caller will probably look for them.
-    pub(super) async fn split_and_report(&self, seat: &Seat, keys: Vec<Bytes>) -> Result<Response, Error> {
-        let parts = self.split(seat, keys).await?;
+    pub(super) async fn split_and_report(&self, context: &RequestContext, keys: Vec<Bytes>) -> Result<Response, Error> {
+        let parts = self.split(context, keys).await?;
         let is_known = |part: &RangeInfo| {
             let (table, new) = (self.table(), &part.descriptor);
             table.ranges.at(&new.span.start).is_some_and(|known| known.descriptor.epoch.version >= new.epoch.version)
@@ -144,18 +149,18 @@ impl Core {
     }
 
     /// Freezes a range that has at most so many bytes. The stores then merge it into the one before.
-    pub async fn merge(&self, seat: &Seat, bytes_max: u64) -> Result<Response, Error> {
-        let id = seat.replica.id;
-        if seat.span.start.is_empty() {
+    pub async fn merge(&self, context: &RequestContext, bytes_max: u64) -> Result<Response, Error> {
+        let id = context.replica.id;
+        if context.span.start.is_empty() {
             return Err(Error::Invalid(format!("range {id} is the first one: merge the next range into it instead")));
         }
-        let leader = self.table().ranges.before(&seat.span.start).and_then(|before| before.leader);
+        let leader = self.table().ranges.before(&context.span.start).and_then(|before| before.leader);
         if !leader.is_some_and(|leader| self.is_up(leader)) {
             return Err(Error::Unavailable(format!("the range before range {id} has no leader now: try again later")));
         }
-        let usage = self.rows(seat, |record| record.usage)?.1;
+        let usage = self.rows(context, |record| record.usage)?.1;
         if usage.is_guess || usage.bytes_max() > bytes_max / 2 {
-            let bytes = self.measure(seat).await?.bytes;
+            let bytes = self.measure(context).await?.bytes;
             if bytes > bytes_max {
                 return Err(Error::Invalid(format!(
                     "range {id} has {bytes} bytes, and only ranges of up to {bytes_max} can be merged: split it, and merge \
@@ -163,6 +168,6 @@ impl Core {
                 )));
             }
         }
-        self.propose(&self.renewed(seat), &Command::Freeze(bytes_max), None).await
+        self.propose(&self.renewed(context), &Command::Freeze(bytes_max), None).await
     }
 }

@@ -16,7 +16,9 @@ use crate::storage::RangeRows;
 const SUCCESSORS_MAX: usize = 32;
 
 /// The replica that serves a request, in the term and with the bounds that it had at the beginning.
-pub struct Seat {
+///
+/// Term and version only grow. So if [`RequestContext::check`] finds them unchanged, they were the same all the time.
+pub struct RequestContext {
     pub replica: Arc<Replica>,
     pub term: u64,
     pub version: u64,
@@ -25,13 +27,20 @@ pub struct Seat {
     pub deadline: Duration,
 }
 
-impl Seat {
-    /// The seat of a replica that has a state and knows its leader.
-    pub fn of(replica: &Arc<Replica>, state: &State, own: StoreId, deadline: Duration) -> Option<Seat> {
+impl RequestContext {
+    /// The context of a replica that has a state and knows its leader.
+    pub fn of(replica: &Arc<Replica>, state: &State, own: StoreId, deadline: Duration) -> Option<RequestContext> {
         let (bounds, leads) = (&state.record.as_ref()?.bounds, state.led_by(own).is_some());
         let (version, span) = (bounds.epoch.version, bounds.span.clone());
         let serves = leads || state.leader.is_some_and(|leader| leader != own) && !state.is_gone;
-        serves.then(|| Seat { replica: Arc::clone(replica), term: state.term, version, span, leads, deadline })
+        serves.then(|| RequestContext {
+            replica: Arc::clone(replica),
+            term: state.term,
+            version,
+            span,
+            leads,
+            deadline,
+        })
     }
 
     /// The record, if nothing that matters has changed since the request began.
@@ -59,7 +68,7 @@ impl Seat {
 
 /// What a look at a replica has shown.
 enum Found {
-    Seat(Seat),
+    Here(RequestContext),
     Elsewhere(StoreId),
     /// The client has older bounds.
     Reshaped,
@@ -70,7 +79,7 @@ enum Found {
 
 impl Core {
     /// The replica for a request. Unless `may_follow` is true, it leads.
-    pub async fn seat(&self, target: Target, may_follow: bool, deadline: Duration) -> Result<Seat, Error> {
+    pub async fn context(&self, target: Target, may_follow: bool, deadline: Duration) -> Result<RequestContext, Error> {
         let (own, range) = (self.id(), target.range);
         if let Some(asked) = target.store.filter(|asked| *asked != own) {
             return Err(Error::StoreNotMatch { asked, actual: own });
@@ -85,21 +94,21 @@ impl Core {
             if bounds.frozen {
                 return Some(Found::Frozen(bounds.span.clone()));
             }
-            let seat = Seat::of(&replica, &state, own, deadline)?;
+            let context = RequestContext::of(&replica, &state, own, deadline)?;
             match state.leader {
-                Some(leader) if !seat.leads && (!may_follow || seat.version < target.version) => {
+                Some(leader) if !context.leads && (!may_follow || context.version < target.version) => {
                     Some(Found::Elsewhere(leader))
                 }
-                _ if seat.version != target.version => Some(Found::Reshaped),
-                _ => Some(Found::Seat(seat)),
+                _ if context.version != target.version => Some(Found::Reshaped),
+                _ => Some(Found::Here(context)),
             }
         };
-        let patience = deadline.min(self.now() + self.settings.election_timeout());
-        match self.wait_for(&replica.changed, patience, look).await {
-            Some(Found::Seat(seat)) => Ok(seat),
+        let wait_until = deadline.min(self.now() + self.settings.election_timeout());
+        match self.wait_for(&replica.changed, wait_until, look).await {
+            Some(Found::Here(context)) => Ok(context),
             Some(Found::Elsewhere(leader)) => Err(Error::NotLeader { range, leader: Some(leader) }),
             Some(Found::Reshaped) => Err(Error::EpochNotMatch { current: self.successors(&replica, target.version) }),
-            Some(Found::Frozen(span)) => Err(self.after_merge(range, &span, patience).await),
+            Some(Found::Frozen(span)) => Err(self.after_merge(range, &span, wait_until).await),
             Some(Found::Gone) => Err(Error::RangeNotFound { range }),
             None => Err(Error::NotLeader { range, leader: None }),
         }
@@ -131,16 +140,21 @@ impl Core {
         if current.is_empty() { Error::RangeNotFound { range } } else { Error::EpochNotMatch { current } }
     }
 
-    /// The seat of a range that this store leads, for work in the background.
-    pub fn own_seat(&self, replica: &Arc<Replica>) -> Option<Seat> {
+    /// The context of a range that this store leads, for work in the background.
+    pub fn own_context(&self, replica: &Arc<Replica>) -> Option<RequestContext> {
         let state = replica.state();
-        Seat::of(replica, &state, self.id(), self.deadline()).filter(|seat| seat.leads && seat.check(&state).is_ok())
+        RequestContext::of(replica, &state, self.id(), self.deadline())
+            .filter(|context| context.leads && context.check(&state).is_ok())
     }
 
     /// The rows and the record of a range as they are now.
-    pub fn rows<T>(&self, seat: &Seat, of_record: impl FnOnce(&Record) -> T) -> Result<(RangeRows, T), Error> {
-        let state = seat.replica.state();
-        let record = seat.check(&state)?;
+    pub fn rows<T>(
+        &self,
+        context: &RequestContext,
+        of_record: impl FnOnce(&Record) -> T,
+    ) -> Result<(RangeRows, T), Error> {
+        let state = context.replica.state();
+        let record = context.check(&state)?;
         Ok((record.rows(self.storage.view()), of_record(record)))
     }
 }

@@ -7,12 +7,12 @@ use crate::clocks::Time;
 use crate::lives::{self, Mark};
 use crate::lock::lock;
 use crate::serve::core::Core;
-use crate::serve::routing::Seat;
+use crate::serve::routing::RequestContext;
 
 impl Core {
     /// The time of day. After a start or a jump of the clock, this waits for the next comparison.
-    pub async fn known_time(&self, seat: &Seat) -> Result<Time, Error> {
-        self.wait_for(&self.compared, seat.deadline, || self.time()).await.ok_or_else(|| {
+    pub async fn known_time(&self, context: &RequestContext) -> Result<Time, Error> {
+        self.wait_for(&self.compared, context.deadline, || self.time()).await.ok_or_else(|| {
             Error::Unavailable(format!(
                 "store {} cannot compare its clock with those of the others, so it does not know which values have expired: \
                  start the stores that are down",
@@ -22,17 +22,17 @@ impl Core {
     }
 
     /// The time from which a value that is written now lives.
-    pub async fn start_of_lives_ms(&self, seat: &Seat) -> Result<u64, Error> {
-        let time = self.known_time(seat).await?;
+    pub async fn start_of_lives_ms(&self, context: &RequestContext) -> Result<u64, Error> {
+        let time = self.known_time(context).await?;
         Ok(lock(&self.clocks).start_of_lives_ms(time, self.clock.time_of_day_ms()))
     }
 
     /// The second by which the raw values of a range are read. `expires` is [`Usage::expires`](crate::record::Usage): a range in
     /// which nothing expires needs no clock.
-    pub async fn second_for(&self, seat: &Seat, expires: Option<u64>) -> Result<u64, Error> {
+    pub async fn second_for(&self, context: &RequestContext, expires: Option<u64>) -> Result<u64, Error> {
         match expires {
             None => Ok(0),
-            Some(_) => Ok(self.known_time(seat).await?.earliest_ms / 1_000),
+            Some(_) => Ok(self.known_time(context).await?.earliest_ms / 1_000),
         }
     }
 

@@ -25,7 +25,7 @@ use crate::question::{Answer, Question};
 use crate::serve::budget::{Budgeted, check_count};
 use crate::serve::consensus::{Latched, check_size};
 use crate::serve::core::Core;
-use crate::serve::routing::Seat;
+use crate::serve::routing::RequestContext;
 use crate::storage::RangeRows;
 
 /// A client's timestamp is believed if it is at most so many milliseconds ahead of what this store knows.
@@ -49,15 +49,15 @@ fn read_keys(read: &Read) -> Option<(Timestamp, Vec<Span>)> {
 impl Core {
     fn check_keys<'k>(
         &self,
-        seat: &Seat,
+        context: &RequestContext,
         keys: impl IntoIterator<Item = &'k Bytes, IntoIter: ExactSizeIterator>,
     ) -> Result<(), Error> {
         let mut keys = keys.into_iter().peekable();
         check_count(keys.len())?;
-        if seat.leads {
-            seat.replica.state().load.count(|| keys.peek().map(|key| key::encode(key).into()));
+        if context.leads {
+            context.replica.state().load.count(|| keys.peek().map(|key| key::encode(key).into()));
         }
-        keys.try_for_each(|key| seat.check_key(key, &key::encode(key)))
+        keys.try_for_each(|key| context.check_key(key, &key::encode(key)))
     }
 
     /// A client's timestamp, but not one from the future: all later commits of the range would be there, too.
@@ -70,111 +70,111 @@ impl Core {
         Ok(at.min(Box::pin(self.timestamps(1, deadline)).await?))
     }
 
-    pub(super) async fn read(&self, seat: &Seat, read: &Read) -> Result<Reply, Error> {
+    pub(super) async fn read(&self, context: &RequestContext, read: &Read) -> Result<Reply, Error> {
         match read {
-            Read::Get { keys, .. } => self.check_keys(seat, keys)?,
-            Read::History(key) => self.check_keys(seat, [key])?,
-            Read::Scan { .. } | Read::Locks { .. } => self.check_keys(seat, [])?,
+            Read::Get { keys, .. } => self.check_keys(context, keys)?,
+            Read::History(key) => self.check_keys(context, [key])?,
+            Read::Scan { .. } | Read::Locks { .. } => self.check_keys(context, [])?,
         }
         match read_keys(read) {
             // The latest value is not promised to stay the same, so later commits need not come after this read.
-            Some((Timestamp::MAX, spans)) if seat.leads && !matches!(read, Read::Locks { .. }) => {
-                self.await_commits(seat, &spans).await?;
+            Some((Timestamp::MAX, spans)) if context.leads && !matches!(read, Read::Locks { .. }) => {
+                self.await_commits(context, &spans).await?;
             }
             Some((at, spans)) => {
-                let at = self.believed(at, seat.deadline).await?;
-                if seat.leads {
-                    self.announce_read(seat, at, &spans).await?;
+                let at = self.believed(at, context.deadline).await?;
+                if context.leads {
+                    self.announce_read(context, at, &spans).await?;
                 } else {
-                    Box::pin(self.announce_to_leader(seat, at, spans)).await?;
+                    Box::pin(self.announce_to_leader(context, at, spans)).await?;
                 }
             }
             None => {}
         }
         // The barrier comes after the announcement. It shows that the leader who has noted the read still led afterwards, and
         // it brings this replica every write for which the read has waited.
-        self.barrier(seat).await?;
+        self.barrier(context).await?;
         // Another leader may have collected garbage by a safe point that this store has not heard of. The record has that
         // one, and it is read together with the rows.
-        let (rows, collected) = self.rows(seat, |record| record.usage.safe_point)?;
+        let (rows, collected) = self.rows(context, |record| record.usage.safe_point)?;
         let rows = Budgeted::for_keys(rows, if let Read::Get { keys, .. } = read { &keys[..] } else { &[] });
         kontiki_txn::read(&rows, read, collected.max(self.safe_point())).map_err(|fault| rows.explain(self, fault))
     }
 
     /// Makes sure that later commits come after a read, and waits for those that may come before it.
-    async fn announce_read(&self, seat: &Seat, at: Timestamp, spans: &[Span]) -> Result<(), Error> {
+    async fn announce_read(&self, context: &RequestContext, at: Timestamp, spans: &[Span]) -> Result<(), Error> {
         let look = || {
-            let mut state = seat.replica.state();
+            let mut state = context.replica.state();
             if !planted(bug::COMMIT_BELOW_READ) {
                 state.newest_read = state.newest_read.max(at);
             }
             let is_clear = !spans.iter().any(|span| state.latches.may_commit_before(span, at));
-            seat.check(&state).map(|_| is_clear.then_some(())).transpose()
+            context.check(&state).map(|_| is_clear.then_some(())).transpose()
         };
-        self.wait_for(&seat.replica.changed, seat.deadline, look).await.unwrap_or_else(|| Err(stuck(seat)))
+        self.wait_for(&context.replica.changed, context.deadline, look).await.unwrap_or_else(|| Err(stuck(context)))
     }
 
     /// Waits for the commits of these keys whose timestamps are chosen already. Later ones could keep it waiting for ever.
-    async fn await_commits(&self, seat: &Seat, spans: &[Span]) -> Result<(), Error> {
+    async fn await_commits(&self, context: &RequestContext, spans: &[Span]) -> Result<(), Error> {
         let chosen: Vec<_> = {
-            let state = seat.replica.state();
+            let state = context.replica.state();
             spans.iter().flat_map(|span| state.latches.commits(span)).map(|(ticket, _)| ticket).collect()
         };
         let look = || {
-            let state = seat.replica.state();
+            let state = context.replica.state();
             let is_clear = !chosen.iter().any(|ticket| state.latches.is_claimed(*ticket));
-            seat.check(&state).map(|_| is_clear.then_some(())).transpose()
+            context.check(&state).map(|_| is_clear.then_some(())).transpose()
         };
-        self.wait_for(&seat.replica.changed, seat.deadline, look).await.unwrap_or_else(|| Err(stuck(seat)))
+        self.wait_for(&context.replica.changed, context.deadline, look).await.unwrap_or_else(|| Err(stuck(context)))
     }
 
     /// Announces a read at a follower. The barrier after it shows whether the one that has answered still leads.
-    async fn announce_to_leader(&self, seat: &Seat, at: Timestamp, spans: Vec<Span>) -> Result<(), Error> {
+    async fn announce_to_leader(&self, context: &RequestContext, at: Timestamp, spans: Vec<Span>) -> Result<(), Error> {
         let question = Question::Read(at, spans);
-        while self.now() < seat.deadline {
+        while self.now() < context.deadline {
             if let Some(Answer::Read { term, version, clear: true }) =
-                self.ask(&seat.replica, &question, seat.deadline).await
-                && (term, version) == (seat.term, seat.version)
+                self.ask(&context.replica, &question, context.deadline).await
+                && (term, version) == (context.term, context.version)
             {
                 return Ok(());
             }
             // Whatever was in the way is committed soon, and this follower should then have it.
-            self.barrier(seat).await?;
+            self.barrier(context).await?;
             self.pause(Duration::from_millis(1)).await;
         }
-        Err(stuck(seat))
+        Err(stuck(context))
     }
 
-    pub async fn write(&self, seat: &Seat, write: &Write) -> Result<Reply, Error> {
-        let (latched, outcome) = self.evaluate(seat, write).await?;
-        self.conclude(seat, write, latched, outcome).await
+    pub async fn write(&self, context: &RequestContext, write: &Write) -> Result<Reply, Error> {
+        let (latched, outcome) = self.evaluate(context, write).await?;
+        self.conclude(context, write, latched, outcome).await
     }
 
     /// Takes the latches of a write, and works out what it changes.
     ///
-    /// Leader and bounds may change at any moment. That does no harm: the entry names the term and the version of the seat,
+    /// Leader and bounds may change at any moment. That does no harm: the entry names the term and the version of the context,
     /// and has no effect in any other. The checks on the way only end such a write early.
-    async fn evaluate<'s>(&self, seat: &'s Seat, write: &Write) -> Result<(Latched<'s>, Outcome), Error> {
-        debug_assert!(seat.leads, "only the leader has the latches of a range");
+    async fn evaluate<'s>(&self, context: &'s RequestContext, write: &Write) -> Result<(Latched<'s>, Outcome), Error> {
+        debug_assert!(context.leads, "only the leader has the latches of a range");
         let keys = write.keys();
-        self.check_write(seat, write, &keys)?;
+        self.check_write(context, write, &keys)?;
         let reads_at = match write.reads_at() {
-            Some(at) => self.believed(at, seat.deadline).await?,
+            Some(at) => self.believed(at, context.deadline).await?,
             None => Timestamp::ZERO,
         };
         if write.chooses_commit() {
-            self.cover_earlier_reads(seat).await?;
+            self.cover_earlier_reads(context).await?;
         }
-        let latched = self.latch(seat, &keys).await?;
-        let (rows, bounds) = self.view_for_write(seat, write, &latched, reads_at)?;
+        let latched = self.latch(context, &keys).await?;
+        let (rows, bounds) = self.view_for_write(context, write, &latched, reads_at)?;
         let rows = Budgeted::for_keys(rows, keys);
         let outcome = kontiki_txn::write(&rows, write, bounds).map_err(|fault| rows.explain(self, fault))?;
         Ok((latched, outcome))
     }
 
     /// Refuses a write that has keys of another range, is too large, or adds data to a full store.
-    fn check_write(&self, seat: &Seat, write: &Write, keys: &[&Bytes]) -> Result<(), Error> {
-        self.check_keys(seat, keys.iter().copied())?;
+    fn check_write(&self, context: &RequestContext, write: &Write, keys: &[&Bytes]) -> Result<(), Error> {
+        self.check_keys(context, keys.iter().copied())?;
         // Every lock has a copy of the primary key.
         if let Write::Prewrite(Prewrite { primary, .. }) | Write::Acquire(Acquire { primary, .. }) = write {
             check_size(primary.len().saturating_mul(keys.len()))?;
@@ -182,7 +182,7 @@ impl Core {
         if let Write::Prewrite(prewrite) = write {
             check_size(prewrite.mutations.iter().map(|mutation| mutation.key.len() + mutation.value.len()).sum())?;
             if prewrite.mutations.iter().any(|each| matches!(each.kind, MutationKind::Put | MutationKind::Insert)) {
-                self.check_quota(seat)?;
+                self.check_quota(context)?;
                 self.note_encoded_keys();
             }
         }
@@ -190,27 +190,27 @@ impl Core {
     }
 
     /// Makes the newest read of the replica cover the reads at earlier leaders and with earlier bounds.
-    async fn cover_earlier_reads(&self, seat: &Seat) -> Result<(), Error> {
-        if seat.replica.state().newest_read_for == (seat.term, seat.version) {
+    async fn cover_earlier_reads(&self, context: &RequestContext) -> Result<(), Error> {
+        if context.replica.state().newest_read_for == (context.term, context.version) {
             return Ok(());
         }
-        // The term and the version of the seat began before this request, so the timestamp is after all those reads.
-        let fresh = Box::pin(self.timestamps(1, seat.deadline)).await?;
-        let mut state = seat.replica.state();
+        // The term and the version of the context began before this request, so the timestamp is after all those reads.
+        let fresh = Box::pin(self.timestamps(1, context.deadline)).await?;
+        let mut state = context.replica.state();
         // After the wait, because an outdated request must not replace the mark of a later term or version.
-        seat.check(&state)?;
+        context.check(&state)?;
         state.newest_read = state.newest_read.max(fresh);
-        state.newest_read_for = (seat.term, seat.version);
+        state.newest_read_for = (context.term, context.version);
         Ok(())
     }
 
     /// Waits until all earlier writes of these keys have ended.
-    async fn latch<'s>(&self, seat: &'s Seat, keys: &[&Bytes]) -> Result<Latched<'s>, Error> {
-        let (ticket, free) = seat.replica.state().latches.claim(keys.iter().copied().cloned().collect());
+    async fn latch<'s>(&self, context: &'s RequestContext, keys: &[&Bytes]) -> Result<Latched<'s>, Error> {
+        let (ticket, free) = context.replica.state().latches.claim(keys.iter().copied().cloned().collect());
         // Before the wait, so that a request that is dropped or late leaves the queues.
-        let latched = Latched { replica: &seat.replica, ticket: Some(ticket) };
+        let latched = Latched { replica: &context.replica, ticket: Some(ticket) };
         if let Some(free) = free {
-            before(&*self.clock, seat.deadline, free).await.and_then(Result::ok).ok_or_else(|| stuck(seat))?;
+            before(&*self.clock, context.deadline, free).await.and_then(Result::ok).ok_or_else(|| stuck(context))?;
         }
         Ok(latched)
     }
@@ -221,19 +221,19 @@ impl Core {
     /// be, so the view has it, and the rows of these keys stay as they are until this write ends.
     fn view_for_write(
         &self,
-        seat: &Seat,
+        context: &RequestContext,
         write: &Write,
         latched: &Latched<'_>,
         reads_at: Timestamp,
     ) -> Result<(RangeRows, Bounds), Error> {
-        let mut state = seat.replica.state();
-        let record = seat.check(&state)?;
+        let mut state = context.replica.state();
+        let record = context.check(&state)?;
         let (mut rows, collected) = (record.rows(self.storage.view()), record.usage.safe_point);
         state.newest_read = state.newest_read.max(reads_at);
         let newest_read = state.newest_read;
         // The bound is read and the commit is announced under one lock. So no read can come between the two.
         if let Some(ticket) = latched.ticket.filter(|_| write.chooses_commit()) {
-            debug_assert_eq!(state.newest_read_for, (seat.term, seat.version), "earlier reads are not covered");
+            debug_assert_eq!(state.newest_read_for, (context.term, context.version), "earlier reads are not covered");
             state.latches.announce_commit(ticket, newest_read.next());
         }
         drop(state);
@@ -249,7 +249,7 @@ impl Core {
     /// Replicates the changes of a write. If it has none, a quorum confirms that its reply is current.
     async fn conclude(
         &self,
-        seat: &Seat,
+        context: &RequestContext,
         write: &Write,
         latched: Latched<'_>,
         outcome: Outcome,
@@ -257,7 +257,7 @@ impl Core {
         let Outcome { reply, changes } = outcome;
         if changes.is_empty() {
             drop(latched);
-            return self.barrier(seat).await.map(|()| reply);
+            return self.barrier(context).await.map(|()| reply);
         }
         let changes: Vec<_> =
             changes.into_iter().map(|change| (change.column.into(), change.key, change.value)).collect();
@@ -268,29 +268,34 @@ impl Core {
         } else {
             Command::Write(changes)
         };
-        self.propose(seat, &command, Some(latched)).await.map(|_| reply)
+        self.propose(context, &command, Some(latched)).await.map(|_| reply)
     }
 
-    pub(super) async fn write_when_free(&self, seat: &Seat, write: &Write, millis: u64) -> Result<Reply, Error> {
+    pub(super) async fn write_when_free(
+        &self,
+        context: &RequestContext,
+        write: &Write,
+        millis: u64,
+    ) -> Result<Reply, Error> {
         let since = self.now();
-        let patience = Duration::from_millis(millis).min(LOCK_WAIT_MAX);
-        let until = (since + patience).min(since + seat.deadline.saturating_sub(since) / 2);
+        let timeout = Duration::from_millis(millis).min(LOCK_WAIT_MAX);
+        let until = (since + timeout).min(since + context.deadline.saturating_sub(since) / 2);
         let waiter = match write {
             Write::Acquire(acquire) => acquire.start,
             Write::Prewrite(prewrite) => prewrite.start,
-            _ => return self.write(seat, write).await,
+            _ => return self.write(context, write).await,
         };
         loop {
-            let (latched, outcome) = self.evaluate(seat, write).await?;
+            let (latched, outcome) = self.evaluate(context, write).await?;
             let wait = match &outcome.reply {
                 Reply::Refused(errors) if self.now() < until => match &errors[..] {
                     [KeyError::Locked(lock), ..] => Wait { waiter, holder: lock.start, key: lock.key.clone() },
-                    _ => return self.conclude(seat, write, latched, outcome).await,
+                    _ => return self.conclude(context, write, latched, outcome).await,
                 },
-                _ => return self.conclude(seat, write, latched, outcome).await,
+                _ => return self.conclude(context, write, latched, outcome).await,
             };
             // The lock cannot go while the latches are held, so the wake-up is not missed.
-            let mut woken = seat.replica.state().lock_waits.add(wait.clone(), since);
+            let mut woken = context.replica.state().lock_waits.add(wait.clone(), since);
             drop(latched);
             self.counts.lock_waits.fetch_add(1, Relaxed);
             let question = Question::Wait(wait.clone(), until.saturating_sub(self.now()).as_millis() as u64);
@@ -309,31 +314,31 @@ impl Core {
 
     pub(super) async fn resolve_all(
         &self,
-        seat: &Seat,
+        context: &RequestContext,
         fates: &[(Timestamp, Option<Timestamp>)],
     ) -> Result<Response, Error> {
         let concerns = |start| fates.iter().any(|(decided, _)| *decided == start);
-        self.end_locks(seat, concerns, |keys| Write::Resolve { keys, fates: fates.to_vec() }).await
+        self.end_locks(context, concerns, |keys| Write::Resolve { keys, fates: fates.to_vec() }).await
     }
 
     pub(super) async fn release_all(
         &self,
-        seat: &Seat,
+        context: &RequestContext,
         start: Timestamp,
         for_update: Timestamp,
     ) -> Result<Response, Error> {
-        self.end_locks(seat, |other| other == start, |keys| Write::Release { keys, start, for_update }).await
+        self.end_locks(context, |other| other == start, |keys| Write::Release { keys, start, for_update }).await
     }
 
     /// Makes a write for the keys of the range that are locked by certain transactions.
     async fn end_locks(
         &self,
-        seat: &Seat,
+        context: &RequestContext,
         concerns: impl Fn(Timestamp) -> bool,
         write: impl Fn(Vec<Bytes>) -> Write,
     ) -> Result<Response, Error> {
-        self.barrier(seat).await?;
-        let (rows, mut start) = (self.rows(seat, |_| ())?.0, Bytes::new());
+        self.barrier(context).await?;
+        let (rows, mut start) = (self.rows(context, |_| ())?.0, Bytes::new());
         loop {
             let read = Read::Locks { start, end: Bytes::new(), until: Timestamp::MAX, limit: LOCKS_AT_A_TIME };
             let reply = kontiki_txn::read(&rows, &read, Timestamp::ZERO).map_err(|fault| self.fail(fault))?;
@@ -342,15 +347,16 @@ impl Core {
             start = [&last.key, &[0][..]].concat().into();
             let keys: Vec<Bytes> = locks.into_iter().filter(|lock| concerns(lock.start)).map(|lock| lock.key).collect();
             if !keys.is_empty()
-                && let refused @ Reply::Refused(_) = self.write(seat, &write(keys)).await?
+                && let refused @ Reply::Refused(_) = self.write(context, &write(keys)).await?
             {
                 return Ok(Response::Txn(refused));
             }
         }
     }
 
-    pub(super) async fn destroy(&self, seat: &Seat, span: &Span) -> Result<Response, Error> {
-        self.propose(seat, &Command::Clear(vec![Column::Lock, Column::Write, Column::Data], span.encoded()), None).await
+    pub(super) async fn destroy(&self, context: &RequestContext, span: &Span) -> Result<Response, Error> {
+        self.propose(context, &Command::Clear(vec![Column::Lock, Column::Write, Column::Data], span.encoded()), None)
+            .await
     }
 
     pub(super) fn lock_waits(&self) -> Response {
@@ -365,6 +371,6 @@ impl Core {
     }
 }
 
-fn stuck(seat: &Seat) -> Error {
-    Error::Unavailable(format!("an earlier write to range {} has not ended in time", seat.replica.id))
+fn stuck(context: &RequestContext) -> Error {
+    Error::Unavailable(format!("an earlier write to range {} has not ended in time", context.replica.id))
 }

@@ -17,7 +17,7 @@ use crate::placement::Table;
 use crate::record::{Bounds, FIRST_INCARNATION, Record, Usage, first_members};
 use crate::replica::Replica;
 use crate::serve::core::Core;
-use crate::shared::Shared;
+use crate::shared::StoreContext;
 use crate::storage::{Layout, Storage, Unusable};
 use crate::store::{Opened, Setup, Store, recovery};
 use crate::{strangers, upkeep};
@@ -70,7 +70,7 @@ impl Store {
         }
         let mut engine = Engine::new(NodeId(store.id.0), log, settings.for_engine(), clock.now());
         engine.let_groups_sleep(settings.election_timeout() / 10, entropy.draw());
-        let shared = Arc::new(Shared::new((cluster, store), settings, clock, entropy, (storage, lives)));
+        let shared = Arc::new(StoreContext::new((cluster, store), settings, clock, entropy, (storage, lives)));
         if !is_new {
             lock(&shared.clocks).begin_probation(shared.now());
         }
@@ -95,7 +95,7 @@ fn lost(what: &str) -> Unusable {
 }
 
 /// Writes the first states of placement and of the first range. This store is their only member.
-fn found_cluster(shared: &Shared, founders: Option<u64>) -> Result<(), Fault> {
+fn found_cluster(shared: &StoreContext, founders: Option<u64>) -> Result<(), Fault> {
     let (mut writer, own) = (shared.storage.writer(), shared.id());
     let configuration = Arc::new(first_members([NodeId(own.0)]));
     let first = || {
@@ -122,7 +122,7 @@ fn found_cluster(shared: &Shared, founders: Option<u64>) -> Result<(), Fault> {
 }
 
 fn add_replicas(
-    shared: &Arc<Shared>,
+    shared: &Arc<StoreContext>,
     engine: &mut Engine<Machine>,
     mut recovered: BTreeMap<GroupId, Recovered>,
 ) -> Result<(), Unusable> {

@@ -25,7 +25,7 @@ use crate::machine::apply::Applying;
 use crate::machine::snapshot::{self, Staged};
 use crate::record::{FIRST_INCARNATION, Record};
 use crate::replica::Replica;
-use crate::shared::Shared;
+use crate::shared::StoreContext;
 use crate::storage::meta::{self, Kind};
 use crate::storage::{Area, View};
 
@@ -38,7 +38,7 @@ fn rows(view: &View, kind: Kind) -> Result<BTreeMap<u64, Bytes>, Fault> {
 
 /// Fills the registry. The caller must make a checkpoint afterwards.
 pub fn recover(
-    shared: &Arc<Shared>,
+    shared: &Arc<StoreContext>,
     engine: &Engine<Machine>,
     logs: &BTreeMap<GroupId, Recovered>,
 ) -> Result<(), Fault> {
@@ -82,13 +82,13 @@ pub fn recover(
     Ok(())
 }
 
-fn register(shared: &Shared, id: RangeId, incarnation: Incarnation, record: Option<Record>) {
+fn register(shared: &StoreContext, id: RangeId, incarnation: Incarnation, record: Option<Record>) {
     shared.registry().replicas.insert(id, Arc::new(Replica::new(id, incarnation, record, shared.now())));
 }
 
 /// Gives their first state to the replicas that have a log but no state, by applying their parents' logs up to the splits.
 /// Only one entry ever names a new range, so the log of that range proves that the entry is committed, and all before it.
-fn repeat_splits(shared: &Shared, log: &Log, orphans: &mut BTreeSet<RangeId>) -> Result<(), Fault> {
+fn repeat_splits(shared: &StoreContext, log: &Log, orphans: &mut BTreeSet<RangeId>) -> Result<(), Fault> {
     let mut parents = shared.ranges();
     while !orphans.is_empty()
         && let Some(parent) = parents.pop()
@@ -141,7 +141,7 @@ fn entries_after(log: &Log, group: GroupId, position: LogPosition) -> Vec<Commit
 
 /// Installs a snapshot that is whole and newer than its replica, and gives up any other. The leader may have been told that it
 /// is installed; and if not, it is committed all the same.
-fn install(shared: &Shared, area: Area, whole: Option<Staged>) -> Result<(), Fault> {
+fn install(shared: &StoreContext, area: Area, whole: Option<Staged>) -> Result<(), Fault> {
     if let Some(Staged { range, incarnation, record: (shape, applied) }) = whole
         && let Some(replica) = shared.replica(range).filter(|replica| replica.incarnation.0 == incarnation)
     {

@@ -18,11 +18,11 @@ const BACKOFF_MAX: u32 = 64;
 pub async fn run(core: Arc<Core>) {
     let (interval, election) = (core.settings.report_interval, core.settings.election_timeout());
     // An election of placement is no reason.
-    let patience = core.silence_max() + 2 * election;
+    let silence_max = core.silence_max() + 2 * election;
     let (mut next_round, mut backoff) = (core.now(), 1);
     loop {
         core.pause(interval.min(election) / 2).await;
-        let is_cut_off = core.now() >= lock(&core.heard).0.max(core.started) + patience;
+        let is_cut_off = core.now() >= lock(&core.heard).0.max(core.started) + silence_max;
         let is_unfit = core.has_wrong_clock(core.id()) || core.strangers.refusal(|| core.now()).is_some();
         if !is_cut_off && !is_unfit || planted(bug::UNFIT_LEADER_STAYS) {
             (next_round, backoff) = (core.now(), 1);

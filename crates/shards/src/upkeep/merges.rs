@@ -11,7 +11,7 @@ use crate::command::{Command, Update};
 use crate::record::Record;
 use crate::replica::Replica;
 use crate::serve::core::Core;
-use crate::serve::routing::Seat;
+use crate::serve::routing::RequestContext;
 
 /// Limit for the merges that a store works on at the same time.
 const MERGES_MAX: usize = 8;
@@ -60,23 +60,26 @@ async fn step(core: &Core, source: Arc<Replica>, target: Option<Arc<Replica>>) {
 
 async fn absorb(core: &Core, source: &Replica, target: &Arc<Replica>) -> Result<(), Error> {
     let until = core.now() + 2 * core.settings.election_timeout();
-    let (seat, leader) = {
+    let (context, leader) = {
         let state = target.state();
-        (Seat::of(target, &state, core.id(), until).filter(|seat| seat.check(&state).is_ok()), state.leader)
+        (
+            RequestContext::of(target, &state, core.id(), until).filter(|context| context.check(&state).is_ok()),
+            state.leader,
+        )
     };
-    let (Some(seat), Some(leader)) = (seat, leader) else { return Ok(()) };
+    let (Some(context), Some(leader)) = (context, leader) else { return Ok(()) };
     let (rows, bounds, usage) = {
         let state = source.state();
         let Some(record) = state.record.as_ref().filter(|record| record.bounds.frozen) else { return Ok(()) };
         // One store is enough, as long as it succeeds.
-        let is_first = seat.leads || state.leader == Some(core.id()) && !record.descriptor(source.id).has(leader);
+        let is_first = context.leads || state.leader == Some(core.id()) && !record.descriptor(source.id).has(leader);
         if !is_first && core.now() < state.reshaped + core.settings.report_interval / 10 {
             return Ok(());
         }
         (record.rows(core.storage.view()), record.bounds.clone(), record.usage)
     };
     let rows = rows.page(None, usize::MAX).map_err(|fault| core.fail(fault))?;
-    core.propose(&seat, &Command::Absorb { range: source.id, bounds, usage, rows }, None).await.map(drop)
+    core.propose(&context, &Command::Absorb { range: source.id, bounds, usage, rows }, None).await.map(drop)
 }
 
 /// Lets a range move to the stores of the one before it, if no working store has both.

@@ -167,8 +167,8 @@ impl Steward<'_> {
             // A voter gets its replica from a split, unless it has skipped that with a snapshot. With an empty replica in
             // the way, the split would throw away its rows, which may be the last copy. So this waits for the next survey.
             let is_expected = self.behind.iter().any(|span| span.contains(&range.descriptor.span.start));
-            let patience = self.rounds(1);
-            if now < self.waits.entry((id, Matter::Split)).or_insert((now, now)).0 + patience || is_expected {
+            let timeout = self.rounds(1);
+            if now < self.waits.entry((id, Matter::Split)).or_insert((now, now)).0 + timeout || is_expected {
                 return;
             }
         }
@@ -200,11 +200,11 @@ impl Steward<'_> {
     }
 
     fn remove(&mut self, replica: &Replica, since: Index) {
-        let (core, now, patience) = (self.core, self.core.now(), self.rounds(ROUNDS_FOR_REMOVAL));
+        let (core, now, timeout) = (self.core, self.core.now(), self.rounds(ROUNDS_FOR_REMOVAL));
         if self.waits.get(&(replica.id, Matter::Removal)).is_some_and(|(_, until)| now < *until) {
             return;
         }
-        self.waits.insert((replica.id, Matter::Removal), (now, now + patience));
+        self.waits.insert((replica.id, Matter::Removal), (now, now + timeout));
         let (shared, last_split) = (Arc::clone(&core.shared), replica.state().last_split);
         if !core.storage.is_durable(last_split) {
             core.orders.run(move || shared.storage.save(last_split).map_err(crate::machine::stop(RangeId::PLACEMENT)));

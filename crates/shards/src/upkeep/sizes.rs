@@ -116,20 +116,20 @@ fn is_uncertain(usage: Usage, range_bytes: u64, is_idle: bool) -> bool {
 }
 
 async fn meet(core: &Core, replica: Arc<Replica>, need: Need, until: Duration) {
-    let Some(seat) = core.own_seat(&replica).filter(|_| core.now() < until) else { return };
+    let Some(context) = core.own_context(&replica).filter(|_| core.now() < until) else { return };
     let met: Result<(), Error> = async {
         match need {
             Need::SplitAt(key) => {
-                let bound = if core.needs_encoded_bounds(&seat)? { encoded_bound(key) } else { key };
-                core.split(&seat, [bound].into_iter().filter(|key| seat.span.contains(key)).collect()).await?;
+                let bound = if core.needs_encoded_bounds(&context)? { encoded_bound(key) } else { key };
+                core.split(&context, [bound].into_iter().filter(|key| context.span.contains(key)).collect()).await?;
             }
             Need::Measurement => {
-                let (found, limit) = (core.measure(&seat).await?, core.settings.range_bytes);
+                let (found, limit) = (core.measure(&context).await?, core.settings.range_bytes);
                 let balancing = core.table().globals.balancing;
                 if found.bytes > limit && balancing {
-                    let bounds = found.bounds(limit / 2).into_iter().filter(|key| seat.span.contains(key)).collect();
-                    let parts = core.split(&core.renewed(&seat), bounds).await?;
-                    if parts.len() == 1 && core.needs_encoded_bounds(&seat)? && found.plain_bytes > limit {
+                    let bounds = found.bounds(limit / 2).into_iter().filter(|key| context.span.contains(key)).collect();
+                    let parts = core.split(&core.renewed(&context), bounds).await?;
+                    if parts.len() == 1 && core.needs_encoded_bounds(&context)? && found.plain_bytes > limit {
                         tracing::warn!(
                             range = replica.id.0,
                             bytes = found.bytes,
@@ -140,7 +140,7 @@ async fn meet(core: &Core, replica: Arc<Replica>, need: Need, until: Duration) {
                     }
                 }
             }
-            Need::Merge => drop(core.merge(&seat, merge_bytes_max(core)).await?),
+            Need::Merge => drop(core.merge(&context, merge_bytes_max(core)).await?),
             Need::Neighbour => bring_together(core, &replica).await?,
         }
         Ok(())

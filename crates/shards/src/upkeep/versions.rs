@@ -10,7 +10,7 @@ use kontiki_txn::{Timestamp, Write, find_garbage};
 
 use crate::api::{Error, RESTORE_MARK};
 use crate::serve::core::Core;
-use crate::serve::routing::Seat;
+use crate::serve::routing::RequestContext;
 
 /// The search pauses after so many rows.
 const ROWS_AT_A_TIME: usize = 512;
@@ -28,25 +28,27 @@ pub async fn run(core: Arc<Core>) {
             continue;
         }
         for replica in core.ranges() {
-            let Some(seat) = core.own_seat(&replica).filter(|seat| done.get(&replica.id) != Some(&seat.version)) else {
+            let Some(context) =
+                core.own_context(&replica).filter(|context| done.get(&replica.id) != Some(&context.version))
+            else {
                 continue;
             };
-            match collect(&core, &seat, safe_point).await {
-                Ok(()) => drop(done.insert(replica.id, seat.version)),
+            match collect(&core, &context, safe_point).await {
+                Ok(()) => drop(done.insert(replica.id, context.version)),
                 Err(error) => tracing::debug!(range = replica.id.0, %error, "garbage could not be collected"),
             }
         }
     }
 }
 
-async fn collect(core: &Core, seat: &Seat, safe_point: Timestamp) -> Result<(), Error> {
+async fn collect(core: &Core, context: &RequestContext, safe_point: Timestamp) -> Result<(), Error> {
     let mut from = Bytes::new();
     loop {
-        let found = find_garbage(&core.rows(seat, |_| ())?.0, &from, safe_point, ROWS_AT_A_TIME);
+        let found = find_garbage(&core.rows(context, |_| ())?.0, &from, safe_point, ROWS_AT_A_TIME);
         let (keys, next) = found.map_err(|fault| core.fail(fault))?;
         if !keys.is_empty() {
             let before = core.counts.collected.load(Relaxed);
-            core.write(&core.renewed(seat), &Write::CollectGarbage { keys }).await?;
+            core.write(&core.renewed(context), &Write::CollectGarbage { keys }).await?;
             if core.counts.collected.load(Relaxed) > before {
                 continue; // a key with many versions needs several writes
             }

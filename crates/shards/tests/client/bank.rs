@@ -75,8 +75,8 @@ fn every_transfer_happens_as_it_was_reported() {
         model.state().random = Random::new(seed);
         set_faults(&model);
         let client = || {
-            let patience = Duration::from_millis([100, 400][seed as usize % 2]);
-            model.client().with_patience(patience).with_lock_ttl(Duration::from_millis(20 + seed % 5 * 40))
+            let timeout = Duration::from_millis([100, 400][seed as usize % 2]);
+            model.client().with_patience(timeout).with_lock_ttl(Duration::from_millis(20 + seed % 5 * 40))
         };
         let worker = async |(worker, options)| {
             let (client, mut random, mut results) = (client(), Random::new(seed * 8 + worker as u64), Vec::new());
