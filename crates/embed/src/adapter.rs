@@ -24,7 +24,7 @@ use crate::entry::{self, Command};
 use crate::error::{Error, StartError};
 use crate::machine::StateMachine;
 use crate::reads::Reads;
-use crate::seat::Seat;
+use crate::replica::Replica;
 use crate::states::head::Head;
 use crate::states::save::{Request, SMALL_BYTES};
 use crate::states::{Checkpoint, Stored, Unusable, disk_failure};
@@ -47,7 +47,7 @@ const COMMAND_OVERHEAD: u64 = 32;
 /// A state machine, as the engine sees it.
 pub struct Adapter<M> {
     common: Arc<Common<M>>,
-    seat: Arc<Seat<M>>,
+    replica: Arc<Replica<M>>,
     machine: M,
     /// The last durable checkpoint.
     saved: Saved,
@@ -93,12 +93,12 @@ impl<M: StateMachine> Adapter<M> {
     ///
     /// # Errors
     /// If there is one that cannot be used. A damaged one is no error: the engine replaces it.
-    pub fn open(common: Arc<Common<M>>, seat: Arc<Seat<M>>, stored: Stored) -> Result<Adapter<M>, StartError> {
-        let opened = common.states.open_stored(seat.id, stored).transpose();
-        let lost = match opened.map(|opened| load(&common, seat.id, opened)) {
+    pub fn open(common: Arc<Common<M>>, replica: Arc<Replica<M>>, stored: Stored) -> Result<Adapter<M>, StartError> {
+        let opened = common.states.open_stored(replica.id, stored).transpose();
+        let lost = match opened.map(|opened| load(&common, replica.id, opened)) {
             None => false,
             Some(Ok(Loaded { machine, saved, children })) => {
-                let mut adapter = Adapter::new(common, seat, machine);
+                let mut adapter = Adapter::new(common, replica, machine);
                 adapter.continue_from(saved, children);
                 return Ok(adapter);
             }
@@ -115,19 +115,19 @@ impl<M: StateMachine> Adapter<M> {
                 return Err(StartError::Storage(format!("{} {problem}; check its permissions", path.display())));
             }
         };
-        let machine = (common.make)(seat.id);
+        let machine = (common.make)(replica.id);
         let work = lost.then(|| Box::new(Work { lost, ..Work::default() }));
-        Ok(Adapter { work, ..Adapter::new(common, seat, machine) })
+        Ok(Adapter { work, ..Adapter::new(common, replica, machine) })
     }
 
     /// An adapter without a checkpoint.
-    fn new(common: Arc<Common<M>>, seat: Arc<Seat<M>>, machine: M) -> Adapter<M> {
-        Adapter { common, seat, machine, saved: Saved::default(), unsaved: 0, work: None, family: None }
+    fn new(common: Arc<Common<M>>, replica: Arc<Replica<M>>, machine: M) -> Adapter<M> {
+        Adapter { common, replica, machine, saved: Saved::default(), unsaved: 0, work: None, family: None }
     }
 
     /// The state machine has the state of this checkpoint.
     fn continue_from(&mut self, saved: Saved, children: Vec<GroupId>) {
-        self.seat.set_configuration(Arc::clone(&saved.meta.configuration));
+        self.replica.set_configuration(Arc::clone(&saved.meta.configuration));
         self.use_checkpoint(saved);
         self.unsaved = 0;
         self.set_children(children);
@@ -151,7 +151,7 @@ impl<M: StateMachine> Adapter<M> {
     }
 
     fn group(&self) -> GroupId {
-        self.seat.id
+        self.replica.id
     }
 
     /// The state was replaced, so a checkpoint of the old one must not become the present one.
@@ -171,10 +171,10 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
 
     fn apply(&mut self, entries: Vec<Committed>) -> Result<(), MachineError> {
         let mut results = Vec::new();
-        self.seat.count(entries.iter().filter(|entry| entry.command.is_some()).count());
+        self.replica.count(entries.iter().filter(|entry| entry.command.is_some()).count());
         for entry in entries {
             if let Some(configuration) = entry.configuration {
-                self.seat.set_configuration(configuration);
+                self.replica.set_configuration(configuration);
             }
             let Some((proposer, command)) = entry.command.as_deref().and_then(entry::decode) else { continue };
             let result = match command {
@@ -326,7 +326,7 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
     }
 
     fn reads_begin(&mut self, id: ReadId) -> bool {
-        let reads = self.seat.reads.take();
+        let reads = self.replica.reads.take();
         let any = !reads.is_empty();
         if any {
             self.work().batches.push((id, reads));
@@ -342,7 +342,7 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
 
     fn reads_again(&mut self, id: ReadId) {
         for (_, reads) in self.work.get_or_insert_default().batches.extract_if(.., |(batch, _)| *batch == id) {
-            self.seat.reads.put_back(reads);
+            self.replica.reads.put_back(reads);
         }
     }
 
@@ -378,7 +378,7 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
 
     fn excluded(&mut self, exclusion: Exclusion) {
         tracing::warn!(group = self.group().0, %exclusion, "this member does not belong to the group");
-        self.seat.exclude();
+        self.replica.exclude();
     }
 
     fn history_guard(&self) -> HistoryGuard {
@@ -391,7 +391,7 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
             Some(conflict) => tracing::error!(group = self.group().0, "{conflict}"),
             None => tracing::info!(group = self.group().0, "no member of another history is left"),
         }
-        self.seat.set_conflict(conflict);
+        self.replica.set_conflict(conflict);
     }
 
     fn tick(&mut self, _now: Duration, _leading: bool) -> Vec<Bytes> {
@@ -400,7 +400,7 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
 
     /// A single group keeps its own timers.
     fn may_sleep(&self) -> bool {
-        self.common.seats.are_several()
+        self.common.replicas.are_several()
     }
 
     fn split_off(&mut self) -> Vec<NewGroup<Adapter<M>>> {
@@ -412,11 +412,11 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
     }
 
     fn removed(&mut self) -> Option<CheckpointJob<Saved>> {
-        let (common, seat) = (Arc::clone(&self.common), Arc::clone(&self.seat));
-        let request = common.states.request(seat.id, None);
+        let (common, replica) = (Arc::clone(&self.common), Arc::clone(&self.replica));
+        let request = common.states.request(replica.id, None);
         Some(Box::new(move || {
-            common.states.complete_removal(seat.id, &request)?;
-            let caller = common.seats.remove(seat.id);
+            common.states.complete_removal(replica.id, &request)?;
+            let caller = common.replicas.remove(replica.id);
             common.proposals.answer(caller.map(|token| (token, Ok(Bytes::new()))));
             Ok(Saved::default())
         }))
@@ -424,6 +424,6 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
 
     fn observe(&mut self, progress: Progress) {
         self.work.take_if(|work| work.is_done());
-        self.seat.observe(self.common.member, &progress);
+        self.replica.observe(self.common.member, &progress);
     }
 }

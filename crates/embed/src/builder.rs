@@ -13,7 +13,7 @@ use crate::error::StartError;
 use crate::machine::StateMachine;
 use crate::network::Network;
 use crate::settings::Settings;
-use crate::storage::{Place, Plan};
+use crate::storage::{Environment, Plan};
 use crate::transport::{OwnTransport, Transport};
 
 /// The directory of a node on its disk in memory.
@@ -236,7 +236,7 @@ impl<M: StateMachine> Builder<M> {
     }
 
     /// Where the data is.
-    pub(crate) fn place(&self) -> Result<Place, StartError> {
+    pub(crate) fn environment(&self) -> Result<Environment, StartError> {
         let (disk, dir, log): (Arc<dyn Disk>, _, _) = match &self.storage {
             None => {
                 return Err(StartError::Settings(format!(
@@ -258,7 +258,7 @@ impl<M: StateMachine> Builder<M> {
                 (Arc::new(SimDisk::new(entropy())), PathBuf::from(MEMORY_DIR), small)
             }
         };
-        Ok(Place { disk, dir, log, clock: Arc::new(RealClock::default()), entropy: Arc::new(RealEntropy) })
+        Ok(Environment { disk, dir, log, clock: Arc::new(RealClock::default()), entropy: Arc::new(RealEntropy) })
     }
 }
 
@@ -287,7 +287,7 @@ mod tests {
 
     #[track_caller]
     fn refused(builder: Builder<Log>, words: &str) {
-        let Err(error) = builder.plan().and_then(|_| builder.place()) else { panic!("this should be refused") };
+        let Err(error) = builder.plan().and_then(|_| builder.environment()) else { panic!("this should be refused") };
         assert!(error.to_string().contains(words), "{error}");
     }
 

@@ -9,11 +9,11 @@ use kontiki_engine::{ChangeOutcome, Event};
 use kontiki_raft::{ChangeRefusal, GroupId, MemberChange, NodeId};
 
 use crate::conflict::Conflict;
+use crate::context::NodeContext;
 use crate::entry::{self, COMMAND_BYTES_MAX, Command, Proposer};
 use crate::error::Error;
 use crate::machine::StateMachine;
-use crate::office::Office;
-use crate::seat::{Members, Seat, Status};
+use crate::replica::{Members, Replica, Status};
 
 /// Pause before something is tried again that is not possible yet.
 const AGAIN: Duration = Duration::from_millis(20);
@@ -26,15 +26,15 @@ const AGAIN: Duration = Duration::from_millis(20);
 /// dropping its future, which leaves nothing behind in memory; but a command that is already on its way may still take
 /// effect.
 pub struct Group<M: StateMachine> {
-    office: Arc<Office<M>>,
+    context: Arc<NodeContext<M>>,
     id: GroupId,
     /// Looked up at the first call for which the node has the group.
-    seat: OnceLock<Arc<Seat<M>>>,
+    replica: OnceLock<Arc<Replica<M>>>,
 }
 
 impl<M: StateMachine> Clone for Group<M> {
     fn clone(&self) -> Group<M> {
-        Group { office: Arc::clone(&self.office), id: self.id, seat: self.seat.clone() }
+        Group { context: Arc::clone(&self.context), id: self.id, replica: self.replica.clone() }
     }
 }
 
@@ -45,8 +45,8 @@ impl<M: StateMachine> fmt::Debug for Group<M> {
 }
 
 impl<M: StateMachine> Group<M> {
-    pub(crate) fn new(office: Arc<Office<M>>, id: GroupId) -> Group<M> {
-        Group { office, id, seat: OnceLock::new() }
+    pub(crate) fn new(context: Arc<NodeContext<M>>, id: GroupId) -> Group<M> {
+        Group { context, id, replica: OnceLock::new() }
     }
 
     /// The number of the group.
@@ -76,7 +76,7 @@ impl<M: StateMachine> Group<M> {
     /// [`Error::Rejected`] if the state machine refuses. After [`Error::Unknown`], the split may still take effect; only
     /// the state shows whether it has.
     pub async fn split(&self, argument: impl AsRef<[u8]>) -> Result<Group<M>, Error> {
-        let new = GroupId((self.office.common.entropy.draw() | 1 << 63).min(u64::MAX - 1));
+        let new = GroupId((self.context.common.entropy.draw() | 1 << 63).min(u64::MAX - 1));
         self.execute(Command::Split(new, argument.as_ref())).await?;
         Ok(self.sibling(new))
     }
@@ -84,21 +84,21 @@ impl<M: StateMachine> Group<M> {
     /// A handle of another group of the same node, as from [`Node::group`](crate::Node::group).
     #[must_use]
     pub fn sibling(&self, id: GroupId) -> Group<M> {
-        Group::new(Arc::clone(&self.office), id)
+        Group::new(Arc::clone(&self.context), id)
     }
 
     async fn execute(&self, command: Command<'_>) -> Result<Bytes, Error> {
-        let (office, bytes) = (&*self.office, command.bytes().len());
-        self.member_seat()?;
+        let (context, bytes) = (&*self.context, command.bytes().len());
+        self.member_replica()?;
         if bytes > COMMAND_BYTES_MAX {
             let reason = format!("the command has {bytes} bytes, and the limit is {COMMAND_BYTES_MAX}");
             return Err(Error::Rejected { reason });
         }
         let propose = |token| {
-            let payload = entry::encode(Proposer { member: office.common.member, token }, command);
-            office.post(Event::Propose { group: self.id, payload })
+            let payload = entry::encode(Proposer { member: context.common.member, token }, command);
+            context.post(Event::Propose { group: self.id, payload })
         };
-        office.call(bytes, propose).await
+        context.call(bytes, propose).await
     }
 
     /// Reads the state machine, and returns what `read` returns. The state contains everything that any member had
@@ -110,14 +110,14 @@ impl<M: StateMachine> Group<M> {
     /// # Errors
     /// [`Error::Unavailable`] if no majority confirms in time that the state is current.
     pub async fn read<T: Send + 'static>(&self, read: impl FnOnce(&M) -> T + Send + 'static) -> Result<T, Error> {
-        let (office, seat) = (&*self.office, self.member_seat()?);
-        let deadline = office.deadline();
-        let mut asked = seat.reads.add(read)?;
-        office.post(Event::Read(self.id))?;
-        match office.until(deadline, asked.result()).await {
+        let (context, replica) = (&*self.context, self.member_replica()?);
+        let deadline = context.deadline();
+        let mut asked = replica.reads.add(read)?;
+        context.post(Event::Read(self.id))?;
+        match context.until(deadline, asked.result()).await {
             Some(Some(result)) => Ok(result),
-            Some(None) => self.seat().and(Err(Error::Stopped)),
-            None => self.member_seat().and(Err(Error::Unavailable)),
+            Some(None) => self.replica().and(Err(Error::Stopped)),
+            None => self.member_replica().and(Err(Error::Unavailable)),
         }
     }
 
@@ -126,7 +126,7 @@ impl<M: StateMachine> Group<M> {
     /// # Errors
     /// If this node does not have the group.
     pub fn status(&self) -> Result<Status, Error> {
-        self.seat().map(|seat| seat.status())
+        self.replica().map(|replica| replica.status())
     }
 
     /// The members that belong to another history than this one, if there are any.
@@ -134,7 +134,7 @@ impl<M: StateMachine> Group<M> {
     /// # Errors
     /// If this node does not have the group.
     pub fn conflict(&self) -> Result<Option<Conflict>, Error> {
-        self.seat().map(|seat| seat.conflict().map(|conflict| *conflict))
+        self.replica().map(|replica| replica.conflict().map(|conflict| *conflict))
     }
 
     /// The members of the group, as far as this member knows. This asks nobody, so it may be old.
@@ -142,7 +142,7 @@ impl<M: StateMachine> Group<M> {
     /// # Errors
     /// If this node does not have the group.
     pub fn members(&self) -> Result<Members, Error> {
-        self.seat().map(|seat| seat.members())
+        self.replica().map(|replica| replica.members())
     }
 
     /// Adds a member that receives all commands but does not vote. Its node must be started with
@@ -177,74 +177,75 @@ impl<M: StateMachine> Group<M> {
     /// [`Error::NotLeader`] on other members than the leader. [`Error::Rejected`] if the other member does not take
     /// over.
     pub async fn transfer(&self, to: NodeId) -> Result<(), Error> {
-        let (office, seat) = (&*self.office, self.member_seat()?);
-        let status = seat.status();
+        let (context, replica) = (&*self.context, self.member_replica()?);
+        let status = replica.status();
         if !status.leads {
             return Err(Error::NotLeader { leader: status.leader });
         }
-        if !seat.members().voters.contains(&to) {
+        if !replica.members().voters.contains(&to) {
             return Err(Error::Rejected { reason: format!("{to} is not a voter of this group") });
         }
-        office.post(Event::Transfer(self.id, Some(to)))?;
-        let deadline = office.clock.now() + 2 * office.settings.election_timeout;
-        while seat.status().leader != Some(to) {
-            if office.has_stopped() {
+        context.post(Event::Transfer(self.id, Some(to)))?;
+        let deadline = context.clock.now() + 2 * context.settings.election_timeout;
+        while replica.status().leader != Some(to) {
+            if context.has_stopped() {
                 return Err(Error::Stopped);
             }
-            if office.clock.now() >= deadline {
+            if context.clock.now() >= deadline {
                 return Err(Error::Rejected { reason: format!("{to} has not taken over in time") });
             }
-            office.clock.sleep_until(office.clock.now() + AGAIN).await;
+            context.clock.sleep_until(context.clock.now() + AGAIN).await;
         }
         Ok(())
     }
 
     /// Changes the membership. What is only too early is tried again until time is up.
     async fn change(&self, change: MemberChange) -> Result<(), Error> {
-        let office = &*self.office;
-        self.member_seat()?;
-        let deadline = office.deadline();
+        let context = &*self.context;
+        self.member_replica()?;
+        let deadline = context.deadline();
         loop {
             let refusal = match self.change_once(change, deadline).await? {
                 ChangeOutcome::Done => return Ok(()),
                 ChangeOutcome::Unknown => return Err(Error::Unknown),
                 ChangeOutcome::Refused(refusal) => refusal,
             };
-            let next = office.clock.now() + AGAIN;
+            let next = context.clock.now() + AGAIN;
             match refusal {
                 ChangeRefusal::NotLeader(leader) => return Err(Error::NotLeader { leader }),
-                refusal if next < deadline && is_too_early(&refusal) => office.clock.sleep_until(next).await,
+                refusal if next < deadline && is_too_early(&refusal) => context.clock.sleep_until(next).await,
                 refusal => return Err(Error::Rejected { reason: refusal.to_string() }),
             }
         }
     }
 
     async fn change_once(&self, change: MemberChange, deadline: Duration) -> Result<ChangeOutcome, Error> {
-        let office = &*self.office;
-        let mut expected = office.common.changes.expect(0)?;
+        let context = &*self.context;
+        let mut expected = context.common.changes.expect(0)?;
         let (group, id) = (self.id, expected.token());
-        office.post(Event::ChangeMembership { group, id, changes: vec![change] })?;
-        office.until(deadline, expected.result()).await.flatten().ok_or(Error::Unknown)
+        context.post(Event::ChangeMembership { group, id, changes: vec![change] })?;
+        context.until(deadline, expected.result()).await.flatten().ok_or(Error::Unknown)
     }
 
-    fn seat(&self) -> Result<&Seat<M>, Error> {
-        let look_up = || self.office.common.seats.get(self.id).map(|seat| self.seat.get_or_init(|| seat));
-        let seat = self.seat.get().or_else(look_up).filter(|seat| !seat.is_closed());
-        seat.map(|seat| &**seat).ok_or(Error::UnknownGroup { group: self.id })
+    fn replica(&self) -> Result<&Replica<M>, Error> {
+        let look_up = || self.context.common.replicas.get(self.id).map(|replica| self.replica.get_or_init(|| replica));
+        let replica = self.replica.get().or_else(look_up).filter(|replica| !replica.is_closed());
+        replica.map(|replica| &**replica).ok_or(Error::UnknownGroup { group: self.id })
     }
 
     /// The group, if this node is a member of it.
-    fn member_seat(&self) -> Result<&Seat<M>, Error> {
-        let seat = self.seat()?;
-        let status = seat.status();
-        if let Some(conflict) = status.in_conflict.then(|| seat.conflict()).flatten().filter(|found| found.isolated) {
+    fn member_replica(&self) -> Result<&Replica<M>, Error> {
+        let replica = self.replica()?;
+        let status = replica.status();
+        if let Some(conflict) = status.in_conflict.then(|| replica.conflict()).flatten().filter(|found| found.isolated)
+        {
             return Err(Error::OtherHistory(conflict));
         }
         if status.excluded {
-            let reason = format!("{} is not a member of this group any more", self.office.common.member);
+            let reason = format!("{} is not a member of this group any more", self.context.common.member);
             return Err(Error::Rejected { reason });
         }
-        Ok(seat)
+        Ok(replica)
     }
 }
 

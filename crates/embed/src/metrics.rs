@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use kontiki_engine::Timings;
 use kontiki_raft::GroupId;
 
-use crate::seats::Seats;
+use crate::replicas::Replicas;
 
 /// Number of groups that are named.
 const BUSIEST: usize = 10;
@@ -38,11 +38,11 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    pub(crate) fn collect<M>(seats: &Seats<M>, timings: &Timings) -> Metrics {
+    pub(crate) fn collect<M>(replicas: &Replicas<M>, timings: &Timings) -> Metrics {
         let mut metrics = Metrics { log_bytes: timings.log_bytes.load(Relaxed), ..Metrics::default() };
         let mut active = Vec::new();
-        for seat in seats.all() {
-            let (status, commands) = (seat.status(), seat.take_count());
+        for replica in replicas.all() {
+            let (status, commands) = (replica.status(), replica.take_count());
             metrics.groups += 1;
             metrics.led += usize::from(status.leads);
             metrics.without_leader += usize::from(status.leader.is_none());
@@ -50,7 +50,7 @@ impl Metrics {
             metrics.in_conflict += usize::from(status.in_conflict);
             metrics.unapplied += status.committed.0.saturating_sub(status.applied.0);
             metrics.commands += commands;
-            active.extend((commands > 0).then_some((seat.id, commands)));
+            active.extend((commands > 0).then_some((replica.id, commands)));
         }
         active.sort_unstable_by_key(|(group, commands)| (Reverse(*commands), *group));
         metrics.busiest.extend(active.iter().take(BUSIEST));

@@ -16,13 +16,13 @@ use tokio::sync::oneshot;
 
 use crate::adapter::Adapter;
 use crate::builder::Builder;
+use crate::context::{Life, NodeContext};
 use crate::error::{Error, StartError, io};
 use crate::group::Group;
 use crate::machine::StateMachine;
 use crate::metrics::Metrics;
 use crate::network::Plug;
-use crate::office::{Life, Office};
-use crate::seat::Seat;
+use crate::replica::Replica;
 use crate::storage::{self, Opened};
 use crate::transport::{self, Deliver};
 
@@ -36,7 +36,7 @@ const FILES_GONE: &str = "the data directory was deleted or moved while this nod
 /// Stop it with [`Node::shutdown`]. Dropping it also stops it, but blocks the thread for a moment, and the other
 /// members have to elect new leaders. Nothing that was acknowledged is lost in either case.
 pub struct Node<M: StateMachine> {
-    office: Arc<Office<M>>,
+    context: Arc<NodeContext<M>>,
     address: Option<SocketAddr>,
     timings: Arc<Timings>,
     /// `None` only after [`Node::shutdown`].
@@ -85,13 +85,13 @@ impl<M: StateMachine> Builder<M> {
     /// If the settings, the data or the operating system do not allow it. The text says what is wrong, where, and what
     /// to do.
     pub async fn start(self, machine: impl Fn(GroupId) -> M + Send + Sync + 'static) -> Result<Node<M>, StartError> {
-        let (plan, place) = (self.plan()?, self.place()?);
-        let (clock, listen) = (Arc::clone(&place.clock), self.listen.clone());
-        let needed = vec![place.dir.join("identity"), place.dir.join("log")];
+        let (plan, environment) = (self.plan()?, self.environment()?);
+        let (clock, listen) = (Arc::clone(&environment.clock), self.listen.clone());
+        let needed = vec![environment.dir.join("identity"), environment.dir.join("log")];
         // This reads files and may look up a name, so it must not block a thread that runs tasks. It has a thread of its
         // own, because what others free of a thread's memory is often not used again while that thread idles in a pool.
         let open = move || {
-            let opened = storage::open(&plan, &place, Box::new(machine))?;
+            let opened = storage::open(&plan, &environment, Box::new(machine))?;
             let listener = listen.map(|address| bind(&address)).transpose()?;
             Ok::<_, StartError>((opened, listener))
         };
@@ -102,25 +102,30 @@ impl<M: StateMachine> Builder<M> {
             |_| StartError::Storage("cannot open the data: a panic, perhaps in the state machine".to_owned());
         let (Opened { mut engine, common, lock }, listener) = opening.await.map_err(panicked)??;
         let files = lock.watch(needed, FILES_GONE).map_err(io("start a thread of", self.member))?;
-        let office = Arc::new(Office::new(common, engine.orders(), Arc::clone(&clock), self.settings));
+        let context = Arc::new(NodeContext::new(common, engine.orders(), Arc::clone(&clock), self.settings));
         let address = listener.as_ref().and_then(|listener| listener.local_addr().ok());
-        let (send, sockets) = self.connect(&office, listener, address).map_err(io("connect", self.member))?;
-        let life = Life(Arc::clone(&office));
+        let (send, sockets) = self.connect(&context, listener, address).map_err(io("connect", self.member))?;
+        let life = Life(Arc::clone(&context));
         let failed = move |error: EngineError| life.0.fail(error.to_string());
-        let (inbox, timings) = (Arc::clone(&office.inbox), Arc::new(Timings::default()));
+        let (inbox, timings) = (Arc::clone(&context.inbox), Arc::new(Timings::default()));
         let threads = Runtime::start_with(engine, inbox, send, clock, Arc::clone(&timings), failed);
         let threads = threads.map_err(io("start the threads of", self.member))?;
-        Ok(Node { office, address, timings, running: Some(Running { _threads: threads, sockets, files, _lock: lock }) })
+        Ok(Node {
+            context,
+            address,
+            timings,
+            running: Some(Running { _threads: threads, sockets, files, _lock: lock }),
+        })
     }
 
     /// Connects the node with the other members in the way that was chosen. Also returns the sockets, if it has some.
     fn connect(
         &self,
-        office: &Arc<Office<M>>,
+        context: &Arc<NodeContext<M>>,
         listener: Option<TcpListener>,
         address: Option<SocketAddr>,
     ) -> std::io::Result<(Sender, Option<Arc<Transport>>)> {
-        let inbox = Arc::clone(&office.inbox);
+        let inbox = Arc::clone(&context.inbox);
         let deliver: Deliver = Arc::new(move |news| {
             inbox.post(Event::Received(news));
         });
@@ -132,19 +137,19 @@ impl<M: StateMachine> Builder<M> {
             own.transport.start(transport::Inbox(deliver));
             return Ok((Box::new(move |to, frames| own.send(to, &frames)), None));
         }
-        let sockets = self.open_sockets(office, listener, address)?;
+        let sockets = self.open_sockets(context, listener, address)?;
         let sender = Arc::clone(&sockets);
         Ok((Box::new(move |to, frames| sender.send_batched(to, &frames)), Some(sockets)))
     }
 
     fn open_sockets(
         &self,
-        office: &Arc<Office<M>>,
+        context: &Arc<NodeContext<M>>,
         listener: Option<TcpListener>,
         address: Option<SocketAddr>,
     ) -> std::io::Result<Arc<Transport>> {
         let identity = PeerIdentity { cluster_id: self.cluster, member_id: self.member, boot: entropy() };
-        let inbox = Arc::clone(&office.inbox);
+        let inbox = Arc::clone(&context.inbox);
         let deliver = Arc::new(move |received: Vec<Received>| {
             let only_frames = received.iter().all(|news| matches!(news, Received::Frame { .. }));
             let event = Event::Received(received);
@@ -158,7 +163,7 @@ impl<M: StateMachine> Builder<M> {
         let known = self.peers.keys().map(|id| (*id, Vec::new())).collect();
         let listeners = listener.into_iter().map(Listener::from).collect();
         let transport = Transport::start(identity, listeners, known, None, deliver, TransportOptions::default())?;
-        let (tended, busy) = (Arc::clone(&office.inbox), Arc::clone(&office.common));
+        let (tended, busy) = (Arc::clone(&context.inbox), Arc::clone(&context.common));
         transport.tend_with(Tend {
             turn: Box::new(move || tended.turn()),
             gathers: Box::new(move || busy.proposals.is_busy()),
@@ -183,7 +188,7 @@ impl<M: StateMachine> Node<M> {
     /// The ID of this member.
     #[must_use]
     pub fn id(&self) -> NodeId {
-        self.office.common.member
+        self.context.common.member
     }
 
     /// The address at which this node accepts connections, if it does.
@@ -196,13 +201,13 @@ impl<M: StateMachine> Node<M> {
     /// [`Error::UnknownGroup`].
     #[must_use]
     pub fn group(&self, id: GroupId) -> Group<M> {
-        Group::new(Arc::clone(&self.office), id)
+        Group::new(Arc::clone(&self.context), id)
     }
 
     /// The groups that this node has, in ascending order.
     #[must_use]
     pub fn groups(&self) -> Vec<GroupId> {
-        let mut groups: Vec<GroupId> = self.office.common.seats.all().iter().map(|seat| seat.id).collect();
+        let mut groups: Vec<GroupId> = self.context.common.replicas.all().iter().map(|replica| replica.id).collect();
         groups.sort_unstable();
         groups
     }
@@ -218,7 +223,7 @@ impl<M: StateMachine> Node<M> {
         id: GroupId,
         members: impl IntoIterator<Item = NodeId>,
     ) -> Result<Group<M>, Error> {
-        let (common, members) = (&self.office.common, members.into_iter().collect::<BTreeSet<_>>());
+        let (common, members) = (&self.context.common, members.into_iter().collect::<BTreeSet<_>>());
         if !members.contains(&self.id()) || members.contains(&NodeId(0)) {
             let reason = format!("the members of a new group must include {}, and cannot include n0", self.id());
             return Err(Error::Rejected { reason });
@@ -237,10 +242,10 @@ impl<M: StateMachine> Node<M> {
 
     async fn add_group(&self, id: GroupId, first: Option<(Arc<Configuration>, M)>) -> Result<Group<M>, Error> {
         let order = |token| {
-            self.office.orders.create(Adapter::new_group(&self.office.common, id, first, Some(token)));
-            self.office.post(Event::Received(Vec::new()))
+            self.context.orders.create(Adapter::new_group(&self.context.common, id, first, Some(token)));
+            self.context.post(Event::Received(Vec::new()))
         };
-        self.office.call(0, order).await.map(|_| self.group(id))
+        self.context.call(0, order).await.map(|_| self.group(id))
     }
 
     /// Removes a group and its data from this node, for good: it cannot be created or joined here again.
@@ -253,13 +258,13 @@ impl<M: StateMachine> Node<M> {
     /// [`Error::UnknownGroup`] if the node does not have the group.
     pub async fn remove_group(&self, id: GroupId) -> Result<(), Error> {
         let order = |token| {
-            if !self.office.common.seats.close(id, token) {
+            if !self.context.common.replicas.close(id, token) {
                 return Err(Error::UnknownGroup { group: id });
             }
-            self.office.orders.remove(id);
-            self.office.post(Event::Received(Vec::new()))
+            self.context.orders.remove(id);
+            self.context.post(Event::Received(Vec::new()))
         };
-        self.office.call(0, order).await.map(|_| ())
+        self.context.call(0, order).await.map(|_| ())
     }
 
     /// Totals of all groups, and the busiest ones since the last call. This looks at every group, so call it every few
@@ -267,7 +272,7 @@ impl<M: StateMachine> Node<M> {
     #[must_use]
     pub fn metrics(&self) -> Metrics {
         let files_gone = self.running.as_ref().is_some_and(|running| running.files.is_gone());
-        Metrics { files_gone, ..Metrics::collect(&self.office.common.seats, &self.timings) }
+        Metrics { files_gone, ..Metrics::collect(&self.context.common.replicas, &self.timings) }
     }
 
     /// What this node and the others have sent each other since it started.
@@ -287,7 +292,7 @@ impl<M: StateMachine> Node<M> {
     /// Waits until the node stops by itself, and returns the reason. This happens if its disk fails, or if the state
     /// machine panics. The process should then end and start again.
     pub async fn stopped(&self) -> String {
-        let mut failure = self.office.failure.subscribe();
+        let mut failure = self.context.failure.subscribe();
         let reason = failure.wait_for(Option::is_some).await;
         reason.ok().and_then(|reason| reason.clone()).unwrap_or_default()
     }
@@ -296,7 +301,7 @@ impl<M: StateMachine> Node<M> {
     /// used again.
     pub async fn shutdown(mut self) {
         self.hand_over().await;
-        self.office.stop();
+        self.context.stop();
         let running = self.running.take();
         // Waiting for threads blocks.
         if let Err(error) = tokio::task::spawn_blocking(move || drop(running)).await {
@@ -306,22 +311,22 @@ impl<M: StateMachine> Node<M> {
 
     /// Waits until others lead, but not longer than an election would take.
     async fn hand_over(&self) {
-        let office = &*self.office;
-        let leads = |seat: &Arc<Seat<M>>| seat.status().leads;
-        let mut led = office.common.seats.all();
-        led.retain(|seat| leads(seat) && seat.configuration().voters.iter().any(|voter| *voter != self.id()));
-        for seat in &led {
-            office.inbox.post(Event::Transfer(seat.id, None)); // a turn takes many of them together
+        let context = &*self.context;
+        let leads = |replica: &Arc<Replica<M>>| replica.status().leads;
+        let mut led = context.common.replicas.all();
+        led.retain(|replica| leads(replica) && replica.configuration().voters.iter().any(|voter| *voter != self.id()));
+        for replica in &led {
+            context.inbox.post(Event::Transfer(replica.id, None)); // a turn takes many of them together
         }
-        let deadline = office.clock.now() + office.settings.election_timeout;
-        while led.iter().any(leads) && !office.has_stopped() && office.clock.now() < deadline {
-            office.clock.sleep_until(office.clock.now() + LOOK_AGAIN).await;
+        let deadline = context.clock.now() + context.settings.election_timeout;
+        while led.iter().any(leads) && !context.has_stopped() && context.clock.now() < deadline {
+            context.clock.sleep_until(context.clock.now() + LOOK_AGAIN).await;
         }
     }
 }
 
 impl<M: StateMachine> Drop for Node<M> {
     fn drop(&mut self) {
-        self.office.stop();
+        self.context.stop();
     }
 }

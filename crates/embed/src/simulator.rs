@@ -17,12 +17,12 @@ use kontiki_sim::{
 use kontiki_world::Random;
 
 use crate::adapter::Adapter;
+use crate::context::NodeContext;
 use crate::error::StartError;
 use crate::group::Group;
 use crate::machine::StateMachine;
-use crate::office::Office;
 use crate::settings::Settings;
-use crate::storage::{self, Opened, Place, Plan};
+use crate::storage::{self, Environment, Opened, Plan};
 use crate::waiting::lock;
 
 #[cfg(test)]
@@ -33,7 +33,7 @@ const GROUP: GroupId = GroupId(1);
 /// Longest pause of a client between two requests.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// How long the members may take to agree after all faults have ended, in virtual time.
-const PATIENCE: Duration = Duration::from_secs(120);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(120);
 
 type Ended = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 type Live<M> = Arc<dyn Fn(Client<M>) -> Ended + Send + Sync>;
@@ -164,7 +164,7 @@ fn run_through<M: StateMachine>(cluster: &mut Cluster<Members<M>>) -> Result<(),
 }
 
 fn agree<M: StateMachine>(cluster: &mut Cluster<Members<M>>, members: &[NodeId]) -> Result<(), Violation> {
-    if cluster.converge(members, PATIENCE)? {
+    if cluster.converge(members, CONVERGENCE_TIMEOUT)? {
         return cluster.check(members);
     }
     let what = format!("{members:?}:\n{}", cluster.describe().join("\n"));
@@ -174,7 +174,7 @@ fn agree<M: StateMachine>(cluster: &mut Cluster<Members<M>>, members: &[NodeId])
 /// What the clients share.
 struct Town<M: StateMachine> {
     /// The running members.
-    offices: Mutex<BTreeMap<NodeId, Arc<Office<M>>>>,
+    contexts: Mutex<BTreeMap<NodeId, Arc<NodeContext<M>>>>,
     at_work: AtomicU64,
     closing: AtomicBool,
     complaint: Mutex<Option<String>>,
@@ -183,7 +183,7 @@ struct Town<M: StateMachine> {
 impl<M: StateMachine> Default for Town<M> {
     fn default() -> Town<M> {
         Town {
-            offices: Mutex::default(),
+            contexts: Mutex::default(),
             at_work: AtomicU64::new(0),
             closing: AtomicBool::new(false),
             complaint: Mutex::default(),
@@ -213,10 +213,10 @@ impl<M: StateMachine> Client<M> {
             if self.town.closing.load(SeqCst) {
                 return None;
             }
-            let offices = lock(&self.town.offices);
-            let place = self.random.below(offices.len() as u64) as usize;
-            if let Some(office) = offices.values().nth(place) {
-                return Some(Group::new(Arc::clone(office), GROUP));
+            let contexts = lock(&self.town.contexts);
+            let place = self.random.below(contexts.len() as u64) as usize;
+            if let Some(context) = contexts.values().nth(place) {
+                return Some(Group::new(Arc::clone(context), GROUP));
             }
         }
     }
@@ -228,7 +228,7 @@ impl<M: StateMachine> Client<M> {
 }
 
 /// A member that has just been started.
-type Started<M> = (Engine<Adapter<M>>, Arc<Office<M>>);
+type Started<M> = (Engine<Adapter<M>>, Arc<NodeContext<M>>);
 
 /// The members, as the simulator sees them.
 struct Members<M: StateMachine> {
@@ -251,7 +251,7 @@ impl<M: StateMachine> Members<M> {
             incarnation: Some(birth.incarnation),
             force_new_cluster: birth.force_new_cluster,
         };
-        let place = Place {
+        let environment = Environment {
             disk: Arc::clone(&birth.disk),
             dir: PathBuf::from("/node"),
             log: birth.log,
@@ -259,9 +259,9 @@ impl<M: StateMachine> Members<M> {
             entropy: Arc::clone(&birth.entropy),
         };
         let make = Arc::clone(&self.make);
-        let Opened { mut engine, common, .. } = storage::open(&plan, &place, Box::new(move |group| make(group)))?;
-        let office = Office::new(common, engine.orders(), place.clock, Settings::default());
-        Ok((engine, Arc::new(office)))
+        let Opened { mut engine, common, .. } = storage::open(&plan, &environment, Box::new(move |group| make(group)))?;
+        let context = NodeContext::new(common, engine.orders(), environment.clock, Settings::default());
+        Ok((engine, Arc::new(context)))
     }
 }
 
@@ -271,16 +271,16 @@ impl<M: StateMachine> Subject for Members<M> {
     fn start(&mut self, birth: Birth) -> Result<Process<Adapter<M>>, StartFailure> {
         let member = birth.member;
         let opened = self.open(&birth);
-        let (engine, office) =
+        let (engine, context) =
             opened.map_err(|error| StartFailure { member, reason: error.to_string(), damaged: false })?;
-        let inbox = Arc::clone(&office.inbox);
-        lock(&self.town.offices).insert(member, office);
+        let inbox = Arc::clone(&context.inbox);
+        lock(&self.town.contexts).insert(member, context);
         Ok(Process { engine, inbox, tasks: Vec::new(), waits_for_space: None, log_written: None })
     }
 
     fn ended(&mut self, member: NodeId, _end: &End) {
-        if let Some(office) = lock(&self.town.offices).remove(&member) {
-            office.stop();
+        if let Some(context) = lock(&self.town.contexts).remove(&member) {
+            context.stop();
         }
     }
 

@@ -17,11 +17,11 @@ use crate::error::{StartError, io};
 use crate::forced::groups_to_force;
 use crate::identity::Identity;
 use crate::machine::StateMachine;
-use crate::seat::Seat;
+use crate::replica::Replica;
 use crate::states::{States, Stored};
 
 /// Where the data is, and from where time and chance come.
-pub struct Place {
+pub struct Environment {
     pub disk: Arc<dyn Disk>,
     pub dir: PathBuf,
     pub log: LogOptions,
@@ -51,17 +51,17 @@ pub struct Opened<M: StateMachine> {
 }
 
 /// Opens the data of a node, or begins with an empty directory.
-pub fn open<M: StateMachine>(plan: &Plan, place: &Place, make: Make<M>) -> Result<Opened<M>, StartError> {
-    let Place { disk, dir, clock, entropy, .. } = place;
+pub fn open<M: StateMachine>(plan: &Plan, environment: &Environment, make: Make<M>) -> Result<Opened<M>, StartError> {
+    let Environment { disk, dir, clock, entropy, .. } = environment;
     disk.create_dir_all(dir).map_err(io("create", dir.display()))?;
     let lock = disk.lock(dir).map_err(|error| match error.kind() {
         ErrorKind::WouldBlock => StartError::Locked { dir: dir.clone() },
         _ => io("lock", dir.display())(error),
     })?;
     let disk = &lock.fence(Arc::clone(disk));
-    let identity = identify(plan, place)?;
+    let identity = identify(plan, environment)?;
     let log_identity = LogIdentity { cluster_id: plan.cluster, member_id: plan.member.0 };
-    let opened = Log::open(Arc::clone(disk), &dir.join("log"), log_identity, place.log);
+    let opened = Log::open(Arc::clone(disk), &dir.join("log"), log_identity, environment.log);
     let (log, recovered) = opened.map_err(|error| StartError::Storage(error.to_string()))?;
     for finding in log.findings() {
         match finding {
@@ -78,14 +78,14 @@ pub fn open<M: StateMachine>(plan: &Plan, place: &Place, make: Make<M>) -> Resul
         engine.let_groups_sleep(plan.sleep_after, entropy.draw());
     }
     add_groups(&mut engine, &common, &identity, recovered, &forced)?;
-    refuse_join_after_founding(plan, place, &engine, &identity)?;
+    refuse_join_after_founding(plan, environment, &engine, &identity)?;
     Ok(Opened { engine, common, lock })
 }
 
 /// A node that has run alone would go on alone, and acknowledge commands that the cluster which it is to join never sees.
 fn refuse_join_after_founding<M: StateMachine>(
     plan: &Plan,
-    place: &Place,
+    environment: &Environment,
     engine: &Engine<Adapter<M>>,
     identity: &Identity,
 ) -> Result<(), StartError> {
@@ -101,7 +101,7 @@ fn refuse_join_after_founding<M: StateMachine>(
              without Builder::join to go on with that data",
             plan.member,
             group.0,
-            place.dir.display()
+            environment.dir.display()
         ))),
     }
 }
@@ -123,8 +123,8 @@ fn add_groups<M: StateMachine>(
     for &group in &groups {
         let configuration =
             common.share(Configuration::of(identity.founders(group).unwrap_or_default().iter().copied()));
-        let seat = Arc::new(Seat::new(group, Arc::clone(&configuration)));
-        common.seats.insert(Arc::clone(&seat));
+        let replica = Arc::new(Replica::new(group, Arc::clone(&configuration)));
+        common.replicas.insert(Arc::clone(&replica));
         let start = GroupStart {
             group,
             configuration,
@@ -132,7 +132,7 @@ fn add_groups<M: StateMachine>(
             seed: seed.wrapping_add(group.0),
             force_new_cluster: forced.contains(&group),
         };
-        let adapter = Adapter::open(Arc::clone(common), seat, stored.remove(&group).unwrap_or_default())?;
+        let adapter = Adapter::open(Arc::clone(common), replica, stored.remove(&group).unwrap_or_default())?;
         children.extend(adapter.children().iter().filter(|child| groups.binary_search(child).is_err()));
         let added = engine.add_group(start, recovered.remove(&group), adapter);
         added.map_err(|error| StartError::Storage(error.to_string()))?;
@@ -166,8 +166,8 @@ fn delete_leftovers<M: StateMachine>(
 }
 
 /// Reads the identity of the directory, or creates one, and records who founds the new groups.
-fn identify(plan: &Plan, place: &Place) -> Result<Identity, StartError> {
-    let Place { disk, dir, entropy, .. } = place;
+fn identify(plan: &Plan, environment: &Environment) -> Result<Identity, StartError> {
+    let Environment { disk, dir, entropy, .. } = environment;
     let path = dir.join("identity");
     let found = Identity::read(&**disk, &path)?;
     let is_new = found.is_none();

@@ -8,7 +8,7 @@ use kontiki_raft::{Configuration, GroupId, Incarnation, NodeId};
 use kontiki_world::Entropy;
 
 use crate::error::Error;
-use crate::seats::Seats;
+use crate::replicas::Replicas;
 use crate::states::States;
 use crate::waiting::{Waiting, lock};
 
@@ -21,7 +21,7 @@ pub struct Common<M> {
     pub member: NodeId,
     pub incarnation: Incarnation,
     pub entropy: Arc<dyn Entropy>,
-    pub seats: Seats<M>,
+    pub replicas: Replicas<M>,
     pub states: States,
     configurations: Mutex<Configurations>,
     pub make: Make<M>,
@@ -42,7 +42,7 @@ impl<M> Common<M> {
         Common {
             member,
             incarnation,
-            seats: Seats::default(),
+            replicas: Replicas::default(),
             states,
             configurations: Mutex::default(),
             make,

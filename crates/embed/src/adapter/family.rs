@@ -14,7 +14,7 @@ use crate::adapter::common::Common;
 use crate::entry::Proposer;
 use crate::error::Error;
 use crate::machine::StateMachine;
-use crate::seat::Seat;
+use crate::replica::Replica;
 
 /// What few groups need.
 pub struct Family<M> {
@@ -42,9 +42,9 @@ impl<M: StateMachine> Adapter<M> {
     ) -> NewGroup<Adapter<M>> {
         let (configuration, machine) =
             first.unwrap_or_else(|| (common.share(Configuration::default()), (common.make)(group)));
-        let seat = Arc::new(Seat::new(group, Arc::clone(&configuration)));
+        let replica = Arc::new(Replica::new(group, Arc::clone(&configuration)));
         let family = Some(Box::new(Family { creator, ..Family::default() }));
-        let machine = Adapter { family, ..Adapter::new(Arc::clone(common), seat, machine) };
+        let machine = Adapter { family, ..Adapter::new(Arc::clone(common), replica, machine) };
         NewGroup { group, configuration, incarnation: Some(common.incarnation), seed: common.entropy.draw(), machine }
     }
 
@@ -52,7 +52,7 @@ impl<M: StateMachine> Adapter<M> {
     pub(super) fn split(&mut self, proposer: Proposer, child: GroupId, argument: &[u8]) -> Result<(), Error> {
         let state = self.machine.split(child, argument).map_err(|reason| Error::Rejected { reason })?;
         // These are the members at this entry of the log, so all replicas found the new group with the same ones.
-        let (members, own) = (self.seat.configuration(), self.common.member);
+        let (members, own) = (self.replica.configuration(), self.common.member);
         let is_member = members.is_member(own)
             && members.attributes(own).incarnation.is_none_or(|disk| disk == self.common.incarnation);
         let creator = (proposer.member == own).then_some(proposer.token);
@@ -76,7 +76,7 @@ impl<M: StateMachine> Adapter<M> {
     /// A snapshot was installed. It may name groups that this node does not have yet.
     pub(super) fn join_children(&mut self) {
         let Some(family) = &mut self.family else { return };
-        let missing = family.children.iter().filter(|child| self.common.seats.get(**child).is_none());
+        let missing = family.children.iter().filter(|child| self.common.replicas.get(**child).is_none());
         family.new.extend(missing.map(|child| Adapter::new_group(&self.common, *child, None, None)));
     }
 
@@ -88,7 +88,7 @@ impl<M: StateMachine> Adapter<M> {
     pub(super) fn announce(&mut self, result: Result<(), NotCreated>) {
         // The group is in the table before its creator hears of it, so the creator's next call finds it.
         if result.is_ok() {
-            self.common.seats.insert(Arc::clone(&self.seat));
+            self.common.replicas.insert(Arc::clone(&self.replica));
         }
         if let Some(token) = self.family.take().and_then(|family| family.creator) {
             let refused = |why| match why {

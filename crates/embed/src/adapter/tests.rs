@@ -22,7 +22,7 @@ fn open(disk: &SimDisk) -> Adapter<Log> {
 
 fn open_group(common: &Arc<Common<Log>>, group: GroupId) -> Adapter<Log> {
     let stored = common.states.list().unwrap().remove(&group).unwrap_or_default();
-    Adapter::open(Arc::clone(common), Arc::new(Seat::new(group, Arc::default())), stored).unwrap()
+    Adapter::open(Arc::clone(common), Arc::new(Replica::new(group, Arc::default())), stored).unwrap()
 }
 
 /// A command that makes a state too large for a bundle.
@@ -86,7 +86,7 @@ fn a_checkpoint_comes_back_after_a_restart() {
     let again = open(&disk);
     assert_eq!(again.machine, Log(vec![b"a".to_vec(), b"b".to_vec()]));
     assert_eq!(again.checkpointed(), SnapshotMeta { position: at(2), configuration: members() });
-    assert_eq!(again.seat.members().voters, [1, 2, 3].map(NodeId));
+    assert_eq!(again.replica.members().voters, [1, 2, 3].map(NodeId));
 }
 
 #[test]

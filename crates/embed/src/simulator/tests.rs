@@ -146,7 +146,7 @@ impl Witness for Members<Purse> {
 
 impl Members<Purse> {
     fn group(&self, member: NodeId) -> Option<Group<Purse>> {
-        lock(&self.town.offices).get(&member).map(|office| Group::new(Arc::clone(office), GROUP))
+        lock(&self.town.contexts).get(&member).map(|context| Group::new(Arc::clone(context), GROUP))
     }
 }
 

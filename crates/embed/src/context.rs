@@ -16,7 +16,7 @@ use crate::machine::StateMachine;
 use crate::settings::Settings;
 
 /// What a node and the handles of its groups share.
-pub struct Office<M: StateMachine> {
+pub struct NodeContext<M: StateMachine> {
     pub common: Arc<Common<M>>,
     pub orders: Orders<Adapter<M>>,
     pub inbox: Arc<Inbox<Adapter<M>>>,
@@ -27,15 +27,15 @@ pub struct Office<M: StateMachine> {
     pub stopped: AtomicBool,
 }
 
-impl<M: StateMachine> Office<M> {
+impl<M: StateMachine> NodeContext<M> {
     pub fn new(
         common: Arc<Common<M>>,
         orders: Orders<Adapter<M>>,
         clock: Arc<dyn Clock>,
         settings: Settings,
-    ) -> Office<M> {
+    ) -> NodeContext<M> {
         let (failure, stopped) = (watch::Sender::new(None), AtomicBool::new(false));
-        Office { common, orders, inbox: Arc::default(), clock, settings, failure, stopped }
+        NodeContext { common, orders, inbox: Arc::default(), clock, settings, failure, stopped }
     }
 
     /// Sends a request of `bytes` bytes, and waits for its result. `send` gets the token of the caller.
@@ -76,8 +76,8 @@ impl<M: StateMachine> Office<M> {
         self.inbox.close();
         self.common.proposals.stop();
         self.common.changes.stop();
-        for seat in self.common.seats.all() {
-            drop(seat.reads.take());
+        for replica in self.common.replicas.all() {
+            drop(replica.reads.take());
         }
     }
 
@@ -91,7 +91,7 @@ impl<M: StateMachine> Office<M> {
 
 /// Belongs to the engine, and is dropped with it. If nobody has stopped the node by then, a thread has panicked, and
 /// this reports it.
-pub struct Life<M: StateMachine>(pub Arc<Office<M>>);
+pub struct Life<M: StateMachine>(pub Arc<NodeContext<M>>);
 
 impl<M: StateMachine> Drop for Life<M> {
     fn drop(&mut self) {

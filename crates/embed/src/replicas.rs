@@ -7,30 +7,30 @@ use std::sync::{Arc, Mutex};
 use kontiki_raft::GroupId;
 use kontiki_world::NumberHashing;
 
-use crate::seat::Seat;
+use crate::replica::Replica;
 use crate::waiting::lock;
 
-/// The seats of all groups of a node.
-pub struct Seats<M> {
-    table: Mutex<HashMap<GroupId, Arc<Seat<M>>, NumberHashing>>,
+/// The replicas of all groups of a node.
+pub struct Replicas<M> {
+    table: Mutex<HashMap<GroupId, Arc<Replica<M>>, NumberHashing>>,
     /// Groups that are being removed, with the token of the caller.
     leaving: Mutex<BTreeMap<GroupId, u64>>,
     several: AtomicBool,
 }
 
-impl<M> Default for Seats<M> {
-    fn default() -> Seats<M> {
-        Seats { table: Mutex::default(), leaving: Mutex::default(), several: AtomicBool::new(false) }
+impl<M> Default for Replicas<M> {
+    fn default() -> Replicas<M> {
+        Replicas { table: Mutex::default(), leaving: Mutex::default(), several: AtomicBool::new(false) }
     }
 }
 
-impl<M> Seats<M> {
-    pub fn get(&self, group: GroupId) -> Option<Arc<Seat<M>>> {
+impl<M> Replicas<M> {
+    pub fn get(&self, group: GroupId) -> Option<Arc<Replica<M>>> {
         lock(&self.table).get(&group).cloned()
     }
 
-    /// All seats, in no certain order.
-    pub fn all(&self) -> Vec<Arc<Seat<M>>> {
+    /// All replicas, in no certain order.
+    pub fn all(&self) -> Vec<Arc<Replica<M>>> {
         lock(&self.table).values().cloned().collect()
     }
 
@@ -39,16 +39,16 @@ impl<M> Seats<M> {
         self.several.load(Relaxed)
     }
 
-    pub fn insert(&self, seat: Arc<Seat<M>>) {
+    pub fn insert(&self, replica: Arc<Replica<M>>) {
         let mut table = lock(&self.table);
-        table.insert(seat.id, seat);
+        table.insert(replica.id, replica);
         self.several.fetch_or(table.len() > 1, Relaxed);
     }
 
     /// A caller wants to remove a group, so it takes no more calls. False if there is none.
     pub fn close(&self, group: GroupId, caller: u64) -> bool {
-        let Some(seat) = lock(&self.table).remove(&group) else { return false };
-        seat.close();
+        let Some(replica) = lock(&self.table).remove(&group) else { return false };
+        replica.close();
         lock(&self.leaving).insert(group, caller);
         true
     }

@@ -43,11 +43,11 @@ pub struct Members {
 }
 
 /// The shared part of a group. There are as many as groups, so it is small and has no channel.
-pub struct Seat<M> {
+pub struct Replica<M> {
     pub id: GroupId,
     pub reads: Gathering<M>,
     view: Mutex<View>,
-    /// Commands that were applied since [`Seat::take_count`].
+    /// Commands that were applied since [`Replica::take_count`].
     commands: AtomicU32,
     /// The group was removed from this node.
     closed: AtomicBool,
@@ -59,8 +59,8 @@ struct View {
     conflict: Option<Box<Conflict>>,
 }
 
-impl<M> Seat<M> {
-    pub fn new(id: GroupId, configuration: Arc<Configuration>) -> Seat<M> {
+impl<M> Replica<M> {
+    pub fn new(id: GroupId, configuration: Arc<Configuration>) -> Replica<M> {
         let status = Status {
             leader: None,
             leads: false,
@@ -71,7 +71,7 @@ impl<M> Seat<M> {
             excluded: false,
             in_conflict: false,
         };
-        Seat {
+        Replica {
             id,
             reads: Gathering::default(),
             view: Mutex::new(View { status, configuration, conflict: None }),
