@@ -40,9 +40,9 @@ use crate::machine::StateMachine;
 use crate::mending::Mending;
 use crate::outbox::Outbox;
 use crate::settings::Settings;
-use crate::shared::{Configurations, Shared};
+use crate::shared::{Configurations, TurnContext};
 use crate::sleep::Sleep;
-use crate::table::Place;
+use crate::table::GroupSlot;
 
 /// If a group's oldest entry is more than this many segments back, the group must make a checkpoint.
 const PINNED_SEGMENTS_MAX: u64 = 4;
@@ -60,7 +60,7 @@ const GATHERED_BYTES: usize = 64 << 10;
 
 /// All groups of a process.
 pub struct Engine<S: StateMachine> {
-    shared: Shared,
+    shared: TurnContext,
     groups: Groups<S>,
     /// Damaged replicas, which have no core. A group is never in both maps.
     mending: BTreeMap<GroupId, Mending<S>>,
@@ -68,7 +68,7 @@ pub struct Engine<S: StateMachine> {
     histories: Histories,
     scrubbing: Scrubbing,
     /// Groups with events in this turn, or with remaining work.
-    touched: Vec<Place>,
+    touched: Vec<GroupSlot>,
     /// Events that the last turn has left.
     backlog: VecDeque<Event<S>>,
     /// Groups that keep the oldest segment of the log, and the tick at which they were found.
@@ -96,7 +96,7 @@ impl<S: StateMachine> Engine<S> {
     /// Creates an engine without groups. `log` must be open.
     #[must_use]
     pub fn new(id: NodeId, log: Log, settings: Settings, now: Duration) -> Engine<S> {
-        let shared = Shared {
+        let shared = TurnContext {
             id,
             log,
             settings,
@@ -399,7 +399,7 @@ impl<S: StateMachine> Engine<S> {
     fn with(
         &mut self,
         id: GroupId,
-        call: impl FnOnce(&mut Group<S>, &mut Shared) -> Result<(), EngineError>,
+        call: impl FnOnce(&mut Group<S>, &mut TurnContext) -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
         let Some(place) = self.groups.place(id) else {
             tracing::debug!(group = id.0, "dropped input for an unknown group");
@@ -411,15 +411,15 @@ impl<S: StateMachine> Engine<S> {
     /// The same for a group whose place is known.
     fn with_place(
         &mut self,
-        place: Place,
-        call: impl FnOnce(&mut Group<S>, &mut Shared) -> Result<(), EngineError>,
+        place: GroupSlot,
+        call: impl FnOnce(&mut Group<S>, &mut TurnContext) -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
         self.touch(place);
         self.call_at(place, call).map(|_| ())
     }
 
     /// Marks a group, so that the turn continues with it.
-    fn touch(&mut self, place: Place) {
+    fn touch(&mut self, place: GroupSlot) {
         if let Some(slot) = self.groups.at(place)
             && !std::mem::replace(&mut slot.touched, true)
         {
@@ -430,7 +430,7 @@ impl<S: StateMachine> Engine<S> {
     /// Calls all groups about something that does not matter to packed ones.
     fn call_unpacked(
         &mut self,
-        call: impl FnMut(&mut Group<S>, &mut Shared) -> Result<(), EngineError>,
+        call: impl FnMut(&mut Group<S>, &mut TurnContext) -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
         self.call_all(|_| false, call)
     }
@@ -440,7 +440,7 @@ impl<S: StateMachine> Engine<S> {
     fn call_all(
         &mut self,
         matters: impl Fn(&Packed<S>) -> bool,
-        mut call: impl FnMut(&mut Group<S>, &mut Shared) -> Result<(), EngineError>,
+        mut call: impl FnMut(&mut Group<S>, &mut TurnContext) -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
         let all = self.sleep.is_none();
         for place in self.groups.places(matters) {
@@ -459,7 +459,7 @@ impl<S: StateMachine> Engine<S> {
     fn call<T>(
         &mut self,
         id: GroupId,
-        call: impl FnOnce(&mut Group<S>, &mut Shared) -> Result<T, EngineError>,
+        call: impl FnOnce(&mut Group<S>, &mut TurnContext) -> Result<T, EngineError>,
     ) -> Result<Option<T>, EngineError> {
         match self.groups.place(id) {
             Some(place) => self.call_at(place, call),
@@ -471,8 +471,8 @@ impl<S: StateMachine> Engine<S> {
     /// anything else happens to it.
     fn call_at<T>(
         &mut self,
-        place: Place,
-        call: impl FnOnce(&mut Group<S>, &mut Shared) -> Result<T, EngineError>,
+        place: GroupSlot,
+        call: impl FnOnce(&mut Group<S>, &mut TurnContext) -> Result<T, EngineError>,
     ) -> Result<Option<T>, EngineError> {
         let Some(slot) = self.groups.at(place) else { return Ok(None) };
         let caught_up = if self.sleep.is_some() { slot.catch_up(&mut self.shared, self.ticks) } else { Ok(()) };

@@ -35,7 +35,7 @@ use crate::replica::Replica;
 use crate::replica::sending::Sending;
 use crate::requests::calls::Calls;
 use crate::requests::reads::Reads;
-use crate::shared::Shared;
+use crate::shared::TurnContext;
 use crate::sleep::{Agreement, Reliance};
 use crate::transfer::{Incoming, Wanted};
 
@@ -150,7 +150,7 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// One tick has passed.
-    pub fn tick(&mut self, shared: &mut Shared) -> Result<(), EngineError> {
+    pub fn tick(&mut self, shared: &mut TurnContext) -> Result<(), EngineError> {
         self.reads.retry();
         self.replica.parked.forget_older(shared.now.saturating_sub(shared.settings.parked_patience));
         // A member cannot be elected while its disk hangs, so it does not stand for election.
@@ -183,13 +183,13 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// True if committed entries cannot be applied, because too much data waits to be saved.
-    fn is_held_back(&self, shared: &Shared) -> bool {
+    fn is_held_back(&self, shared: &TurnContext) -> bool {
         self.committed > self.replica.applied.index && self.is_saturated(&shared.settings)
     }
 
     /// A leader that has not been fit to lead for a while hands over. It tries each voter in turn that is active and up
     /// to date.
-    fn hand_over_if_unfit(&mut self, shared: &mut Shared) -> Result<(), EngineError> {
+    fn hand_over_if_unfit(&mut self, shared: &mut TurnContext) -> Result<(), EngineError> {
         if self.node.role() != RoleKind::Leader {
             self.lag.follows(shared.now);
             return Ok(());
@@ -214,7 +214,7 @@ impl<S: StateMachine> Group<S> {
     /// A message from a member, with the payloads of its entries.
     pub fn receive(
         &mut self,
-        shared: &mut Shared,
+        shared: &mut TurnContext,
         from: NodeId,
         mut message: Message,
         payloads: &[Bytes],
@@ -256,12 +256,12 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// Everything up to this ticket is durable.
-    pub fn persisted(&mut self, shared: &mut Shared, ticket: Ticket) -> Result<(), EngineError> {
+    pub fn persisted(&mut self, shared: &mut TurnContext, ticket: Ticket) -> Result<(), EngineError> {
         self.step(shared, Input::Persisted(ticket), NO_PAYLOADS)
     }
 
     /// The connection to a member broke.
-    pub fn suspect(&mut self, shared: &mut Shared, peer: NodeId) -> Result<(), EngineError> {
+    pub fn suspect(&mut self, shared: &mut TurnContext, peer: NodeId) -> Result<(), EngineError> {
         let follows = self.node.leader() == Some(peer);
         if follows {
             self.suspected = Some(peer);
@@ -279,12 +279,12 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// The leader, if it is another member and can be reached.
-    fn reachable_leader(&self, shared: &Shared) -> Option<NodeId> {
+    fn reachable_leader(&self, shared: &TurnContext) -> Option<NodeId> {
         self.node.leader().filter(|leader| *leader != shared.id && self.suspected != Some(*leader))
     }
 
     /// Any other input without payloads.
-    pub fn input(&mut self, shared: &mut Shared, input: Input) -> Result<(), EngineError> {
+    pub fn input(&mut self, shared: &mut TurnContext, input: Input) -> Result<(), EngineError> {
         let input = match input {
             // The core would choose the same member for all idle groups.
             Input::TransferLeadership(None) if self.reliance != Reliance::None => {
@@ -297,12 +297,12 @@ impl<S: StateMachine> Group<S> {
 
     /// Handles a pause that may have been longer than the clock shows. Only reads under a lease depend on the clock, so
     /// a leader that may serve them steps down (bug G11). Everything else needs the confirmation of a quorum.
-    pub fn doubt_clock(&mut self, shared: &mut Shared) -> Result<(), EngineError> {
+    pub fn doubt_clock(&mut self, shared: &mut TurnContext) -> Result<(), EngineError> {
         if self.node.configuration().lease.is_some() { self.input(shared, Input::Paused) } else { Ok(()) }
     }
 
     /// The disk hangs. The input is for a leader, if there are other voters that could lead.
-    pub fn disk_hangs(&mut self, shared: &mut Shared, input: Input) -> Result<(), EngineError> {
+    pub fn disk_hangs(&mut self, shared: &mut TurnContext, input: Input) -> Result<(), EngineError> {
         let others = self.node.configuration().voters.iter().any(|voter| *voter != shared.id);
         if others && self.node.role() == RoleKind::Leader { self.input(shared, input) } else { Ok(()) }
     }
@@ -315,7 +315,7 @@ impl<S: StateMachine> Group<S> {
 
     /// Ends the inputs of a turn. Waiting proposals go to the leader if there is one, a batch of reads may begin, and
     /// the core returns the messages that it has collected.
-    pub fn flush(&mut self, shared: &mut Shared) -> Result<(), EngineError> {
+    pub fn flush(&mut self, shared: &mut TurnContext) -> Result<(), EngineError> {
         let leads = self.node.role() == RoleKind::Leader;
         if !self.replica.parked.is_empty() && (leads && !self.is_founding() || self.reachable_leader(shared).is_some())
         {
@@ -335,7 +335,7 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// Starts an election.
-    pub fn campaign(&mut self, shared: &mut Shared) -> Result<(), EngineError> {
+    pub fn campaign(&mut self, shared: &mut TurnContext) -> Result<(), EngineError> {
         if !self.just_started {
             return self.step(shared, Input::Campaign, NO_PAYLOADS);
         }
@@ -345,13 +345,13 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// Leads a new group without an election.
-    pub fn lead_first_term(&mut self, shared: &mut Shared) -> Result<(), EngineError> {
+    pub fn lead_first_term(&mut self, shared: &mut TurnContext) -> Result<(), EngineError> {
         let mut effects = std::mem::take(&mut shared.effects);
         self.node.lead_first_term(&mut effects);
         self.carry_out(shared, effects, NO_PAYLOADS)
     }
 
-    fn step(&mut self, shared: &mut Shared, input: Input, payloads: Payloads<'_>) -> Result<(), EngineError> {
+    fn step(&mut self, shared: &mut TurnContext, input: Input, payloads: Payloads<'_>) -> Result<(), EngineError> {
         let mut effects = std::mem::take(&mut shared.effects);
         self.node.step(input, &mut effects);
         self.carry_out(shared, effects, payloads)
@@ -360,7 +360,7 @@ impl<S: StateMachine> Group<S> {
     /// Carries out all effects, even after one has found damage: the core relies on the later writes.
     fn carry_out(
         &mut self,
-        shared: &mut Shared,
+        shared: &mut TurnContext,
         mut effects: Vec<Effect>,
         payloads: Payloads<'_>,
     ) -> Result<(), EngineError> {
@@ -378,7 +378,7 @@ impl<S: StateMachine> Group<S> {
 
     fn carry_out_one(
         &mut self,
-        shared: &mut Shared,
+        shared: &mut TurnContext,
         effect: Effect,
         payloads: Payloads<'_>,
     ) -> Result<(), EngineError> {
@@ -421,7 +421,7 @@ impl<S: StateMachine> Group<S> {
         Ok(())
     }
 
-    fn persist(&mut self, shared: &mut Shared, persist: Persist, payloads: Payloads<'_>) {
+    fn persist(&mut self, shared: &mut TurnContext, persist: Persist, payloads: Payloads<'_>) {
         if let Some(append) = &persist.append {
             self.note_append(append.first);
         }
@@ -430,7 +430,7 @@ impl<S: StateMachine> Group<S> {
         shared.log.save(write);
     }
 
-    fn send(&mut self, shared: &mut Shared, to: NodeId, message: Message) -> Result<(), EngineError> {
+    fn send(&mut self, shared: &mut TurnContext, to: NodeId, message: Message) -> Result<(), EngineError> {
         let Some(payloads) = entries::payloads_for(&shared.log, self.replica.id, &message.body)? else {
             let group = self.replica.id.0;
             tracing::debug!(group, %to, "dropped a message about entries that are no longer in the log");
@@ -445,7 +445,7 @@ impl<S: StateMachine> Group<S> {
 
     /// Applies a limited number of committed entries, and answers the requests that waited for them. True if there is
     /// more to do.
-    pub fn apply(&mut self, shared: &mut Shared) -> Result<bool, EngineError> {
+    pub fn apply(&mut self, shared: &mut TurnContext) -> Result<bool, EngineError> {
         if self.can_apply(shared) {
             self.apply_committed(shared)?;
         }
@@ -459,11 +459,11 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// True if there are committed entries that can be applied now.
-    fn can_apply(&self, shared: &Shared) -> bool {
+    fn can_apply(&self, shared: &TurnContext) -> bool {
         self.committed > self.replica.applied.index && !self.is_saturated(&shared.settings)
     }
 
-    fn apply_committed(&mut self, shared: &mut Shared) -> Result<(), EngineError> {
+    fn apply_committed(&mut self, shared: &mut TurnContext) -> Result<(), EngineError> {
         let (id, first) = (self.replica.id, self.replica.applied.index.next());
         let entries = shared.log.entries(id, first, self.committed, shared.settings.apply_bytes_max)?;
         let mut committed = Vec::with_capacity(entries.len());
@@ -487,7 +487,7 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// Tells the state machine how far this replica is.
-    pub fn report_progress(&mut self, shared: &Shared) {
+    pub fn report_progress(&mut self, shared: &TurnContext) {
         let low_space = self.is_low_on_space(shared);
         self.replica.machine.observe(Progress {
             term: self.node.term(),

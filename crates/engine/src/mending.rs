@@ -27,7 +27,7 @@ use crate::mending::asking::{Asking, Missing};
 use crate::mending::respond::{RepairRequest, respond};
 use crate::replica::Replica;
 use crate::replica::sending::Sending;
-use crate::shared::Shared;
+use crate::shared::TurnContext;
 use crate::transfer::{Incoming, Outcome, PartAck};
 
 /// The ticket of this last write. It is higher than all tickets of the old core, so it cannot be confused with one of
@@ -79,7 +79,7 @@ impl<S: StateMachine> Mending<S> {
         members: Arc<Configuration>,
         applied_members: Arc<Configuration>,
         alone: bool,
-        shared: &Shared,
+        shared: &TurnContext,
     ) -> Mending<S> {
         let mut mending = Mending {
             replica,
@@ -125,7 +125,7 @@ impl<S: StateMachine> Mending<S> {
     }
 
     /// Does everything that is possible now.
-    pub fn proceed(&mut self, shared: &mut Shared) -> Result<Next<S>, EngineError> {
+    pub fn proceed(&mut self, shared: &mut TurnContext) -> Result<Next<S>, EngineError> {
         if self.fenced {
             return Ok(Next::Wait);
         }
@@ -160,7 +160,7 @@ impl<S: StateMachine> Mending<S> {
         Some(job)
     }
 
-    fn ask(&mut self, shared: &mut Shared, missing: Missing) {
+    fn ask(&mut self, shared: &mut TurnContext, missing: Missing) {
         if self.is_receiving(shared.now) {
             return;
         }
@@ -175,7 +175,7 @@ impl<S: StateMachine> Mending<S> {
     }
 
     /// Reports once that no member has the missing data.
-    fn stop_if_hopeless(&mut self, shared: &Shared, missing: Missing) {
+    fn stop_if_hopeless(&mut self, shared: &TurnContext, missing: Missing) {
         let hopeless = self.alone || self.asking.is_hopeless(shared.id, &self.members, missing);
         if !hopeless {
             self.stopped = None;
@@ -187,7 +187,7 @@ impl<S: StateMachine> Mending<S> {
         }
     }
 
-    fn warn_if_late(&mut self, shared: &Shared, missing: Missing) {
+    fn warn_if_late(&mut self, shared: &TurnContext, missing: Missing) {
         if shared.now >= self.warn.0 {
             let (waits, said) = (shared.now.saturating_sub(self.since), self.asking.said(missing.first()));
             tracing::warn!(
@@ -214,7 +214,7 @@ impl<S: StateMachine> Mending<S> {
     }
 
     /// Stages a write after everything else. It repeats the present term and vote.
-    fn fence(&mut self, shared: &mut Shared) {
+    fn fence(&mut self, shared: &mut TurnContext) {
         let hard_state = shared.log.recovered(self.replica.id).map(|known| known.hard_state);
         let write = Write {
             group: self.replica.id,
@@ -242,7 +242,7 @@ impl<S: StateMachine> Mending<S> {
     }
 
     /// A member has answered a request.
-    pub fn answered(&mut self, shared: &mut Shared, from: NodeId, held: Held, payloads: Vec<Bytes>) {
+    pub fn answered(&mut self, shared: &mut TurnContext, from: NodeId, held: Held, payloads: Vec<Bytes>) {
         if self.fenced || self.missing(&shared.log).is_none() {
             return;
         }
@@ -272,7 +272,7 @@ impl<S: StateMachine> Mending<S> {
     /// Another damaged member requests entries or a snapshot.
     pub fn repair_requested(
         &mut self,
-        shared: &mut Shared,
+        shared: &mut TurnContext,
         from: NodeId,
         request: &RepairRequest,
     ) -> Result<(), EngineError> {
@@ -290,7 +290,7 @@ impl<S: StateMachine> Mending<S> {
 
     /// Sends the last checkpoint to a member that has lost its state, if it contains what that member needs. This replica
     /// may be the only one left with a state.
-    fn send_state(&mut self, shared: &mut Shared, to: NodeId, at_least: Index) -> Result<(), EngineError> {
+    fn send_state(&mut self, shared: &mut TurnContext, to: NodeId, at_least: Index) -> Result<(), EngineError> {
         let held = self.replica.machine.checkpointed();
         let of_use = held.position.index >= at_least && !held.configuration.voters.is_empty();
         if !of_use || self.sending.contains(to) {
@@ -300,7 +300,7 @@ impl<S: StateMachine> Mending<S> {
     }
 
     /// The receiver of a snapshot has accepted or refused a part.
-    pub fn snapshot_answer(&mut self, shared: &mut Shared, from: NodeId, ack: PartAck) -> Result<(), EngineError> {
+    pub fn snapshot_answer(&mut self, shared: &mut TurnContext, from: NodeId, ack: PartAck) -> Result<(), EngineError> {
         match self.sending.acknowledge(from, ack, shared.now) {
             None => {}
             Some(Outcome::Continues) => self.sending.send_parts(shared, self.replica.id, from)?,
@@ -310,7 +310,7 @@ impl<S: StateMachine> Mending<S> {
     }
 
     /// A member can be reached (again).
-    pub fn connected(&mut self, shared: &Shared, peer: NodeId) {
+    pub fn connected(&mut self, shared: &TurnContext, peer: NodeId) {
         self.sending.connected(shared.now, peer);
         self.asking.connected(peer);
     }
@@ -331,14 +331,14 @@ impl<S: StateMachine> Mending<S> {
     }
 
     /// One tick has passed.
-    pub fn tick(&mut self, shared: &mut Shared) -> Result<(), EngineError> {
+    pub fn tick(&mut self, shared: &mut TurnContext) -> Result<(), EngineError> {
         for to in self.sending.receivers() {
             if !self.sending.pass_time(shared, self.replica.id, to)? {
                 self.sending.end(to);
             }
         }
-        let patience = shared.settings.parked_patience;
-        self.replica.parked.forget_older(shared.now.saturating_sub(patience));
+        let timeout = shared.settings.parked_patience;
+        self.replica.parked.forget_older(shared.now.saturating_sub(timeout));
         // The state machine needs the tick to answer clients that have waited too long. It proposes nothing, because
         // this replica does not lead.
         let _ = self.replica.machine.tick(shared.now, false);

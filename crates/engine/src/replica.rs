@@ -18,7 +18,7 @@ use crate::machine::StateMachine;
 use crate::not_taken::NotTaken;
 use crate::requests::parked::Parked;
 use crate::requests::proposals::{Proposals, refuse};
-use crate::shared::Shared;
+use crate::shared::TurnContext;
 
 /// The values that every core of a replica starts with.
 #[derive(Clone, Debug)]
@@ -124,7 +124,7 @@ impl<S: StateMachine> Replica<S> {
     /// Tells the sender of a snapshot whether a part, given by its number, was accepted.
     pub fn acknowledge_part(
         &self,
-        shared: &mut Shared,
+        shared: &mut TurnContext,
         to: NodeId,
         meta: &SnapshotMeta,
         (sequence, accepted): (u64, bool),
@@ -148,18 +148,18 @@ impl<S: StateMachine> Replica<S> {
     }
 
     /// Keeps proposals until there is a leader.
-    pub fn park(&mut self, shared: &mut Shared, proposals: Proposals) {
+    pub fn park(&mut self, shared: &mut TurnContext, proposals: Proposals) {
         let left = self.parked.keep(shared, proposals);
         self.refuse(shared, left, NotTaken::TooMuch);
     }
 
     /// Tells the members that sent these proposals, or the state machine, that they are in no log.
-    pub fn refuse(&mut self, shared: &mut Shared, proposals: Proposals, why: NotTaken) {
+    pub fn refuse(&mut self, shared: &mut TurnContext, proposals: Proposals, why: NotTaken) {
         refuse(&mut self.machine, self.id, shared, proposals, why);
     }
 
     /// Shows the state machine that this replica knows no leader.
-    pub fn show_no_leader(&mut self, shared: &Shared, term: Term) -> Result<(), EngineError> {
+    pub fn show_no_leader(&mut self, shared: &TurnContext, term: Term) -> Result<(), EngineError> {
         let shown = self.machine.leadership(shared.now, Leadership { term, leader: None, role: RoleKind::Follower });
         match shown.map_err(EngineError::from) {
             Err(error) if error.damage().is_none() => Err(error),

@@ -14,7 +14,7 @@ use crate::settings::Settings;
 use crate::transfer::PartJob;
 
 /// Data that all groups of an engine use during a turn.
-pub(crate) struct Shared {
+pub(crate) struct TurnContext {
     pub id: NodeId,
     pub log: Log,
     pub settings: Settings,
@@ -64,7 +64,7 @@ impl Configurations {
     }
 }
 
-impl Shared {
+impl TurnContext {
     pub fn election_timeout(&self) -> Duration {
         self.settings.tick * self.raft.election_timeout_ticks
     }

@@ -36,7 +36,7 @@ use kontiki_raft::{NodeId, Term};
 use kontiki_transport::Frame;
 
 pub(crate) use crate::history::note::PROCESS;
-use crate::shared::Shared;
+use crate::shared::TurnContext;
 pub(crate) use agreement::{Agreement, Offer, Question, Reign, Reliance};
 use contact::Contact;
 use elections::Elections;
@@ -79,7 +79,7 @@ pub(crate) struct Sleep {
     /// Identifies this run of the process.
     boot: u64,
     /// After this time, followers that have not agreed are asked again.
-    pub patience: Duration,
+    pub retry_after: Duration,
     /// Number of questions so far.
     questions: u64,
     pub elections: Elections,
@@ -93,10 +93,10 @@ pub(crate) struct Sleep {
 }
 
 impl Sleep {
-    pub fn new(boot: u64, patience: Duration, now: Duration) -> Sleep {
+    pub fn new(boot: u64, retry_after: Duration, now: Duration) -> Sleep {
         Sleep {
             boot,
-            patience,
+            retry_after,
             questions: 0,
             elections: Elections::default(),
             contacts: BTreeMap::new(),
@@ -163,7 +163,7 @@ impl Sleep {
     }
 
     /// Returns the processes that have been silent for too long, and sends a beat if one is due.
-    pub fn pass_time(&mut self, shared: &mut Shared) -> Vec<Change> {
+    pub fn pass_time(&mut self, shared: &mut TurnContext) -> Vec<Change> {
         let (now, timeout) = (shared.now, shared.election_timeout());
         let silent = self
             .contacts
@@ -184,7 +184,7 @@ impl Sleep {
 
     /// Sends the questions and answers of this turn. Groups stay awake until they are answered, so these do not wait for a
     /// beat.
-    pub fn send_news(&mut self, shared: &mut Shared) {
+    pub fn send_news(&mut self, shared: &mut TurnContext) {
         if !shared.stall.hangs() {
             for (id, contact) in self.contacts.iter_mut().filter(|(_, contact)| contact.has_news()) {
                 send(shared, *id, &contact.news(self.boot));
@@ -193,6 +193,6 @@ impl Sleep {
     }
 }
 
-fn send(shared: &mut Shared, to: NodeId, note: &Note) {
+fn send(shared: &mut TurnContext, to: NodeId, note: &Note) {
     shared.send(to, Frame::Call { group: PROCESS, id: 0, body: note.encode() });
 }

@@ -8,12 +8,12 @@ use kontiki_world::NumberHashing;
 
 /// Where a group is in the table. After the group was removed, this finds nothing, even if another one is there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct GroupSlot {
     row: u32,
     generation: u32,
 }
 
-impl Place {
+impl GroupSlot {
     /// A small number that no other group in the table has.
     pub fn row(self) -> usize {
         self.row as usize
@@ -30,7 +30,7 @@ struct Row<T> {
 /// A value for each group.
 #[derive(Debug)]
 pub(crate) struct Table<T> {
-    places: HashMap<GroupId, Place, NumberHashing>,
+    places: HashMap<GroupId, GroupSlot, NumberHashing>,
     rows: Vec<Row<T>>,
     free: Vec<u32>,
 }
@@ -46,22 +46,22 @@ impl<T> Table<T> {
         self.places.len()
     }
 
-    pub fn place(&self, id: GroupId) -> Option<Place> {
+    pub fn place(&self, id: GroupId) -> Option<GroupSlot> {
         self.places.get(&id).copied()
     }
 
-    pub fn get(&self, place: Place) -> Option<&T> {
+    pub fn get(&self, place: GroupSlot) -> Option<&T> {
         let row = &self.rows[place.row as usize];
         row.value.as_ref().filter(|_| row.generation == place.generation)
     }
 
-    pub fn get_mut(&mut self, place: Place) -> Option<&mut T> {
+    pub fn get_mut(&mut self, place: GroupSlot) -> Option<&mut T> {
         let row = &mut self.rows[place.row as usize];
         row.value.as_mut().filter(|_| row.generation == place.generation)
     }
 
     /// Replaces the value of a group with one that is made from it.
-    pub fn convert(&mut self, place: Place, convert: impl FnOnce(T) -> T) {
+    pub fn convert(&mut self, place: GroupSlot, convert: impl FnOnce(T) -> T) {
         let row = &mut self.rows[place.row as usize];
         if row.generation == place.generation {
             row.value = row.value.take().map(convert);
@@ -69,13 +69,13 @@ impl<T> Table<T> {
     }
 
     /// Adds a group that is not in the table.
-    pub fn insert(&mut self, id: GroupId, value: T) -> Place {
+    pub fn insert(&mut self, id: GroupId, value: T) -> GroupSlot {
         let row = self.free.pop().unwrap_or_else(|| {
             self.rows.push(Row { generation: 0, value: None });
             u32::try_from(self.rows.len() - 1).expect("fewer than 2^32 groups")
         });
         self.rows[row as usize].value = Some(value);
-        let place = Place { row, generation: self.rows[row as usize].generation };
+        let place = GroupSlot { row, generation: self.rows[row as usize].generation };
         self.places.insert(id, place);
         place
     }
@@ -89,9 +89,9 @@ impl<T> Table<T> {
     }
 
     /// The places of all groups for which `wanted` is true.
-    pub fn find(&self, wanted: impl Fn(&T) -> bool) -> Vec<Place> {
+    pub fn find(&self, wanted: impl Fn(&T) -> bool) -> Vec<GroupSlot> {
         let found = (0..).zip(&self.rows).filter(|(_, row)| row.value.as_ref().is_some_and(&wanted));
-        found.map(|(row, Row { generation, .. })| Place { row, generation: *generation }).collect()
+        found.map(|(row, Row { generation, .. })| GroupSlot { row, generation: *generation }).collect()
     }
 
     /// All groups, beginning with the one after this group.
@@ -109,7 +109,7 @@ mod tests {
     #[test]
     fn a_group_stays_at_its_place_while_others_come_and_go() {
         let mut table = Table::default();
-        let places: Vec<Place> = (1..=4).map(|id| table.insert(GroupId(id), id)).collect();
+        let places: Vec<GroupSlot> = (1..=4).map(|id| table.insert(GroupId(id), id)).collect();
         assert_eq!((table.remove(GroupId(2)), table.remove(GroupId(2))), (Some(2), None));
         assert_eq!((table.len(), table.get(places[3])), (3, Some(&4)));
         let ninth = table.insert(GroupId(9), 3);

@@ -25,11 +25,11 @@ fn settle(seed: u64) -> (Cluster, NodeId) {
 }
 
 /// Time from proposing a command at a member until any member has applied it.
-fn commit_time(cluster: &mut Cluster, at: NodeId, patience: Duration) -> Duration {
+fn commit_time(cluster: &mut Cluster, at: NodeId, timeout: Duration) -> Duration {
     let begin = cluster.now;
     let command = cluster.propose(at, GROUP);
     while !cluster.applied_commands(GROUP).contains(&command) {
-        assert!(cluster.now - begin < patience, "not committed after {patience:?}");
+        assert!(cluster.now - begin < timeout, "not committed after {timeout:?}");
         cluster.run(Duration::from_micros(500));
     }
     cluster.now - begin

@@ -7,17 +7,17 @@ use crate::group::Group;
 use crate::machine::StateMachine;
 use crate::sleep::FEW_GROUPS;
 use crate::sleep::elections::{Urgency, Vacancy};
-use crate::table::Place;
+use crate::table::GroupSlot;
 
 /// Election timeouts after which this process stands for election where another one should have.
-const PATIENCE: u32 = 2;
+const TIMEOUTS_BEFORE_STANDING: u32 = 2;
 /// Limit for the waiting groups that a turn looks at.
 const LOOKED_AT_MAX: usize = 4_000;
 
 impl<S: StateMachine> Engine<S> {
     /// If there are many groups, a core that has just started has nothing to do until a message arrives or its
     /// election is due, so it sleeps. Returns true if it does.
-    pub(super) fn sleeps_until_election(&mut self, place: Place) -> bool {
+    pub(super) fn sleeps_until_election(&mut self, place: GroupSlot) -> bool {
         if self.sleep.is_none() || self.groups.len() <= FEW_GROUPS {
             return false;
         }
@@ -31,7 +31,7 @@ impl<S: StateMachine> Engine<S> {
     }
 
     /// Lets a group without a leader wait for its election, unless it does already.
-    pub(super) fn await_election(&mut self, place: Place) {
+    pub(super) fn await_election(&mut self, place: GroupSlot) {
         let (Some(sleep), Some(Slot { group, rest, .. })) = (&mut self.sleep, self.groups.at(place)) else { return };
         let (term, is_awaited) = (group.node().term(), group.has_waiting_work());
         if rest.vacant.replace((term, is_awaited)) == Some((term, is_awaited)) {
@@ -41,7 +41,7 @@ impl<S: StateMachine> Engine<S> {
         let urgency = match group.knows_no_candidate() && rest.campaigned != Some(term) {
             true if is_awaited => Urgency::First,
             true if group.cares(|id| self.shared.away.contains(&id)) => Urgency::Soon,
-            true | false => Urgency::After(self.shared.now + self.shared.election_timeout() * PATIENCE),
+            true | false => Urgency::After(self.shared.now + self.shared.election_timeout() * TIMEOUTS_BEFORE_STANDING),
         };
         let others = group.members().voters.iter().copied().filter(|id| *id != self.shared.id);
         sleep.elections.add(Vacancy { place, term }, urgency, others);

@@ -10,9 +10,9 @@ use crate::error::EngineError;
 use crate::group::{Group, Packed};
 use crate::held::Held;
 use crate::machine::StateMachine;
-use crate::shared::Shared;
+use crate::shared::TurnContext;
 use crate::sleep::{Rest, Round};
-use crate::table::{Place, Table};
+use crate::table::{GroupSlot, Table};
 
 /// Limit for the groups that are packed in a tick, so that it does not take long.
 const PACKED_MAX: usize = 4_000;
@@ -34,7 +34,7 @@ impl<S: StateMachine> Slot<S> {
 
     /// While many groups are awake, they do not get every tick. A lease would then last too long, so a group that has one
     /// gets all ticks up to the present one before anything else happens in it. Such a group never sleeps.
-    pub fn catch_up(&mut self, shared: &mut Shared, tick: u32) -> Result<(), EngineError> {
+    pub fn catch_up(&mut self, shared: &mut TurnContext, tick: u32) -> Result<(), EngineError> {
         if self.group.members().lease.is_none() {
             self.rest.ticked = tick;
             return Ok(());
@@ -71,7 +71,7 @@ pub(crate) struct Groups<S: StateMachine> {
     /// Those that need ticks, if groups may sleep.
     pub round: Round,
     /// Groups that sleep and are not packed, with the tick at which this was noted.
-    idle: VecDeque<(Place, u32)>,
+    idle: VecDeque<(GroupSlot, u32)>,
     tick: u32,
 }
 
@@ -86,12 +86,12 @@ impl<S: StateMachine> Groups<S> {
         self.table.len()
     }
 
-    pub fn place(&self, id: GroupId) -> Option<Place> {
+    pub fn place(&self, id: GroupId) -> Option<GroupSlot> {
         self.table.place(id)
     }
 
     /// Adds a group that is not there yet.
-    pub fn insert(&mut self, group: Group<S>) -> Place {
+    pub fn insert(&mut self, group: Group<S>) -> GroupSlot {
         let (id, mut slot) = (group.id(), Slot::new(group));
         slot.rest.ticked = self.tick;
         self.table.insert(id, Form::Unpacked(slot))
@@ -103,7 +103,7 @@ impl<S: StateMachine> Groups<S> {
     }
 
     /// The group at this place. If it was packed, it is packed again later, unless it wakes.
-    pub fn at(&mut self, place: Place) -> Option<&mut Slot<S>> {
+    pub fn at(&mut self, place: GroupSlot) -> Option<&mut Slot<S>> {
         if self.packed(place).is_some() {
             self.unpack(place);
         }
@@ -115,13 +115,13 @@ impl<S: StateMachine> Groups<S> {
     }
 
     #[cold]
-    fn unpack(&mut self, place: Place) {
+    fn unpack(&mut self, place: GroupSlot) {
         self.table.convert(place, |form| Form::Unpacked(form.unpack()));
         self.pack_later(place);
     }
 
     /// The group at this place, unless it is packed.
-    pub fn unpacked(&mut self, place: Place) -> Option<&mut Slot<S>> {
+    pub fn unpacked(&mut self, place: GroupSlot) -> Option<&mut Slot<S>> {
         match self.table.get_mut(place)? {
             Form::Unpacked(slot) => Some(slot),
             Form::Packed(_) => None,
@@ -129,7 +129,7 @@ impl<S: StateMachine> Groups<S> {
     }
 
     /// The group at this place, if it is packed.
-    pub fn packed(&self, place: Place) -> Option<&Packed<S>> {
+    pub fn packed(&self, place: GroupSlot) -> Option<&Packed<S>> {
         match self.table.get(place)? {
             Form::Unpacked(_) => None,
             Form::Packed(packed) => Some(packed),
@@ -137,7 +137,7 @@ impl<S: StateMachine> Groups<S> {
     }
 
     /// The places of all groups that are not packed, and of the packed ones for which something matters.
-    pub fn places(&self, matters: impl Fn(&Packed<S>) -> bool) -> Vec<Place> {
+    pub fn places(&self, matters: impl Fn(&Packed<S>) -> bool) -> Vec<GroupSlot> {
         self.table.find(|form| match form {
             Form::Unpacked(_) => true,
             Form::Packed(packed) => matters(packed),
@@ -145,7 +145,7 @@ impl<S: StateMachine> Groups<S> {
     }
 
     /// Packs a group when it has slept for a while.
-    pub fn pack_later(&mut self, place: Place) {
+    pub fn pack_later(&mut self, place: GroupSlot) {
         if self.unpacked(place).is_some_and(|slot| !std::mem::replace(&mut slot.idle, true)) {
             self.idle.push_back((place, self.tick));
         }
@@ -157,10 +157,10 @@ impl<S: StateMachine> Groups<S> {
     }
 
     /// Packs groups that have slept for an election timeout. `tick` is the number of the present tick.
-    pub fn pack_idle(&mut self, shared: &mut Shared, tick: u32) {
+    pub fn pack_idle(&mut self, shared: &mut TurnContext, tick: u32) {
         self.tick = tick;
-        let patience = shared.raft.election_timeout_ticks;
-        let is_old = |since: u32| tick.wrapping_sub(since) >= patience;
+        let timeout_ticks = shared.raft.election_timeout_ticks;
+        let is_old = |since: u32| tick.wrapping_sub(since) >= timeout_ticks;
         for _ in 0..PACKED_MAX {
             let Some(&(place, _)) = self.idle.front().filter(|(_, since)| is_old(*since)) else { break };
             self.idle.pop_front();
@@ -178,7 +178,7 @@ impl<S: StateMachine> Groups<S> {
     }
 
     /// Packs a group if it sleeps and nothing waits in it.
-    pub fn pack(&mut self, shared: &mut Shared, place: Place) {
+    pub fn pack(&mut self, shared: &mut TurnContext, place: GroupSlot) {
         let sleeps = !self.round.is_awake(place);
         if sleeps && self.unpacked(place).is_some_and(|slot| !slot.touched && slot.group.can_pack()) {
             self.table.convert(place, |form| Form::Packed(Box::new(form.unpack().group.pack(shared))));

@@ -91,7 +91,7 @@ impl<S: StateMachine> Engine<S> {
         Ok(())
     }
 
-    fn split_patience(&self) -> Duration {
+    fn split_timeout(&self) -> Duration {
         self.shared.election_timeout() * SPLIT_TIMEOUTS
     }
 
@@ -121,7 +121,7 @@ impl<S: StateMachine> Engine<S> {
         {
             replica.unsaved_children += 1;
             self.lifecycle.parents.insert(group, parent);
-            self.lifecycle.children_due.push_back((self.shared.now + self.split_patience(), group));
+            self.lifecycle.children_due.push_back((self.shared.now + self.split_timeout(), group));
         }
         if let Some(why) = self.why_not_create(group) {
             self.release_parent_if_safe(group);
@@ -255,8 +255,8 @@ impl<S: StateMachine> Engine<S> {
             return false;
         }
         let is_writing = children.any(|(child, _)| self.is_arriving(*child));
-        let (now, patience) = (self.shared.now, self.split_patience());
-        is_writing || now < *self.lifecycle.postponed.entry(id).or_insert(now + patience)
+        let (now, timeout) = (self.shared.now, self.split_timeout());
+        is_writing || now < *self.lifecycle.postponed.entry(id).or_insert(now + timeout)
     }
 
     fn remove(&mut self, id: GroupId, since: Index) -> Result<(), EngineError> {

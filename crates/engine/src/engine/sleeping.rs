@@ -10,15 +10,15 @@ use crate::engine::groups::Slot;
 use crate::error::EngineError;
 use crate::group::{Group, Packed};
 use crate::machine::StateMachine;
-use crate::shared::Shared;
+use crate::shared::TurnContext;
 use crate::sleep::{Change, FEW_GROUPS, Reign, Sleep};
-use crate::table::Place;
+use crate::table::GroupSlot;
 
 impl<S: StateMachine> Engine<S> {
     /// Lets groups sleep while nothing is under way in them. They then cost no processor time and no messages. This is useful
     /// with many groups; all members should do it. Call this before the first turn, and best before groups are added.
     ///
-    /// The members of a group agree on this once in each term. If one does not answer, it is asked again after `patience`.
+    /// The members of a group agree on this once in each term. If one does not answer, it is asked again after `retry_after`.
     /// `boot` identifies this run of the process, so it should be a random number.
     ///
     /// Leave [`tell_commit_at_once`](kontiki_raft::Settings::tell_commit_at_once) on. A leader that sleeps sends no heartbeats,
@@ -26,8 +26,8 @@ impl<S: StateMachine> Engine<S> {
     ///
     /// Only groups whose state machine agrees ([`StateMachine::may_sleep`]) and that have no read lease can sleep. The
     /// processes talk to each other in the name of the group with the number 2^64 − 1, so there must be no such group.
-    pub fn let_groups_sleep(&mut self, patience: Duration, boot: u64) {
-        let sleep = self.sleep.insert(Box::new(Sleep::new(boot.max(1), patience, self.last_tick)));
+    pub fn let_groups_sleep(&mut self, retry_after: Duration, boot: u64) {
+        let sleep = self.sleep.insert(Box::new(Sleep::new(boot.max(1), retry_after, self.last_tick)));
         sleep.elections.await_connections(self.last_tick + self.shared.election_timeout());
         self.shared.lets_groups_sleep = true;
         self.groups.places(|_| false).into_iter().for_each(|place| self.wake(place));
@@ -76,7 +76,7 @@ impl<S: StateMachine> Engine<S> {
     }
 
     /// It is the turn of a group that is awake: it falls asleep if it can, and otherwise gets its tick.
-    fn visit(&mut self, place: Place) -> Result<(), EngineError> {
+    fn visit(&mut self, place: GroupSlot) -> Result<(), EngineError> {
         let (Some(sleep), Some(Slot { group, rest, .. })) = (&mut self.sleep, self.groups.at(place)) else {
             return Ok(());
         };
@@ -109,14 +109,14 @@ impl<S: StateMachine> Engine<S> {
     }
 
     /// A group needs ticks.
-    pub(super) fn wake(&mut self, place: Place) {
+    pub(super) fn wake(&mut self, place: GroupSlot) {
         if let Some(is_candidate) = self.groups.at(place).map(|slot| slot.group.is_candidate()) {
             self.groups.round.wake(place, is_candidate);
         }
     }
 
     /// Ends a turn for a group in which something has happened.
-    pub(super) fn settle(&mut self, place: Place) {
+    pub(super) fn settle(&mut self, place: GroupSlot) {
         if self.sleep.is_some() && !self.rest_if_possible(place) {
             self.await_election_if(place, |group| group.seeks_leader() && group.knows_no_candidate());
             self.wake(place);
@@ -124,7 +124,7 @@ impl<S: StateMachine> Engine<S> {
     }
 
     /// While many groups are awake or starting, their elections wait in a queue.
-    fn await_election_if(&mut self, place: Place, is_due: impl Fn(&Group<S>) -> bool) {
+    fn await_election_if(&mut self, place: GroupSlot, is_due: impl Fn(&Group<S>) -> bool) {
         let (is_crowded, are_many) = (self.shared.crowded, self.groups.len() > FEW_GROUPS);
         let waits = |group: &Group<S>| (is_crowded || are_many && group.has_just_started()) && is_due(group);
         if self.groups.unpacked(place).is_some_and(|slot| waits(&slot.group)) {
@@ -133,7 +133,7 @@ impl<S: StateMachine> Engine<S> {
     }
 
     /// Lets a group sleep unless it needs ticks. True if it sleeps.
-    fn rest_if_possible(&mut self, place: Place) -> bool {
+    fn rest_if_possible(&mut self, place: GroupSlot) -> bool {
         let (Some(sleep), Some(Slot { group, rest, .. })) = (&mut self.sleep, self.groups.at(place)) else {
             return false;
         };
@@ -226,7 +226,7 @@ impl<S: StateMachine> Engine<S> {
 }
 
 /// True if a packed group must wake: its leader is lost, its quorum is lost, or a follower may lack something.
-fn matters<S: StateMachine>(group: &Packed<S>, change: Change, shared: &Shared) -> bool {
+fn matters<S: StateMachine>(group: &Packed<S>, change: Change, shared: &TurnContext) -> bool {
     let (leads, members) = (group.leader() == Some(shared.id), group.members());
     match change {
         Change::Lost(_) if leads => {

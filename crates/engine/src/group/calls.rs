@@ -9,11 +9,11 @@ use crate::bug;
 use crate::group::Group;
 use crate::machine::StateMachine;
 use crate::requests::calls::Call;
-use crate::shared::Shared;
+use crate::shared::TurnContext;
 
 impl<S: StateMachine> Group<S> {
     /// Sends a request to the leader, or answers it if this replica leads.
-    pub fn call(&mut self, shared: &mut Shared, id: u64, body: Bytes) {
+    pub fn call(&mut self, shared: &mut TurnContext, id: u64, body: Bytes) {
         if self.answers_calls() {
             self.ask(shared, Call { from: None, id, body, at: shared.now });
         } else if let Some(leader) = self.reachable_leader(shared) {
@@ -30,13 +30,13 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// A request from another member. An empty response means that this replica does not lead.
-    pub fn called(&mut self, shared: &mut Shared, from: NodeId, id: u64, body: &Bytes) {
+    pub fn called(&mut self, shared: &mut TurnContext, from: NodeId, id: u64, body: &Bytes) {
         let call = Call { from: Some(from), id, body: body.clone(), at: shared.now };
         if self.answers_calls() { self.ask(shared, call) } else { self.answer(shared, &call, None) }
     }
 
     /// Adds a request for this leader.
-    fn ask(&mut self, shared: &mut Shared, call: Call) {
+    fn ask(&mut self, shared: &mut TurnContext, call: Call) {
         if let Some(call) = self.calls.add(self.node.commit_index(), call) {
             self.answer(shared, &call, None);
         }
@@ -48,7 +48,7 @@ impl<S: StateMachine> Group<S> {
     /// A leader that was cut off does not notice at once that there is a new one. Promises that depend on its clock,
     /// for example that a lease is renewed, would then be worthless. So a quorum must have confirmed within the last
     /// half election timeout that this replica leads. A new leader's state machine allows for a whole election timeout.
-    pub(super) fn answer_calls(&mut self, shared: &mut Shared) {
+    pub(super) fn answer_calls(&mut self, shared: &mut TurnContext) {
         if !self.answers_calls() {
             for (_, call) in self.calls.take() {
                 self.answer(shared, &call, None);
@@ -69,7 +69,7 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// Sends the response to a request. `None` means that this replica does not lead.
-    fn answer(&mut self, shared: &mut Shared, call: &Call, answer: Option<Bytes>) {
+    fn answer(&mut self, shared: &mut TurnContext, call: &Call, answer: Option<Bytes>) {
         match call.from {
             Some(from) => {
                 let body = answer.unwrap_or_default();

@@ -8,7 +8,7 @@ use crate::error::EngineError;
 use crate::group::Group;
 use crate::group::entries::NO_PAYLOADS;
 use crate::machine::{ChangeOutcome, StateMachine};
-use crate::shared::Shared;
+use crate::shared::TurnContext;
 
 /// The present change. A group has at most one.
 #[derive(Clone, Copy, Debug)]
@@ -23,7 +23,7 @@ impl<S: StateMachine> Group<S> {
     /// Changes the membership, if this replica leads and the core accepts the change.
     pub fn change_membership(
         &mut self,
-        shared: &mut Shared,
+        shared: &mut TurnContext,
         id: u64,
         changes: Vec<MemberChange>,
     ) -> Result<(), EngineError> {
@@ -42,7 +42,7 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// The clock of a core stands still while it sleeps, so it may not know that a learner has long been silent (§4.2.1).
-    fn refuse_silent_learner(&self, shared: &Shared, change: &MemberChange) -> Option<ChangeRefusal> {
+    fn refuse_silent_learner(&self, shared: &TurnContext, change: &MemberChange) -> Option<ChangeRefusal> {
         let MemberChange::Promote(learner) = *change else { return None };
         let is_silent = shared.away.contains(&learner) && self.members().is_learner(learner);
         let peer = self.node.peers().find(|peer| is_silent && peer.id == learner)?;

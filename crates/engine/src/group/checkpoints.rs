@@ -11,7 +11,7 @@ use crate::group::Group;
 use crate::group::entries::NO_PAYLOADS;
 use crate::machine::{CheckpointJob, StateMachine};
 use crate::settings::Settings;
-use crate::shared::Shared;
+use crate::shared::TurnContext;
 
 /// Times of the first and the last applied entry that no checkpoint has begun to save.
 #[derive(Clone, Copy)]
@@ -43,8 +43,8 @@ pub(crate) enum Release {
 
 impl<S: StateMachine> Group<S> {
     /// Begins a checkpoint if it is time for one.
-    pub fn begin_checkpoint(&mut self, shared: &mut Shared) -> Option<CheckpointJob<S::CheckpointDone>> {
-        let Shared { now, settings, log, configurations, .. } = shared;
+    pub fn begin_checkpoint(&mut self, shared: &mut TurnContext) -> Option<CheckpointJob<S::CheckpointDone>> {
+        let TurnContext { now, settings, log, configurations, .. } = shared;
         let asked_for = self.replica.machine.wants_checkpoint()
             || self.replica.machine.unsaved_bytes() >= settings.checkpoint_bytes;
         let due = self.checkpoint_now
@@ -77,7 +77,7 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// A checkpoint is durable, so the log can remove the entries that it contains.
-    pub fn finish_checkpoint(&mut self, shared: &mut Shared, done: S::CheckpointDone) -> Result<(), EngineError> {
+    pub fn finish_checkpoint(&mut self, shared: &mut TurnContext, done: S::CheckpointDone) -> Result<(), EngineError> {
         let Some(mut finished) = self.replica.finish_checkpoint(done)? else { return Ok(()) };
         if planted(bug::LOG_CUT_AT_APPLIED) {
             finished = self.replica.applied;
@@ -91,7 +91,7 @@ impl<S: StateMachine> Group<S> {
     /// Removes entries that the checkpoint at `saved` contains.
     fn cut_behind(
         &mut self,
-        shared: &mut Shared,
+        shared: &mut TurnContext,
         saved: LogPosition,
         trailing_entries: u64,
     ) -> Result<(), EngineError> {
@@ -110,8 +110,8 @@ impl<S: StateMachine> Group<S> {
     /// Entries that a follower still needs are kept up to a limit. While a snapshot is sent, and until its receiver has
     /// caught up, the limit also grows by the bytes that were sent. So the receiver needs no second snapshot, unless
     /// clients write faster than members can send.
-    fn cut(&mut self, saved: Index, trailing_entries: u64, shared: &Shared) -> Index {
-        let Shared { settings, log, .. } = shared;
+    fn cut(&mut self, saved: Index, trailing_entries: u64, shared: &TurnContext) -> Index {
+        let TurnContext { settings, log, .. } = shared;
         let before = |bytes| log.first_within(self.replica.id, saved, bytes).previous();
         let keep = Index(saved.0.saturating_sub(trailing_entries));
         let keep = if trailing_entries == 0 { keep } else { keep.max(before(settings.trailing_bytes)) };
@@ -129,7 +129,7 @@ impl<S: StateMachine> Group<S> {
 
     /// Frees old segments that this group's entries keep. The group removes all entries that a checkpoint contains, and
     /// first makes a new checkpoint if necessary.
-    pub fn release_segments(&mut self, shared: &mut Shared) -> Result<Release, EngineError> {
+    pub fn release_segments(&mut self, shared: &mut TurnContext) -> Result<Release, EngineError> {
         if shared.log.renew(self.replica.id) {
             return Ok(Release::Done);
         }

@@ -11,7 +11,7 @@ use crate::group::entries::NO_PAYLOADS;
 use crate::machine::StateMachine;
 use crate::mending::respond::{RepairRequest, respond};
 use crate::replica::Replica;
-use crate::shared::Shared;
+use crate::shared::TurnContext;
 use crate::transfer::Wanted;
 
 /// A replica that has given up its core.
@@ -26,7 +26,7 @@ pub(crate) struct Retired<S: StateMachine> {
 impl<S: StateMachine> Group<S> {
     /// Steps down and gives up the core. Everything that waits for the core receives a result, or waits for the next
     /// core.
-    pub fn retire(mut self, shared: &mut Shared) -> Result<Retired<S>, EngineError> {
+    pub fn retire(mut self, shared: &mut TurnContext) -> Result<Retired<S>, EngineError> {
         if self.node.role() == RoleKind::Leader {
             // The others can then elect a leader at once. Further damage is no reason to stop here.
             match self.step(shared, Input::Paused, NO_PAYLOADS) {
@@ -47,7 +47,7 @@ impl<S: StateMachine> Group<S> {
 
     /// The log has lost entries. If the last checkpoint contains all of them, removes them and everything before them,
     /// and returns true.
-    pub fn drop_lost_entries(&mut self, shared: &mut Shared) -> Result<bool, EngineError> {
+    pub fn drop_lost_entries(&mut self, shared: &mut TurnContext) -> Result<bool, EngineError> {
         let saved = self.replica.machine.checkpointed().position.index;
         let Some(cut) = shared.log.gaps(self.replica.id).last().map(|gap| gap.last) else { return Ok(true) };
         let Some(term) = self.node.term_at(cut).filter(|_| cut <= saved) else { return Ok(false) };
@@ -59,7 +59,7 @@ impl<S: StateMachine> Group<S> {
     /// A damaged member requests entries or a snapshot.
     pub fn repair_requested(
         &mut self,
-        shared: &mut Shared,
+        shared: &mut TurnContext,
         from: NodeId,
         request: &RepairRequest,
     ) -> Result<(), EngineError> {

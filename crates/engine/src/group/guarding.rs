@@ -14,7 +14,7 @@ use crate::history::fork::Sample;
 use crate::history::note::Note;
 use crate::machine::StateMachine;
 use crate::orders::FIRST_STATE;
-use crate::shared::Shared;
+use crate::shared::TurnContext;
 
 /// A leader appends a seal when it has applied no command for this many heartbeats.
 const SEAL_HEARTBEATS: u32 = 2;
@@ -77,7 +77,7 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// Appends a seal if that is due. Called with each tick of a leader that can write.
-    pub(super) fn seal(&mut self, shared: &mut Shared) -> Result<(), EngineError> {
+    pub(super) fn seal(&mut self, shared: &mut TurnContext) -> Result<(), EngineError> {
         let Some(since) = self.seals.wanted_since else { return Ok(()) };
         let pause = shared.settings.tick * shared.raft.heartbeat_interval_ticks * SEAL_HEARTBEATS;
         let is_wanted = shared.settings.checkpoint_quiet == Duration::MAX
@@ -102,7 +102,7 @@ impl<S: StateMachine> Group<S> {
 
     /// While this leader looks for the last entry that it has in common with a member, it sends a sample ahead. The member
     /// then notices if the entries up to `prev` only seem to be the same as its own.
-    pub(super) fn send_sample(&self, shared: &mut Shared, to: NodeId, prev: Index) {
+    pub(super) fn send_sample(&self, shared: &mut TurnContext, to: NodeId, prev: Index) {
         let is_guarded = self.replica.machine.history_guard() != HistoryGuard::Off && prev > FIRST_STATE.index;
         let Some(disk) = self.incarnation().filter(|_| is_guarded) else { return };
         if self.node.peers().any(|peer| peer.id == to && peer.pace == PaceKind::Probe) {

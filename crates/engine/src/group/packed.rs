@@ -9,7 +9,7 @@ use kontiki_raft::{Configuration, GroupId, Incarnation, LogPosition, Node, NodeI
 use crate::group::Group;
 use crate::machine::StateMachine;
 use crate::replica::{Origin, Replica};
-use crate::shared::Shared;
+use crate::shared::TurnContext;
 use crate::sleep::{Agreement, Reliance};
 
 /// A replica in as little memory as possible.
@@ -36,7 +36,7 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// Frees all memory that this replica does not need while nothing happens in its group.
-    pub fn pack(mut self, shared: &mut Shared) -> Packed<S> {
+    pub fn pack(mut self, shared: &mut TurnContext) -> Packed<S> {
         self.node.relax(&mut |configuration| shared.configurations.share(configuration));
         shared.log.relax(self.replica.id);
         let Replica { id, machine, mut origin, replay_bytes, .. } = self.replica;

@@ -14,7 +14,7 @@ use crate::group::entries::Payloads;
 use crate::machine::StateMachine;
 use crate::not_taken::NotTaken;
 use crate::requests::proposals::Proposals;
-use crate::shared::Shared;
+use crate::shared::TurnContext;
 
 /// Approximate size of a frame with forwarded proposals.
 const FORWARD_BYTES: usize = 1 << 20;
@@ -24,7 +24,7 @@ impl<S: StateMachine> Group<S> {
     /// sent them. If there is no such leader, keeps them.
     pub fn propose(
         &mut self,
-        shared: &mut Shared,
+        shared: &mut TurnContext,
         proposals: Proposals,
         not_to: Option<NodeId>,
     ) -> Result<(), EngineError> {
@@ -55,7 +55,7 @@ impl<S: StateMachine> Group<S> {
 
     /// Appends what the state machine has decided as leader. Another leader must decide for itself, so these proposals
     /// are never forwarded (bug G05). They are dropped if this replica does not lead or is handing over.
-    pub(super) fn propose_own(&mut self, shared: &mut Shared, payloads: Vec<Bytes>) -> Result<(), EngineError> {
+    pub(super) fn propose_own(&mut self, shared: &mut TurnContext, payloads: Vec<Bytes>) -> Result<(), EngineError> {
         if planted(bug::FORMER_LEADER_PROPOSES) && !payloads.is_empty() {
             let mut proposals = Proposals::default();
             payloads.into_iter().for_each(|payload| proposals.push(None, payload));
@@ -79,7 +79,7 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// Sends proposals to the leader, in frames of limited size.
-    fn forward(&self, shared: &mut Shared, leader: NodeId, proposals: Proposals) {
+    fn forward(&self, shared: &mut TurnContext, leader: NodeId, proposals: Proposals) {
         let (mut part, mut bytes) = (Vec::new(), 0);
         for (_, payload) in proposals {
             if bytes > FORWARD_BYTES {
@@ -103,7 +103,7 @@ impl<S: StateMachine> Group<S> {
 
     /// While a disk of this leader is full, refuses proposals that make the store larger, and all proposals if there is
     /// almost no space left.
-    fn refuse_what_takes_space(&mut self, shared: &mut Shared, mut proposals: Proposals) -> Proposals {
+    fn refuse_what_takes_space(&mut self, shared: &mut TurnContext, mut proposals: Proposals) -> Proposals {
         if self.is_low_on_space(shared) {
             let all = shared.room.is_exhausted();
             let machine = &self.replica.machine;
@@ -117,7 +117,7 @@ impl<S: StateMachine> Group<S> {
         proposals
     }
 
-    pub(super) fn is_low_on_space(&self, shared: &Shared) -> bool {
+    pub(super) fn is_low_on_space(&self, shared: &TurnContext) -> bool {
         shared.room.is_low() || self.replica.machine.is_low_on_space()
     }
 

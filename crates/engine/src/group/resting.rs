@@ -5,12 +5,12 @@ use kontiki_raft::{Input, NodeId, PaceKind, RoleKind};
 use crate::error::EngineError;
 use crate::group::Group;
 use crate::machine::StateMachine;
-use crate::shared::Shared;
+use crate::shared::TurnContext;
 use crate::sleep::{Agreement, Offer, Reign, Reliance, Sleep};
 
 impl<S: StateMachine> Group<S> {
     /// True if this replica needs no ticks now. If that depends on the other members, they are asked.
-    pub fn falls_asleep(&mut self, sleep: &mut Sleep, shared: &Shared) -> bool {
+    pub fn falls_asleep(&mut self, sleep: &mut Sleep, shared: &TurnContext) -> bool {
         if self.node.leader().is_none() && self.node.configuration().voters.is_empty() {
             return !self.has_waiting_work(); // it knows no member, so it can only wait until it is added
         }
@@ -25,17 +25,17 @@ impl<S: StateMachine> Group<S> {
         }
     }
 
-    pub(super) fn may_sleep(&self, shared: &Shared) -> bool {
+    pub(super) fn may_sleep(&self, shared: &TurnContext) -> bool {
         shared.lets_groups_sleep && self.replica.machine.may_sleep()
     }
 
     /// True if all members that can be heard rely on this leader. Otherwise they are asked, if that is due.
-    fn is_relied_on(&mut self, sleep: &mut Sleep, shared: &Shared) -> bool {
+    fn is_relied_on(&mut self, sleep: &mut Sleep, shared: &TurnContext) -> bool {
         let (mut question, is_due) = match std::mem::replace(&mut self.agreement, Agreement::Reached) {
             Agreement::Reached => return true,
             Agreement::Open => (Box::new(sleep.question(shared.now)), true),
             Agreement::Asked(question) => {
-                let is_due = shared.now.saturating_sub(question.sent) >= sleep.patience;
+                let is_due = shared.now.saturating_sub(question.sent) >= sleep.retry_after;
                 (question, is_due)
             }
         };
@@ -105,7 +105,7 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// The member to which this leader should hand over, if all groups of its process do. They get equal shares.
-    pub fn successor(&self, shared: &Shared) -> Option<NodeId> {
+    pub fn successor(&self, shared: &TurnContext) -> Option<NodeId> {
         let priority = |id| self.node.configuration().attributes(id).priority;
         self.share_of(|id| self.keeps_up(id) && !shared.away.contains(&id) && priority(id) >= priority(shared.id))
     }
@@ -170,7 +170,7 @@ impl<S: StateMachine> Group<S> {
 
     /// A member does not hear this replica. If that is a leader which would fall asleep again without sending a heartbeat, it
     /// repeats its last message to the member, and asks it anew.
-    pub(super) fn greet_if_relied_on(&mut self, shared: &mut Shared, member: NodeId) -> Result<(), EngineError> {
+    pub(super) fn greet_if_relied_on(&mut self, shared: &mut TurnContext, member: NodeId) -> Result<(), EngineError> {
         let was_asked = !matches!(self.agreement, Agreement::Open);
         if !was_asked || self.node.role() != RoleKind::Leader || !self.members().is_member(member) {
             return Ok(());
@@ -187,7 +187,7 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// After a tick. A follower gets ticks only while it waits for something, and its leader may not know of that.
-    pub(super) fn notice_silence(&mut self, shared: &Shared) {
+    pub(super) fn notice_silence(&mut self, shared: &TurnContext) {
         let half = shared.raft.election_timeout_ticks / 2;
         self.misses_leader |= self.node.election_timer().is_some_and(|(elapsed, _)| elapsed == half)
             && self.node.leader().is_some()
@@ -195,7 +195,7 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// The process `from` no longer leads in this term, or no longer relies on this leader.
-    pub fn given_up(&mut self, shared: &mut Shared, from: NodeId, reign: Reign) -> Result<(), EngineError> {
+    pub fn given_up(&mut self, shared: &mut TurnContext, from: NodeId, reign: Reign) -> Result<(), EngineError> {
         if reign.term != self.node.term() {
             return Ok(());
         }

@@ -8,7 +8,7 @@ use crate::error::EngineError;
 use crate::group::Group;
 use crate::group::entries::NO_PAYLOADS;
 use crate::machine::StateMachine;
-use crate::shared::Shared;
+use crate::shared::TurnContext;
 use crate::transfer::{HOLDS_ALL, Incoming, Outcome, Part, PartAck, PartDone, ReceivedPart};
 
 /// Limit for the snapshots that a process sends at the same time.
@@ -16,7 +16,7 @@ const TRANSFERS_MAX: usize = 16;
 
 impl<S: StateMachine> Group<S> {
     /// A part of a snapshot has arrived.
-    pub fn snapshot_part(&mut self, shared: &mut Shared, part: &ReceivedPart<'_>) -> Result<(), EngineError> {
+    pub fn snapshot_part(&mut self, shared: &mut TurnContext, part: &ReceivedPart<'_>) -> Result<(), EngineError> {
         let ReceivedPart { from, meta, sequence, .. } = *part;
         if meta.position.index <= self.node.commit_index() && !planted(bug::OLD_SNAPSHOT_INSTALLED) {
             // The snapshot is not needed, or it is installed and the acknowledgement was lost. It must count as
@@ -38,7 +38,7 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// A part was written on another thread.
-    pub fn part_done(&mut self, shared: &mut Shared, done: PartDone) -> Result<(), EngineError> {
+    pub fn part_done(&mut self, shared: &mut TurnContext, done: PartDone) -> Result<(), EngineError> {
         match Incoming::finish(&mut self.receiving, done)? {
             Some((from, meta, sequence, part)) => self.part_taken(shared, from, &meta, sequence, part),
             None => Ok(()),
@@ -47,7 +47,7 @@ impl<S: StateMachine> Group<S> {
 
     fn part_taken(
         &mut self,
-        shared: &mut Shared,
+        shared: &mut TurnContext,
         from: NodeId,
         meta: &SnapshotMeta,
         sequence: u64,
@@ -66,7 +66,7 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// The receiver of a snapshot has accepted or refused a part.
-    pub fn snapshot_answer(&mut self, shared: &mut Shared, from: NodeId, ack: PartAck) -> Result<(), EngineError> {
+    pub fn snapshot_answer(&mut self, shared: &mut TurnContext, from: NodeId, ack: PartAck) -> Result<(), EngineError> {
         match self.sending.acknowledge(from, ack, shared.now) {
             None => Ok(()),
             Some(Outcome::Continues) => self.sending.send_parts(shared, self.replica.id, from),
@@ -76,7 +76,7 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// Continues all transfers as time passes, and gives up those without progress.
-    pub(super) fn continue_sending(&mut self, shared: &mut Shared) -> Result<(), EngineError> {
+    pub(super) fn continue_sending(&mut self, shared: &mut TurnContext) -> Result<(), EngineError> {
         for to in self.sending.receivers() {
             if !self.sending.pass_time(shared, self.replica.id, to)? {
                 tracing::warn!(group = self.replica.id.0, %to, "gave up a snapshot that made no progress");
@@ -87,14 +87,14 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// A member can be reached (again). A transfer to it continues where it was interrupted.
-    pub fn connected(&mut self, shared: &mut Shared, peer: NodeId) -> Result<(), EngineError> {
+    pub fn connected(&mut self, shared: &mut TurnContext, peer: NodeId) -> Result<(), EngineError> {
         self.sending.connected(shared.now, peer);
         self.sending.send_parts(shared, self.replica.id, peer)
     }
 
     fn end_sending(
         &mut self,
-        shared: &mut Shared,
+        shared: &mut TurnContext,
         to: NodeId,
         installed: Option<LogPosition>,
     ) -> Result<(), EngineError> {
@@ -108,7 +108,7 @@ impl<S: StateMachine> Group<S> {
     /// Sends the snapshots that members need. If the last checkpoint is too old for one, it waits for the next
     /// checkpoint. It also waits while this process sends many others: a member that has lost its disk needs one of each
     /// group, and together they would fill the memory.
-    pub(super) fn send_wanted(&mut self, shared: &mut Shared) -> Result<(), EngineError> {
+    pub(super) fn send_wanted(&mut self, shared: &mut TurnContext) -> Result<(), EngineError> {
         for wanted in std::mem::take(&mut self.wanted) {
             if self.replica.machine.checkpointed().position.index < wanted.at_least {
                 self.checkpoint_now = true;
@@ -125,7 +125,7 @@ impl<S: StateMachine> Group<S> {
         Ok(())
     }
 
-    pub(super) fn install(&mut self, shared: &mut Shared, meta: &SnapshotMeta) -> Result<(), EngineError> {
+    pub(super) fn install(&mut self, shared: &mut TurnContext, meta: &SnapshotMeta) -> Result<(), EngineError> {
         // The state comes first. A crash before the log is reset leaves a state that is newer than the log, which the
         // next start handles.
         self.replica.install(meta)?;

@@ -18,10 +18,10 @@ use crate::mending::respond::RepairRequest;
 const BYTES_OF_OTHERS: u64 = 64 << 10;
 
 /// A member counts as silent after this many requests without a response.
-const PATIENCE: u32 = 3;
+const UNANSWERED_MAX: u32 = 3;
 
 /// The source may need this many requests' time before it begins to send its state.
-const STATE_PATIENCE: u32 = 20;
+const STATE_REQUESTS_MAX: u32 = 20;
 /// Another member becomes the source when so many transfers have broken off. A removed member that is started again and again
 /// begins one in each of its lives.
 const BROKEN_TRANSFERS_MAX: u32 = 2;
@@ -164,13 +164,13 @@ impl Asking {
     fn choose_source(&mut self, missing: Missing) -> bool {
         self.broken += u32::from(std::mem::take(&mut self.has_sent));
         if self.broken >= BROKEN_TRANSFERS_MAX {
-            self.unhelpful = STATE_PATIENCE;
+            self.unhelpful = STATE_REQUESTS_MAX;
         }
         let state_source = self.state_source(missing);
         let wants_state = matches!(missing, Missing::State(_)) || state_source.is_some();
-        let patience = if wants_state { STATE_PATIENCE } else { PATIENCE };
+        let unhelpful_max = if wants_state { STATE_REQUESTS_MAX } else { UNANSWERED_MAX };
         let gone = self.source.is_none_or(|source| !self.peers.contains_key(&source));
-        if gone || self.unhelpful >= patience || state_source.is_some_and(|other| Some(other) != self.source) {
+        if gone || self.unhelpful >= unhelpful_max || state_source.is_some_and(|other| Some(other) != self.source) {
             self.source = state_source.or_else(|| self.next_source(missing));
             (self.unhelpful, self.broken) = (0, 0);
             if let Some(peer) = self.source.and_then(|source| self.peers.get_mut(&source)) {
@@ -184,12 +184,12 @@ impl Asking {
     /// responded.
     fn state_source(&self, missing: Missing) -> Option<NodeId> {
         let Missing::Entries(first, _) = missing else { return None };
-        let heard = self.peers.values().all(|peer| peer.unanswered > PATIENCE || peer.about(first).is_some());
+        let heard = self.peers.values().all(|peer| peer.unanswered > UNANSWERED_MAX || peer.about(first).is_some());
         if !heard {
             return None;
         }
         let gives = |id: &NodeId| self.peers.get(id).is_some_and(|peer| peer.can_send_state(missing));
-        let present = self.source.filter(|source| self.unhelpful < STATE_PATIENCE && gives(source));
+        let present = self.source.filter(|source| self.unhelpful < STATE_REQUESTS_MAX && gives(source));
         let other = || self.peers.keys().copied().find(|id| Some(*id) != self.source && gives(id));
         present.or_else(other).or_else(|| self.source.filter(gives))
     }
@@ -253,7 +253,7 @@ impl Asking {
         let mut others = members.members().into_iter().filter(|id| *id != own);
         let silent = |id: NodeId| {
             let votes = members.voters.contains(&id) || members.outgoing.contains(&id);
-            let waits = self.peers.get(&id).is_none_or(|peer| peer.unanswered <= PATIENCE);
+            let waits = self.peers.get(&id).is_none_or(|peer| peer.unanswered <= UNANSWERED_MAX);
             !heard(id) && (votes || waits)
         };
         if members.voters.is_empty()
@@ -274,7 +274,7 @@ impl Asking {
             let separator = if said.is_empty() { "" } else { ", " };
             let _ = write!(said, "{separator}{id} ");
             let _ = match &peer.held {
-                Some(held) if peer.unanswered <= PATIENCE => match held.gap {
+                Some(held) if peer.unanswered <= UNANSWERED_MAX => match held.gap {
                     _ if held.compacted.index >= first && held.stateless => write!(said, "has lost its state"),
                     _ if held.compacted.index >= first => write!(said, "has it only in its state"),
                     Some((from, to)) if from <= first => write!(said, "has lost {from} to {to}"),
@@ -420,10 +420,14 @@ mod tests {
             outgoing: ids(other),
             ..Configuration::default()
         };
-        for round in 1..=PATIENCE + 1 {
+        for round in 1..=UNANSWERED_MAX + 1 {
             asking.requests(RETRY * round, RETRY, 1 << 20, ENTRY);
             [2, 3].iter().for_each(|id| asking.answered(NodeId(*id), held(9, Some((5, 5))), false, None, None));
-            assert_eq!(asking.is_hopeless(NodeId(1), &learning, ENTRY), round > PATIENCE, "after {round} requests");
+            assert_eq!(
+                asking.is_hopeless(NodeId(1), &learning, ENTRY),
+                round > UNANSWERED_MAX,
+                "after {round} requests"
+            );
         }
         for members in [joint(&[1, 2, 3], &[1, 4, 5]), joint(&[1, 4, 5], &[1, 2, 3])] {
             assert!(!asking.is_hopeless(NodeId(1), &members, ENTRY), "voters may still have it");
@@ -468,14 +472,14 @@ mod tests {
         for (stateless, next) in [(true, 4), (false, 3)] {
             let mut asking = begun(3, state);
             asking.answered(NodeId(3), Held { stateless, ..held(9, None) }, false, None, None);
-            let carriers = carriers(&mut asking, state, STATE_PATIENCE);
-            assert_eq!(carriers, [vec![2; STATE_PATIENCE as usize - 1], vec![next]].concat());
+            let carriers = carriers(&mut asking, state, STATE_REQUESTS_MAX);
+            assert_eq!(carriers, [vec![2; STATE_REQUESTS_MAX as usize - 1], vec![next]].concat());
         }
         for (from, stays) in [(2, true), (3, false)] {
             let mut asking = begun(2, state);
-            carriers(&mut asking, state, STATE_PATIENCE - 1);
+            carriers(&mut asking, state, STATE_REQUESTS_MAX - 1);
             asking.state_arrives(NodeId(from));
-            let requests = asking.requests(RETRY * STATE_PATIENCE, RETRY, 1 << 20, state);
+            let requests = asking.requests(RETRY * STATE_REQUESTS_MAX, RETRY, 1 << 20, state);
             assert_eq!(requests.iter().any(|(id, request)| *id == NodeId(2) && request.state), stays);
         }
     }
@@ -534,10 +538,10 @@ mod tests {
         let texts = answers.iter().map(|(_, text)| *text).chain(["is silent"]);
         let expected: Vec<String> = (2..).zip(texts).map(|(id, text)| format!("n{id} {text}")).collect();
         assert_eq!(asked.said(Index(5)), expected.join(", "));
-        for round in 1..=PATIENCE + 1 {
+        for round in 1..=UNANSWERED_MAX + 1 {
             asked.requests(RETRY * (round + 1), RETRY, 1 << 20, ENTRY);
             let silent = asked.said(Index(5)).matches("is silent").count();
-            assert_eq!(silent, if round > PATIENCE { 9 } else { 1 }, "after {round} more requests");
+            assert_eq!(silent, if round > UNANSWERED_MAX { 9 } else { 1 }, "after {round} more requests");
         }
         assert_eq!(Asking::default().said(Index(5)), "there is no other member");
     }

@@ -9,7 +9,7 @@ use kontiki_raft::{GroupId, LogPosition, NodeId, SnapshotMeta};
 use crate::error::EngineError;
 use crate::machine::StateMachine;
 use crate::mending::Mending;
-use crate::shared::Shared;
+use crate::shared::TurnContext;
 use crate::transfer::{Incoming, Part, PartDone, ReceivedPart};
 
 impl<S: StateMachine> Mending<S> {
@@ -19,7 +19,7 @@ impl<S: StateMachine> Mending<S> {
     }
 
     /// A part of a snapshot has arrived.
-    pub fn snapshot_part(&mut self, shared: &mut Shared, part: &ReceivedPart<'_>) -> Result<(), EngineError> {
+    pub fn snapshot_part(&mut self, shared: &mut TurnContext, part: &ReceivedPart<'_>) -> Result<(), EngineError> {
         let ReceivedPart { from, meta, sequence, .. } = *part;
         let now = shared.now;
         let kept_out = self.receiving.as_ref().is_some_and(|incoming| incoming.excludes(from, now));
@@ -35,7 +35,7 @@ impl<S: StateMachine> Mending<S> {
     }
 
     /// A part was written on another thread.
-    pub fn part_done(&mut self, shared: &mut Shared, done: PartDone) -> Result<(), EngineError> {
+    pub fn part_done(&mut self, shared: &mut TurnContext, done: PartDone) -> Result<(), EngineError> {
         match Incoming::finish(&mut self.receiving, done)? {
             Some((from, meta, sequence, part)) => self.part_taken(shared, from, &meta, sequence, part),
             None => Ok(()),
@@ -44,7 +44,7 @@ impl<S: StateMachine> Mending<S> {
 
     fn part_taken(
         &mut self,
-        shared: &mut Shared,
+        shared: &mut TurnContext,
         from: NodeId,
         meta: &SnapshotMeta,
         sequence: u64,
@@ -72,7 +72,7 @@ impl<S: StateMachine> Mending<S> {
 
     /// Replaces the state with a snapshot. The log keeps the entries after it if it contains the snapshot's last entry,
     /// because this replica may have acknowledged them.
-    fn install(&mut self, shared: &mut Shared, meta: &SnapshotMeta) -> Result<(), EngineError> {
+    fn install(&mut self, shared: &mut TurnContext, meta: &SnapshotMeta) -> Result<(), EngineError> {
         self.replica.install(meta)?;
         self.applied_members = Arc::clone(&meta.configuration);
         fit_behind(&mut shared.log, self.replica.id, meta.position);

@@ -8,7 +8,7 @@ use kontiki_raft::{GroupId, Index, NodeId};
 
 use crate::error::EngineError;
 use crate::machine::StateMachine;
-use crate::shared::Shared;
+use crate::shared::TurnContext;
 use crate::transfer::{Outcome, Outgoing, PartAck};
 
 /// A snapshot that is being sent. The transfers of all groups share a limit, so they are counted.
@@ -59,7 +59,7 @@ impl Sending {
     /// Begins to send the last checkpoint.
     pub fn begin<S: StateMachine>(
         &mut self,
-        shared: &mut Shared,
+        shared: &mut TurnContext,
         (group, machine): (GroupId, &mut S),
         to: NodeId,
     ) -> Result<(), EngineError> {
@@ -72,7 +72,7 @@ impl Sending {
     }
 
     /// Sends the parts that may be sent now.
-    pub fn send_parts(&mut self, shared: &mut Shared, group: GroupId, to: NodeId) -> Result<(), EngineError> {
+    pub fn send_parts(&mut self, shared: &mut TurnContext, group: GroupId, to: NodeId) -> Result<(), EngineError> {
         let transfers = shared.transfers();
         let Some(Transfer { outgoing, .. }) = self.transfers.get_mut(&to) else { return Ok(()) };
         for frame in outgoing.parts(group, shared.now, &shared.settings, transfers)? {
@@ -89,7 +89,7 @@ impl Sending {
     }
 
     /// Continues one transfer as time passes. False if it makes no progress and should be given up.
-    pub fn pass_time(&mut self, shared: &mut Shared, group: GroupId, to: NodeId) -> Result<bool, EngineError> {
+    pub fn pass_time(&mut self, shared: &mut TurnContext, group: GroupId, to: NodeId) -> Result<bool, EngineError> {
         let Some(Transfer { outgoing: transfer, .. }) = self.transfers.get_mut(&to) else { return Ok(true) };
         if transfer.stalled(shared.now, &shared.settings) {
             return Ok(false);

@@ -9,7 +9,7 @@ use kontiki_raft::planted::planted;
 
 use crate::bug;
 use crate::requests::proposals::Proposals;
-use crate::shared::Shared;
+use crate::shared::TurnContext;
 
 /// Waiting proposals in the order of their arrival, up to a limit in bytes. They were not sent anywhere before, so
 /// proposing them later cannot apply one twice.
@@ -32,7 +32,7 @@ impl Parked {
     }
 
     /// Keeps the proposals that fit, and returns the others.
-    pub fn keep(&mut self, shared: &Shared, proposals: Proposals) -> Proposals {
+    pub fn keep(&mut self, shared: &TurnContext, proposals: Proposals) -> Proposals {
         let mut left = Proposals::default();
         for (from, payload) in proposals {
             if let Some(back) = self.push(shared.now, from, payload, shared.settings.parked_bytes_max) {

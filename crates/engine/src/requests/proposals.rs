@@ -8,7 +8,7 @@ use kontiki_transport::{Frame, REFUSED_HEAD_BYTES};
 
 use crate::machine::StateMachine;
 use crate::not_taken::NotTaken;
-use crate::shared::Shared;
+use crate::shared::TurnContext;
 
 /// Limit for the refused proposals in one frame.
 const NAMED_MAX: usize = 10_000;
@@ -67,7 +67,7 @@ impl Proposals {
 pub(crate) fn refuse<S: StateMachine>(
     machine: &mut S,
     group: GroupId,
-    shared: &mut Shared,
+    shared: &mut TurnContext,
     proposals: Proposals,
     why: NotTaken,
 ) {

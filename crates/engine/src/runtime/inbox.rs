@@ -34,7 +34,7 @@ use crate::runtime::timings::Timings;
 mod tests;
 
 /// How long a stopping engine waits for the error of a failed write.
-const CAUSE_PATIENCE: Duration = Duration::from_millis(if cfg!(test) { 2_000 } else { 200 });
+const CAUSE_TIMEOUT: Duration = Duration::from_millis(if cfg!(test) { 2_000 } else { 200 });
 
 /// Limit for the turns that a thread with other work runs in a row. It then leaves the rest to the engine's thread.
 const BORROWED_TURNS_MAX: u32 = 4;
@@ -227,8 +227,8 @@ impl<S: StateMachine> Inbox<S> {
                 state = self.wake.wait(state).unwrap_or_else(PoisonError::into_inner);
                 continue;
             }
-            let patience = state.remaining.next_tick.saturating_sub(clock.now());
-            if state.has_work() || patience.is_zero() {
+            let timeout = state.remaining.next_tick.saturating_sub(clock.now());
+            if state.has_work() || timeout.is_zero() {
                 if !std::mem::take(&mut woken) || state.events.is_empty() {
                     return state.take_turn();
                 }
@@ -241,7 +241,7 @@ impl<S: StateMachine> Inbox<S> {
                 continue;
             }
             state.asleep = true;
-            state = self.wake.wait_timeout(state, patience).unwrap_or_else(PoisonError::into_inner).0;
+            state = self.wake.wait_timeout(state, timeout).unwrap_or_else(PoisonError::into_inner).0;
             state.asleep = false;
             woken = true;
         }
@@ -314,7 +314,7 @@ impl<S: StateMachine> Inbox<S> {
         if !matches!(error, EngineError::Log(LogError::Failed)) {
             return error;
         }
-        let end = Instant::now() + CAUSE_PATIENCE;
+        let end = Instant::now() + CAUSE_TIMEOUT;
         loop {
             // Other events may arrive first.
             for event in self.drain() {
@@ -325,7 +325,7 @@ impl<S: StateMachine> Inbox<S> {
             if Instant::now() >= end {
                 return error;
             }
-            std::thread::sleep(CAUSE_PATIENCE / 20);
+            std::thread::sleep(CAUSE_TIMEOUT / 20);
         }
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use kontiki_raft::{NodeId, Term};
 
-use crate::table::Place;
+use crate::table::GroupSlot;
 
 /// Limit for the elections that this process has started and that are not decided.
 const RUNNING_MAX: usize = 256;
@@ -17,7 +17,7 @@ const RUNNING_MAX: usize = 256;
 /// A group that has no leader in this term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Vacancy {
-    pub place: Place,
+    pub place: GroupSlot,
     pub term: Term,
 }
 
@@ -38,7 +38,7 @@ pub(crate) struct Elections {
     soon: VecDeque<Vacancy>,
     later: VecDeque<(Duration, Vacancy)>,
     /// Elections, each with the time after which it no longer holds up others.
-    running: Vec<(Place, Duration)>,
+    running: Vec<(GroupSlot, Duration)>,
     /// After a start, elections wait until this time for the voters that are not connected yet.
     opens: Duration,
     awaited: BTreeSet<NodeId>,
@@ -84,12 +84,12 @@ impl Elections {
         next
     }
 
-    pub fn begun(&mut self, place: Place, until: Duration) {
+    pub fn begun(&mut self, place: GroupSlot, until: Duration) {
         self.running.push((place, until));
     }
 
     /// Forgets elections that are decided or take too long.
-    pub fn make_room(&mut self, now: Duration, mut is_undecided: impl FnMut(Place) -> bool) {
+    pub fn make_room(&mut self, now: Duration, mut is_undecided: impl FnMut(GroupSlot) -> bool) {
         if self.running.len() >= RUNNING_MAX {
             self.running.retain(|(place, until)| now < *until && is_undecided(*place));
         }

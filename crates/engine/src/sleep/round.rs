@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use crate::table::Place;
+use crate::table::GroupSlot;
 
 /// Limit for the groups in each queue that get a tick at the same time. If more are awake, each gets one when its turn
 /// comes, so its timeouts are longer while the load is high.
@@ -23,8 +23,8 @@ pub(crate) struct Round {
     /// For each row of the table of groups.
     flags: Vec<Flags>,
     /// Those that stand for election. They need not wait for the others, because only a tick ends an election whose messages were lost.
-    candidates: VecDeque<Place>,
-    others: VecDeque<Place>,
+    candidates: VecDeque<GroupSlot>,
+    others: VecDeque<GroupSlot>,
     awake: usize,
 }
 
@@ -34,12 +34,12 @@ impl Round {
         self.awake
     }
 
-    pub fn is_awake(&self, place: Place) -> bool {
+    pub fn is_awake(&self, place: GroupSlot) -> bool {
         self.flags.get(place.row()).is_some_and(|flags| flags.awake)
     }
 
     /// A group needs ticks.
-    pub fn wake(&mut self, place: Place, is_candidate: bool) {
+    pub fn wake(&mut self, place: GroupSlot, is_candidate: bool) {
         if self.flags.len() <= place.row() {
             self.flags.resize(place.row() + 1, Flags::default());
         }
@@ -52,14 +52,14 @@ impl Round {
     }
 
     /// A group needs no more ticks.
-    pub fn rest(&mut self, place: Place) {
+    pub fn rest(&mut self, place: GroupSlot) {
         if let Some(flags) = self.flags.get_mut(place.row()) {
             self.awake -= usize::from(std::mem::take(&mut flags.awake));
         }
     }
 
     /// A group is gone, and another one may get its row.
-    pub fn remove(&mut self, place: Place) {
+    pub fn remove(&mut self, place: GroupSlot) {
         self.rest(place);
         if self.flags.get_mut(place.row()).is_some_and(|flags| std::mem::take(&mut flags.queued)) {
             self.candidates.retain(|queued| *queued != place);
@@ -68,7 +68,7 @@ impl Round {
     }
 
     /// Takes the groups out of the queues that get the next tick. [`Round::wake`] queues them again.
-    pub fn take_due(&mut self) -> Vec<Place> {
+    pub fn take_due(&mut self) -> Vec<GroupSlot> {
         let mut due = Vec::new();
         for queue in [&mut self.candidates, &mut self.others] {
             let end = due.len() + TICKING_MAX;
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
     use crate::table::Table;
 
-    fn places(count: usize) -> Vec<Place> {
+    fn places(count: usize) -> Vec<GroupSlot> {
         let mut table = Table::default();
         (0..count as u64).map(|id| table.insert(GroupId(id), ())).collect()
     }
@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn many_groups_take_turns_but_candidates_get_every_tick() {
         let (mut round, places) = (Round::default(), places(TICKING_MAX + 2));
-        let wake = |round: &mut Round, all: &[Place]| all.iter().for_each(|at| round.wake(*at, *at == places[0]));
+        let wake = |round: &mut Round, all: &[GroupSlot]| all.iter().for_each(|at| round.wake(*at, *at == places[0]));
         wake(&mut round, &places);
         let first = round.take_due();
         assert_eq!(first, places[..=TICKING_MAX]);

@@ -12,7 +12,7 @@ use crate::error::{EngineError, MachineError};
 use crate::machine::{ReceiveJob, StateMachine};
 
 /// Another transfer may replace one that has received nothing for this long.
-pub(super) const TRANSFER_PATIENCE: Duration = Duration::from_secs(3);
+pub(super) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A snapshot that is being received. Each group has at most one.
 #[derive(Debug)]
@@ -133,7 +133,7 @@ impl Incoming {
     /// True if parts are still arriving.
     #[must_use]
     pub fn is_active(&self, now: Duration) -> bool {
-        now.saturating_sub(self.heard) < TRANSFER_PATIENCE
+        now.saturating_sub(self.heard) < TRANSFER_TIMEOUT
     }
 
     /// True if parts are still arriving from a member other than `from`.

@@ -16,7 +16,7 @@ use crate::transfer::HOLDS_ALL;
 pub(super) const SEND_AGAIN: Duration = Duration::from_secs(1);
 
 /// A receiver that is still writing gets this many times more time than a silent one.
-const WRITING_PATIENCE: u32 = 6;
+const WRITING_TIMEOUT_FACTOR: u32 = 6;
 
 /// Limits how many bytes a transfer sends per second.
 #[derive(Debug, Default)]
@@ -216,6 +216,6 @@ impl Outgoing {
     pub fn stalled(&self, now: Duration, settings: &Settings) -> bool {
         let timeout = settings.snapshot_timeout;
         now.saturating_sub(self.progress.max(self.heard)) > timeout
-            || now.saturating_sub(self.progress) > timeout * WRITING_PATIENCE
+            || now.saturating_sub(self.progress) > timeout * WRITING_TIMEOUT_FACTOR
     }
 }

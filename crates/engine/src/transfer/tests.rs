@@ -11,7 +11,7 @@ use kontiki_raft::{Configuration, Exclusion, GroupId, Leadership, ReadId, Snapsh
 use kontiki_transport::Frame;
 use kontiki_world::Random;
 
-use super::incoming::{TRANSFER_PATIENCE, Turn};
+use super::incoming::{TRANSFER_TIMEOUT, Turn};
 use super::outgoing::SEND_AGAIN;
 use super::*;
 use crate::error::{EngineError, MachineError};
@@ -231,12 +231,8 @@ fn what_a_part_means_to_its_receiver() {
     assert_eq!(turn(2, 8, 0), Turn::First, "another leader, whose newest snapshot is older");
     assert_eq!(turn(1, 10, 0), Turn::First, "a newer snapshot");
     assert_eq!(turn(1, 8, 0), Turn::Stray, "an older one: late");
-    assert_eq!(
-        turn_at(TRANSFER_PATIENCE, 1, 8, 0),
-        Turn::First,
-        "an older one, and nothing comes of this one any more"
-    );
-    assert_eq!(turn_at(TRANSFER_PATIENCE, 1, 9, 5), Turn::Next, "it goes on after a long pause");
+    assert_eq!(turn_at(TRANSFER_TIMEOUT, 1, 8, 0), Turn::First, "an older one, and nothing comes of this one any more");
+    assert_eq!(turn_at(TRANSFER_TIMEOUT, 1, 9, 5), Turn::Next, "it goes on after a long pause");
     assert_eq!(Incoming::turn(None, Duration::ZERO, SENDER, &meta(9), 0), Turn::First);
     assert_eq!(Incoming::turn(None, Duration::ZERO, SENDER, &meta(9), 3), Turn::Stray);
 }
@@ -399,7 +395,7 @@ fn a_transfer_lasts_as_long_as_its_parts_arrive() {
     for sequence in [0, 1, 1, 5, 2] {
         let taken = take(&mut current, now, SENDER, sequence);
         assert_eq!(taken, if sequence == 5 { Part::Pending(None) } else { Part::Taken });
-        now += TRANSFER_PATIENCE - TICK;
+        now += TRANSFER_TIMEOUT - TICK;
         assert!(current.as_ref().unwrap().excludes(NodeId(2), now));
     }
     assert_eq!(take(&mut current, now, NodeId(2), 3), Part::Refused);

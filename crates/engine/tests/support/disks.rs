@@ -136,11 +136,11 @@ impl Cluster {
         self.members.get_mut(&id).unwrap().engine.as_mut().unwrap().machine_mut(group).unwrap()
     }
 
-    /// Waits until a member leads a group. Returns how long that took; fails after `patience`.
+    /// Waits until a member leads a group. Returns how long that took; fails after `timeout`.
     pub fn await_leader(
         &mut self,
         group: GroupId,
-        patience: Duration,
+        timeout: Duration,
         fit: impl Fn(NodeId) -> bool,
     ) -> (NodeId, Duration) {
         let begin = self.now;
@@ -148,7 +148,7 @@ impl Cluster {
             if let Some(leader) = self.leader(group).filter(|id| fit(*id)) {
                 return (leader, self.now - begin);
             }
-            assert!(self.now - begin < patience, "nobody leads after {patience:?}");
+            assert!(self.now - begin < timeout, "nobody leads after {timeout:?}");
             self.run(Duration::from_millis(5));
         }
     }
