@@ -20,13 +20,13 @@ use kontiki_sim::{Lesson, Order, PLANTED, Planted, Report};
 
 /// Number of seeds and time for each bug, by default.
 const SEEDS: u64 = 10_000;
-const PATIENCE: Duration = Duration::from_secs(300);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(300);
 
 struct Options {
     bugs: Vec<u8>,
     first: u64,
     seeds: u64,
-    patience: Duration,
+    timeout: Duration,
     profile: Option<String>,
     lessons: Option<String>,
 }
@@ -77,7 +77,7 @@ fn hunt(bug: u8, options: &Options) -> bool {
     let begin = Instant::now();
     let mut tried = 0;
     for seed in options.first..options.first + options.seeds {
-        if begin.elapsed() > options.patience {
+        if begin.elapsed() > options.timeout {
             break;
         }
         tried += 1;
@@ -162,7 +162,8 @@ fn short(what: &str) -> String {
 
 fn options() -> Result<Options, String> {
     let all = PLANTED.iter().map(|Planted { number, .. }| *number).collect();
-    let mut options = Options { bugs: all, first: 0, seeds: SEEDS, patience: PATIENCE, profile: None, lessons: None };
+    let mut options =
+        Options { bugs: all, first: 0, seeds: SEEDS, timeout: SEARCH_TIMEOUT, profile: None, lessons: None };
     let mut words = std::env::args().skip(1);
     while let Some(word) = words.next() {
         let value = words.next().ok_or_else(|| format!("{word} needs a value"))?;
@@ -175,7 +176,7 @@ fn options() -> Result<Options, String> {
             }
             "--first" => options.first = value.parse().map_err(wrong)?,
             "--seeds" => options.seeds = value.parse().map_err(wrong)?,
-            "--seconds" => options.patience = Duration::from_secs(value.parse().map_err(wrong)?),
+            "--seconds" => options.timeout = Duration::from_secs(value.parse().map_err(wrong)?),
             "--profile" => options.profile = Some(value),
             "--lessons" => options.lessons = Some(value),
             _ => return Err(format!("unknown option {word}")),

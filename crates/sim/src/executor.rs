@@ -39,10 +39,10 @@ impl std::fmt::Debug for Executor {
 
 /// Creates tasks for an executor, and knows its time. Clones belong to the same executor.
 #[derive(Clone, Debug, Default)]
-pub struct Spawner(Arc<Mutex<Shared>>);
+pub struct Spawner(Arc<Mutex<Scheduler>>);
 
 #[derive(Default)]
-struct Shared {
+struct Scheduler {
     now: Duration,
     born: u64,
     ready: BTreeSet<u64>,
@@ -51,14 +51,14 @@ struct Shared {
     timers_made: u64,
 }
 
-impl std::fmt::Debug for Shared {
+impl std::fmt::Debug for Scheduler {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Shared").field("now", &self.now).finish_non_exhaustive()
+        f.debug_struct("Scheduler").field("now", &self.now).finish_non_exhaustive()
     }
 }
 
 impl Spawner {
-    fn lock(&self) -> MutexGuard<'_, Shared> {
+    fn lock(&self) -> MutexGuard<'_, Scheduler> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -94,9 +94,9 @@ impl Spawner {
         self.sleep_until(self.now() + time)
     }
 
-    /// Waits for a future, but at most for `patience`. `None` if it was not ready by then.
-    pub async fn timeout<F: Future>(&self, patience: Duration, future: F) -> Option<F::Output> {
-        let (mut future, mut late) = (pin!(future), pin!(self.sleep(patience)));
+    /// Waits for a future, but at most for `time_limit`. `None` if it was not ready by then.
+    pub async fn timeout<F: Future>(&self, time_limit: Duration, future: F) -> Option<F::Output> {
+        let (mut future, mut late) = (pin!(future), pin!(self.sleep(time_limit)));
         poll_fn(|context| match future.as_mut().poll(context) {
             Poll::Ready(output) => Poll::Ready(Some(output)),
             Poll::Pending => late.as_mut().poll(context).map(|()| None),

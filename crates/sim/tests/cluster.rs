@@ -22,17 +22,17 @@ fn run(plan: Plan, checkers: Vec<Box<dyn Checker>>) -> Cluster<BankSubject> {
 /// Ends all faults, first for a quorum, and checks that the members agree.
 fn finish(cluster: &mut Cluster<BankSubject>) {
     cluster.subject_mut().finish_work();
-    let patience = Duration::from_secs(120);
+    let timeout = Duration::from_secs(120);
     let seed = cluster.plan().seed;
     let core = cluster.draw_core(GROUP, &mut Random::new(seed));
     if let Some(core) = core {
         cluster.heal(&core).unwrap();
-        assert!(cluster.converge(&core, patience).unwrap(), "seed {seed}: {core:?} {:#?}", cluster.describe());
+        assert!(cluster.converge(&core, timeout).unwrap(), "seed {seed}: {core:?} {:#?}", cluster.describe());
         cluster.check(&core).unwrap();
     }
     cluster.heal_all().unwrap();
     let members = cluster.fit_members(GROUP);
-    assert!(cluster.converge(&members, patience).unwrap(), "seed {seed}: {members:?} {:#?}", cluster.describe());
+    assert!(cluster.converge(&members, timeout).unwrap(), "seed {seed}: {members:?} {:#?}", cluster.describe());
     cluster.check(&members).unwrap();
 }
 

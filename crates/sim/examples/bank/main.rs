@@ -24,7 +24,7 @@ use kontiki_world::Random;
 use town::BankSubject;
 
 /// How long the members may take to agree after all faults have ended.
-const PATIENCE: Duration = Duration::from_secs(120);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(120);
 
 struct Arguments {
     seed: u64,
@@ -78,14 +78,14 @@ fn run(cluster: &mut Cluster<BankSubject>) -> Result<(), Violation> {
     cluster.subject_mut().finish_work();
     if let Some(core) = cluster.draw_core(GroupId(1), &mut random) {
         cluster.heal(&core)?;
-        if !cluster.converge(&core, PATIENCE)? {
+        if !cluster.converge(&core, CONVERGENCE_TIMEOUT)? {
             return Err(stuck(cluster, format!("a quorum, {core:?}")));
         }
         cluster.check(&core)?;
     }
     cluster.heal_all()?;
     let members = cluster.fit_members(GroupId(1));
-    if !cluster.converge(&members, PATIENCE)? {
+    if !cluster.converge(&members, CONVERGENCE_TIMEOUT)? {
         return Err(stuck(cluster, format!("all, {members:?}")));
     }
     cluster.check(&members)

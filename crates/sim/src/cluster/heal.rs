@@ -146,12 +146,12 @@ impl<S: Subject> Cluster<S> {
     }
 
     /// Lets time pass until these members agree and the clients have no open work. False if this took longer than
-    /// `patience`.
+    /// `timeout`.
     ///
     /// # Errors
     /// The first violated property.
-    pub fn converge(&mut self, core: &[NodeId], patience: Duration) -> Result<bool, Violation> {
-        let until = self.now + patience;
+    pub fn converge(&mut self, core: &[NodeId], timeout: Duration) -> Result<bool, Violation> {
+        let until = self.now + timeout;
         while !(self.converged(core) && self.subject.is_idle()) {
             if self.now >= until {
                 return Ok(false);

@@ -140,8 +140,8 @@ impl<S: Subject> Cluster<S> {
         self.check_refusal(place, excused, words)?;
         let member = &mut self.members[place];
         member.refusals += u32::from(!power_failed);
-        let patience = 4_000 * u64::from(member.refusals.clamp(1, 15));
-        let wait = Duration::from_millis(500 + self.random.below(patience));
+        let backoff_max_ms = 4_000 * u64::from(member.refusals.clamp(1, 15));
+        let wait = Duration::from_millis(500 + self.random.below(backoff_max_ms));
         self.schedule(self.now + wait, Scheduled::Restart { place, life });
         Ok(())
     }

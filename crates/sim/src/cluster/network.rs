@@ -12,7 +12,7 @@ use kontiki_world::Random;
 use crate::quality::{Quality, strikes};
 
 /// After a cut of this length the connection has ended.
-const CONNECTION_PATIENCE: Duration = Duration::from_secs(3);
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The link from one member to another.
 #[derive(Clone, Debug, Default)]
@@ -81,7 +81,7 @@ impl Network {
     pub fn join(&mut self, from: NodeId, to: NodeId, now: Duration) -> bool {
         let place = self.place(from, to);
         let since = self.links[place].cut.take();
-        since.is_some_and(|since| now - since > CONNECTION_PATIENCE) && !self.is_cut(to, from)
+        since.is_some_and(|since| now - since > CONNECTION_TIMEOUT) && !self.is_cut(to, from)
     }
 
     pub fn set_quality(&mut self, from: NodeId, to: NodeId, quality: Quality) {

@@ -20,7 +20,7 @@ const LOOKS_AFTER_MS: (u64, u64) = (20, 500);
 /// After this time the operator asks the same leader again.
 const ASKS_AGAIN: Duration = Duration::from_secs(3);
 /// After this time it gives up an order.
-const PATIENCE: Duration = Duration::from_secs(90);
+const ORDER_TIMEOUT: Duration = Duration::from_secs(90);
 /// The priority of a member that should lead.
 const PREFERRED: u8 = 2 * Attributes::PRIORITY;
 /// The assumed difference between clocks if leaders answer reads by a lease. It is more than any drift in a script.
@@ -81,7 +81,7 @@ impl<S: Subject> Cluster<S> {
     pub(super) fn operate(&mut self) -> Result<(), Violation> {
         self.operator.looks = false;
         let Some(mut order) = self.operator.orders.first().cloned() else { return Ok(()) };
-        let done = self.now - order.since > PATIENCE || self.pursue(&mut order)?;
+        let done = self.now - order.since > ORDER_TIMEOUT || self.pursue(&mut order)?;
         if done {
             self.operator.orders.remove(0);
             if let Some(next) = self.operator.orders.first_mut() {

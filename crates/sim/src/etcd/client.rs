@@ -146,7 +146,7 @@ pub(crate) struct Client {
     pub(crate) random: Random,
     id: u64,
     member: NodeId,
-    patience: Duration,
+    timeout: Duration,
     values: u64,
 }
 
@@ -162,23 +162,23 @@ impl Client {
         let mut random = Random::new(seed);
         let members = site.directory.members();
         let member = pick(&mut random, &members).unwrap_or(NodeId(0));
-        let patience = Duration::from_millis(500 + random.below(9_500));
+        let timeout = Duration::from_millis(500 + random.below(9_500));
         let id = site.clients.fetch_add(1, Relaxed) + 1;
         site.working().insert(id);
-        Client { site: site.clone(), random, id, member, patience, values: 0 }
+        Client { site: site.clone(), random, id, member, timeout, values: 0 }
     }
 
     /// Another client of the same program, connected to the same member.
     pub(crate) fn companion(&mut self) -> Client {
         let mut companion = Client::new(&self.site, self.random.next_u64());
-        (companion.member, companion.patience) = (self.member, self.patience);
+        (companion.member, companion.timeout) = (self.member, self.timeout);
         companion
     }
 
-    /// A client that is connected to this member, and waits for a response for at most `patience`.
-    pub(crate) fn at(site: &Arc<Site>, member: NodeId, patience: Duration) -> Client {
+    /// A client that is connected to this member, and waits for a response for at most `timeout`.
+    pub(crate) fn at(site: &Arc<Site>, member: NodeId, timeout: Duration) -> Client {
         let mut client = Client::new(site, member.0);
-        (client.member, client.patience) = (member, patience);
+        (client.member, client.timeout) = (member, timeout);
         client
     }
 
@@ -216,7 +216,7 @@ impl Client {
         tokio::select! {
             biased;
             () = connection.broken() => None,
-            accepted = self.site.spawner.timeout(self.patience, accepting.accepted()) => accepted.map(|()| connection),
+            accepted = self.site.spawner.timeout(self.timeout, accepting.accepted()) => accepted.map(|()| connection),
         }
     }
 
@@ -290,13 +290,13 @@ impl Client {
         let asked = async {
             spawner.sleep(there).await;
             let answer = front::answer(&store, request).await;
-            spawner.sleep(if lost { self.patience } else { back }).await;
+            spawner.sleep(if lost { self.timeout } else { back }).await;
             answer
         };
         tokio::select! {
             biased;
             () = connection.broken() => Answer::Unknown("the connection broke".into()),
-            answer = spawner.timeout(self.patience, asked) => {
+            answer = spawner.timeout(self.timeout, asked) => {
                 answer.unwrap_or_else(|| Answer::Unknown("the client's time is over".into()))
             }
         }

@@ -17,7 +17,7 @@ use super::{Answer, Request, Told};
 use crate::observation::Violation;
 
 /// A response may be lost. Then the client tries again after this time.
-const PATIENCE: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The reason if a watch was cancelled.
 const WATCH_ENDED: &str = "the watch ended";
@@ -40,7 +40,7 @@ impl Probe {
         let probe = Probe::default();
         for member in members.iter().copied() {
             probe.statuses().insert(member, Status::InProgress);
-            let client = Client::at(site, member, within.min(PATIENCE));
+            let client = Client::at(site, member, within.min(RESPONSE_TIMEOUT));
             let (probe, spawner) = (probe.clone(), site.spawner.clone());
             site.spawner.spawn(async move {
                 let late = || Status::Failed(format!("it did not do so within {within:?}"));

@@ -94,7 +94,7 @@ impl Clients {
 
     /// Number of requests to a group that have had no result in the last seconds.
     fn waiting(&self, group: GroupId, now: Duration) -> usize {
-        let recent = self.asked.iter().rev().take_while(|asked| now - asked.began < super::PATIENCE);
+        let recent = self.asked.iter().rev().take_while(|asked| now - asked.began < super::WRITE_TIMEOUT);
         recent.filter(|asked| asked.group == group && asked.done.is_none() && !asked.refused).count()
     }
 

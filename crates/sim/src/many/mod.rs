@@ -33,7 +33,7 @@ use crate::trace::Line;
 /// Time between two looks at the cluster.
 const POLL: Duration = Duration::from_millis(100);
 /// A write may be lost together with a connection. Then the client tries again after this time.
-const PATIENCE: Duration = Duration::from_secs(8);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(8);
 /// At the end all groups must sleep for this long.
 const SILENCE: Duration = Duration::from_secs(120);
 /// A replica needs no ticks while its last checkpoint is written. It is done when it has done nothing for this long.
@@ -161,10 +161,10 @@ impl Run<'_> {
     fn wait(
         &mut self,
         cluster: &mut Cluster<Groups>,
-        patience: Duration,
+        timeout: Duration,
         mut is_true: impl FnMut(&Cluster<Groups>, GroupId) -> bool,
     ) -> Result<Option<GroupId>, Violation> {
-        let until = cluster.now() + patience;
+        let until = cluster.now() + timeout;
         let mut left = cluster.subject().groups();
         loop {
             // What is true of a group may change again, so all of them are looked at once more at the end.
@@ -216,7 +216,7 @@ impl Run<'_> {
                 if clients.is_done(*id) {
                     return true;
                 }
-                if !clients.is_refused(*id) && now - *since < PATIENCE {
+                if !clients.is_refused(*id) && now - *since < WRITE_TIMEOUT {
                     return false;
                 }
             }
@@ -236,8 +236,8 @@ impl Run<'_> {
     /// All groups without clients must go to sleep.
     fn fall_asleep(&mut self, cluster: &mut Cluster<Groups>) -> Result<(), Violation> {
         let sleepers = self.sleepers.clone();
-        let patience = self.recovery + CHECKPOINT * cluster.subject().count as u32;
-        let stuck = self.wait(cluster, patience, |cluster, group| {
+        let timeout = self.recovery + CHECKPOINT * cluster.subject().count as u32;
+        let stuck = self.wait(cluster, timeout, |cluster, group| {
             let sleepers = sleepers.lock();
             let has_rested = |id| sleepers.stirred(id, group).is_none_or(|at| at + LAST_WORK <= cluster.now());
             replicas(cluster, group).into_iter().all(has_rested)

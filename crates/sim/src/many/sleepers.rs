@@ -19,7 +19,7 @@ const PROCESS: GroupId = GroupId(u64::MAX);
 
 /// A replica.
 #[derive(Clone, Copy, Default)]
-struct Seat {
+struct ReplicaActivity {
     /// When it last received a tick.
     ticked: Duration,
     /// When it received the first tick after it had slept.
@@ -34,9 +34,9 @@ struct Seat {
 pub struct Sleepers {
     marks: SharedMarks,
     /// A replica without ticks for this long sleeps.
-    patience: Duration,
+    time_limit: Duration,
     election_timeout: Duration,
-    seats: BTreeMap<(NodeId, GroupId), Seat>,
+    activities: BTreeMap<(NodeId, GroupId), ReplicaActivity>,
     /// Groups that slept when the process of their leader ended.
     orphans: BTreeSet<GroupId>,
     /// When the processes ended that led sleeping groups.
@@ -55,7 +55,7 @@ pub struct SharedSleepers(Arc<Mutex<Sleepers>>);
 impl SharedSleepers {
     pub fn new(marks: SharedMarks, tick: Duration, election_timeout: Duration) -> SharedSleepers {
         // With thousands of groups awake, some count only one of four ticks.
-        let sleepers = Sleepers { marks, patience: tick * 10, election_timeout, ..Sleepers::default() };
+        let sleepers = Sleepers { marks, time_limit: tick * 10, election_timeout, ..Sleepers::default() };
         SharedSleepers(Arc::new(Mutex::new(sleepers)))
     }
 
@@ -68,31 +68,31 @@ impl Sleepers {
     /// Takes note of the steps in a turn.
     pub fn note(&mut self, now: Duration, member: NodeId, taken: &Taken) {
         for group in &taken.ticked {
-            let seat = self.seats.entry((member, *group)).or_default();
-            if now - seat.ticked > self.patience {
-                seat.woke = Some(now);
+            let activity = self.activities.entry((member, *group)).or_default();
+            if now - activity.ticked > self.time_limit {
+                activity.woke = Some(now);
             }
-            (seat.ticked, seat.stirred) = (now, now);
+            (activity.ticked, activity.stirred) = (now, now);
         }
         for group in &taken.turned {
-            self.seats.entry((member, *group)).or_default().stirred = now;
+            self.activities.entry((member, *group)).or_default().stirred = now;
         }
     }
 
     /// When a replica last did anything.
     pub fn stirred(&self, member: NodeId, group: GroupId) -> Option<Duration> {
-        self.seats.get(&(member, group)).map(|seat| seat.stirred)
+        self.activities.get(&(member, group)).map(|activity| activity.stirred)
     }
 
     /// True if a replica sleeps, or was just woken.
-    fn slept(&self, now: Duration, seat: &Seat) -> bool {
-        now - seat.ticked > self.patience || seat.woke.is_some_and(|woke| now - woke <= self.patience)
+    fn slept(&self, now: Duration, activity: &ReplicaActivity) -> bool {
+        now - activity.ticked > self.time_limit || activity.woke.is_some_and(|woke| now - woke <= self.time_limit)
     }
 
-    fn sleeping_leaders(&self, now: Duration, member: NodeId) -> impl Iterator<Item = (GroupId, &Seat)> {
-        let all = self.seats.range((member, GroupId(0))..=(member, GroupId(u64::MAX)));
-        let sleeps = move |seat: &Seat| seat.leads && now - seat.ticked > self.patience;
-        all.filter(move |(_, seat)| sleeps(seat)).map(|((_, group), seat)| (*group, seat))
+    fn sleeping_leaders(&self, now: Duration, member: NodeId) -> impl Iterator<Item = (GroupId, &ReplicaActivity)> {
+        let all = self.activities.range((member, GroupId(0))..=(member, GroupId(u64::MAX)));
+        let sleeps = move |activity: &ReplicaActivity| activity.leads && now - activity.ticked > self.time_limit;
+        all.filter(move |(_, activity)| sleeps(activity)).map(|((_, group), activity)| (*group, activity))
     }
 
     /// Looks for marks that only the state of the whole cluster shows.
@@ -103,7 +103,9 @@ impl Sleepers {
             let Some(member) = cluster.member_view(*id).filter(|member| member.runs && !member.paused) else {
                 continue;
             };
-            let Some(newest) = self.sleeping_leaders(now, *id).map(|(_, seat)| seat.ticked).max() else { continue };
+            let Some(newest) = self.sleeping_leaders(now, *id).map(|(_, activity)| activity.ticked).max() else {
+                continue;
+            };
             if cluster.engine(*id).is_some_and(|engine| engine.awake() == 0) {
                 marks.push("asleep: whole process");
             }
@@ -132,11 +134,11 @@ impl Sleepers {
             self.ended.insert(member, now);
         }
         self.orphans.extend(orphans);
-        self.seats.retain(|(id, _), _| *id != member);
+        self.activities.retain(|(id, _), _| *id != member);
     }
 
     fn turned(&mut self, now: Duration, at: (NodeId, GroupId), before: Option<&CoreView>, view: &CoreView) {
-        let slept = self.seats.get(&at).is_some_and(|seat| self.slept(now, seat));
+        let slept = self.activities.get(&at).is_some_and(|activity| self.slept(now, activity));
         let leads = view.role == RoleKind::Leader;
         let led = before.is_some_and(|before| before.role == RoleKind::Leader);
         if leads && !led && self.orphans.remove(&at.1) {
@@ -148,7 +150,7 @@ impl Sleepers {
         if slept && before.is_some_and(|before| before.configuration != view.configuration) {
             self.marks.lock().reach("asleep: membership changed");
         }
-        self.seats.entry(at).or_default().leads = leads;
+        self.activities.entry(at).or_default().leads = leads;
     }
 }
 

@@ -34,13 +34,13 @@ impl WakeUps {
             return Ok(());
         }
         self.looked = now;
-        let patience = settings.tick * settings.raft.election_timeout_ticks * TIMEOUTS + SLOW_LINK;
+        let timeout = settings.tick * settings.raft.election_timeout_ticks * TIMEOUTS + SLOW_LINK;
         let before = std::mem::take(&mut self.due);
         for group in cluster.subject().groups() {
             for id in &running {
                 let Some((leader, term)) = former_leader(cluster, *id, group) else { continue };
                 let since = before.get(&(*id, group, term)).copied().unwrap_or(now);
-                if now - since > patience {
+                if now - since > timeout {
                     let what = format!("{group} sleeps at {id}, but {leader} has not led term {term} since {since:?}");
                     return Err(Violation { property: "no wake-up is lost", at: now, what });
                 }

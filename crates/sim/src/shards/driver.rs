@@ -74,10 +74,10 @@ impl<'a> Driver<'a> {
     pub fn until<T: Send + 'static, F: Future<Output = Result<T, String>> + Send + 'static>(
         &mut self,
         property: &'static str,
-        patience: Duration,
+        timeout: Duration,
         step: impl Fn(Arc<Worker>) -> F,
     ) -> Result<T, Violation> {
-        let until = self.cluster.now() + patience;
+        let until = self.cluster.now() + timeout;
         let mut missing = "a request does not end".to_owned();
         while self.cluster.now() < until {
             let task = self.spawn(step(self.inspector.clone()));
@@ -87,7 +87,7 @@ impl<'a> Driver<'a> {
                 None => {}
             }
         }
-        Err(self.violation(property, format!("after {patience:?} without faults, {missing}{}", self.unsettled_cores())))
+        Err(self.violation(property, format!("after {timeout:?} without faults, {missing}{}", self.unsettled_cores())))
     }
 
     /// The Raft cores of the groups whose replicas are not all at the same entry, in words.

@@ -9,7 +9,7 @@ use crate::etcd::Answer;
 use crate::etcd::client::Client;
 
 /// An administrator waits this long for a member, because a paused member's clock may have stopped as well.
-const PATIENCE: Duration = Duration::from_secs(10);
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An alarm must not remain. So clearing it is tried this often, each time at several members.
 const CLEARS_MAX: u32 = 20;
@@ -49,7 +49,7 @@ async fn move_leader(client: &mut Client) {
         () = connection.broken() => {}
         // This may fail, for example if there is no leader or no other voter.
         _ = store.move_leader(to) => {}
-        () = client.site.spawner.sleep(PATIENCE) => {}
+        () = client.site.spawner.sleep(MEMBER_TIMEOUT) => {}
     }
 }
 
@@ -76,7 +76,7 @@ async fn look_at_alarms(client: &mut Client) {
                 store.read_failed(&error);
             }
         }
-        () = client.site.spawner.sleep(PATIENCE) => {}
+        () = client.site.spawner.sleep(MEMBER_TIMEOUT) => {}
     }
 }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kontiki_kv::RequestOp;
 
 use super::leases::{self, Lease};
-use super::place::Place;
+use super::place::QueueEntry;
 use crate::etcd::client::Client;
 use crate::etcd::requests::{oldest, prefix, put};
 
@@ -33,7 +33,7 @@ pub(crate) async fn run(mut client: Client, thinks: Duration) {
 
 async fn campaign(client: &mut Client, lease: Lease) {
     let value = client.value(0);
-    let Some(place) = Place::take(client, Bytes::from_static(LINE), lease, value).await else { return };
+    let Some(place) = QueueEntry::take(client, Bytes::from_static(LINE), lease, value).await else { return };
     if place.reaches_front(client).await {
         for _ in 0..client.random.below(4) {
             let says = client.value(0);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kontiki_kv::RequestOp;
 
 use super::leases::{self, Lease};
-use super::place::Place;
+use super::place::QueueEntry;
 use crate::etcd::client::Client;
 use crate::etcd::requests::{one, put, read};
 
@@ -29,7 +29,7 @@ pub(crate) async fn run(mut client: Client, thinks: Duration) {
 async fn hold(client: &mut Client, lease: Lease) {
     let name = client.random.below(2);
     let line: Bytes = format!("lock/{name}/").into();
-    let Some(place) = Place::take(client, line, lease, Bytes::new()).await else { return };
+    let Some(place) = QueueEntry::take(client, line, lease, Bytes::new()).await else { return };
     if place.reaches_front(client).await {
         work(client, &place, format!("locked/{name}").into()).await;
     }
@@ -38,7 +38,7 @@ async fn hold(client: &mut Client, lease: Lease) {
     }
 }
 
-async fn work(client: &mut Client, place: &Place, key: Bytes) {
+async fn work(client: &mut Client, place: &QueueEntry, key: Bytes) {
     for _ in 0..1 + client.random.below(4) {
         client.read(read(one(key.clone())), false).await;
         let value = client.value(0);

@@ -19,7 +19,7 @@ use crate::etcd::subscription::Subscription;
 const WAITS_MAX: Duration = Duration::from_secs(20);
 
 /// A place in a queue.
-pub(crate) struct Place {
+pub(crate) struct QueueEntry {
     /// The key of this place.
     pub(crate) key: Bytes,
     /// The create revision of the key. It determines the order of the queue, and is the condition of the writes of the
@@ -28,10 +28,10 @@ pub(crate) struct Place {
     line: Bytes,
 }
 
-impl Place {
+impl QueueEntry {
     /// Takes the last place in the queue, or returns the place that this lease already has. So the request may be
     /// repeated.
-    pub(crate) async fn take(client: &mut Client, line: Bytes, lease: Lease, value: Bytes) -> Option<Place> {
+    pub(crate) async fn take(client: &mut Client, line: Bytes, lease: Lease, value: Bytes) -> Option<QueueEntry> {
         let key: Bytes = [line.as_ref(), format!("{:x}", lease.id).as_bytes()].concat().into();
         let first = RequestOp::Range(oldest(prefix(&line)));
         let txn = TxnRequest {
@@ -44,7 +44,7 @@ impl Place {
             Some(ResponseOp::Range(found, _)) => found.kvs.first()?.create_revision,
             _ => revision,
         };
-        Some(Place { key, created, line })
+        Some(QueueEntry { key, created, line })
     }
 
     /// Waits until this place is the first. False if it is lost, or if the client gives up.

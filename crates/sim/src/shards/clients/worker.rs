@@ -12,7 +12,7 @@ use crate::shards::site::Site;
 use crate::shards::wire::Wire;
 
 /// How long a client repeats a request.
-const PATIENCE: Duration = Duration::from_secs(4);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// One client, with connections and a knowledge of ranges of its own.
 pub struct Worker {
@@ -29,7 +29,7 @@ impl Worker {
         let wire = Wire::new(site.clone(), Random::new(random.next_u64()));
         let clock = MemberClock::new(site.spawner.clone(), Duration::ZERO);
         let client = Client::new(Arc::new(wire), Arc::new(clock));
-        let client = client.with_patience(PATIENCE).with_lock_ttl(site.habits.lock_ttl);
+        let client = client.with_patience(REQUEST_TIMEOUT).with_lock_ttl(site.habits.lock_ttl);
         Worker { number, site: site.clone(), client, random }
     }
 
