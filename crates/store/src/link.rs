@@ -427,9 +427,9 @@ impl Link {
         }
     }
 
-    /// Ends everything that has waited for longer than `patience`.
-    pub fn expire(&self, now: Duration, patience: Duration) {
-        let over = |since: Duration| now.saturating_sub(since) > patience;
+    /// Ends everything that has waited for longer than `timeout`.
+    pub fn expire(&self, now: Duration, timeout: Duration) {
+        let over = |since: Duration| now.saturating_sub(since) > timeout;
         let term = self.leadership.borrow().term;
         let too_long =
             |began: u64| if began == term { StoreError::Timeout } else { StoreError::TimeoutDueToLeaderFail };

@@ -29,7 +29,7 @@ use crate::watch::Hub;
 
 use self::claim::StartedMarker;
 use self::flags::FirstFlags;
-use self::join::{JOIN_PATIENCE, Joined};
+use self::join::{JOIN_TIMEOUT, Joined};
 
 mod claim;
 mod etcd_probe;
@@ -129,7 +129,7 @@ impl MemberParts {
 }
 
 /// How long to ask the others if an earlier start has already written an identity.
-const CORRECTION_PATIENCE: Duration = Duration::from_secs(3);
+const CORRECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Asks a running cluster who this member is, if it joins one and does not know yet.
 async fn join(options: &Options, dialing: &Dialing) -> Result<Option<Joined>, StartError> {
@@ -142,13 +142,13 @@ async fn join(options: &Options, dialing: &Dialing) -> Result<Option<Joined>, St
         RealDisk.exists(path).map_err(io)
     };
     if !exists(&places.identity)? {
-        return join::join(options, dialing, JOIN_PATIENCE).await.map(Some);
+        return join::join(options, dialing, JOIN_TIMEOUT).await.map(Some);
     }
     if exists(&places.started)? || Identity::read(&RealDisk, &places.identity)?.is_none_or(|found| found.joined) {
         return Ok(None);
     }
     // An earlier start was meant to found a cluster and has not succeeded. Perhaps the state was "new" by mistake.
-    Ok(join::join(options, dialing, CORRECTION_PATIENCE).await.ok())
+    Ok(join::join(options, dialing, CORRECTION_TIMEOUT).await.ok())
 }
 
 /// Opens a member's files, and does nothing else.

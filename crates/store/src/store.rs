@@ -80,9 +80,9 @@ impl Parts {
         self.surroundings.clock.sleep_until(self.now() + time).await;
     }
 
-    /// Waits for a future, but not for longer than `patience`.
-    pub async fn within<F: Future>(&self, patience: Duration, future: F) -> Option<F::Output> {
-        before(&*self.surroundings.clock, self.now() + patience, future).await
+    /// Waits for a future, but not for longer than `timeout`.
+    pub async fn within<F: Future>(&self, timeout: Duration, future: F) -> Option<F::Output> {
+        before(&*self.surroundings.clock, self.now() + timeout, future).await
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kontiki_kv::{Command, DeleteRangeRequest, PutRequest, RangeRequest, Reply, RequestOp, TxnRequest};
 use kontiki_store::{Given, InitialMember, Options, StartError, Store, StoreError, Upkeep, WatchCreate, WatchKind};
-use support::{Cluster, PATIENCE, all, one, options, put, read};
+use support::{Cluster, TIMEOUT, all, one, options, put, read};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_member_serves_and_remembers() {
@@ -23,7 +23,7 @@ async fn one_member_serves_and_remembers() {
     cluster.restart(0).await;
     assert_eq!(read(cluster.store(0), "a").await.as_deref(), Some("1"));
     assert_eq!(cluster.store(0).propose(put("a", "2")).await.unwrap().revision, 3);
-    let end = tokio::time::Instant::now() + PATIENCE;
+    let end = tokio::time::Instant::now() + TIMEOUT;
     while cluster.store(0).members()[0].name != "m0" {
         assert!(tokio::time::Instant::now() < end, "the member never told its name");
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -76,7 +76,7 @@ async fn watches_see_history_and_the_present_once_and_in_order() {
     store.propose(Command::DeleteRange(DeleteRangeRequest { range: all(), prev_kv: false })).await.unwrap();
     let (mut past, mut present) = (Vec::new(), Vec::new());
     while past.len() < 101 || present.len() < 51 {
-        let response = tokio::time::timeout(PATIENCE, stream.next()).await;
+        let response = tokio::time::timeout(TIMEOUT, stream.next()).await;
         let response = response.unwrap_or_else(|_| panic!("only {past:?} and {present:?}"));
         if let WatchKind::Events(events) = response.kind {
             let seen = if response.watch_id == 0 { &mut past } else { &mut present };
@@ -87,7 +87,7 @@ async fn watches_see_history_and_the_present_once_and_in_order() {
     assert_eq!(past, (2..=102).collect::<Vec<i64>>());
     assert_eq!(present, (52..=102).collect::<Vec<i64>>());
     stream.request_progress();
-    let progress = tokio::time::timeout(PATIENCE, stream.next()).await.unwrap();
+    let progress = tokio::time::timeout(TIMEOUT, stream.next()).await.unwrap();
     assert_eq!((progress.watch_id, progress.revision, progress.kind), (-1, 102, WatchKind::Progress));
     cluster.stop(0).await;
 }
@@ -105,7 +105,7 @@ async fn a_lease_takes_its_keys_with_it_unless_it_is_kept_alive() {
         store.propose(Command::Put(PutRequest { key, lease: id, ..PutRequest::default() })).await.unwrap();
     }
     assert_eq!(store.lease_time_to_live(lost, true).await.unwrap().keys, vec![Bytes::from("lease/200")]);
-    let end = tokio::time::Instant::now() + PATIENCE;
+    let end = tokio::time::Instant::now() + TIMEOUT;
     while read(&store, "lease/200").await.is_some() {
         assert!(tokio::time::Instant::now() < end, "the lease never ended");
         assert_eq!(store.lease_keep_alive(kept).await.unwrap(), 2);
@@ -194,7 +194,7 @@ async fn a_member_does_not_come_back_without_its_log() {
     let mut cluster = Cluster::of(1).await;
     cluster.store(0).propose(put("a", "1")).await.unwrap();
     let member = cluster.dir.path().join("m0/member");
-    let end = tokio::time::Instant::now() + PATIENCE;
+    let end = tokio::time::Instant::now() + TIMEOUT;
     while !member.join("started").exists() {
         assert!(tokio::time::Instant::now() < end, "the start was never noted");
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -262,7 +262,7 @@ async fn a_watch_that_is_too_slow_reads_on_from_storage_and_its_name_can_be_used
     stream.create(WatchCreate { range: one("slow/000"), start_revision: last, watch_id: 5, ..WatchCreate::default() });
     let (mut told, mut again) = (Vec::new(), Vec::new());
     while told.len() < 12_000 || again.len() != 1 {
-        let response = tokio::time::timeout(PATIENCE, stream.next()).await;
+        let response = tokio::time::timeout(TIMEOUT, stream.next()).await;
         let response = response.unwrap_or_else(|_| panic!("only {} and {again:?}", told.len()));
         match response.kind {
             WatchKind::Events(events) => {
@@ -288,7 +288,7 @@ async fn what_a_lease_has_left_is_kept_across_a_restart_until_it_is_renewed() {
         store.lease_grant(id, 8).await.unwrap();
     }
     let said = |store: &Store, id| store.reader().lease_row(id).unwrap().unwrap().left;
-    let end = tokio::time::Instant::now() + PATIENCE;
+    let end = tokio::time::Instant::now() + TIMEOUT;
     while said(&store, 1).is_none() || said(&store, 2).is_none() {
         assert!(tokio::time::Instant::now() < end, "nothing was said of the time that the leases have left");
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -344,7 +344,7 @@ async fn leases_that_end_together_all_end_and_writes_go_on() {
     for grant in grants {
         grant.await.unwrap();
     }
-    let end = tokio::time::Instant::now() + PATIENCE;
+    let end = tokio::time::Instant::now() + TIMEOUT;
     let mut puts = 0;
     while !store.reader().leases().unwrap().is_empty() {
         assert!(tokio::time::Instant::now() < end, "they never ended");
@@ -376,7 +376,7 @@ async fn the_alarm_of_a_used_up_quota_is_lowered_where_that_is_wanted() {
     store.propose(raise).await.unwrap();
     let refused = store.propose(put("a", "1")).await.unwrap_err();
     assert_eq!(refused, StoreError::Operation(kontiki_kv::OperationError::NoSpace));
-    let end = tokio::time::Instant::now() + PATIENCE;
+    let end = tokio::time::Instant::now() + TIMEOUT;
     while !store.reader().alarms().unwrap().is_empty() {
         assert!(tokio::time::Instant::now() < end, "the alarm was never lowered");
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -398,7 +398,7 @@ async fn history_is_compacted_by_the_rule_that_was_given() {
     for number in 0..10 {
         store.propose(put("a", &number.to_string())).await.unwrap();
     }
-    let end = tokio::time::Instant::now() + PATIENCE;
+    let end = tokio::time::Instant::now() + TIMEOUT;
     while store.reader().swept() < 11 {
         assert!(tokio::time::Instant::now() < end, "compacted to {}", store.reader().compacted());
         tokio::time::sleep(Duration::from_millis(50)).await;

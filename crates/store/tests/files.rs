@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kontiki_kv::{Command, DeleteRangeRequest, Failure, PutRequest, RangeRequest};
 use kontiki_store::Store;
-use support::{Cluster, PATIENCE, all, put, read};
+use support::{Cluster, TIMEOUT, all, put, read};
 
 fn files(dir: &Path) -> Vec<std::path::PathBuf> {
     let entries = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
@@ -65,7 +65,7 @@ async fn fill(store: &Store, count: usize, value: impl Fn(usize) -> Bytes) {
 
 /// Waits until a condition is true.
 async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let end = tokio::time::Instant::now() + PATIENCE;
+    let end = tokio::time::Instant::now() + TIMEOUT;
     while !holds() {
         assert!(tokio::time::Instant::now() < end, "{what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -138,7 +138,7 @@ async fn the_state_file_shrinks_beside_writes() {
     let large = {
         // After a quiet time, everything is in the state file.
         let mut large = 0;
-        tokio::time::timeout(PATIENCE, async {
+        tokio::time::timeout(TIMEOUT, async {
             while large < 8 << 20 {
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 large = std::fs::metadata(&file).unwrap().len();
@@ -153,7 +153,7 @@ async fn the_state_file_shrinks_beside_writes() {
     store.propose(Command::Compact { revision }).await.unwrap();
     // Removing the compacted data takes a few checkpoints, and each defragmentation makes one.
     let mut n = 0;
-    tokio::time::timeout(PATIENCE, async {
+    tokio::time::timeout(TIMEOUT, async {
         while std::fs::metadata(&file).unwrap().len() > large / 4 {
             store.defragment();
             n += 1;

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kontiki_store::{Given, InitialMember, MembershipOptions, Options, StartError, StopReason, Store};
-use support::{Cluster, PATIENCE, options, put, read};
+use support::{Cluster, TIMEOUT, options, put, read};
 use tokio::time::{Instant, sleep, timeout};
 
 fn listener() -> TcpListener {
@@ -36,7 +36,7 @@ fn alone(dir: &Path) -> Options {
 async fn reopened(url: &str) -> TcpListener {
     let address = url.trim_start_matches("http://");
     let mut opened = TcpListener::bind(address);
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while opened.is_err() {
         assert!(Instant::now() < end, "{address} stays in use");
         sleep(Duration::from_millis(20)).await;
@@ -77,7 +77,7 @@ async fn refusal(dir: &Path, options: Options) -> String {
 }
 
 async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !is_so().await {
         assert!(Instant::now() < end, "waited in vain: {what}");
         sleep(Duration::from_millis(20)).await;
@@ -291,7 +291,7 @@ async fn an_added_member_that_was_started_as_new_can_be_corrected() {
     let list = added(&cluster, &first, "http://127.0.0.1:PORT").await;
     let store = Store::start(lax(options(cluster.dir.path(), &list, 1, first))).await.unwrap();
     let mut failed = store.failed();
-    let reason = timeout(PATIENCE, failed.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
+    let reason = timeout(TIMEOUT, failed.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap();
     assert!(matches!(reason, StopReason::Disagreement { .. }), "{reason}");
     assert!(reason.to_string().contains("--initial-cluster-state=existing"), "{reason}");
     store.stop().await;
@@ -353,7 +353,7 @@ async fn no_cluster_is_formed_beside_a_running_etcd() {
     let store = Store::start(options(dir.path(), &list, 0, own)).await.unwrap();
     let mut failed = store.failed();
     let reason =
-        timeout(PATIENCE, failed.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap().to_string();
+        timeout(TIMEOUT, failed.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap().to_string();
     assert!(reason.contains(&format!("{}: etcd runs there", list[1].peer_urls[0])), "{reason}");
     assert!(reason.contains("kontiki import") && !reason.contains("refused"), "{reason}");
     store.stop().await;

@@ -14,7 +14,7 @@ use kontiki_store::{InitialMember, MembershipOptions, Options, StartError, StopR
 use support::{put, read};
 use tokio::time::{Instant, sleep, timeout};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A cluster that grows. A place is never used for another member. The members of empty places have left.
 struct Cluster {
@@ -54,7 +54,7 @@ fn options(
 
 /// Waits until a condition is true.
 async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     while !is_so().await {
         assert!(Instant::now() < end, "waited in vain: {what}");
         sleep(Duration::from_millis(20)).await;
@@ -210,7 +210,7 @@ async fn a_leader_that_is_removed_says_so_and_ends_and_may_come_back_as_somebody
     let left = cluster.store(leader).member_remove(gone).await.unwrap();
     assert!(left.member.is_none() || left.members.iter().all(|member| member.id != gone));
     assert_eq!(left.members.len(), 2);
-    let reason = timeout(PATIENCE, failed.wait_for(Option::is_some)).await.unwrap().unwrap().clone();
+    let reason = timeout(TIMEOUT, failed.wait_for(Option::is_some)).await.unwrap().unwrap().clone();
     assert!(matches!(reason, Some(StopReason::Removed { member, .. }) if member == gone), "{reason:?}");
     cluster.stop(leader).await;
     cluster.any().propose(put("a", "1")).await.unwrap();
@@ -221,7 +221,7 @@ async fn a_leader_that_is_removed_says_so_and_ends_and_may_come_back_as_somebody
     let listener = free();
     cluster.restart(leader, listener).await;
     let mut failed = cluster.store(leader).failed();
-    let reason = timeout(PATIENCE, failed.wait_for(Option::is_some)).await.unwrap().unwrap().clone();
+    let reason = timeout(TIMEOUT, failed.wait_for(Option::is_some)).await.unwrap().unwrap().clone();
     assert!(matches!(reason, Some(StopReason::Removed { .. })), "{reason:?}");
     cluster.stop(leader).await;
 

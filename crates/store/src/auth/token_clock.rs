@@ -74,9 +74,9 @@ impl TokenClock {
 
     /// Tokens that can be deleted, because no member would still accept them.
     pub(crate) fn expired(&self, now: Duration) -> Vec<TokenDigest> {
-        let patience = self.ttl + self.ttl / 2;
+        let timeout = self.ttl + self.ttl / 2;
         let ages = self.ages();
-        let over = ages.iter().filter(|(_, age)| now.saturating_sub(age.heard.max(age.used)) > patience);
+        let over = ages.iter().filter(|(_, age)| now.saturating_sub(age.heard.max(age.used)) > timeout);
         over.map(|(digest, _)| *digest).take(EXPIRED_MAX).collect()
     }
 

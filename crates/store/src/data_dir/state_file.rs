@@ -98,7 +98,7 @@ impl Unsynced {
 pub struct StateFile {
     file: Arc<dyn File>,
     /// Where to wait for space. None if a full disk is an error.
-    patience: Option<Arc<Space>>,
+    space_to_wait_for: Option<Arc<Space>>,
     /// A write takes this lock for reading, and a sync for writing, so a sync covers everything that is recorded here.
     unsynced: RwLock<Mutex<Unsynced>>,
     /// How many bytes may be written before a sync.
@@ -107,13 +107,19 @@ pub struct StateFile {
 }
 
 impl StateFile {
-    fn new(file: Arc<dyn File>, patience: Option<Arc<Space>>, lock: Arc<DirectoryLock>) -> StateFile {
-        StateFile { file, patience, unsynced: RwLock::default(), unsynced_max: UNSYNCED_BYTES_MAX, _lock: lock }
+    fn new(file: Arc<dyn File>, space_to_wait_for: Option<Arc<Space>>, lock: Arc<DirectoryLock>) -> StateFile {
+        StateFile {
+            file,
+            space_to_wait_for,
+            unsynced: RwLock::default(),
+            unsynced_max: UNSYNCED_BYTES_MAX,
+            _lock: lock,
+        }
     }
 
     /// Runs something that needs space on the disk. If there is none, it waits or fails.
     fn take_space(&self, mut attempt: impl FnMut() -> io::Result<()>) -> io::Result<()> {
-        let done = match &self.patience {
+        let done = match &self.space_to_wait_for {
             Some(space) => space.wait_for(attempt),
             None => attempt(),
         };
@@ -126,7 +132,7 @@ impl StateFile {
         let unsynced = self.unsynced.read().unwrap_or_else(PoisonError::into_inner);
         self.take_space(|| self.file.write_all_at(data, offset))?;
         let mut unsynced = unsynced.lock().unwrap_or_else(PoisonError::into_inner);
-        if self.patience.is_some() {
+        if self.space_to_wait_for.is_some() {
             unsynced.writes.push((offset, data.to_vec()));
         }
         unsynced.bytes += data.len() as u64;

@@ -8,7 +8,7 @@ use tokio::sync::oneshot::error::TryRecvError;
 use super::*;
 use crate::watch::WatchBounds;
 
-const PATIENCE: Duration = Duration::from_secs(7);
+const TIMEOUT: Duration = Duration::from_secs(7);
 
 fn link() -> Link {
     let kv = Kv::open(InMemoryBackend::new(), Options::default()).unwrap();
@@ -98,7 +98,7 @@ fn more_than_two_calls_of_a_kind_are_many() {
 }
 
 #[test]
-fn who_waits_longer_than_the_patience_hears_if_the_leader_has_changed() {
+fn who_waits_longer_than_the_timeout_hears_if_the_leader_has_changed() {
     let link = link();
     link.leadership.send_modify(|now| now.term = 3);
     let mut proposals: Vec<_> = [(9, 3), (10, 3), (9, 2)]
@@ -127,9 +127,9 @@ fn who_waits_longer_than_the_patience_hears_if_the_leader_has_changed() {
         link.expect_call(since, waiter);
         answer
     });
-    link.expire(Duration::from_secs(16), PATIENCE);
-    assert_eq!((link.pending(), link.counters.proposals_failed.load(Relaxed)), (3, 0), "exactly the patience");
-    link.expire(Duration::from_secs(17), PATIENCE);
+    link.expire(Duration::from_secs(16), TIMEOUT);
+    assert_eq!((link.pending(), link.counters.proposals_failed.load(Relaxed)), (3, 0), "exactly the timeout");
+    link.expire(Duration::from_secs(17), TIMEOUT);
     let [over, changed] = [StoreError::Timeout, StoreError::TimeoutDueToLeaderFail];
     let expected = |at: usize| [Some(&over), None, Some(&changed)][at].cloned();
     for (at, (proposal, read)) in proposals.iter_mut().zip(&mut reads).enumerate() {

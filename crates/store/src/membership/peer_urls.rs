@@ -9,7 +9,7 @@ use tokio::time::timeout;
 use crate::data_dir::Identity;
 
 /// The longest time for resolving one name.
-const PATIENCE: Duration = Duration::from_secs(2);
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The addresses of the hosts in peer URLs.
 #[derive(Clone, Debug, Default)]
@@ -23,7 +23,7 @@ impl Resolved {
         let distinct: BTreeSet<String> = urls.map(|url| authority(&url).to_owned()).collect();
         let lookups = distinct.into_iter().map(|authority| {
             tokio::spawn(async move {
-                let found = timeout(PATIENCE, tokio::net::lookup_host(&authority)).await;
+                let found = timeout(RESOLVE_TIMEOUT, tokio::net::lookup_host(&authority)).await;
                 let addresses = found.ok().and_then(Result::ok).map(Iterator::collect).unwrap_or_default();
                 (authority, addresses)
             })

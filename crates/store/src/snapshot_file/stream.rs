@@ -48,7 +48,7 @@ pub struct SnapshotStream {
 #[derive(Debug)]
 pub(crate) enum Hold {
     /// A permit, which limits the number of streams.
-    Place(#[allow(dead_code, reason = "it is given back when dropped")] OwnedSemaphorePermit),
+    Permit(#[allow(dead_code, reason = "it is given back when dropped")] OwnedSemaphorePermit),
     /// The directory of a stopped member.
     StoppedMember(#[allow(dead_code, reason = "its lock is released when dropped")] Box<StoppedMember>),
     /// Nothing.

@@ -41,11 +41,11 @@ fn file_of(blobs: &[SnapshotBlob]) -> Vec<u8> {
     blobs.iter().flat_map(|blob| blob.bytes.to_vec()).collect()
 }
 
-struct Place(tempfile::TempDir);
+struct Folder(tempfile::TempDir);
 
-impl Place {
-    fn new() -> Place {
-        Place(tempfile::tempdir().unwrap())
+impl Folder {
+    fn new() -> Folder {
+        Folder(tempfile::tempdir().unwrap())
     }
 
     fn at(&self, name: &str) -> PathBuf {
@@ -97,8 +97,8 @@ fn a_file_is_as_etcd_s_clients_want_it() {
 
 #[test]
 fn what_was_saved_is_read_back() {
-    let place = Place::new();
-    let path = place.file(&file_of(&blobs(7, 100)));
+    let folder = Folder::new();
+    let path = folder.file(&file_of(&blobs(7, 100)));
     let mut bytes = 0;
     let file = SnapshotFile::open(&path, true, &mut |read| bytes += read).unwrap();
     assert_eq!(*file.header(), HEADER);
@@ -109,10 +109,10 @@ fn what_was_saved_is_read_back() {
 
 #[test]
 fn any_byte_that_is_not_what_was_saved_is_noticed() {
-    let place = Place::new();
+    let folder = Folder::new();
     let whole = file_of(&blobs(3, 5));
     assert!(whole.len() < 8_192, "{} bytes are not a small file", whole.len());
-    let path = place.at("snapshot.db");
+    let path = folder.at("snapshot.db");
     for at in 0..whole.len() {
         let mut damaged = whole.clone();
         damaged[at] ^= 1 << (at % 8);
@@ -135,21 +135,21 @@ fn any_byte_that_is_not_what_was_saved_is_noticed() {
 
 #[test]
 fn a_file_cut_short_or_made_longer_is_refused() {
-    let place = Place::new();
+    let folder = Folder::new();
     let whole = file_of(&blobs(3, 5));
     for length in 0..whole.len() {
-        let error = open(&place.file(&whole[..length])).unwrap_err();
+        let error = open(&folder.file(&whole[..length])).unwrap_err();
         let by_name =
             matches!(error, SnapshotError::Header { .. } | SnapshotError::Length { .. } | SnapshotError::Digest { .. });
         assert!(by_name, "{length}: {error}");
     }
     let longer = [&whole[..], &[0; 512]].concat();
-    assert!(matches!(open(&place.file(&longer)).unwrap_err(), SnapshotError::Digest { .. }));
+    assert!(matches!(open(&folder.file(&longer)).unwrap_err(), SnapshotError::Digest { .. }));
 }
 
 #[test]
 fn files_of_chance_are_read_without_harm() {
-    let place = Place::new();
+    let folder = Folder::new();
     let whole = file_of(&blobs(3, 5));
     let mut random = kontiki_world::Random::new(7);
     for _ in 0..500 {
@@ -160,7 +160,7 @@ fn files_of_chance_are_read_without_harm() {
         }
         let cut = bytes.len() - SECTOR * random.below(3) as usize;
         // The digest is skipped, so the parts must protect themselves, and no length in them may be trusted.
-        if let Ok(file) = SnapshotFile::open(&place.file(&bytes[..cut]), false, &mut |_| ()) {
+        if let Ok(file) = SnapshotFile::open(&folder.file(&bytes[..cut]), false, &mut |_| ()) {
             let _ = file.summary(&mut |_| ());
         }
     }
@@ -168,44 +168,44 @@ fn files_of_chance_are_read_without_harm() {
 
 #[test]
 fn foreign_files_are_told_by_what_they_are() {
-    let place = Place::new();
+    let folder = Folder::new();
     let mut bolt = vec![0; 20_480 + 32];
     bolt[16..20].copy_from_slice(&0xED0C_DAED_u32.to_le_bytes());
-    let error = open(&place.file(&bolt)).unwrap_err().to_string();
+    let error = open(&folder.file(&bolt)).unwrap_err().to_string();
     assert!(error.contains("bbolt") && error.contains("etcdutl"), "{error}");
-    let error = open(&place.file(b"{}")).unwrap_err().to_string();
+    let error = open(&folder.file(b"{}")).unwrap_err().to_string();
     assert!(error.contains("no snapshot of Kontiki's"), "{error}");
     let mut newer = file_of(&blobs(3, 5));
     newer[19] = 9;
     let sum = crc32c::crc32c(&newer[..124]);
     newer[124..128].copy_from_slice(&sum.to_be_bytes());
-    let error = open(&place.file(&newer)).unwrap_err().to_string();
+    let error = open(&folder.file(&newer)).unwrap_err().to_string();
     assert!(error.contains("format 9") && error.contains("newer"), "{error}");
-    let error = open(&place.at("nothing")).unwrap_err().to_string();
+    let error = open(&folder.at("nothing")).unwrap_err().to_string();
     assert!(error.contains("cannot open") && error.contains("nothing"), "{error}");
 }
 
 #[test]
 fn a_restored_member_has_the_keys_and_another_cluster() {
-    let place = Place::new();
-    let file = open(&place.file(&file_of(&blobs(7, 100)))).unwrap();
+    let folder = Folder::new();
+    let file = open(&folder.file(&file_of(&blobs(7, 100)))).unwrap();
     let mut seen = Vec::new();
     for name in ["m0", "m1"] {
-        let restored = restore(&file, &place.options(name), &mut |_| ()).unwrap();
+        let restored = restore(&file, &folder.options(name), &mut |_| ()).unwrap();
         assert_eq!((restored.revision, restored.same_cluster), (41, false));
         seen.push(restored);
-        let member = place.at(name).join("member");
-        assert!(member.join("started").exists() && !place.at(name).join("member.restoring").exists());
+        let member = folder.at(name).join("member");
+        assert!(member.join("started").exists() && !folder.at(name).join("member.restoring").exists());
         let identity = std::fs::read_to_string(member.join("identity")).unwrap();
         assert!(identity.contains("token new") && identity.contains(&format!("name {name}")), "{identity}");
-        let stream = offline_snapshot(&place.at(name)).unwrap();
+        let stream = offline_snapshot(&folder.at(name)).unwrap();
         assert_eq!(stream.header().cluster_id, restored.cluster_id);
         assert_eq!((stream.header().index, stream.header().term), (40, 2));
         assert_eq!(stream.header().origin, SnapshotOrigin::Checkpoint);
     }
     assert_eq!(seen[0].cluster_id, seen[1].cluster_id);
     assert_ne!(seen[0].member_id, seen[1].member_id);
-    let kv = state_of(&place.at("m0"));
+    let kv = state_of(&folder.at("m0"));
     let get = RangeRequest {
         range: kontiki_kv::KeyRange { key: "key/3".into(), range_end: Default::default() },
         ..RangeRequest::default()
@@ -225,48 +225,50 @@ fn state_of(data_dir: &Path) -> Kv {
 
 #[test]
 fn nothing_that_exists_is_restored_over() {
-    let place = Place::new();
-    let file = open(&place.file(&file_of(&blobs(3, 5)))).unwrap();
-    let options = place.options("m0");
+    let folder = Folder::new();
+    let file = open(&folder.file(&file_of(&blobs(3, 5)))).unwrap();
+    let options = folder.options("m0");
     std::fs::create_dir(&options.data_dir).unwrap();
     restore(&file, &options, &mut |_| ()).unwrap(); // an empty directory is none
     let error = restore(&file, &options, &mut |_| ()).unwrap_err();
     assert!(matches!(error, SnapshotError::NotEmpty { .. }), "{error}");
-    let options = RestoreOptions { wal_dir: Some(options.data_dir), ..place.options("m1") };
+    let options = RestoreOptions { wal_dir: Some(options.data_dir), ..folder.options("m1") };
     let error = restore(&file, &options, &mut |_| ()).unwrap_err();
     assert!(matches!(error, SnapshotError::WalDirExists { .. }), "{error}");
-    let error = restore(&file, &place.options("m7"), &mut |_| ()).unwrap_err();
+    let error = restore(&file, &folder.options("m7"), &mut |_| ()).unwrap_err();
     assert!(error.to_string().contains("--name is \"m7\""), "{error}");
-    assert!(!place.at("m7").exists(), "nothing is made for flags that do not fit");
+    assert!(!folder.at("m7").exists(), "nothing is made for flags that do not fit");
 }
 
 #[test]
 fn a_restore_that_fails_leaves_no_member() {
-    let place = Place::new();
+    let folder = Folder::new();
     let mut whole = file_of(&blobs(3, 5));
     whole[200] ^= 1;
-    let file = SnapshotFile::open(&place.file(&whole), false, &mut |_| ()).unwrap();
-    let options = RestoreOptions { wal_dir: Some(place.at("wal")), ..place.options("m0") };
+    let file = SnapshotFile::open(&folder.file(&whole), false, &mut |_| ()).unwrap();
+    let options = RestoreOptions { wal_dir: Some(folder.at("wal")), ..folder.options("m0") };
     let error = restore(&file, &options, &mut |_| ()).unwrap_err();
     assert!(matches!(error, SnapshotError::Content { .. }), "{error}");
-    assert!(!place.at("m0/member").exists() && !place.at("m0/member.restoring").exists() && !place.at("wal").exists());
+    assert!(
+        !folder.at("m0/member").exists() && !folder.at("m0/member.restoring").exists() && !folder.at("wal").exists()
+    );
 }
 
 #[test]
 fn a_stopped_member_is_saved_unless_it_has_no_checkpoint_or_runs() {
-    let place = Place::new();
-    let error = offline_snapshot(&place.at("nothing")).unwrap_err().to_string();
+    let folder = Folder::new();
+    let error = offline_snapshot(&folder.at("nothing")).unwrap_err().to_string();
     assert!(error.contains("holds no member"), "{error}");
-    let file = open(&place.file(&file_of(&blobs(3, 5)))).unwrap();
-    restore(&file, &place.options("m0"), &mut |_| ()).unwrap();
-    let held = offline_snapshot(&place.at("m0")).unwrap();
-    let locked = kontiki_world::DirectoryLock::acquire(&place.at("m0/member"));
+    let file = open(&folder.file(&file_of(&blobs(3, 5)))).unwrap();
+    restore(&file, &folder.options("m0"), &mut |_| ()).unwrap();
+    let held = offline_snapshot(&folder.at("m0")).unwrap();
+    let locked = kontiki_world::DirectoryLock::acquire(&folder.at("m0/member"));
     assert_eq!(locked.unwrap_err().kind(), std::io::ErrorKind::WouldBlock, "the member cannot start meanwhile");
     drop(held);
-    let running = kontiki_world::DirectoryLock::acquire(&place.at("m0/member")).unwrap();
-    let error = offline_snapshot(&place.at("m0")).unwrap_err().to_string();
+    let running = kontiki_world::DirectoryLock::acquire(&folder.at("m0/member")).unwrap();
+    let error = offline_snapshot(&folder.at("m0")).unwrap_err().to_string();
     assert!(error.contains("in use by process"), "{error}");
     drop(running);
-    std::fs::remove_file(place.at("m0/member/state/state.redb")).unwrap();
-    assert!(matches!(offline_snapshot(&place.at("m0")).unwrap_err(), SnapshotError::NoCheckpoint { .. }));
+    std::fs::remove_file(folder.at("m0/member/state/state.redb")).unwrap();
+    assert!(matches!(offline_snapshot(&folder.at("m0")).unwrap_err(), SnapshotError::NoCheckpoint { .. }));
 }

@@ -15,14 +15,14 @@ use crate::store::Store;
 use crate::surroundings::Dialing;
 
 /// The longest time to wait for a response.
-const PATIENCE: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Most bytes of a response that are read.
 const BYTES_MAX: usize = 4096;
 
 /// Stops this member, which is founding a cluster, if etcd runs at one of these peer URLs.
 pub(crate) async fn yield_to_etcd(store: Store, urls: Vec<String>, dialing: Dialing) {
     for url in urls {
-        let Err(failure) = dialing.dialer().ask_in_detail(&url, PATIENCE).await else { continue };
+        let Err(failure) = dialing.dialer().ask_in_detail(&url, RESPONSE_TIMEOUT).await else { continue };
         if !is_etcd(&url, dialing.dialer(), &failure).await {
             continue;
         }
@@ -41,13 +41,13 @@ pub(super) async fn is_etcd(url: &str, dialer: Dialer<'_>, failure: &AskFailure)
     if failure.is_refusal || !matches!(failure.error, AskError::Handshake(_)) {
         return false;
     }
-    let told = timeout(PATIENCE, tells_version(url, dialer)).await;
+    let told = timeout(RESPONSE_TIMEOUT, tells_version(url, dialer)).await;
     matches!(told, Ok(Ok(true)))
 }
 
 /// True if the server reports its version like etcd, which also does this at its peer port.
 async fn tells_version(url: &str, dialer: Dialer<'_>) -> std::io::Result<bool> {
-    let mut stream = dialer.connect(url, PATIENCE).await.map_err(std::io::Error::other)?;
+    let mut stream = dialer.connect(url, RESPONSE_TIMEOUT).await.map_err(std::io::Error::other)?;
     stream.write_all(b"GET /version HTTP/1.1\r\nHost: peer\r\nConnection: close\r\n\r\n").await?;
     let mut answer = Vec::new();
     // etcd leaves the connection open for a while, although the request asks it to close it.

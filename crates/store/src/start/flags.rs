@@ -21,7 +21,7 @@ use crate::store::Store;
 /// The default of `--initial-advertise-peer-urls`.
 const PEER_URL_DEFAULT: &str = "http://localhost:2380";
 /// How long to wait for a leader before the flags are compared with the data.
-const PATIENCE: Duration = Duration::from_secs(5);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Identity {
     /// True if a first start with these flags would create the same member of the same cluster.
@@ -114,7 +114,7 @@ impl FirstFlags {
     /// than this member did when it stopped.
     pub async fn tell_ignored(self, store: Store) {
         let parts = &*store.0;
-        let _ = parts.within(PATIENCE, store.read_barrier()).await; // without a leader, the local state must be enough
+        let _ = parts.within(LEADER_TIMEOUT, store.read_barrier()).await; // without a leader, the local state must be enough
         let Ok(directory) = store.member_list() else { return };
         let listed = self.cluster.iter().flat_map(|member| &member.peer_urls);
         let known = directory.members.iter().flat_map(|member| &member.peer_urls);

@@ -16,9 +16,9 @@ use crate::options::{InitialMember, Options};
 use crate::surroundings::Dialing;
 
 /// The longest time to wait for one member.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to repeat the question. The member may have been added a moment ago, and the others may not know it yet.
-pub(crate) const JOIN_PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The pause between two attempts.
 const AGAIN: Duration = Duration::from_millis(250);
 
@@ -53,8 +53,8 @@ impl Joined {
     }
 }
 
-/// Asks the other members of `--initial-cluster` until one of them knows this process, for at most `patience`.
-pub(crate) async fn join(options: &Options, dialing: &Dialing, patience: Duration) -> Result<Joined, StartError> {
+/// Asks the other members of `--initial-cluster` until one of them knows this process, for at most `timeout`.
+pub(crate) async fn join(options: &Options, dialing: &Dialing, timeout: Duration) -> Result<Joined, StartError> {
     let own = own(options)?;
     if options.initial_cluster.len() < 2 {
         return Err(StartError::Configuration(
@@ -63,7 +63,7 @@ pub(crate) async fn join(options: &Options, dialing: &Dialing, patience: Duratio
                 .to_owned(),
         ));
     }
-    let end = Instant::now() + patience;
+    let end = Instant::now() + timeout;
     let mut warned = String::new();
     loop {
         let (told, silent) = ask_all(options, dialing).await;
@@ -134,7 +134,7 @@ async fn ask_all(options: &Options, dialing: &Dialing) -> (Vec<ReceivedList>, Ve
     let asked = others.flat_map(|member| &member.peer_urls).map(|url| {
         let (url, at, dialing) = (url.clone(), address(url), dialing.clone());
         tokio::spawn(async move {
-            match dialing.dialer().ask_in_detail(&at, ANSWER_PATIENCE).await {
+            match dialing.dialer().ask_in_detail(&at, ANSWER_TIMEOUT).await {
                 Ok(bytes) => ReceivedList::decode(&bytes)
                     .ok_or_else(|| NoList::Other(format!("{url}: its answer is of another version"))),
                 Err(error) if is_etcd(&url, dialing.dialer(), &error).await => Err(NoList::Etcd(url)),

@@ -17,7 +17,7 @@ use crate::error::StoreError;
 use crate::link::Applied;
 
 /// How long a member waits for the entry that created a token, and how often it checks.
-const ISSUE_PATIENCE: Duration = Duration::from_secs(1);
+const ISSUE_TIMEOUT: Duration = Duration::from_secs(1);
 const ISSUE_POLL: Duration = Duration::from_millis(5);
 
 /// What identifies a caller.
@@ -120,7 +120,7 @@ impl Store {
     /// Waits for the entry that created a token. A client may show its token to a member that has not applied this
     /// entry yet.
     async fn await_index(&self, index: u64) {
-        let deadline = self.0.now() + ISSUE_PATIENCE;
+        let deadline = self.0.now() + ISSUE_TIMEOUT;
         while self.reader().applied().0 < index && self.0.now() < deadline {
             self.0.sleep(ISSUE_POLL).await;
         }

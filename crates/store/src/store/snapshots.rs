@@ -11,7 +11,7 @@ use crate::snapshot_file::{Hold, SnapshotHeader, SnapshotOrigin, SnapshotStream}
 
 /// The longest time to wait for a checkpoint. It can take long if the disk is full or does not answer, or if the member
 /// is being repaired.
-const PATIENCE: Duration = Duration::from_secs(60);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Store {
     /// The state of this member's backups, for the metrics.
@@ -54,7 +54,7 @@ impl Store {
         let (sender, answer) = oneshot::channel();
         parts.link.request_snapshot(sender);
         let awaits = parts.link.await_checkpoint();
-        let answer = parts.within(PATIENCE, answer).await.ok_or(StoreError::Timeout)?;
+        let answer = parts.within(SNAPSHOT_TIMEOUT, answer).await.ok_or(StoreError::Timeout)?;
         drop(awaits);
         let source = answer.map_err(|_| StoreError::Stopped)?;
         let (index, term) = source.applied();
@@ -67,6 +67,6 @@ impl Store {
             taken_ms: parts.surroundings.clock.time_of_day_ms(),
             origin,
         };
-        Ok(SnapshotStream::new(source, header, self.history(), Hold::Place(permit)))
+        Ok(SnapshotStream::new(source, header, self.history(), Hold::Permit(permit)))
     }
 }

@@ -9,9 +9,9 @@ use kontiki_kv::Event;
 
 /// An event that several watches share. It also keeps its encoded form for clients, so each form is created only once.
 #[derive(Clone)]
-pub struct SharedEvent(Arc<Shared>);
+pub struct SharedEvent(Arc<EncodedEvent>);
 
-struct Shared {
+struct EncodedEvent {
     event: Event,
     /// Encoded without and with the previous value.
     encoded: [OnceLock<Bytes>; 2],
@@ -32,7 +32,7 @@ impl SharedEvent {
 
 impl From<Event> for SharedEvent {
     fn from(event: Event) -> SharedEvent {
-        SharedEvent(Arc::new(Shared { event, encoded: Default::default() }))
+        SharedEvent(Arc::new(EncodedEvent { event, encoded: Default::default() }))
     }
 }
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use kontiki_kv::{Command, KeyRange, PutRequest, RangeRequest};
 use kontiki_store::{Given, InitialMember, MembershipOptions, Options, Store, Tuning, Upkeep};
 
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub struct Cluster {
     pub dir: tempfile::TempDir,
@@ -71,7 +71,7 @@ impl Cluster {
     pub async fn leader(&self) -> usize {
         let mut seen = self.stores.iter().flatten().next().unwrap().leadership();
         let leader =
-            tokio::time::timeout(PATIENCE, seen.wait_for(|now| now.leader.is_some())).await.unwrap().unwrap().leader;
+            tokio::time::timeout(TIMEOUT, seen.wait_for(|now| now.leader.is_some())).await.unwrap().unwrap().leader;
         let found = self
             .stores
             .iter()
@@ -83,7 +83,7 @@ impl Cluster {
     pub async fn listener(&self, at: usize) -> TcpListener {
         let address = self.members[at].peer_urls[0].trim_start_matches("http://").to_owned();
         // Tasks of the runtime close the sockets of the stopped member shortly after it has stopped.
-        let end = tokio::time::Instant::now() + PATIENCE;
+        let end = tokio::time::Instant::now() + TIMEOUT;
         loop {
             match TcpListener::bind(&address) {
                 Ok(listener) => return listener,

@@ -119,11 +119,11 @@ fn clients_that_wait_too_long_are_looked_for_four_times_a_second() {
     machine.tick(at(1_000), false);
     let (sender, mut answer) = tokio::sync::oneshot::channel();
     machine.link.expect_proposal(1, crate::link::Waiter { sender, since: at(1_100) - at(1_000), term: 0 });
-    let patience = 7_000;
-    machine.tick(at(100 + patience), false); // exactly the patience, and a look
-    machine.tick(at(100 + patience + 249), false);
+    let timeout = 7_000;
+    machine.tick(at(100 + timeout), false); // exactly the timeout, and a look
+    machine.tick(at(100 + timeout + 249), false);
     assert!(answer.try_recv().is_err(), "not yet time to look again");
-    machine.tick(at(100 + patience + 250), false);
+    machine.tick(at(100 + timeout + 250), false);
     assert_eq!(answer.try_recv().unwrap(), Err(StoreError::Timeout));
 }
 

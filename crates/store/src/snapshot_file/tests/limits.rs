@@ -39,7 +39,7 @@ fn a_header_survives_and_each_of_its_parts_is_checked() {
 
 #[test]
 fn pieces_must_end_within_the_file() {
-    let place = Place::new();
+    let folder = Folder::new();
     let whole = file_of(&blobs(3, 5));
     let end = whole.len() - DIGEST_BYTES;
     let room = u32::try_from(end - HEADER_BYTES - 4).unwrap();
@@ -51,7 +51,7 @@ fn pieces_must_end_within_the_file() {
     ] {
         let mut changed = whole.clone();
         changed[HEADER_BYTES..HEADER_BYTES + 4].copy_from_slice(&length.to_be_bytes());
-        let file = without_digest(&place.file(&changed)).unwrap();
+        let file = without_digest(&folder.file(&changed)).unwrap();
         let mut seen = Vec::new();
         let error = file.pieces(&mut |at, piece| {
             seen.push((at, piece.len()));
@@ -65,33 +65,33 @@ fn pieces_must_end_within_the_file() {
 
 #[test]
 fn the_last_piece_may_reach_to_the_end_of_the_content() {
-    let place = Place::new();
+    let folder = Folder::new();
     let mut whole = file_of(&blobs(3, 5));
     let end = whole.len() - DIGEST_BYTES;
     let length = u32::try_from(end - HEADER_BYTES - 8).unwrap(); // the end of the pieces takes the last four bytes
     whole[HEADER_BYTES..HEADER_BYTES + 4].copy_from_slice(&length.to_be_bytes());
     whole[end - 4..end].fill(0);
-    without_digest(&place.file(&whole)).unwrap().pieces(&mut |_, _| Ok(())).unwrap();
+    without_digest(&folder.file(&whole)).unwrap().pieces(&mut |_, _| Ok(())).unwrap();
 }
 
 #[test]
 fn a_header_of_another_state_is_noticed() {
-    let place = Place::new();
+    let folder = Folder::new();
     let whole = file_of(&blobs(3, 5));
     for at in [47, 55, 63] {
-        let path = place.file(&with_header(&whole, |bytes| bytes[at] ^= 1)); // index, term and revision
+        let path = folder.file(&with_header(&whole, |bytes| bytes[at] ^= 1)); // index, term and revision
         let error = without_digest(&path).unwrap().summary(&mut |_| ()).unwrap_err().to_string();
         assert!(error.contains("at byte 0: the header describes another state"), "{error}");
     }
-    let file = without_digest(&place.file(&with_header(&whole, |bytes| bytes[47] ^= 1))).unwrap();
-    let error = restore(&file, &place.options("m0"), &mut |_| ()).unwrap_err().to_string();
-    assert!(error.contains("the header describes another state") && !place.at("m0/member").exists(), "{error}");
+    let file = without_digest(&folder.file(&with_header(&whole, |bytes| bytes[47] ^= 1))).unwrap();
+    let error = restore(&file, &folder.options("m0"), &mut |_| ()).unwrap_err().to_string();
+    assert!(error.contains("the header describes another state") && !folder.at("m0/member").exists(), "{error}");
 }
 
 #[test]
 fn progress_adds_up_to_the_content() {
-    let place = Place::new();
-    let path = place.file(&file_of(&blobs(7, 50_000)));
+    let folder = Folder::new();
+    let path = folder.file(&file_of(&blobs(7, 50_000)));
     let (mut checked, mut pieces, mut read) = (Vec::new(), 0, 0);
     let file = SnapshotFile::open(&path, true, &mut |bytes| checked.push(bytes)).unwrap();
     assert!(checked.len() > 1 && checked[0] == 1 << 20, "{checked:?}");
@@ -104,7 +104,7 @@ fn progress_adds_up_to_the_content() {
     file.summary(&mut |bytes| read += bytes).unwrap();
     assert_eq!((read, file.path()), (pieces, path.as_path()));
     let mut restored = 0;
-    restore(&file, &place.options("m0"), &mut |bytes| restored += bytes).unwrap();
+    restore(&file, &folder.options("m0"), &mut |bytes| restored += bytes).unwrap();
     assert_eq!(restored, pieces);
 }
 
@@ -130,19 +130,19 @@ fn the_estimate_of_the_length_is_close_from_the_beginning() {
 
 #[test]
 fn a_restored_member_is_private_and_may_have_its_log_elsewhere() {
-    let place = Place::new();
-    let file = open(&place.file(&file_of(&blobs(3, 5)))).unwrap();
-    let wal = place.at("wal");
-    let options = RestoreOptions { wal_dir: Some(wal.clone()), bump_revision: 1_000, ..place.options("m0") };
+    let folder = Folder::new();
+    let file = open(&folder.file(&file_of(&blobs(3, 5)))).unwrap();
+    let wal = folder.at("wal");
+    let options = RestoreOptions { wal_dir: Some(wal.clone()), bump_revision: 1_000, ..folder.options("m0") };
     let restored = restore(&file, &options, &mut |_| ()).unwrap();
     assert_eq!(restored.revision, 1_041);
-    let kv = state_of(&place.at("m0"));
+    let kv = state_of(&folder.at("m0"));
     assert_eq!((kv.revision(), kv.compacted()), (1_041, 1_041));
-    assert!(!place.at("m0/member/wal").exists() && std::fs::read_dir(&wal).unwrap().count() > 0);
-    for dir in [place.at("m0"), place.at("m0/member"), place.at("m0/member/state"), wal.clone()] {
+    assert!(!folder.at("m0/member/wal").exists() && std::fs::read_dir(&wal).unwrap().count() > 0);
+    for dir in [folder.at("m0"), folder.at("m0/member"), folder.at("m0/member/state"), wal.clone()] {
         assert_eq!(std::fs::metadata(&dir).unwrap().permissions().mode() & 0o077, 0, "{}", dir.display());
     }
-    let identity = crate::data_dir::Identity::read(&kontiki_world::RealDisk, &place.at("m0/member/identity")).unwrap();
+    let identity = crate::data_dir::Identity::read(&kontiki_world::RealDisk, &folder.at("m0/member/identity")).unwrap();
     assert!(identity.as_ref().unwrap().incarnation.0 > 1, "a random number");
     let log = kontiki_log::inspect(std::sync::Arc::new(kontiki_world::RealDisk), &wal, &mut |_| ()).unwrap();
     assert_eq!(log.identity, identity.as_ref().map(crate::data_dir::log_identity));
@@ -155,24 +155,24 @@ fn a_restored_member_is_private_and_may_have_its_log_elsewhere() {
 
 #[test]
 fn the_same_cluster_is_recognized() {
-    let place = Place::new();
+    let folder = Folder::new();
     let whole = file_of(&blobs(3, 5));
-    let file = open(&place.file(&whole)).unwrap();
-    let first = restore(&file, &place.options("m0"), &mut |_| ()).unwrap();
+    let file = open(&folder.file(&whole)).unwrap();
+    let first = restore(&file, &folder.options("m0"), &mut |_| ()).unwrap();
     let own = with_header(&whole, |bytes| bytes[24..32].copy_from_slice(&first.cluster_id.to_be_bytes()));
-    let file = without_digest(&place.file(&own)).unwrap();
-    assert!(restore(&file, &place.options("m1"), &mut |_| ()).unwrap().same_cluster);
+    let file = without_digest(&folder.file(&own)).unwrap();
+    assert!(restore(&file, &folder.options("m1"), &mut |_| ()).unwrap().same_cluster);
 }
 
 #[test]
 fn a_data_directory_that_cannot_be_read_is_no_new_one() {
-    let place = Place::new();
-    let file = open(&place.file(&file_of(&blobs(3, 5)))).unwrap();
-    std::fs::write(place.at("m0"), "a file").unwrap();
-    let error = restore(&file, &place.options("m0"), &mut |_| ()).unwrap_err();
+    let folder = Folder::new();
+    let file = open(&folder.file(&file_of(&blobs(3, 5)))).unwrap();
+    std::fs::write(folder.at("m0"), "a file").unwrap();
+    let error = restore(&file, &folder.options("m0"), &mut |_| ()).unwrap_err();
     assert!(matches!(error, SnapshotError::Io { action: "read", .. }), "{error}");
-    std::os::unix::fs::symlink("/nowhere", place.at("link")).unwrap();
-    let options = RestoreOptions { wal_dir: Some(place.at("link")), ..place.options("m1") };
+    std::os::unix::fs::symlink("/nowhere", folder.at("link")).unwrap();
+    let options = RestoreOptions { wal_dir: Some(folder.at("link")), ..folder.options("m1") };
     let error = restore(&file, &options, &mut |_| ()).unwrap_err();
     assert!(matches!(error, SnapshotError::WalDirExists { .. }), "{error}");
 }

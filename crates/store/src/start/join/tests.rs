@@ -161,7 +161,7 @@ async fn flags_that_cannot_lead_to_a_cluster_are_refused_at_once() {
         (flags(&["m1", "m3"]), "--initial-cluster does not name this member: --name is \"m2\"; add m2=<its peer URL>"),
         (flags(&["m2"]), "--initial-cluster-state is \"existing\", but --initial-cluster names no other member"),
     ] {
-        let error = join(&options, &dialing, JOIN_PATIENCE).await.unwrap_err().to_string();
+        let error = join(&options, &dialing, JOIN_TIMEOUT).await.unwrap_err().to_string();
         assert!(error.starts_with(expected), "{error}");
     }
 }
