@@ -70,7 +70,8 @@ pub(crate) async fn serve(mut io: Socket, server: Arc<Server>, arrival: Arrival,
     let handshake = tokio::time::timeout(HANDSHAKE, builder.handshake::<_, Bytes>(io.clone())).await;
     let Ok(Ok(connection)) = handshake else { return };
     io.hold();
-    drive(connection, io, &server, &Shared { calls, heard }, &ConnectionInfo { arrival, common_name }).await;
+    drive(connection, io, &server, &ConnectionActivity { calls, heard }, &ConnectionInfo { arrival, common_name })
+        .await;
 }
 
 /// What all requests of a connection have in common.
@@ -80,7 +81,7 @@ struct ConnectionInfo {
 }
 
 /// What the connection's task shares with its socket.
-struct Shared {
+struct ConnectionActivity {
     /// Number of open calls.
     calls: Arc<AtomicUsize>,
     /// Set when the client has sent something.
@@ -113,7 +114,7 @@ async fn drive(
     mut connection: Connection<Gathered<Socket>, Bytes>,
     io: Gathered<Socket>,
     server: &Arc<Server>,
-    shared: &Shared,
+    shared: &ConnectionActivity,
     info: &ConnectionInfo,
 ) {
     let settings = &server.settings;

@@ -23,7 +23,7 @@ pub(crate) enum LimitReached {
 
 /// Counts one connection until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct ConnectionPermit {
     open: Arc<OpenConnections>,
     address: Option<IpAddr>,
 }
@@ -35,7 +35,7 @@ impl OpenConnections {
         self: &Arc<OpenConnections>,
         address: Option<IpAddr>,
         limits: &Limits,
-    ) -> Result<Place, LimitReached> {
+    ) -> Result<ConnectionPermit, LimitReached> {
         if self.total.load(Relaxed) >= limits.connections_max {
             return Err(LimitReached::Total);
         }
@@ -48,11 +48,11 @@ impl OpenConnections {
             *here += 1;
         }
         self.total.fetch_add(1, Relaxed);
-        Ok(Place { open: Arc::clone(self), address })
+        Ok(ConnectionPermit { open: Arc::clone(self), address })
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.open.total.fetch_sub(1, Relaxed);
         let Some(address) = self.address else { return };

@@ -15,13 +15,13 @@ use crate::access;
 use crate::grpc::{MessageReader, ResponseStream, StreamEnd};
 use crate::methods::Method;
 use crate::services::exchange::{only_request, send};
-use crate::services::queue::{self, Place};
+use crate::services::queue::{self, QueueEntry};
 use crate::shared::Server;
 use crate::{convert, metrics, queue_keys};
 
 /// Waits until the caller is the leader.
 pub(crate) async fn campaign(server: &Arc<Server>, request: CampaignRequest) -> Result<CampaignResponse, Status> {
-    let (mut place, before) = Place::take(server, &request.name, request.lease, request.value.clone()).await?;
+    let (mut place, before) = QueueEntry::take(server, &request.name, request.lease, request.value.clone()).await?;
     let header = Some(server.current_header()); // from the time of joining the queue, as in etcd
     if before.is_some_and(|before| before != request.value) {
         write(server, leader_key(&request.name, &place), request.value).await?;
@@ -31,7 +31,7 @@ pub(crate) async fn campaign(server: &Arc<Server>, request: CampaignRequest) -> 
     Ok(CampaignResponse { header, leader: Some(leader_key(&request.name, &place)) })
 }
 
-fn leader_key(name: &Bytes, place: &Place) -> LeaderKey {
+fn leader_key(name: &Bytes, place: &QueueEntry) -> LeaderKey {
     LeaderKey { name: name.clone(), key: place.key.clone(), rev: place.created, lease: place.lease }
 }
 

@@ -7,12 +7,12 @@ use kontiki_api::lock::{LockRequest, LockResponse, UnlockRequest, UnlockResponse
 use tonic::Status;
 
 use crate::errors;
-use crate::services::queue::{Place, delete, one};
+use crate::services::queue::{QueueEntry, delete, one};
 use crate::shared::Server;
 
 /// Waits until the caller holds the lock. It holds it until the key in the response is deleted or the lease ends.
 pub(crate) async fn lock(server: &Arc<Server>, request: LockRequest) -> Result<LockResponse, Status> {
-    let (mut place, _) = Place::take(server, &request.name, request.lease, Bytes::new()).await?;
+    let (mut place, _) = QueueEntry::take(server, &request.name, request.lease, Bytes::new()).await?;
     place.reach_front().await?;
     // The lease may have ended while the call was waiting.
     server.store.read_barrier().await.map_err(errors::store)?;

@@ -21,8 +21,8 @@ use crate::shared::Server;
 const LEASE_TTL: i64 = 60;
 
 /// A place in a queue. It is given up when this is dropped, because the client has stopped waiting, unless it was
-/// [kept](Place::keep).
-pub(crate) struct Place {
+/// [kept](QueueEntry::keep).
+pub(crate) struct QueueEntry {
     server: Arc<Server>,
     /// The key of this place.
     pub(crate) key: Bytes,
@@ -34,19 +34,19 @@ pub(crate) struct Place {
     kept: bool,
 }
 
-impl Place {
+impl QueueEntry {
     /// Joins the end of the queue, or finds the place that this lease already has. Also returns the key's former value.
     pub(crate) async fn take(
         server: &Arc<Server>,
         name: &[u8],
         lease: i64,
         value: Bytes,
-    ) -> Result<(Place, Option<Bytes>), Status> {
+    ) -> Result<(QueueEntry, Option<Bytes>), Status> {
         let lease = if lease == 0 { granted(server).await? } else { lease };
         let prefix = queue_keys::prefix(name);
         let key = queue_keys::key(&prefix, lease);
         let place =
-            |created| Place { server: Arc::clone(server), key: key.clone(), created, lease, prefix, kept: false };
+            |created| QueueEntry { server: Arc::clone(server), key: key.clone(), created, lease, prefix, kept: false };
         let put = PutRequest { key: key.clone(), value, lease, ..PutRequest::default() };
         let request = TxnRequest {
             compare: vec![created_at(key.clone(), 0)],
@@ -90,7 +90,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for QueueEntry {
     fn drop(&mut self) {
         if self.kept {
             return;

@@ -53,7 +53,7 @@ pub(crate) struct Server {
 }
 
 /// How long a new connection waits for a member that has not caught up yet. gRPC clients give up after 20 seconds.
-const CATCH_UP_PATIENCE: Duration = Duration::from_secs(20);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The conditions that a client set for its call.
 #[derive(Clone, Copy, Debug)]
@@ -215,7 +215,7 @@ impl Server {
         }
         let mut caught_up = self.caught_up.clone();
         tokio::select! {
-            waited = tokio::time::timeout(CATCH_UP_PATIENCE, caught_up.wait_for(|caught_up| *caught_up)) => match waited {
+            waited = tokio::time::timeout(CATCH_UP_TIMEOUT, caught_up.wait_for(|caught_up| *caught_up)) => match waited {
                 Ok(Ok(_)) => Ok(()),
                 Ok(Err(_)) => Err(stopped()),
                 Err(_) => Err(no_leader()),
@@ -227,13 +227,13 @@ impl Server {
     /// Returns when there has been no leader for three election timeouts in a row.
     pub(crate) async fn leaderless(&self) -> Status {
         let mut leadership = self.leadership.clone();
-        let patience = self.settings.election_timeout * 3;
+        let time_limit = self.settings.election_timeout * 3;
         loop {
             if leadership.wait_for(|now| now.leader.is_none()).await.is_err() {
                 return stopped();
             }
             let elected = leadership.wait_for(|now| now.leader.is_some());
-            match tokio::time::timeout(patience, elected).await {
+            match tokio::time::timeout(time_limit, elected).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(_)) => return stopped(),
                 Err(_) => return no_leader(),

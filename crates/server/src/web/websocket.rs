@@ -47,7 +47,7 @@ pub(crate) fn serve<B>(server: &Arc<Server>, info: &'static MethodInfo, mut requ
     ) else {
         return text(StatusCode::BAD_REQUEST, "a WebSocket needs Sec-WebSocket-Key, and Sec-WebSocket-Version: 13\n");
     };
-    let Some(place) = Place::take(server) else {
+    let Some(permit) = SocketPermit::take(server) else {
         return text(StatusCode::SERVICE_UNAVAILABLE, "too many WebSockets are open\n");
     };
     let upgrading = hyper::upgrade::on(&mut request);
@@ -61,7 +61,7 @@ pub(crate) fn serve<B>(server: &Arc<Server>, info: &'static MethodInfo, mut requ
     head.headers.remove(header::UPGRADE); // the rest is an ordinary call
     let (messages, received) = mpsc::channel(WAITING_MESSAGES);
     let call = Request::from_parts(head, Body::Pieces(received));
-    tokio::spawn(run(Arc::clone(server), info, call, upgrading, messages, place));
+    tokio::spawn(run(Arc::clone(server), info, call, upgrading, messages, permit));
     switching_protocols(&key, carries_token)
 }
 
@@ -88,16 +88,16 @@ fn token(headers: &HeaderMap) -> Option<HeaderValue> {
 }
 
 /// Counts an open WebSocket until it is dropped.
-struct Place(Arc<Server>);
+struct SocketPermit(Arc<Server>);
 
-impl Place {
-    fn take(server: &Arc<Server>) -> Option<Place> {
-        let place = Place(Arc::clone(server)); // its drop also undoes the count if there is no room
-        (sockets(server).fetch_add(1, Relaxed) < SOCKETS_MAX).then_some(place)
+impl SocketPermit {
+    fn take(server: &Arc<Server>) -> Option<SocketPermit> {
+        let permit = SocketPermit(Arc::clone(server)); // its drop also undoes the count if there is no room
+        (sockets(server).fetch_add(1, Relaxed) < SOCKETS_MAX).then_some(permit)
     }
 }
 
-impl Drop for Place {
+impl Drop for SocketPermit {
     fn drop(&mut self) {
         sockets(&self.0).fetch_sub(1, Relaxed);
     }
@@ -113,7 +113,7 @@ async fn run(
     call: Request<Body>,
     upgrading: OnUpgrade,
     messages: mpsc::Sender<Bytes>,
-    place: Place,
+    permit: SocketPermit,
 ) {
     let Ok(io) = upgrading.await else { return }; // the client has gone
     let bytes_max = json_bytes_max(&server);
@@ -128,7 +128,7 @@ async fn run(
         () = write(&server, call, &mut sink) => {}
     }
     drop(sink.close().await); // the client may have gone
-    drop(place);
+    drop(permit);
 }
 
 type Socket = WebSocketStream<TokioIo<Upgraded>>;

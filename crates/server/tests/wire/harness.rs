@@ -22,7 +22,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
 /// Time limit for everything that a test waits for.
-pub const PATIENCE: Duration = Duration::from_secs(10);
+pub const TIMEOUT: Duration = Duration::from_secs(10);
 /// The largest command. It is small, so that tests of the limit are small, too.
 pub const REQUEST_BYTES_MAX: usize = 64 * 1024;
 const ELECTION_TIMEOUT: Duration = Duration::from_millis(100);
@@ -46,9 +46,9 @@ impl Member {
 
     /// The same, with other options for the server.
     pub async fn start_with(change: impl FnOnce(&mut ServerOptions)) -> Member {
-        let mut seats = Seat::reserve(1);
-        let peers = Seat::peers(&seats);
-        let member = Member::join(seats.remove(0), peers, change).await;
+        let mut planned_members = PlannedMember::reserve(1);
+        let peers = PlannedMember::peers(&planned_members);
+        let member = Member::join(planned_members.remove(0), peers, change).await;
         soon(member.store.leadership().wait_for(|now| now.is_leader)).await.unwrap();
         soon(async {
             while member.store.members()[0].name.is_empty() {
@@ -61,33 +61,37 @@ impl Member {
 
     /// Starts some members of a cluster of three.
     pub async fn start_of_three(count: usize) -> Vec<Member> {
-        let mut seats = Seat::reserve(3);
-        let peers = Seat::peers(&seats);
+        let mut planned_members = PlannedMember::reserve(3);
+        let peers = PlannedMember::peers(&planned_members);
         let mut members = Vec::new();
-        for seat in seats.drain(..count) {
-            members.push(Member::join(seat, peers.clone(), |_| ()).await);
+        for planned_member in planned_members.drain(..count) {
+            members.push(Member::join(planned_member, peers.clone(), |_| ()).await);
         }
         members
     }
 
     /// Starts a cluster of three, with other options for the servers.
     pub async fn start_of_three_with(change: impl Fn(&mut ServerOptions)) -> Vec<Member> {
-        let seats = Seat::reserve(3);
-        let peers = Seat::peers(&seats);
+        let planned_members = PlannedMember::reserve(3);
+        let peers = PlannedMember::peers(&planned_members);
         let mut members = Vec::new();
-        for seat in seats {
-            members.push(Member::join(seat, peers.clone(), &change).await);
+        for planned_member in planned_members {
+            members.push(Member::join(planned_member, peers.clone(), &change).await);
         }
         members
     }
 
-    async fn join(seat: Seat, peers: Vec<InitialMember>, change: impl FnOnce(&mut ServerOptions)) -> Member {
+    async fn join(
+        planned_member: PlannedMember,
+        peers: Vec<InitialMember>,
+        change: impl FnOnce(&mut ServerOptions),
+    ) -> Member {
         let dir = tempfile::tempdir().unwrap();
         let clients = TcpListener::bind("127.0.0.1:0").unwrap();
         let metrics = TcpListener::bind("127.0.0.1:0").unwrap();
         let (address, metrics_address) = (clients.local_addr().unwrap(), metrics.local_addr().unwrap());
         let store = Store::start(Options {
-            name: seat.name,
+            name: planned_member.name,
             given: kontiki_store::Given::default(),
             data_dir: dir.path().to_path_buf(),
             wal_dir: None,
@@ -95,9 +99,9 @@ impl Member {
             initial_cluster_token: "wire".into(),
             new_cluster: true,
             force_new_cluster: false,
-            advertise_peer_urls: vec![seat.peer_url],
+            advertise_peer_urls: vec![planned_member.peer_url],
             advertise_client_urls: vec![format!("http://{address}")],
-            peer_listeners: vec![seat.listener.into()],
+            peer_listeners: vec![planned_member.listener.into()],
             peer_connector: None,
             heartbeat_interval: ELECTION_TIMEOUT / 10,
             election_timeout: ELECTION_TIMEOUT,
@@ -187,34 +191,37 @@ impl Member {
 }
 
 /// The address and directory of a member that is about to start.
-struct Seat {
+struct PlannedMember {
     name: String,
     peer_url: String,
     listener: TcpListener,
 }
 
-impl Seat {
-    fn reserve(count: usize) -> Vec<Seat> {
-        let seat = |number| {
+impl PlannedMember {
+    fn reserve(count: usize) -> Vec<PlannedMember> {
+        let planned_member = |number| {
             let listener = TcpListener::bind("127.0.0.1:0").unwrap();
             let peer_url = format!("http://{}", listener.local_addr().unwrap());
             let name = if count == 1 { "solo".into() } else { format!("m{number}") };
-            Seat { name, peer_url, listener }
+            PlannedMember { name, peer_url, listener }
         };
-        (1..=count).map(seat).collect()
+        (1..=count).map(planned_member).collect()
     }
 
-    fn peers(seats: &[Seat]) -> Vec<InitialMember> {
-        seats
+    fn peers(planned_members: &[PlannedMember]) -> Vec<InitialMember> {
+        planned_members
             .iter()
-            .map(|seat| InitialMember { name: seat.name.clone(), peer_urls: vec![seat.peer_url.clone()] })
+            .map(|planned_member| InitialMember {
+                name: planned_member.name.clone(),
+                peer_urls: vec![planned_member.peer_url.clone()],
+            })
             .collect()
     }
 }
 
 /// Waits with a time limit.
 pub async fn soon<T>(work: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, work).await.expect("this takes too long")
+    tokio::time::timeout(TIMEOUT, work).await.expect("this takes too long")
 }
 
 pub fn put(key: &str, value: &str) -> rpc::PutRequest {

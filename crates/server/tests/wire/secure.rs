@@ -21,7 +21,7 @@ use tonic::codegen::{BoxFuture, Service};
 use tonic::transport::{Channel, Endpoint};
 
 use crate::authority::Authority;
-use crate::harness::{Member, PATIENCE, get, put, range, soon};
+use crate::harness::{Member, TIMEOUT, get, put, range, soon};
 
 /// A member with TLS ports and plain ones.
 struct Secure {
@@ -134,7 +134,7 @@ impl Service<Uri> for Dial {
         let dial = self.clone();
         Box::pin(async move {
             let io = TcpStream::connect(dial.address).await?;
-            Ok(TokioIo::new(dial.connector.connect("127.0.0.1", io, PATIENCE).await?))
+            Ok(TokioIo::new(dial.connector.connect("127.0.0.1", io, TIMEOUT).await?))
         })
     }
 }
@@ -332,7 +332,7 @@ async fn a_certificate_of_the_members_own_making_is_kept() {
             continue;
         };
         let io = TcpStream::connect(address).await.unwrap();
-        assert_eq!(connector.connect("127.0.0.1", io, PATIENCE).await.is_ok(), works);
+        assert_eq!(connector.connect("127.0.0.1", io, TIMEOUT).await.is_ok(), works);
     }
     member.stop().await;
 }
