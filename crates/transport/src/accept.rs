@@ -20,7 +20,7 @@ use crate::peer::{Peer, Task};
 use crate::received::Received;
 use crate::screening::Stranger;
 use crate::stream::Stream;
-use crate::transport::Shared;
+use crate::transport::TransportState;
 
 #[cfg(test)]
 mod tests;
@@ -38,7 +38,7 @@ const CREDIT_BYTES: usize = 1 << 20;
 const READ_BYTES_MIN: usize = 4 << 10;
 
 /// Accepts connections until the task is aborted.
-pub(crate) async fn accept(shared: Arc<Shared>, listener: Listening, tls: Option<Arc<Acceptor>>) {
+pub(crate) async fn accept(shared: Arc<TransportState>, listener: Listening, tls: Option<Arc<Acceptor>>) {
     let mut handshakes = JoinSet::new();
     loop {
         tokio::select! {
@@ -60,7 +60,7 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: Listening, tls: Option
 }
 
 /// Does the handshake of a new connection.
-async fn welcome(shared: Arc<Shared>, tls: Option<Arc<Acceptor>>, stream: PlainSocket, address: Origin) {
+async fn welcome(shared: Arc<TransportState>, tls: Option<Arc<Acceptor>>, stream: PlainSocket, address: Origin) {
     let heard = match tls {
         None => plain(&shared, stream).await,
         Some(acceptor) => secure(&shared, &acceptor, stream, address).await,
@@ -116,12 +116,12 @@ async fn welcome(shared: Arc<Shared>, tls: Option<Arc<Acceptor>>, stream: PlainS
 /// A connection with its opening message, or why it cannot continue.
 type Heard = Result<(Stream, Result<Opening, HandshakeError>), String>;
 
-async fn plain(shared: &Shared, mut stream: PlainSocket) -> Heard {
+async fn plain(shared: &TransportState, mut stream: PlainSocket) -> Heard {
     let opening = opening_in_time(shared, &mut stream).await?;
     Ok((Stream::Plain(stream), opening))
 }
 
-async fn secure(shared: &Shared, acceptor: &Acceptor, stream: PlainSocket, address: Origin) -> Heard {
+async fn secure(shared: &TransportState, acceptor: &Acceptor, stream: PlainSocket, address: Origin) -> Heard {
     let accepted = acceptor.accept(stream, shared.options.handshake_timeout).await;
     let mut stream = accepted.map_err(|error| error.to_string())?.stream;
     // A process that can open the Unix socket is on this machine, and the socket's permissions allow it.
@@ -134,7 +134,7 @@ async fn secure(shared: &Shared, acceptor: &Acceptor, stream: PlainSocket, addre
 }
 
 async fn opening_in_time(
-    shared: &Shared,
+    shared: &TransportState,
     stream: &mut (impl AsyncRead + Unpin),
 ) -> Result<Result<Opening, HandshakeError>, String> {
     let opening = timeout(shared.options.handshake_timeout, Opening::read(stream)).await;
@@ -143,7 +143,7 @@ async fn opening_in_time(
 
 /// Tells the peer and the operator why the connection is refused. The layer above is not told, because anyone who can
 /// reach the port could then send it false reports.
-async fn refuse(shared: &Shared, stream: Stream, address: Origin, reason: String, removed: bool) {
+async fn refuse(shared: &TransportState, stream: Stream, address: Origin, reason: String, removed: bool) {
     shared.warn_inbound(address, &reason);
     let answer = Answer { identity: shared.identity, refusal: Some(reason), removed };
     // If the other side is already gone, the answer does not matter.
@@ -152,7 +152,7 @@ async fn refuse(shared: &Shared, stream: Stream, address: Origin, reason: String
 
 /// Reads one accepted connection.
 struct Receiver {
-    shared: Arc<Shared>,
+    shared: Arc<TransportState>,
     peer: Arc<Peer>,
     class: Class,
     /// The number of the connection at this peer.

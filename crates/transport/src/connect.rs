@@ -89,30 +89,30 @@ impl<'a> Dialer<'a> {
     ///
     /// # Errors
     /// If the connection cannot be opened.
-    pub async fn connect(self, address: &str, patience: Duration) -> Result<Box<dyn Exchange>, AskError> {
-        Ok(match self.dial(address, patience).await? {
+    pub async fn connect(self, address: &str, time_limit: Duration) -> Result<Box<dyn Exchange>, AskError> {
+        Ok(match self.dial(address, time_limit).await? {
             Dialed::Plain(stream) => Box::new(stream),
             Dialed::Tls(stream) => stream,
         })
     }
 
     /// The same, without hiding the type of the connection.
-    pub(crate) async fn dial(self, address: &str, patience: Duration) -> Result<Dialed, ConnectError> {
+    pub(crate) async fn dial(self, address: &str, time_limit: Duration) -> Result<Dialed, ConnectError> {
         let address = Address::of(address);
         let stream = connect(address, self.from).await?;
         if !address.secure {
             return Ok(Dialed::Plain(stream));
         }
         let connector = self.connector.ok_or(ConnectError::NoTls)?;
-        Ok(Dialed::Tls(Box::new(connector.connect(address.host(), stream, patience).await?)))
+        Ok(Dialed::Tls(Box::new(connector.connect(address.host(), stream, time_limit).await?)))
     }
 
     /// Asks the member at an address for the list of members, like [`crate::ask`].
     ///
     /// # Errors
     /// If there is no answer in time, or if the other side does not use this protocol.
-    pub async fn ask(self, address: &str, patience: Duration) -> Result<Bytes, AskError> {
-        self.ask_in_detail(address, patience).await.map_err(|failure| failure.error)
+    pub async fn ask(self, address: &str, time_limit: Duration) -> Result<Bytes, AskError> {
+        self.ask_in_detail(address, time_limit).await.map_err(|failure| failure.error)
     }
 
     /// The same, for callers that act on the reason of a failure. This is for Kontiki's own crates, and may change.
@@ -120,8 +120,8 @@ impl<'a> Dialer<'a> {
     /// # Errors
     /// As for [`Dialer::ask`].
     #[doc(hidden)]
-    pub async fn ask_in_detail(self, address: &str, patience: Duration) -> Result<Bytes, AskFailure> {
-        let asked = async { member_list::ask_on(self.connect(address, patience).await?).await };
-        timeout(patience, asked).await.unwrap_or_else(|_| Err(AskError::Timeout(patience).into()))
+    pub async fn ask_in_detail(self, address: &str, time_limit: Duration) -> Result<Bytes, AskFailure> {
+        let asked = async { member_list::ask_on(self.connect(address, time_limit).await?).await };
+        timeout(time_limit, asked).await.unwrap_or_else(|_| Err(AskError::Timeout(time_limit).into()))
     }
 }

@@ -20,7 +20,7 @@ use crate::member_list::{AskFailure, ask_on};
 use crate::peer::Peer;
 use crate::received::Received;
 use crate::stream::Stream;
-use crate::transport::Shared;
+use crate::transport::TransportState;
 
 /// After a connection of at least this length, the pause before the next dial is short again.
 const STABLE: Duration = Duration::from_secs(1);
@@ -58,7 +58,7 @@ enum Ended {
 }
 
 /// Keeps a peer connected until it is removed.
-pub(crate) async fn keep_connected(shared: Arc<Shared>, peer: Arc<Peer>, class: Class) {
+pub(crate) async fn keep_connected(shared: Arc<TransportState>, peer: Arc<Peer>, class: Class) {
     let options = shared.options;
     let mut pause = options.redial_min;
     loop {
@@ -82,7 +82,7 @@ pub(crate) async fn keep_connected(shared: Arc<Shared>, peer: Arc<Peer>, class: 
 }
 
 /// Tries the peer's addresses one after the other. Returns the connection, and the boot number of the peer's process.
-async fn dial(shared: &Shared, peer: &Peer, class: Class) -> Option<(Stream, u64)> {
+async fn dial(shared: &TransportState, peer: &Peer, class: Class) -> Option<(Stream, u64)> {
     let limit = shared.options.handshake_timeout;
     let mut all_refused = true;
     for address in peer.addresses() {
@@ -117,7 +117,12 @@ async fn dial(shared: &Shared, peer: &Peer, class: Class) -> Option<(Stream, u64
 }
 
 /// Opens a connection to one address and does the handshake of this protocol.
-async fn dial_address(shared: &Shared, peer: &Peer, class: Class, address: &str) -> Result<(Stream, u64), DialError> {
+async fn dial_address(
+    shared: &TransportState,
+    peer: &Peer,
+    class: Class,
+    address: &str,
+) -> Result<(Stream, u64), DialError> {
     let dialer = Dialer::new(shared.connector.as_deref(), shared.local_address());
     if let Some(screening) = shared.screening() {
         let answer = match dialer.dial(address, shared.options.handshake_timeout).await? {
@@ -144,7 +149,13 @@ async fn dial_address(shared: &Shared, peer: &Peer, class: Class, address: &str)
 }
 
 /// Serves an open connection until it ends.
-async fn run(shared: &Shared, peer: &Peer, class: Class, stream: &Stream, given_up: oneshot::Receiver<()>) -> Ended {
+async fn run(
+    shared: &TransportState,
+    peer: &Peer,
+    class: Class,
+    stream: &Stream,
+    given_up: oneshot::Receiver<()>,
+) -> Ended {
     let link = peer.link(class);
     tokio::select! {
         biased; // answers first: one that has already arrived must not be ignored because a timer ran out as well
@@ -156,7 +167,7 @@ async fn run(shared: &Shared, peer: &Peer, class: Class, stream: &Stream, given_
 }
 
 /// Reads pongs, the only frames that arrive on a dialed connection. Also detects when the connection ends.
-async fn read_answers(shared: &Shared, peer: &Peer, link: &Link, stream: &Stream) -> Result<Ended, Ended> {
+async fn read_answers(shared: &TransportState, peer: &Peer, link: &Link, stream: &Stream) -> Result<Ended, Ended> {
     let mut buffer = BytesMut::new();
     loop {
         stream.readable().await?;
@@ -190,7 +201,7 @@ async fn write_pending(peer: &Peer, link: &Link, stream: &Stream) -> io::Result<
 }
 
 /// Sends pings at intervals. Returns when the peer does not answer.
-async fn ping(shared: &Shared, link: &Link) {
+async fn ping(shared: &TransportState, link: &Link) {
     while link.ping(shared.uptime_us()) {
         sleep(shared.options.ping_interval).await;
     }

@@ -17,7 +17,7 @@ use crate::connect::{ConnectError, Dialer};
 use crate::handshake::{self, Answer, HandshakeError};
 use crate::listener::Origin;
 use crate::stream::Stream;
-use crate::transport::Shared;
+use crate::transport::TransportState;
 
 /// The longest answer that is accepted.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
@@ -95,8 +95,8 @@ impl From<ConnectError> for AskError {
 ///
 /// # Errors
 /// If there is no answer in time, or if the other side does not use this protocol.
-pub async fn ask(address: &str, connector: Option<&Connector>, patience: Duration) -> Result<Bytes, AskError> {
-    Dialer::new(connector, None).ask(address, patience).await
+pub async fn ask(address: &str, connector: Option<&Connector>, time_limit: Duration) -> Result<Bytes, AskError> {
+    Dialer::new(connector, None).ask(address, time_limit).await
 }
 
 /// Sends the request on an open connection.
@@ -118,7 +118,7 @@ async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Bytes, AskFailure
 }
 
 /// Answers the request on an accepted connection.
-pub(crate) async fn answer(shared: &Shared, stream: Stream, address: Origin) {
+pub(crate) async fn answer(shared: &TransportState, stream: Stream, address: Origin) {
     let told = shared.tell();
     let refusal = told.is_none().then(|| "this member is just starting; try again in a moment".to_owned());
     let mut bytes = Answer { identity: shared.identity, refusal, removed: false }.encode();

@@ -34,12 +34,12 @@ const GUESTS_MAX: usize = 16;
 
 /// The connections of one member to all its peers. They end with [`Transport::shutdown`], or when this is dropped.
 pub struct Transport {
-    shared: Arc<Shared>,
+    shared: Arc<TransportState>,
     acceptors: Mutex<Vec<Task>>,
 }
 
 /// What the tasks of a transport share.
-pub(crate) struct Shared {
+pub(crate) struct TransportState {
     pub(crate) identity: Identity,
     pub(crate) options: Options,
     /// Opens TLS connections.
@@ -86,7 +86,7 @@ impl Transport {
         let runtime = Handle::try_current().map_err(io::Error::other)?;
         let listeners =
             listeners.into_iter().map(take_over).collect::<io::Result<Vec<(Listening, Option<Arc<Acceptor>>)>>>()?;
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(TransportState {
             identity,
             options,
             connector,
@@ -232,7 +232,7 @@ impl fmt::Debug for Transport {
     }
 }
 
-impl Shared {
+impl TransportState {
     pub(crate) fn peer(&self, id: NodeId) -> Option<Arc<Peer>> {
         let known = read(&self.peers).get(&id).cloned();
         known.or_else(|| read(&self.guests).get(&id).cloned())
@@ -241,7 +241,7 @@ impl Shared {
     /// The peer that sent this hello. A member of this cluster that sends its addresses is accepted before the layer
     /// above knows it: members that this one does not know may have elected a leader, which must be able to reach this
     /// member and get answers.
-    pub(crate) fn met(self: &Arc<Shared>, hello: &Hello, addresses: &[String]) -> Option<Arc<Peer>> {
+    pub(crate) fn met(self: &Arc<TransportState>, hello: &Hello, addresses: &[String]) -> Option<Arc<Peer>> {
         let id = hello.identity.member_id;
         let peer = self.peer(id).or_else(|| {
             let ours = hello.identity.cluster_id == self.identity.cluster_id
@@ -269,7 +269,7 @@ impl Shared {
         peer
     }
 
-    fn start_peer(self: &Arc<Shared>, id: NodeId, addresses: Vec<String>) -> Arc<Peer> {
+    fn start_peer(self: &Arc<TransportState>, id: NodeId, addresses: Vec<String>) -> Arc<Peer> {
         let peer = Arc::new(Peer::new(id, addresses, &self.options, self.reporter.clone()));
         let dialer = |class| self.runtime.spawn(dial::keep_connected(self.clone(), peer.clone(), class));
         peer.keep(Class::ALL.map(|class| Task::new(&dialer(class))).into());
