@@ -17,14 +17,14 @@ use crate::types::{Entry, Recovered};
 
 /// Data of all groups that changes with every change of entries.
 #[derive(Debug)]
-pub(crate) struct Shared {
+pub(crate) struct EntryStorage {
     pub(crate) segments: Segments,
     pub(crate) cache: Cache,
 }
 
-impl Shared {
-    pub(crate) fn new(cache_bytes: u64) -> Shared {
-        Shared { segments: Segments::default(), cache: Cache::new(cache_bytes) }
+impl EntryStorage {
+    pub(crate) fn new(cache_bytes: u64) -> EntryStorage {
+        EntryStorage { segments: Segments::default(), cache: Cache::new(cache_bytes) }
     }
 }
 
@@ -154,7 +154,7 @@ impl GroupLog {
         first: Index,
         count: u32,
         bytes: u32,
-        shared: &mut Shared,
+        shared: &mut EntryStorage,
     ) -> Result<(), Misfit> {
         if first <= self.compacted.index || first > self.last.next() {
             return Err(Misfit::Append { first, compacted: self.compacted.index, last: self.last });
@@ -186,7 +186,7 @@ impl GroupLog {
     }
 
     /// Removes everything from `first` on.
-    fn truncate(&mut self, first: Index, shared: &mut Shared) {
+    fn truncate(&mut self, first: Index, shared: &mut EntryStorage) {
         if first > self.last {
             return;
         }
@@ -213,7 +213,7 @@ impl GroupLog {
     }
 
     /// Removes entries up to `position`. Does nothing if they are already removed.
-    pub(crate) fn compact(&mut self, position: LogPosition, shared: &mut Shared) -> Result<(), Misfit> {
+    pub(crate) fn compact(&mut self, position: LogPosition, shared: &mut EntryStorage) -> Result<(), Misfit> {
         if position.index <= self.compacted.index {
             return Ok(());
         }
@@ -251,7 +251,7 @@ impl GroupLog {
     }
 
     /// Empties the log. It then begins after `position`.
-    pub(crate) fn reset(&mut self, position: LogPosition, shared: &mut Shared) {
+    pub(crate) fn reset(&mut self, position: LogPosition, shared: &mut EntryStorage) {
         self.truncate(Index(0), shared);
         self.compacted = position;
         self.last = position.index;
@@ -309,7 +309,13 @@ impl GroupLog {
 
     /// Takes note that entries of one term were staged again to replace the same entries in an older batch. Stores
     /// their term if it is unknown, which happens only during recovery.
-    pub(crate) fn replace(&mut self, term: Term, span: Gap, bytes: u32, shared: &mut Shared) -> Result<(), Misfit> {
+    pub(crate) fn replace(
+        &mut self,
+        term: Term,
+        span: Gap,
+        bytes: u32,
+        shared: &mut EntryStorage,
+    ) -> Result<(), Misfit> {
         let Gap { first, last } = span;
         let misfit = |index: Index, found| Misfit::Mend { index, term, found };
         if first <= self.compacted.index || last > self.last {
@@ -399,7 +405,7 @@ impl GroupLog {
         }
     }
 
-    fn drop_extent(&mut self, pop: fn(&mut VecDeque<Extent>) -> Option<Extent>, shared: &mut Shared) {
+    fn drop_extent(&mut self, pop: fn(&mut VecDeque<Extent>) -> Option<Extent>, shared: &mut EntryStorage) {
         if let Some(extent) = pop(&mut self.extents) {
             shared.segments.release(extent.sequence);
         }

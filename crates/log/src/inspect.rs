@@ -12,7 +12,7 @@ use crate::error::LogError;
 use crate::finding::Finding;
 use crate::format::record::{Head, Record};
 use crate::gaps::Gap;
-use crate::group::Shared;
+use crate::group::EntryStorage;
 use crate::log::Log;
 use crate::open::scan;
 use crate::types::{Entry, Identity, Options, Recovered};
@@ -97,7 +97,7 @@ pub fn inspect(disk: Arc<dyn Disk>, dir: &Path, each: &mut dyn FnMut(Seen)) -> R
     let identity = listing.segments.first().map(|found| found.header.identity);
     let nobody = Identity { cluster_id: 0, member_id: 0 };
     let options = Options { cache_bytes: 0, ..Options::default() };
-    let shared = Shared::new(0);
+    let shared = EntryStorage::new(0);
     let mut log = Log::new(disk, dir.to_path_buf(), identity.unwrap_or(nobody), options, shared);
     let (segments, mut newest) = (listing.segments.len() as u64, 0);
     let mut inspection = Inspection { identity, segments, ..Inspection::default() };

@@ -19,7 +19,7 @@ use kontiki_world::NumberHashing;
 
 use crate::error::LogError;
 use crate::finding::Finding;
-use crate::group::{GroupLog, Shared};
+use crate::group::{EntryStorage, GroupLog};
 use crate::read::ahead::ReadAhead;
 use crate::read::recent::Recent;
 use crate::read::scrub::Cursor;
@@ -43,7 +43,7 @@ pub struct Log {
     pub(crate) options: Options,
     /// A quick table, because there can be 100,000 groups. Whoever needs an order must sort.
     pub(crate) groups: HashMap<GroupId, Box<GroupLog>, NumberHashing>,
-    pub(crate) shared: Shared,
+    pub(crate) shared: EntryStorage,
     pub(crate) findings: Vec<Finding>,
     pub(crate) staged: Staged,
     in_flight: Option<InFlight>,
@@ -70,7 +70,13 @@ pub struct Log {
 }
 
 impl Log {
-    pub(crate) fn new(disk: Arc<dyn Disk>, dir: PathBuf, identity: Identity, options: Options, shared: Shared) -> Log {
+    pub(crate) fn new(
+        disk: Arc<dyn Disk>,
+        dir: PathBuf,
+        identity: Identity,
+        options: Options,
+        shared: EntryStorage,
+    ) -> Log {
         Log {
             disk,
             dir,

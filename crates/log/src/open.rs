@@ -21,7 +21,7 @@ use crate::format::names::{ledger_bytes, ledger_bytes_max};
 use crate::format::record::{Body, Nonsense, Record};
 use crate::format::{LedgerRow, Part, SEGMENT_HEADER_BYTES};
 use crate::gaps::Gap;
-use crate::group::{GroupLog, Shared};
+use crate::group::{EntryStorage, GroupLog};
 use crate::log::Log;
 use crate::open::ledger::Rows;
 use crate::open::plan::Plan;
@@ -49,7 +49,7 @@ impl Log {
         let options = Options { segment_bytes, ..options };
         disk.create_dir_all(dir).map_err(io("create", dir))?;
         let mut listing = scan::list(disk.as_ref(), dir, Some(identity))?;
-        let shared = Shared::new(options.cache_bytes);
+        let shared = EntryStorage::new(options.cache_bytes);
         let mut log = Log::new(disk, dir.to_path_buf(), identity, options, shared);
         let plans = log.replay_needed(&mut listing, &mut |_, _| ())?;
         log.repair(&listing, plans)?;
@@ -71,7 +71,7 @@ impl Log {
         for start in 1..listing.segments.len() {
             self.groups.clear();
             self.findings.clear();
-            self.shared = Shared::new(self.options.cache_bytes);
+            self.shared = EntryStorage::new(self.options.cache_bytes);
             self.settled = 0;
             if let Ok(plans) = self.replay(&listing.segments[start..], seen) {
                 listing.unneeded = listing.segments.drain(..start).collect();

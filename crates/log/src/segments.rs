@@ -92,7 +92,7 @@ impl Segment {
 
 /// Position of a batch in its segment. The segment is found by the batch's number.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
+pub(crate) struct BatchLocation {
     pub(crate) offset: u32,
     pub(crate) length: u32,
     /// Position of the batch's row in the ledger.
@@ -101,7 +101,7 @@ pub(crate) struct Place {
     pub(crate) checksum: u32,
 }
 
-impl Place {
+impl BatchLocation {
     pub(crate) fn end(&self) -> u64 {
         u64::from(self.offset) + u64::from(self.length)
     }
@@ -118,7 +118,7 @@ impl Place {
 pub(crate) struct Segments {
     list: VecDeque<Segment>,
     /// Positions of all batches, from the first one of the oldest segment on.
-    places: VecDeque<Place>,
+    places: VecDeque<BatchLocation>,
     /// Number of batches before these.
     placed_before: u64,
     /// Number of extents in the batch that is being filled.
@@ -167,11 +167,11 @@ impl Segments {
     }
 
     /// Assigns the next position in the current segment to the batch that was being filled.
-    pub(crate) fn place(&mut self, length: u32, row: u32) -> Place {
+    pub(crate) fn place(&mut self, length: u32, row: u32) -> BatchLocation {
         let segment = self.list.back_mut().expect("a batch is placed in a segment");
         assert!(u64::from(length).is_multiple_of(ALIGNMENT as u64), "batches are padded");
         let short = |offset| u32::try_from(offset).expect("only a segment's first batch reaches beyond 4 GiB");
-        let place = Place { offset: short(segment.used), length, row: short(segment.ledger_used), checksum: 0 };
+        let place = BatchLocation { offset: short(segment.used), length, row: short(segment.ledger_used), checksum: 0 };
         segment.used += u64::from(length);
         segment.ledger_used += u64::from(row);
         segment.live += std::mem::take(&mut self.staged_live);
@@ -188,7 +188,7 @@ impl Segments {
     }
 
     /// Segment and position of a batch, if it has a position.
-    pub(crate) fn find(&self, sequence: u64) -> Option<(&Segment, Place)> {
+    pub(crate) fn find(&self, sequence: u64) -> Option<(&Segment, BatchLocation)> {
         let place = sequence.checked_sub(self.placed_before + 1)?;
         let place = *self.places.get(usize::try_from(place).ok()?)?;
         Some((&self.list[self.position(sequence)?], place))

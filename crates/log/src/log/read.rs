@@ -12,7 +12,7 @@ use crate::log::Log;
 use crate::read::ahead::Rest;
 use crate::read::batch::Pieces;
 use crate::read::file::read_lenient;
-use crate::segments::{Place, Segment};
+use crate::segments::{BatchLocation, Segment};
 use crate::types::Entry;
 
 impl Log {
@@ -59,7 +59,7 @@ impl Log {
         LogError::Lost { group, first: gap.first, last: gap.last, file, offset, damage }
     }
 
-    fn place_of(&self, extent: &Extent) -> (&Segment, Place) {
+    fn place_of(&self, extent: &Extent) -> (&Segment, BatchLocation) {
         self.shared.segments.find(extent.sequence).expect("entries that left memory have a place on disk")
     }
 
@@ -171,7 +171,7 @@ impl Log {
     }
 
     /// Extents to read together, with their positions. All are in one segment, in ascending order.
-    fn span(&self, log: &GroupLog, from: usize, wanted: &Wanted) -> (&Segment, Vec<(Extent, Place)>) {
+    fn span(&self, log: &GroupLog, from: usize, wanted: &Wanted) -> (&Segment, Vec<(Extent, BatchLocation)>) {
         let (segment, first) = self.place_of(&log.extents()[from]);
         let mut places = vec![(log.extents()[from], first)];
         let mut expected = 0;

@@ -10,13 +10,13 @@ use crate::format::{BatchHeader, LedgerRow, ROW_HEADER_BYTES};
 use crate::gaps::Gap;
 use crate::group::extent::Extent;
 use crate::read::file::read_lenient;
-use crate::segments::{Place, Segment, Segments};
+use crate::segments::{BatchLocation, Segment, Segments};
 use crate::types::Entry;
 
 /// A batch that was read, and the extent in it.
 pub(crate) struct Pieces<'a> {
     pub(crate) segment: &'a Segment,
-    pub(crate) place: Place,
+    pub(crate) place: BatchLocation,
     pub(crate) extent: Extent,
     pub(crate) group: GroupId,
     pub(crate) unreadable: &'a [Finding],
@@ -81,7 +81,7 @@ impl Pieces<'_> {
 }
 
 /// The records of a batch. They come from the ledger if the batch's own directory is damaged.
-fn read_records(segment: &Segment, place: Place, sequence: u64, batch: &[u8]) -> Result<Vec<Record>, Damage> {
+fn read_records(segment: &Segment, place: BatchLocation, sequence: u64, batch: &[u8]) -> Result<Vec<Record>, Damage> {
     let (seal, offset) = (segment.seal(), u64::from(place.offset));
     let nonsense = |reason| Damage::Nonsense { sequence, reason };
     let here = BatchHeader::expect(batch, seal, offset, u64::from(place.length), sequence);
@@ -106,7 +106,7 @@ impl Segments {
 }
 
 /// Reads a batch's header and directory from the ledger.
-fn read_row(segment: &Segment, place: Place, sequence: u64) -> Result<(BatchHeader, Vec<u8>), BatchProblem> {
+fn read_row(segment: &Segment, place: BatchLocation, sequence: u64) -> Result<(BatchHeader, Vec<u8>), BatchProblem> {
     let ledger = segment.files.ledger.as_ref().ok_or(BatchProblem::NoMagic)?;
     let left = segment.ledger_used.saturating_sub(u64::from(place.row));
     let mut row = vec![0; left.min(u64::from(place.length) + ROW_MAX_MORE) as usize];

@@ -13,7 +13,7 @@ use crate::format::{BatchHeader, LedgerRow, Part, ROW_HEADER_BYTES, SEGMENT_HEAD
 use crate::gaps::Gap;
 use crate::read::file::read_lenient;
 use crate::segments::restore::Damaged;
-use crate::segments::{Place, Segments};
+use crate::segments::{BatchLocation, Segments};
 
 /// Reads and checks a piece of the log. Runs on any thread.
 #[derive(Debug)]
@@ -23,7 +23,7 @@ pub struct ScrubJob {
     pub(crate) file: Arc<dyn File>,
     pub(crate) ledger_path: PathBuf,
     pub(crate) ledger: Arc<dyn File>,
-    pub(crate) batches: Vec<(u64, Place)>,
+    pub(crate) batches: Vec<(u64, BatchLocation)>,
     /// Where the rows of these batches end in the ledger.
     pub(crate) rows_end: u64,
     pub(crate) wrapped: bool,
@@ -138,7 +138,7 @@ impl ScrubJob {
         Damaged { segment: self.header.number, part, offset, bytes: bytes.to_vec() }
     }
 
-    fn check_batch(&self, sequence: u64, place: Place, batch: &[u8], row: &[u8], done: &mut ScrubDone) {
+    fn check_batch(&self, sequence: u64, place: BatchLocation, batch: &[u8], row: &[u8], done: &mut ScrubDone) {
         let offset = u64::from(place.offset);
         match self.check_head(sequence, place, batch, row, done) {
             Ok(records) => self.check_payloads(sequence, place, batch, &records, done),
@@ -150,7 +150,7 @@ impl ScrubJob {
     fn check_head(
         &self,
         sequence: u64,
-        place: Place,
+        place: BatchLocation,
         batch: &[u8],
         row: &[u8],
         done: &mut ScrubDone,
@@ -188,7 +188,14 @@ impl ScrubJob {
         records.map_err(|reason| Damage::Nonsense { sequence, reason })
     }
 
-    fn check_payloads(&self, sequence: u64, place: Place, batch: &[u8], records: &[Record], done: &mut ScrubDone) {
+    fn check_payloads(
+        &self,
+        sequence: u64,
+        place: BatchLocation,
+        batch: &[u8],
+        records: &[Record],
+        done: &mut ScrubDone,
+    ) {
         let (seal, offset) = (self.header.seal(), u64::from(place.offset));
         for record in records {
             let Record::Entries(body) = record else { continue };
