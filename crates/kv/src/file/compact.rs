@@ -16,7 +16,7 @@ use crate::planted::{bug, planted};
 use crate::rows::change::Change;
 use crate::rows::key;
 use crate::rows::large_value::ValuePointer;
-use crate::rows::place::Place;
+use crate::rows::place::ChangePosition;
 use crate::rows::record::{self, Content};
 use crate::table::Table;
 
@@ -81,17 +81,17 @@ pub(crate) fn sweep(
 struct Page {
     /// The number of versions, and the place of the last one.
     versions: usize,
-    last: Option<Place>,
+    last: Option<ChangePosition>,
     /// Versions that can no longer be read.
-    gone: Vec<Place>,
+    gone: Vec<ChangePosition>,
     /// Keys that were deleted, by prefix, and the place of the deletion.
-    deleted: Vec<(Vec<u8>, Place)>,
+    deleted: Vec<(Vec<u8>, ChangePosition)>,
 }
 
 impl Page {
     fn read(
         revisions: &impl ReadableTable<&'static [u8], &'static [u8]>,
-        from: Place,
+        from: ChangePosition,
         compacted: i64,
     ) -> Result<Page, KvError> {
         let (from, to) = (key::revision(from.0, from.1), key::revision(compacted + 1, 0));
@@ -121,7 +121,7 @@ impl Page {
 /// removed too.
 fn remove_versions(
     revisions: &mut RowTable<'_>,
-    mut gone: Vec<Place>,
+    mut gone: Vec<ChangePosition>,
     values: &mut Vec<ValuePointer>,
 ) -> Result<u64, KvError> {
     gone.sort_unstable();

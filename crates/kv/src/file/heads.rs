@@ -5,7 +5,7 @@ use redb::{AccessGuard, ReadableTable, ReadableTableMetadata, WriteTransaction};
 use crate::error::{KvError, storage};
 use crate::file::base::{RowTable, open_table};
 use crate::file::pending;
-use crate::rows::place::{ChainTip, Place};
+use crate::rows::place::{ChainTip, ChangePosition};
 use crate::rows::record;
 use crate::table::Table;
 
@@ -35,7 +35,7 @@ impl<'t> HeadTables<'t> {
     }
 
     /// What the file has of a key, if anything: the end of its chain, and the length of its head.
-    pub(crate) fn find(&self, prefix: &[u8]) -> Result<Option<(ChainTip<Place>, usize)>, KvError> {
+    pub(crate) fn find(&self, prefix: &[u8]) -> Result<Option<(ChainTip<ChangePosition>, usize)>, KvError> {
         let decode = |head: AccessGuard<'_, &'static [u8]>| Ok((record::tip(head.value())?.0, head.value().len()));
         if let Some(pending) = &self.pending
             && let Some(head) = pending.get(prefix).map_err(storage("reading"))?
@@ -60,7 +60,7 @@ impl<'t> HeadTables<'t> {
     }
 
     /// Removes the head of a key if its newest version is the deletion at this place. Returns how many bytes it had.
-    pub(crate) fn remove_deleted(&mut self, prefix: &[u8], deletion: Place) -> Result<u64, KvError> {
+    pub(crate) fn remove_deleted(&mut self, prefix: &[u8], deletion: ChangePosition) -> Result<u64, KvError> {
         let Some((_, head_len)) = self.find(prefix)?.filter(|(tip, _)| tip.newest == deletion) else {
             return Ok(0); // the key was created again
         };

@@ -11,7 +11,7 @@ use crate::error::KvError;
 use crate::file::base::Base;
 use crate::file::value_log::{Held, KeptSegments, LogPart};
 use crate::memory::memtable::Memtable;
-use crate::rows::place::Place;
+use crate::rows::place::ChangePosition;
 use crate::rows::segment::LogPointer;
 use crate::rows::stored::StoredVersion;
 
@@ -26,7 +26,7 @@ const HEADS_MAX: usize = 16;
 #[derive(Debug, Default)]
 pub(crate) struct InLog {
     /// By the place in history of their versions, in order.
-    values: Vec<(Place, LogPointer)>,
+    values: Vec<(ChangePosition, LogPointer)>,
     /// The segments that are kept for them, with their lengths. They are not released while this exists.
     segments: BTreeMap<u64, (Held, u64)>,
 }
@@ -78,7 +78,7 @@ impl InLog {
     }
 
     /// Where the log has the value of the version at a place in history.
-    pub(crate) fn get(&self, place: Place) -> Option<LogPointer> {
+    pub(crate) fn get(&self, place: ChangePosition) -> Option<LogPointer> {
         let at = self.values.binary_search_by_key(&place, |(of, _)| *of).ok()?;
         Some(self.values[at].1)
     }

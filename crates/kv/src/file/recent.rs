@@ -18,7 +18,7 @@ use bytes::Bytes;
 
 use crate::lock::lock;
 use crate::rows::large_value::SMALL_BYTES_MAX;
-use crate::rows::place::Place;
+use crate::rows::place::ChangePosition;
 
 /// The cache has this many parts, each with its own lock.
 const PARTS: usize = 16;
@@ -37,9 +37,9 @@ pub(crate) struct RecentValues {
 
 #[derive(Default)]
 struct Part {
-    values: Vec<(Place, Bytes)>,
+    values: Vec<(ChangePosition, Bytes)>,
     /// The position of each value in `values`. It is only used for lookups, so the order of the map has no effect.
-    at: HashMap<Place, usize>,
+    at: HashMap<ChangePosition, usize>,
     bytes: usize,
     /// The state of the pseudo-random numbers that choose values.
     chance: usize,
@@ -52,7 +52,7 @@ impl fmt::Debug for RecentValues {
 }
 
 impl RecentValues {
-    fn part(&self, place: Place) -> MutexGuard<'_, Part> {
+    fn part(&self, place: ChangePosition) -> MutexGuard<'_, Part> {
         let part = (place.0 as usize).wrapping_add(place.1 as usize) % PARTS;
         lock(&self.parts[part])
     }
@@ -68,7 +68,7 @@ impl RecentValues {
     }
 
     /// The value of the version at a place, if it is cached.
-    pub(crate) fn get(&self, place: Place) -> Option<Bytes> {
+    pub(crate) fn get(&self, place: ChangePosition) -> Option<Bytes> {
         let part = self.part(place);
         let at = part.at.get(&place)?;
         Some(part.values[*at].1.clone())
@@ -76,7 +76,7 @@ impl RecentValues {
 
     /// Stores the value of the version at a place if it is large. The value must own its memory: a slice would keep all
     /// of the memory that it is part of.
-    pub(crate) fn add(&self, place: Place, value: &Bytes) {
+    pub(crate) fn add(&self, place: ChangePosition, value: &Bytes) {
         let (cost, bytes_max) = (value.len() + OVERHEAD, self.part_bytes_max.load(Ordering::Relaxed));
         if value.len() <= SMALL_BYTES_MAX || cost > bytes_max {
             return;

@@ -66,10 +66,10 @@ pub struct LogPart {
 
 /// The kept segments of a member. The current state and the one that it replaced share them.
 #[derive(Clone, Debug)]
-pub struct KeptSegments(Arc<Shared>);
+pub struct KeptSegments(Arc<SegmentUses>);
 
 #[derive(Debug)]
-struct Shared {
+struct SegmentUses {
     log: Box<dyn ValueLog>,
     /// The segments that are in use.
     uses: Mutex<BTreeMap<u64, Use>>,
@@ -86,7 +86,7 @@ impl KeptSegments {
     /// The segments that `log` keeps.
     #[must_use]
     pub fn of(log: impl ValueLog) -> KeptSegments {
-        KeptSegments(Arc::new(Shared { log: Box::new(log), uses: Mutex::default() }))
+        KeptSegments(Arc::new(SegmentUses { log: Box::new(log), uses: Mutex::default() }))
     }
 
     /// Without a log. All values are copied.

@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 
-use crate::rows::place::Place;
+use crate::rows::place::ChangePosition;
 use crate::rows::record;
 use crate::rows::stored::StoredVersion;
 
@@ -27,7 +27,7 @@ impl Arena {
     /// The version that a put writes.
     pub(crate) fn put(
         &mut self,
-        place: Place,
+        place: ChangePosition,
         create_revision: i64,
         version: i64,
         lease: i64,

@@ -7,7 +7,7 @@ use std::sync::{Arc, RwLock};
 
 use bytes::Bytes;
 
-use crate::rows::place::{ChainTip, Links, Place};
+use crate::rows::place::{ChainTip, ChangePosition, Links};
 use crate::rows::stored::StoredVersion;
 use crate::table::Table;
 
@@ -48,7 +48,7 @@ pub(crate) enum InFile {
     Absent,
     /// The end of the chain in the head, and the length of the head. Nothing changes the head before this layer is
     /// written out.
-    Known(ChainTip<Place>, u32),
+    Known(ChainTip<ChangePosition>, u32),
 }
 
 /// The tables of a layer, shared with its readers.
@@ -91,7 +91,7 @@ impl Memtable {
     }
 
     /// The versions from a place on.
-    pub(crate) fn since(&self, place: Place) -> impl Iterator<Item = &ListedVersion> {
+    pub(crate) fn since(&self, place: ChangePosition) -> impl Iterator<Item = &ListedVersion> {
         let first = self.versions.partition_point(|version| version.stored.place < place);
         self.versions[first..].iter()
     }
@@ -103,7 +103,7 @@ impl Memtable {
 
     /// The links of a version, as places. `first` has the links of the key's first version in this layer, which lead to
     /// older layers.
-    pub(crate) fn links(&self, version: &ListedVersion, first: Links<Place>) -> Links<Place> {
+    pub(crate) fn links(&self, version: &ListedVersion, first: Links<ChangePosition>) -> Links<ChangePosition> {
         let place = |at: Option<u32>| at.map(|at| self.place(at));
         Links {
             previous: place(version.links.previous).or(first.previous),
@@ -113,7 +113,11 @@ impl Memtable {
 
     /// The links of a key's first version here, and the end of the chain after its last one. `before` is the end of the
     /// chain before this layer, if the key had versions.
-    pub(crate) fn tip(&self, chain: u32, before: Option<ChainTip<Place>>) -> (Links<Place>, ChainTip<Place>) {
+    pub(crate) fn tip(
+        &self,
+        chain: u32,
+        before: Option<ChainTip<ChangePosition>>,
+    ) -> (Links<ChangePosition>, ChainTip<ChangePosition>) {
         let ChainTip { newest, skip, steps } = self.chains.list[chain as usize].tip;
         let newest = self.place(newest);
         let (first, mut tip) = match before {
@@ -132,12 +136,12 @@ impl Memtable {
         self.chains.list[chain as usize].in_file
     }
 
-    fn place(&self, at: u32) -> Place {
+    fn place(&self, at: u32) -> ChangePosition {
         self.versions[at as usize].stored.place
     }
 
     /// The version at exactly this place, if this layer has it.
-    pub(crate) fn written_at(&self, place: Place) -> Option<&StoredVersion> {
+    pub(crate) fn written_at(&self, place: ChangePosition) -> Option<&StoredVersion> {
         let at = self.versions.binary_search_by_key(&place, |version| version.stored.place).ok()?;
         Some(&self.versions[at].stored)
     }
@@ -153,12 +157,12 @@ impl Memtable {
     }
 
     /// The newest version of a key at or before a place, if this layer has one.
-    pub(crate) fn at(&self, prefix: &[u8], place: Place) -> Option<&StoredVersion> {
+    pub(crate) fn at(&self, prefix: &[u8], place: ChangePosition) -> Option<&StoredVersion> {
         let chain = self.chains.find(prefix)?;
         self.newest(&self.chains.list[chain as usize], place)
     }
 
-    fn newest(&self, chain: &Chain, place: Place) -> Option<&StoredVersion> {
+    fn newest(&self, chain: &Chain, place: ChangePosition) -> Option<&StoredVersion> {
         let mut version = &self.versions[chain.tip.newest as usize];
         while version.stored.place > place {
             let skip = version.links.skip.map(|at| &self.versions[at as usize]);
@@ -192,7 +196,7 @@ impl Memtable {
         &self,
         from: &[u8],
         to: Option<&[u8]>,
-        place: Place,
+        place: ChangePosition,
         expected: usize,
     ) -> impl Iterator<Item = (&[u8], &StoredVersion)> {
         let mut chains = self.chains.range(from, to).map(|(_, chain)| chain);
@@ -330,7 +334,7 @@ mod tests {
     #[test]
     fn the_version_of_any_place_is_found() {
         let mut memtable = Memtable::default();
-        let places: Vec<Place> = (1..40).map(|n| (n / 3 * 5, n as u32 % 3 * 2)).collect();
+        let places: Vec<ChangePosition> = (1..40).map(|n| (n / 3 * 5, n as u32 % 3 * 2)).collect();
         for place in &places {
             memtable.push(b"k", StoredVersion::new(*place, record::tombstone()), 1, InFile::Unknown);
             memtable.push(

@@ -10,7 +10,7 @@ use crate::lock::read;
 use crate::read::view::View;
 use crate::rows::change::Change;
 use crate::rows::key;
-use crate::rows::place::{Links, Place};
+use crate::rows::place::{ChangePosition, Links};
 use crate::rows::stored::StoredVersion;
 use crate::table::Table;
 
@@ -23,7 +23,7 @@ pub(crate) struct Written {
     pub key: Bytes,
     pub version: StoredVersion,
     /// The previous version of the key, if the version's layer knows it.
-    pub previous: Option<Place>,
+    pub previous: Option<ChangePosition>,
 }
 
 /// The versions from a revision on.
@@ -32,7 +32,7 @@ pub(crate) struct Changes<'v> {
     view: &'v View,
     /// The layer being read, oldest first: base, frozen, active.
     layer: usize,
-    next: Place,
+    next: ChangePosition,
     page: VecDeque<Written>,
 }
 

@@ -12,7 +12,7 @@ use crate::read::versions;
 use crate::read::view::View;
 use crate::request::{Event, KeyRange, KeyValue, Span, span};
 use crate::rows::key;
-use crate::rows::place::Place;
+use crate::rows::place::ChangePosition;
 use crate::rows::record::Version;
 
 /// A piece of history, in whole revisions.
@@ -113,7 +113,12 @@ fn event(moment: Moment<'_>, written: Written) -> Result<Event, KvError> {
     with_previous(moment, key, &versions::open(&moment.view.base, &version, true)?, previous)
 }
 
-fn with_previous(moment: Moment<'_>, key: Bytes, version: &Version, previous: Option<Place>) -> Result<Event, KvError> {
+fn with_previous(
+    moment: Moment<'_>,
+    key: Bytes,
+    version: &Version,
+    previous: Option<ChangePosition>,
+) -> Result<Event, KvError> {
     // The previous value may be compacted even if the event itself can still be read.
     let previous = if version.version == 1 || version.main - 1 < moment.compacted {
         None
@@ -125,7 +130,12 @@ fn with_previous(moment: Moment<'_>, key: Bytes, version: &Version, previous: Op
 }
 
 /// The state of a key before a revision. `previous` is the version before one of that revision, if it is known.
-fn state_before(view: &View, key: &[u8], main: i64, previous: Option<Place>) -> Result<Option<Version>, KvError> {
+fn state_before(
+    view: &View,
+    key: &[u8],
+    main: i64,
+    previous: Option<ChangePosition>,
+) -> Result<Option<Version>, KvError> {
     match previous {
         Some(place) if place.0 < main => Ok(view.written_at(place)?.filter(|version| !version.tombstone)),
         Some(_) | None => view.live(key, main - 1),

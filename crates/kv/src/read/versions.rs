@@ -13,7 +13,7 @@ use crate::file::values;
 use crate::memory::memtable::InFile;
 use crate::rows::change::Change;
 use crate::rows::key;
-use crate::rows::place::{Links, Place};
+use crate::rows::place::{ChangePosition, Links};
 use crate::rows::record::{self, Content, Head, Version};
 use crate::rows::stored::StoredVersion;
 use crate::table::Table;
@@ -35,13 +35,23 @@ pub(crate) fn newest(base: &Base, prefix: &[u8], values: bool) -> Result<(Option
 }
 
 /// The newest version of a key in the base, at or before a place.
-pub(crate) fn in_base(base: &Base, prefix: &[u8], place: Place, values: bool) -> Result<Option<Version>, KvError> {
+pub(crate) fn in_base(
+    base: &Base,
+    prefix: &[u8],
+    place: ChangePosition,
+    values: bool,
+) -> Result<Option<Version>, KvError> {
     let Some(head) = base.row(Table::Keys, prefix)? else { return Ok(None) };
     from_head(base, Head::decode(head.value())?, place, values)
 }
 
 /// The newest version in the base, at or before a place, of the key with this head.
-pub(crate) fn from_head(base: &Base, head: Head<'_>, place: Place, values: bool) -> Result<Option<Version>, KvError> {
+pub(crate) fn from_head(
+    base: &Base,
+    head: Head<'_>,
+    place: ChangePosition,
+    values: bool,
+) -> Result<Option<Version>, KvError> {
     let mut at = head.newest.place();
     if at <= place {
         return match head.value {
@@ -83,13 +93,13 @@ fn newest_value(base: &Base, newest: &Version) -> Result<Bytes, KvError> {
 }
 
 /// The version at a place in the base.
-pub(crate) fn written_at(base: &Base, place: Place, values: bool) -> Result<Option<Version>, KvError> {
+pub(crate) fn written_at(base: &Base, place: ChangePosition, values: bool) -> Result<Option<Version>, KvError> {
     let Some(row) = base.row(Table::Revisions, &key::revision(place.0, place.1))? else { return Ok(None) };
     decode(base, place, Change::decode(place, row.value())?.version, values).map(Some)
 }
 
 /// Decodes a version from a row in the base. Its value is copied if it is requested.
-pub(crate) fn decode(base: &Base, (main, sub): Place, row: &[u8], values: bool) -> Result<Version, KvError> {
+pub(crate) fn decode(base: &Base, (main, sub): ChangePosition, row: &[u8], values: bool) -> Result<Version, KvError> {
     record::decode(main, sub, row, |content| match content {
         Content::Inline(at) if values => Ok(Bytes::copy_from_slice(&row[at..])),
         Content::Separate(pointer) if values => values::read(base, pointer),

@@ -16,7 +16,7 @@ use crate::lock::read;
 use crate::memory::memtable::{InFile, SharedMemtable};
 use crate::read::versions;
 use crate::rows::key;
-use crate::rows::place::Place;
+use crate::rows::place::ChangePosition;
 use crate::rows::record::Version;
 use crate::table::Table;
 
@@ -51,7 +51,12 @@ impl View {
 
     /// The newest version of a key at or before a place in history. This may be a deletion. None if there was no
     /// version yet.
-    pub(crate) fn version_at(&self, prefix: &[u8], place: Place, values: bool) -> Result<Option<Version>, KvError> {
+    pub(crate) fn version_at(
+        &self,
+        prefix: &[u8],
+        place: ChangePosition,
+        values: bool,
+    ) -> Result<Option<Version>, KvError> {
         for memtable in self.memtables() {
             if let Some(version) = read(memtable).at(prefix, place) {
                 return versions::open(&self.base, version, values).map(Some);
@@ -78,7 +83,7 @@ impl View {
     }
 
     /// The version at exactly this place, unless it was removed after a compaction.
-    pub(crate) fn written_at(&self, place: Place) -> Result<Option<Version>, KvError> {
+    pub(crate) fn written_at(&self, place: ChangePosition) -> Result<Option<Version>, KvError> {
         for memtable in self.memtables() {
             if let Some(version) = read(memtable).written_at(place) {
                 return versions::open(&self.base, version, true).map(Some);

@@ -1,14 +1,14 @@
 //! A row of the table `revisions`: the versions of all keys, in the order of history.
 
 use crate::error::KvError;
-use crate::rows::place::{Links, Place, put_link, read_link};
+use crate::rows::place::{ChangePosition, Links, put_link, read_link};
 use crate::table::Table;
 use crate::wire::{Wire, put_bytes};
 
 /// A row of the table `revisions`: a version, its key, and its links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Change<'r> {
-    pub links: Links<Place>,
+    pub links: Links<ChangePosition>,
     pub key: &'r [u8],
     /// The encoded version.
     pub version: &'r [u8],
@@ -16,7 +16,7 @@ pub(crate) struct Change<'r> {
 
 impl<'r> Change<'r> {
     /// Decodes the row at a place.
-    pub(crate) fn decode(place: Place, row: &'r [u8]) -> Result<Change<'r>, KvError> {
+    pub(crate) fn decode(place: ChangePosition, row: &'r [u8]) -> Result<Change<'r>, KvError> {
         let damaged = KvError::Damaged { table: Table::Revisions, what: "row cut short" };
         let mut wire = Wire::new(row);
         let mut parts = || {
@@ -30,7 +30,7 @@ impl<'r> Change<'r> {
 }
 
 /// Appends the part of a row that comes before the encoded version.
-pub(crate) fn put_links(row: &mut Vec<u8>, place: Place, links: Links<Place>, key: &[u8]) {
+pub(crate) fn put_links(row: &mut Vec<u8>, place: ChangePosition, links: Links<ChangePosition>, key: &[u8]) {
     put_link(row, place, links.previous);
     if links.previous.is_some() {
         put_link(row, place, links.skip.filter(|_| links.skip != links.previous));

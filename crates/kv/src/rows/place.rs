@@ -3,7 +3,7 @@
 use crate::wire::{Wire, put_varint};
 
 /// A place in the order of all changes: main revision, and number within that revision.
-pub(crate) type Place = (i64, u32);
+pub(crate) type ChangePosition = (i64, u32);
 
 /// The links of a version to earlier versions of its key. A search for an old version follows `skip` as long as that
 /// leads to versions that are too new, and then `previous`.
@@ -47,7 +47,7 @@ impl<P: Copy> ChainTip<P> {
 
 /// Encodes a link: zero for none, otherwise how many revisions it leads back, plus one, and the number within that
 /// revision.
-pub(crate) fn put_link(row: &mut Vec<u8>, place: Place, to: Option<Place>) {
+pub(crate) fn put_link(row: &mut Vec<u8>, place: ChangePosition, to: Option<ChangePosition>) {
     match to {
         Some((main, sub)) => {
             put_varint(row, (place.0 - main) as u64 + 1);
@@ -58,7 +58,7 @@ pub(crate) fn put_link(row: &mut Vec<u8>, place: Place, to: Option<Place>) {
 }
 
 /// Decodes a link, which may be none. Returns `None` if the bytes are invalid.
-pub(crate) fn read_link(wire: &mut Wire<'_>, place: Place) -> Option<Option<Place>> {
+pub(crate) fn read_link(wire: &mut Wire<'_>, place: ChangePosition) -> Option<Option<ChangePosition>> {
     let Some(back) = wire.varint()?.checked_sub(1) else { return Some(None) };
     let to = (place.0.checked_sub_unsigned(back)?, u32::try_from(wire.varint()?).ok()?);
     (to < place && to.0 > 0).then_some(Some(to))

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::error::KvError;
 use crate::request::{Event, EventKind, KeyValue};
 use crate::rows::large_value::ValuePointer;
-use crate::rows::place::{ChainTip, Place, put_link, read_link};
+use crate::rows::place::{ChainTip, ChangePosition, put_link, read_link};
 use crate::table::Table;
 use crate::wire::{Wire, put_signed, put_varint};
 
@@ -47,7 +47,7 @@ pub(crate) enum Content {
 
 impl Version {
     /// The version's place in history.
-    pub(crate) fn place(&self) -> Place {
+    pub(crate) fn place(&self) -> ChangePosition {
         (self.main, self.sub)
     }
 
@@ -101,7 +101,7 @@ pub(crate) fn put_with_pointer(row: &mut Vec<u8>, metadata: &[u8], pointer: Valu
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Head<'r> {
     /// The end of the key's chain of versions.
-    pub tip: ChainTip<Place>,
+    pub tip: ChainTip<ChangePosition>,
     /// The newest version, without its value.
     pub newest: Version,
     /// The value of that version, if the head has it.
@@ -110,7 +110,13 @@ pub(crate) struct Head<'r> {
 
 impl Head<'_> {
     /// Appends a head, with the value if `has_value` is true, otherwise only with its length.
-    pub(crate) fn put(row: &mut Vec<u8>, tip: ChainTip<Place>, metadata: &[u8], value: &[u8], has_value: bool) {
+    pub(crate) fn put(
+        row: &mut Vec<u8>,
+        tip: ChainTip<ChangePosition>,
+        metadata: &[u8],
+        value: &[u8],
+        has_value: bool,
+    ) {
         let (main, sub) = tip.newest;
         put_varint(row, main as u64);
         put_varint(row, u64::from(sub));
@@ -148,7 +154,7 @@ impl Head<'_> {
 }
 
 /// The end of the key's chain of versions, and the rest of the head.
-pub(crate) fn tip(row: &[u8]) -> Result<(ChainTip<Place>, &[u8]), KvError> {
+pub(crate) fn tip(row: &[u8]) -> Result<(ChainTip<ChangePosition>, &[u8]), KvError> {
     let mut wire = Wire::new(row);
     let mut tip = || {
         let newest = (i64::try_from(wire.varint()?).ok()?, u32::try_from(wire.varint()?).ok()?);

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::error::KvError;
 use crate::rows::large_value::{SMALL_BYTES_MAX, ValuePointer};
-use crate::rows::place::Place;
+use crate::rows::place::ChangePosition;
 use crate::rows::record::{self, Content, Version};
 
 /// The part of a row before the value, and the value.
@@ -13,7 +13,7 @@ pub(crate) type Parts<'r> = (&'r [u8], &'r [u8]);
 /// A version: its place in history, and its row.
 #[derive(Clone, Debug)]
 pub(crate) struct StoredVersion {
-    pub place: Place,
+    pub place: ChangePosition,
     pub row: Bytes,
     /// The value, if it is not in the row.
     shared: Option<Box<Bytes>>,
@@ -21,12 +21,12 @@ pub(crate) struct StoredVersion {
 
 impl StoredVersion {
     /// A version whose row has the value, or a pointer to it.
-    pub(crate) fn new(place: Place, row: Bytes) -> StoredVersion {
+    pub(crate) fn new(place: ChangePosition, row: Bytes) -> StoredVersion {
         StoredVersion { place, row, shared: None }
     }
 
     /// A version whose value is shared instead of copied into the row.
-    pub(crate) fn sharing(place: Place, row: Bytes, value: &Bytes) -> StoredVersion {
+    pub(crate) fn sharing(place: ChangePosition, row: Bytes, value: &Bytes) -> StoredVersion {
         StoredVersion { place, row, shared: Some(Box::new(value.clone())) }
     }
 

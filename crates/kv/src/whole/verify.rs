@@ -18,7 +18,7 @@ use crate::read::versions;
 use crate::rows::change::Change;
 use crate::rows::key;
 use crate::rows::large_value::{self, Row};
-use crate::rows::place::{Links, Place};
+use crate::rows::place::{ChangePosition, Links};
 use crate::rows::record::{self, Content, Head, Version};
 use crate::rows::segment::SegmentUsage;
 use crate::table::Table;
@@ -66,7 +66,7 @@ struct Verify<'b> {
 }
 
 /// What a version adds to these sums.
-fn fingerprint(user_key: &[u8], place: Place) -> u64 {
+fn fingerprint(user_key: &[u8], place: ChangePosition) -> u64 {
     let mut hasher = DefaultHasher::new();
     (user_key, place).hash(&mut hasher);
     hasher.finish()
@@ -205,7 +205,7 @@ impl Verify<'_> {
 
     /// Checks that the links of a version lead to versions of the same key, unless those were removed.
     fn links(&mut self, change: &Change<'_>, version: &Version) -> Result<(), KvError> {
-        let is_there = |(main, sub): Place| {
+        let is_there = |(main, sub): ChangePosition| {
             let row = self.base.row(Table::Revisions, &key::revision(main, sub))?;
             let key = row.map(|row| Change::decode((main, sub), row.value()).map(|found| found.key == change.key));
             key.transpose().map(|is_of_key| is_of_key == Some(true))

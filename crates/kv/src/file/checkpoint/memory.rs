@@ -18,7 +18,7 @@ use crate::file::segments::SegmentChanges;
 use crate::file::values::ValueWriter;
 use crate::memory::memtable::{InFile, ListedVersion, Memtable};
 use crate::rows::large_value::SMALL_BYTES_MAX;
-use crate::rows::place::{Links, Place};
+use crate::rows::place::{ChangePosition, Links};
 use crate::rows::record::Head;
 use crate::rows::stored::StoredVersion;
 use crate::rows::{change, key};
@@ -39,7 +39,7 @@ pub(super) struct MemoryWriter<'m> {
     memtable: &'m Memtable,
     pace: Pace<'m>,
     /// The links of each key's first version here, by the number of the key's chain.
-    first: Vec<Links<Place>>,
+    first: Vec<Links<ChangePosition>>,
     written: Written,
 }
 
