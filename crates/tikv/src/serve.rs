@@ -14,7 +14,7 @@ use crate::shared::Server;
 use crate::{connection, remote};
 
 /// How long a server that stops waits for open calls.
-const STOP_PATIENCE: Duration = Duration::from_secs(2);
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Limit for the connections of a store that waits for its cluster.
 const WAITING_CONNECTIONS_MAX: usize = 256;
 /// Pause after the system has failed to accept one of them.
@@ -48,7 +48,7 @@ pub async fn serve(store: Store, options: ServerOptions, shutdown: impl Future<O
     }
     server.stop();
     let all_closed = async { while open.join_next().await.is_some() {} };
-    if tokio::time::timeout(STOP_PATIENCE, all_closed).await.is_err() {
+    if tokio::time::timeout(STOP_TIMEOUT, all_closed).await.is_err() {
         open.shutdown().await;
     }
     Ok(())

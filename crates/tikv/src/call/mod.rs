@@ -19,7 +19,7 @@ use crate::services;
 use crate::shared::{Method, Server};
 
 /// Time in which the request of a single call must arrive.
-const REQUEST_PATIENCE: Duration = Duration::from_secs(60);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Serves a call until it has ended.
 pub(crate) async fn serve(server: &Server, request: Request<RecvStream>, respond: SendResponse<Bytes>) {
@@ -49,9 +49,9 @@ async fn single(server: &Server, method: Method, mut incoming: Incoming) -> Resu
     // Most requests have arrived together with their headers, and need no timer.
     let Message { bytes, charge: _charge } = match only.as_mut().now_or_never() {
         Some(message) => message?,
-        None => tokio::time::timeout(REQUEST_PATIENCE, only)
+        None => tokio::time::timeout(REQUEST_TIMEOUT, only)
             .await
-            .map_err(|_| Status::deadline_exceeded(format!("the request has not arrived in {REQUEST_PATIENCE:?}")))??,
+            .map_err(|_| Status::deadline_exceeded(format!("the request has not arrived in {REQUEST_TIMEOUT:?}")))??,
     };
     services::answer(server, method, bytes).await?.finish()
 }

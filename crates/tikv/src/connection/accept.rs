@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::connection::socket::Socket;
-use crate::connection::{PATIENCE, http1, http2};
+use crate::connection::{READ_TIMEOUT, http1, http2};
 use crate::shared::Server;
 
 /// Limit for the open connections. It is lower if the process may open few files.
@@ -70,7 +70,7 @@ pub(crate) async fn accept(
 
 async fn serve(stream: TcpStream, tls: Option<Arc<Acceptor>>, server: Arc<Server>) {
     let opened = tokio::select! {
-        opened = timeout(PATIENCE, Socket::open(stream, tls.as_deref())) => opened,
+        opened = timeout(READ_TIMEOUT, Socket::open(stream, tls.as_deref())) => opened,
         () = server.stopping() => return,
     };
     match opened {

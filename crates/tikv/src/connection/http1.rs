@@ -12,7 +12,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::time::timeout;
 
 use crate::connection::socket::Socket;
-use crate::connection::{BODY_BYTES_MAX, PATIENCE, bad_body};
+use crate::connection::{BODY_BYTES_MAX, READ_TIMEOUT, bad_body};
 use crate::shared::Server;
 use crate::web;
 
@@ -23,7 +23,7 @@ pub(super) async fn serve(socket: Socket, server: &Server) {
     let service =
         service_fn(|request| Box::pin(async { Ok::<_, Infallible>(respond(server, request).await.map(Full::new)) }));
     let mut builder = Builder::new();
-    builder.timer(TokioTimer::new()).header_read_timeout(PATIENCE).max_buf_size(HEAD_BYTES_MAX);
+    builder.timer(TokioTimer::new()).header_read_timeout(READ_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
     let mut connection = builder.serve_connection(TokioIo::new(socket), service);
     // Errors at the end of a connection concern only the client.
     let ended = tokio::select! {
@@ -43,7 +43,7 @@ pub(super) async fn serve(socket: Socket, server: &Server) {
 
 async fn respond(server: &Server, request: Request<Incoming>) -> Response<Bytes> {
     let (head, body) = request.into_parts();
-    let body = match timeout(PATIENCE, Limited::new(body, BODY_BYTES_MAX).collect()).await {
+    let body = match timeout(READ_TIMEOUT, Limited::new(body, BODY_BYTES_MAX).collect()).await {
         Ok(Ok(body)) => body.to_bytes(),
         Ok(Err(error)) if error.is::<LengthLimitError>() => return bad_body(StatusCode::PAYLOAD_TOO_LARGE),
         Ok(Err(_)) => return bad_body(StatusCode::BAD_REQUEST),

@@ -13,7 +13,7 @@ use http::{HeaderValue, Request, Response, StatusCode, header};
 use tokio::time::timeout;
 
 use crate::connection::socket::Socket;
-use crate::connection::{BODY_BYTES_MAX, PATIENCE, bad_body};
+use crate::connection::{BODY_BYTES_MAX, READ_TIMEOUT, bad_body};
 use crate::grpc::{CONNECTION_WINDOW, CONTENT_TYPE, STREAM_WINDOW};
 use crate::shared::Server;
 use crate::{call, web};
@@ -34,7 +34,7 @@ pub(super) async fn serve(socket: Socket, server: &Server) {
         .max_concurrent_streams(STREAMS_MAX)
         .max_pending_accept_reset_streams(RESET_STREAMS_MAX)
         .handshake::<_, Bytes>(socket);
-    let Ok(Ok(mut connection)) = timeout(PATIENCE, handshake).await else { return };
+    let Ok(Ok(mut connection)) = timeout(READ_TIMEOUT, handshake).await else { return };
     let mut stop = pin!(server.stopping());
     let mut stopping = false;
     let mut calls = FuturesUnordered::new();
@@ -83,7 +83,7 @@ async fn serve_web(server: &Server, request: Request<RecvStream>, mut respond: S
         head.headers.insert(header::HOST, host);
     }
     let without_body = head.method == http::Method::HEAD;
-    let response = match timeout(PATIENCE, read_body(body)).await {
+    let response = match timeout(READ_TIMEOUT, read_body(body)).await {
         Ok(Ok(body)) => web::respond(server, Request::from_parts(head, body)).await,
         Ok(Err(status)) => bad_body(status),
         Err(_) => bad_body(StatusCode::REQUEST_TIMEOUT),

@@ -8,7 +8,7 @@ use kontiki_tls::Acceptor;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter, ReadBuf};
 use tokio::net::TcpStream;
 
-use crate::connection::PATIENCE;
+use crate::connection::READ_TIMEOUT;
 
 /// The first byte of every TLS connection.
 const TLS_HANDSHAKE: u8 = 0x16;
@@ -35,7 +35,7 @@ impl Socket {
         let mut first = [0; HTTP2.len()];
         plain.peek(&mut first).await?;
         let mut stream: Box<dyn Stream> = match tls {
-            Some(tls) if first[0] == TLS_HANDSHAKE => match tls.accept(plain, PATIENCE).await {
+            Some(tls) if first[0] == TLS_HANDSHAKE => match tls.accept(plain, READ_TIMEOUT).await {
                 Ok(accepted) => Box::new(accepted.stream),
                 Err(error) => {
                     tracing::info!(%error, "the TLS handshake with a client failed");

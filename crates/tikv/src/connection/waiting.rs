@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tonic::Status;
 
-use crate::connection::PATIENCE;
+use crate::connection::READ_TIMEOUT;
 use crate::connection::socket::Socket;
 use crate::grpc::{self, Budget, CONTENT_TYPE, Incoming, Outgoing};
 use crate::introduction::Introduction;
@@ -30,7 +30,7 @@ const REQUEST_BYTES_MAX: usize = 64 << 10;
 
 /// Serves a connection until it ends.
 pub(crate) async fn serve(stream: TcpStream, tls: Option<&Acceptor>, waiting: &watch::Receiver<Waiting>) {
-    let Ok(Ok(socket)) = timeout(PATIENCE, Socket::open(stream, tls)).await else { return };
+    let Ok(Ok(socket)) = timeout(READ_TIMEOUT, Socket::open(stream, tls)).await else { return };
     if !socket.is_http2() {
         let service = service_fn(|request: Request<_>| {
             let response = web::while_waiting(request.uri().path(), &reason(waiting));
@@ -39,16 +39,16 @@ pub(crate) async fn serve(stream: TcpStream, tls: Option<&Acceptor>, waiting: &w
         let mut builder = hyper::server::conn::http1::Builder::new();
         // Errors at the end of a connection concern only the client.
         return drop(
-            timeout(PATIENCE, builder.keep_alive(false).serve_connection(TokioIo::new(socket), service)).await,
+            timeout(READ_TIMEOUT, builder.keep_alive(false).serve_connection(TokioIo::new(socket), service)).await,
         );
     }
     let handshake = h2::server::Builder::new().max_concurrent_streams(STREAMS_MAX).handshake::<_, Bytes>(socket);
-    let Ok(Ok(mut connection)) = timeout(PATIENCE, handshake).await else { return };
+    let Ok(Ok(mut connection)) = timeout(READ_TIMEOUT, handshake).await else { return };
     let mut calls = FuturesUnordered::new();
     loop {
         tokio::select! {
             accepted = connection.accept() => match accepted {
-                Some(Ok((request, respond))) => calls.push(timeout(PATIENCE, answer(request, respond, waiting))),
+                Some(Ok((request, respond))) => calls.push(timeout(READ_TIMEOUT, answer(request, respond, waiting))),
                 Some(Err(_)) | None => return,
             },
             Some(_) = calls.next() => {}

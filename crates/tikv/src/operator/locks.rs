@@ -14,7 +14,7 @@ use crate::operator::keys;
 /// Ranges that are asked at the same time.
 const LOOKUPS: usize = 32;
 /// How long a store may take to report its waiting requests.
-const PATIENCE: Duration = Duration::from_secs(2);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The locks of a span.
 #[derive(Clone, Debug)]
@@ -127,7 +127,7 @@ async fn primary_ttls(client: &Client, locks: &[LockInfo]) -> Result<BTreeMap<(T
 async fn waits(client: &Client, cluster: &ClusterStatus) -> (Vec<(Wait, u64)>, Vec<StoreId>) {
     let stores = cluster.stores.iter().filter(|store| store.is_up && store.info.state != StoreState::Removed);
     let stores: Vec<StoreId> = stores.map(|store| store.info.id).collect();
-    let ask = |store| tokio::time::timeout(PATIENCE, client.call_store(store, Request::Waits));
+    let ask = |store| tokio::time::timeout(REPORT_TIMEOUT, client.call_store(store, Request::Waits));
     let responses = join_all(stores.iter().copied().map(ask)).await;
     let (mut waits, mut silent) = (Vec::new(), Vec::new());
     for (store, response) in stores.into_iter().zip(responses) {

@@ -22,7 +22,7 @@ const PAGE: usize = 20;
 /// Largest number of locks that are shown.
 const LOCKS: u32 = 100;
 /// Without a quorum, the page shows what this store knows after this time.
-const PATIENCE: Duration = Duration::from_secs(2);
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn respond(server: &Server, request: &Request<Bytes>) -> Result<Response<Bytes>, Refusal> {
     let path = request.uri().path().strip_prefix("/ui/");
@@ -85,8 +85,8 @@ async fn state(server: &Server, query: &Query) -> Result<Value, Refusal> {
     let cluster = responses::cluster(&server.store).await?;
     let mark = Placement::Settings(findings::marks());
     let (ranges, mark) = tokio::join!(
-        timeout(PATIENCE, server.client.ranges(Span::default())),
-        timeout(PATIENCE, server.store.call(StoreRequest::Placement(mark))),
+        timeout(QUORUM_TIMEOUT, server.client.ranges(Span::default())),
+        timeout(QUORUM_TIMEOUT, server.store.call(StoreRequest::Placement(mark))),
     );
     let ranges = ranges.ok().and_then(Result::ok).unwrap_or_default();
     let marks = if let Ok(Ok(StoreResponse::Settings(_, marks))) = mark { marks } else { Vec::new() };

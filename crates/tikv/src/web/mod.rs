@@ -27,7 +27,7 @@ use crate::shared::Server;
 use responses::{Refusal, expect};
 
 /// How long `/health` waits for placement.
-const HEALTH_PATIENCE: Duration = Duration::from_secs(3);
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Answers a request that is not gRPC.
 pub(crate) async fn respond(server: &Server, request: Request<Bytes>) -> Response<Bytes> {
@@ -85,7 +85,7 @@ pub(crate) fn while_waiting(path: &str, reason: &str) -> Response<Bytes> {
 /// A store is healthy if it can get a timestamp: then it reaches a leader of placement. The body is that of etcd and PD.
 async fn health(server: &Server) -> Response<Bytes> {
     let asked = server.store.call(StoreRequest::Placement(Placement::Timestamps(1)));
-    let reason = match tokio::time::timeout(HEALTH_PATIENCE, asked).await {
+    let reason = match tokio::time::timeout(HEALTH_TIMEOUT, asked).await {
         Ok(Ok(_)) if !server.store.is_recorded() => "placement has not recorded this store's addresses yet".to_owned(),
         Ok(Ok(_)) => match server.store.closure() {
             Some(closure) => closure.to_string(),

@@ -10,7 +10,7 @@ use tonic::Status;
 use crate::operator::reshape;
 use crate::services::outcome::{cluster, fresh_cluster, number, status};
 use crate::services::placement::header::{checked, failed, ours};
-use crate::services::placement::regions::{LEADER_PATIENCE, LOOK_AGAIN};
+use crate::services::placement::regions::{LEADER_TIMEOUT, LOOK_AGAIN};
 use crate::shared::Server;
 
 /// The release of TiKV whose behaviour clients may expect. Some choose their features by it.
@@ -24,7 +24,7 @@ pub(crate) async fn members(
     request: pdpb::GetMembersRequest,
 ) -> Result<pdpb::GetMembersResponse, Status> {
     let header = checked(server, request.header)?;
-    let until = Instant::now() + LEADER_PATIENCE;
+    let until = Instant::now() + LEADER_TIMEOUT;
     loop {
         let cluster = cluster(server).await?;
         let present = || cluster.stores.iter().filter(|store| store.info.state != StoreState::Removed);

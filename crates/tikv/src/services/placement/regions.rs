@@ -18,12 +18,12 @@ const PAGE: usize = 1024;
 /// Limit for the keys, IDs or spans of one request, each of which is a request to placement.
 const ITEMS_MAX: usize = 16_384;
 /// How long a response waits for a leader that is being elected. The Go client gives a store one second.
-pub(super) const LEADER_PATIENCE: Duration = Duration::from_millis(400);
+pub(super) const LEADER_TIMEOUT: Duration = Duration::from_millis(400);
 pub(super) const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 /// Clients pause for long when a region has no leader, and the leader of a new one reports within a moment. So this waits for it.
 async fn ranges(server: &Server, request: Placement) -> Result<Vec<RangeInfo>, Status> {
-    let until = Instant::now() + LEADER_PATIENCE;
+    let until = Instant::now() + LEADER_TIMEOUT;
     loop {
         let Response::Ranges(ranges) = ask(server, request.clone()).await? else { return Err(status(mismatch())) };
         if ranges.iter().all(|range| leader(range).is_some()) || Instant::now() >= until {
