@@ -19,7 +19,7 @@ use crate::registers::{Registers, Write};
 use crate::story::{self, SharedStory};
 
 /// How long a client waits for a result.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of clients that work by themselves, each with a key of its own and one that all share.
 const WORKERS: u64 = 3;
 /// Limit for the search of an order that explains all results.
@@ -157,11 +157,11 @@ impl Clients {
 
     /// Clients that have waited too long give up.
     pub fn expire(&mut self, now: Duration) {
-        let is_late = |one: &&Asked| one.ended.is_none() && one.began + micros(PATIENCE) <= micros(now);
+        let is_late = |one: &&Asked| one.ended.is_none() && one.began + micros(REQUEST_TIMEOUT) <= micros(now);
         // Requests are in the order in which they began.
         let late: Vec<(u64, u64)> = self.asked.iter().filter(is_late).map(|one| (one.id, one.began)).collect();
         for (id, began) in late {
-            self.end(Duration::from_micros(began) + PATIENCE, id, "unknown", None);
+            self.end(Duration::from_micros(began) + REQUEST_TIMEOUT, id, "unknown", None);
         }
     }
 
