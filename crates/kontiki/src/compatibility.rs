@@ -7,8 +7,7 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use clap::CommandFactory as _;
-
-use crate::flags::{self, Effect};
+use kontiki_etcd_member::flags::{self, Effect};
 
 const CALLS: &str = include_str!("compatibility/etcd/rpcs.txt");
 const FLAGS: &str = include_str!("compatibility/etcd/flags.txt");
@@ -226,7 +225,7 @@ fn page() -> String {
     let unused: Vec<_> = notes.rows.keys().filter(|key| !notes.used.contains(*key)).collect();
     assert!(unused.is_empty(), "notes of rows that do not exist: {unused:?}");
     let mut out = String::from(
-        "# Compatibility with etcd\n\n\
+        "# Compatibility of the etcd store with etcd\n\n\
          Every call, path, flag, command and metric of etcd 3.7, and those of 3.5 and 3.6 that Kontiki still accepts. \
          **yes** means that Kontiki does the same, **differs** that there is a difference, and **no** that Kontiki \
          does not have it. The last column explains the difference.\n\n\

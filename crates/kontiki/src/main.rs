@@ -6,46 +6,22 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
+use kontiki_etcd_member::version;
+use kontiki_etcd_tools::{backup_commands, check, ctl, doctor, dump, export, import};
+#[cfg(feature = "playground")]
+use kontiki_lab_tools::playground;
+use kontiki_lab_tools::{bench, demo, sim};
+use kontiki_shards_tools::{ranges, store};
 
-mod backup;
-mod backup_commands;
-mod bench;
-#[cfg(any(feature = "console", feature = "playground"))]
-mod browser;
-mod check;
-mod client;
 #[cfg(test)]
 mod compatibility;
-mod config;
-mod ctl;
-mod demo;
-mod discovery;
-mod dns;
-mod doctor;
-mod dump;
-mod etcd;
-mod export;
-mod file_kinds;
-mod flags;
-mod import;
-mod logging;
 mod man;
-mod output;
-mod owner;
-mod pipes;
-#[cfg(feature = "playground")]
-mod playground;
-mod progress;
-mod ranges;
 #[cfg(test)]
 mod released;
-mod server;
-mod sim;
 mod start;
-mod store;
-mod traces;
-mod url;
-mod version;
+
+/// The commit from which this program was built; see `build.rs`.
+const COMMIT: &str = env!("KONTIKI_COMMIT");
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -113,6 +89,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
+    kontiki_cli::version::set_commit(COMMIT);
     let mut words = std::env::args_os();
     let program = words.next().unwrap_or_default();
     let words: Vec<OsString> = words.collect();
@@ -149,5 +126,22 @@ fn run(command: Command) -> ExitCode {
         Command::Completion { shell } => start::print(&start::completion(shell, Arguments::command())),
         Command::Man(args) => man::run(&args, Arguments::command()),
         Command::Version => start::print(version::text().as_bytes()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_line_fits_together() {
+        Arguments::command().debug_assert();
+    }
+
+    #[test]
+    fn the_commit_is_nine_digits_or_unknown() {
+        let commit = COMMIT.trim_end_matches("-dirty");
+        let is_commit = commit.len() == 9 && commit.bytes().all(|digit| digit.is_ascii_hexdigit());
+        assert!(is_commit || commit == "unknown" || option_env!("KONTIKI_GIT_SHA").is_some(), "{commit}");
     }
 }

@@ -7,9 +7,8 @@ use std::process::ExitCode;
 use clap::Command;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, bold, italic, roman};
-
-use crate::flags::help;
-use crate::version;
+use kontiki_cli::version;
+use kontiki_etcd_member::flags::help;
 
 /// The arguments of `kontiki man`.
 #[derive(clap::Args)]

@@ -2,8 +2,7 @@
 //! their types.
 
 use clap::{Command, CommandFactory as _};
-
-use crate::flags;
+use kontiki_etcd_member::flags;
 
 const SURFACE: &str = include_str!("../tests/released/6782a7c-surface.txt");
 

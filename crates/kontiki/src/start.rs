@@ -7,9 +7,9 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap_complete::{Shell, generate};
-
-use crate::flags::{self, Asked};
-use crate::{config, output, server, version};
+use kontiki_cli::output;
+use kontiki_etcd_member::flags::{self, Asked};
+use kontiki_etcd_member::{config, server, version};
 
 /// What to run.
 #[derive(Debug, PartialEq, Eq)]

@@ -9,7 +9,12 @@ use std::path::{Path, PathBuf};
 
 /// Every crate's floor. A crate may use crates of lower floors only; rooms on a floor do not know each other.
 const FLOORS: &[(&str, u8)] = &[
-    ("kontiki", 6),
+    ("kontiki", 8),
+    ("lab-tools", 7),
+    ("etcd-tools", 7),
+    ("etcd-member", 6),
+    ("shards-tools", 6),
+    ("etcd-client", 5),
     ("playground", 5),
     ("embed", 5),
     ("server", 4),
@@ -18,6 +23,8 @@ const FLOORS: &[(&str, u8)] = &[
     ("store", 3),
     ("shards", 3),
     ("engine", 2),
+    ("backups", 2),
+    ("cli", 1),
     ("log", 1),
     ("transport", 1),
     ("raft", 0),
@@ -55,6 +62,31 @@ fn arrows_point_down() {
             );
         }
     }
+}
+
+/// The crates of each product. All others are the foundation, the laboratory or the program.
+const PRODUCTS: [&[&str]; 3] = [
+    &["etcd-tools", "etcd-member", "etcd-client", "server", "store", "kv", "api", "etcd-files"],
+    &["shards-tools", "tikv", "shards", "txn", "tikv-api"],
+    &["embed"],
+];
+
+/// The sharded store has the etcd store's file with checksums, and TiKV's clients make some calls of etcd's API.
+const SHARED_WITH_ANOTHER_PRODUCT: [(&str, &str); 2] = [("shards", "kv"), ("tikv", "api")];
+
+#[test]
+fn a_product_uses_no_other_product() {
+    let product = |name: &str| PRODUCTS.iter().position(|crates| crates.contains(&name));
+    let mut across = BTreeSet::new();
+    for (name, manifest) in manifests() {
+        for (_, other) in arrows(&manifest) {
+            if product(&name).zip(product(&other)).is_some_and(|(own, theirs)| own != theirs) {
+                across.insert((name.clone(), other));
+            }
+        }
+    }
+    let known = SHARED_WITH_ANOTHER_PRODUCT.map(|(from, to)| (from.to_owned(), to.to_owned()));
+    assert_eq!(across, known.into(), "move what two products need into the foundation");
 }
 
 /// Inside a crate it is as between crates: a wing uses only those below it.

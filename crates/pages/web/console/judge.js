@@ -2,7 +2,7 @@ import { hex, size } from "./format.js";
 
 /**
  * Whether the cluster is healthy and, if not, why and what to do. The rules and the words are those of `kontiki ctl
- * status` (crates/kontiki/src/ctl/status/judge.rs), and clients/console compares the two. They are here as well, because
+ * status` (crates/etcd-tools/src/health/judge.rs), and clients/console compares the two. They are here as well, because
  * this page must have an answer when no member responds.
  *
  * @typedef {import("./cluster.js").Member} Member

@@ -1,0 +1,95 @@
+//! What a process that serves needs from the operating system: threads, signals and limits.
+
+use std::time::Duration;
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+/// Longest time for a clean stop, in which a member completes running calls, hands over its leadership and saves its
+/// state. Service managers kill a process after 10 seconds or later.
+pub const STOP_TIMEOUT: Duration = Duration::from_secs(8);
+/// Longest time for threads to end after that.
+pub const THREADS_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Time after which an idle thread for blocking work ends. Such a thread frees the memory that a checkpoint replaces.
+/// When it ends, the allocator returns memory to the system that has been free for a second.
+const IDLE_THREADS: Duration = Duration::from_millis(1_200);
+
+/// The runtime for the network. It has as many threads as half of the cores, or as `TOKIO_WORKER_THREADS` says. The
+/// store has its own threads for consensus and disk. Fewer threads handle more events at a time and wake each other
+/// less often; docs/internals/performance.md has the figures.
+pub fn runtime() -> Result<tokio::runtime::Runtime, SystemError> {
+    let cores = std::thread::available_parallelism().map_or(2, usize::from);
+    let told = std::env::var("TOKIO_WORKER_THREADS").ok().and_then(|threads| threads.parse().ok());
+    let threads = told.filter(|&threads| threads > 0).unwrap_or_else(|| (cores / 2).clamp(1, 8));
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let built = builder.worker_threads(threads).thread_keep_alive(IDLE_THREADS).enable_all().build();
+    built.map_err(|source| SystemError { what: "threads for the network", source })
+}
+
+/// The operating system refused something that does not depend on a flag.
+#[derive(Debug, thiserror::Error)]
+#[error("the operating system refused {what}: {source}")]
+pub struct SystemError {
+    what: &'static str,
+    source: std::io::Error,
+}
+
+/// Raises the limit of open files as far as it is allowed, because every connection needs one.
+pub fn raise_open_files_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    if limit.current != limit.maximum
+        && let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })
+    {
+        tracing::warn!(%error, "cannot raise the limit of open files; every connection needs one");
+    }
+}
+
+/// Smallest file size limit for a member, because a segment of its log can be that large.
+const FILE_BYTES_MIN: u64 = 20 << 20;
+
+/// Checks the system's limit for the size of files.
+pub fn check_file_limit() -> Result<(), String> {
+    let Some(bytes) = getrlimit(Resource::Fsize).current else { return Ok(()) };
+    if bytes < FILE_BYTES_MIN {
+        return Err(format!(
+            "the largest file that this process may write has {bytes} bytes, but a member needs {FILE_BYTES_MIN}: \
+             raise the limit (ulimit -f unlimited, or LimitFSIZE=infinity in a systemd unit)"
+        ));
+    }
+    tracing::warn!(
+        bytes,
+        "the size of this process's files is limited (ulimit -f): when the state file reaches the limit, writes are \
+         refused"
+    );
+    Ok(())
+}
+
+/// The signals that stop the process cleanly.
+pub struct Signals {
+    interrupt: Signal,
+    terminate: Signal,
+    /// Sent if a file would exceed the size limit. It is caught and ignored, so that the write fails as on a full disk
+    /// instead of ending the process.
+    _too_long: Signal,
+}
+
+impl Signals {
+    /// From now on, these signals no longer end the process, but are returned by [`Signals::next`].
+    pub fn listen() -> Result<Signals, SystemError> {
+        let hear = |kind| signal(kind).map_err(|source| SystemError { what: "to deliver signals", source });
+        Ok(Signals {
+            interrupt: hear(SignalKind::interrupt())?,
+            terminate: hear(SignalKind::terminate())?,
+            _too_long: hear(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()))?,
+        })
+    }
+
+    /// Waits for the next signal. This function is cancel-safe.
+    pub async fn next(&mut self) -> &'static str {
+        tokio::select! {
+            _ = self.interrupt.recv() => "SIGINT",
+            _ = self.terminate.recv() => "SIGTERM",
+        }
+    }
+}

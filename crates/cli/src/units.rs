@@ -1,0 +1,78 @@
+//! Sizes such as `64MiB` and times such as `5m`, within limits.
+
+use std::time::Duration;
+
+use crate::goflags;
+
+/// The units of sizes. Single letters count in powers of two, as in most tools for disks and memory.
+const UNITS: [(&[&str], u64); 9] = [
+    (&["TiB", "T"], 1 << 40),
+    (&["GiB", "G"], 1 << 30),
+    (&["MiB", "M"], 1 << 20),
+    (&["KiB", "K"], 1 << 10),
+    (&["B", ""], 1),
+    (&["KB"], 1_000),
+    (&["MB"], 1_000_000),
+    (&["GB"], 1_000_000_000),
+    (&["TB"], 1_000_000_000_000),
+];
+
+/// Reads a number of bytes that must be between `LEAST` and `MOST`.
+pub fn size<const LEAST: u64, const MOST: u64>(text: &str) -> Result<u64, String> {
+    let text = text.trim();
+    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len()));
+    let unit = UNITS.iter().find(|(names, _)| names.iter().any(|name| name.eq_ignore_ascii_case(unit.trim_start())));
+    let (Ok(number), Some((_, unit))) = (number.parse::<f64>(), unit) else {
+        return Err("write a number of bytes, or a number with a unit, for example 512KiB, 64MiB or 1.5GiB".to_owned());
+    };
+    let bytes = (number * *unit as f64) as u64;
+    if !(LEAST..=MOST).contains(&bytes) {
+        return Err(format!("it must be between {} and {}", shown(LEAST), shown(MOST)));
+    }
+    Ok(bytes)
+}
+
+/// A size in the largest unit in which it is a whole number.
+pub fn shown(bytes: u64) -> String {
+    let (names, unit) = UNITS.iter().find(|(_, unit)| bytes.is_multiple_of(*unit)).unwrap_or(&UNITS[4]);
+    format!("{}{}", bytes / unit, names[0])
+}
+
+/// Reads a time of at least so many milliseconds.
+pub fn time<const LEAST_MS: u64>(text: &str) -> Result<Duration, String> {
+    const YEAR: Duration = Duration::from_secs(8_760 * 3_600);
+    let (time, least) = (goflags::duration(text)?, Duration::from_millis(LEAST_MS));
+    if !(least..=YEAR).contains(&time) {
+        return Err(format!("it must be between {least:?} and 8760h"));
+    }
+    Ok(time)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_have_units_and_limits() {
+        let read = size::<1024, { 1 << 40 }>;
+        for (text, bytes) in [("4096", 4096), ("64MiB", 64 << 20), ("1.5 gib", 3 << 29), ("2k", 2048), ("2KB", 2000)] {
+            assert_eq!(read(text), Ok(bytes), "{text}");
+            assert_eq!(read(&shown(bytes)), Ok(bytes), "{text}");
+        }
+        for text in ["", "MiB", "-1MiB", "1.2.3M", "64 apples", "1e9", "NaN"] {
+            assert!(read(text).unwrap_err().contains("for example"), "{text}");
+        }
+        for text in ["0", "64", "2TiB", "99999999999999999999999999TiB"] {
+            assert_eq!(read(text), Err("it must be between 1KiB and 1TiB".to_owned()), "{text}");
+        }
+    }
+
+    #[test]
+    fn times_have_units_and_limits() {
+        assert_eq!(time::<1000>("5m"), Ok(Duration::from_secs(300)));
+        assert!(time::<1000>("5").unwrap_err().contains("unit"));
+        for text in ["10ms", "9000h"] {
+            assert_eq!(time::<1000>(text), Err("it must be between 1s and 8760h".to_owned()));
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! A connection to one member: clients of all its services, and the token of the user that is sent with each call.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use kontiki_api::election::election_client::ElectionClient;
+use kontiki_api::health::HealthCheckRequest;
+use kontiki_api::health::health_client::HealthClient;
+use kontiki_api::lock::lock_client::LockClient;
+use kontiki_api::rpc::{
+    AuthenticateRequest, auth_client::AuthClient, cluster_client::ClusterClient, kv_client::KvClient,
+    lease_client::LeaseClient, maintenance_client::MaintenanceClient, watch_client::WatchClient,
+};
+use kontiki_cli::Failure;
+use tokio::time::timeout;
+use tonic::metadata::{Ascii, MetadataValue};
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Channel;
+use tonic::{Request, Status};
+
+use super::names::Names;
+use super::trouble::describe;
+use super::trouble::{advice, is_broken};
+
+/// Longest time to wait for the response to the first call on a new connection. If the member is busy for longer, the
+/// connection is used anyway.
+const PROOF: Duration = Duration::from_millis(500);
+
+/// True if a call was refused because its token has expired, or is older than the last change of users and roles. Such
+/// a call has had no effect.
+pub fn stale(status: &Status) -> bool {
+    ["etcdserver: invalid auth token", "etcdserver: revision of auth store is old"].contains(&status.message())
+}
+
+/// A channel that adds the user's token to each call.
+pub type Link = InterceptedService<Channel, Token>;
+
+/// Largest messages, in bytes.
+#[derive(Clone, Copy)]
+pub struct Limits {
+    pub send: usize,
+    pub receive: usize,
+}
+
+/// A connection to one member.
+pub struct Connection {
+    channel: Channel,
+    token: Token,
+    limits: Limits,
+    names: Names,
+    /// The endpoint as it was given.
+    pub endpoint: String,
+    /// Its position in `--endpoints`.
+    pub position: usize,
+}
+
+// All generated clients are created in the same way, but they have no common trait.
+macro_rules! client {
+    ($(#[$doc:meta])* $name:ident, $client:ident) => {
+        $(#[$doc])*
+        pub fn $name(&self) -> $client<Link> {
+            let link = InterceptedService::new(self.channel.clone(), self.token.clone());
+            let client = $client::new(link).max_encoding_message_size(self.limits.send);
+            client.max_decoding_message_size(self.limits.receive)
+        }
+    };
+}
+
+impl Connection {
+    /// A connection over this channel.
+    pub fn over(channel: Channel, limits: Limits, names: Names, endpoint: &str) -> Connection {
+        Connection { channel, token: Token::default(), limits, names, endpoint: endpoint.to_string(), position: 0 }
+    }
+
+    /// The same connection, with this position in `--endpoints`.
+    pub fn at(self, position: usize) -> Connection {
+        Connection { position, ..self }
+    }
+
+    client!(/// Keys and values.
+        kv, KvClient);
+    client!(/// Watches.
+        watch, WatchClient);
+    client!(/// Leases.
+        lease, LeaseClient);
+    client!(/// Members.
+        cluster, ClusterClient);
+    client!(/// Maintenance of this one member.
+        maintenance, MaintenanceClient);
+    client!(/// Users and roles.
+        auth, AuthClient);
+    client!(/// Locks.
+        lock, LockClient);
+    client!(/// Elections.
+        election, ElectionClient);
+
+    /// Turns the error of a call into the error of the command.
+    pub fn failure(&self, status: &Status) -> Failure {
+        Failure::error(describe(status, &self.endpoint)).advising(advice(status.message(), self.names))
+    }
+
+    /// Makes a first call without an effect, because only a response shows that the server accepts clients. Returns
+    /// false if there is no response yet, and an error if the connection failed.
+    pub async fn prove(&self) -> Result<bool, Status> {
+        let mut health = HealthClient::new(self.channel.clone());
+        match timeout(PROOF, health.check(HealthCheckRequest::default())).await {
+            Ok(Err(status)) if is_broken(&status) || is_foreign(&status) => Err(status),
+            answer => Ok(answer.is_ok()), // any response of the service is enough
+        }
+    }
+
+    /// Sends this token with each call.
+    pub fn use_token(&self, token: &str) -> Result<(), Failure> {
+        self.token.set(token)
+    }
+
+    /// True if a token is sent with each call.
+    pub fn logged_in(&self) -> bool {
+        self.token.0.lock().expect("nobody panics with the token in hand").is_some()
+    }
+
+    /// The token that is sent with each call, for requests that do not use this connection.
+    pub fn token(&self) -> Option<String> {
+        let token = self.token.0.lock().expect("nobody panics with the token in hand");
+        token.as_ref()?.to_str().ok().map(str::to_owned)
+    }
+
+    /// Logs in. It is not an error if authentication is disabled in the cluster.
+    pub async fn authenticate(&self, name: &str, password: &str) -> Result<(), Failure> {
+        let request = AuthenticateRequest { name: name.into(), password: password.into() };
+        self.token.clear();
+        match self.auth().authenticate(request).await {
+            Ok(answer) => self.token.set(&answer.into_inner().token),
+            Err(status) if status.message() == "etcdserver: authentication is not enabled" => Ok(()),
+            // As in etcdctl, a failed login counts as a failed connection.
+            Err(status) => Err(self.failure(&status).blaming_connection()),
+        }
+    }
+}
+
+/// True if the server uses HTTP/2 but has no gRPC services.
+pub fn is_foreign(status: &Status) -> bool {
+    status.message().starts_with("grpc-status header missing")
+}
+
+/// The token from the login, or none without a login. Copies share it.
+#[derive(Clone, Debug, Default)]
+pub struct Token(Arc<Mutex<Option<MetadataValue<Ascii>>>>);
+
+impl Token {
+    fn set(&self, token: &str) -> Result<(), Failure> {
+        let value =
+            token.parse().map_err(|_| Failure::arguments("the token contains bytes that no header may have"))?;
+        *self.0.lock().expect("nobody panics with the token in hand") = Some(value);
+        Ok(())
+    }
+
+    fn clear(&self) {
+        *self.0.lock().expect("nobody panics with the token in hand") = None;
+    }
+}
+
+impl Interceptor for Token {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        if let Some(token) = &*self.0.lock().expect("nobody panics with the token in hand") {
+            request.metadata_mut().insert("token", token.clone());
+        }
+        Ok(request)
+    }
+}

@@ -1,0 +1,312 @@
+//! Makes calls to a cluster: tries the endpoints in turn, limits the time, and logs in.
+//!
+//! If a member is unavailable, a read is repeated at the next endpoint until the time limit of the command. A write is
+//! sent only once, because a member that does not respond may already have carried it out.
+
+use std::cell::{OnceCell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use kontiki_cli::Failure;
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tonic::transport::Endpoint;
+use tonic::{Code, Status};
+
+use super::connection::Limits;
+use super::connection::{Connection, stale};
+use super::dial::{Address, Connector};
+use super::names::Names;
+use super::password;
+use super::probe;
+use super::secure::TlsChoice;
+use super::settings::Settings;
+use super::trouble::describe;
+use super::trouble::{Cause, Trouble, advice, is_broken, mismatch};
+
+/// Pause before a failed attempt is repeated.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// gRPC servers close connections whose clients send pings more often than this.
+const KEEPALIVE_TIME_MIN: Duration = Duration::from_secs(10);
+
+/// What a command needs to talk to a cluster.
+pub struct Context {
+    pub settings: Settings,
+    pub tls: TlsChoice,
+    /// The password, if the user has typed it.
+    typed: OnceCell<String>,
+    /// The connection of the last call.
+    last: RefCell<Option<Rc<Connection>>>,
+}
+
+impl Context {
+    /// For commands that connect to a cluster. Reads the certificate files immediately, so that errors are found early.
+    pub fn new(settings: Settings) -> Result<Context, Failure> {
+        let context = Context::offline(settings);
+        context.tls.check()?;
+        Ok(context)
+    }
+
+    /// For commands that work on files. Settings that only a connection needs are not checked.
+    pub fn offline(mut settings: Settings) -> Context {
+        settings.endpoints.retain(|endpoint| !endpoint.trim().is_empty()); // `a,` contains one endpoint
+        let tls = TlsChoice::of(&settings);
+        Context { settings, tls, typed: OnceCell::new(), last: RefCell::default() }
+    }
+
+    /// Makes one call at an endpoint that can be reached.
+    pub async fn write<T>(&self, ask: impl AsyncFn(&Connection) -> Result<T, Status>) -> Result<T, Failure> {
+        let connection = self.kept(0).await?;
+        let answer = self.attempt(&connection, &ask, self.deadline()).await?;
+        answer.map_err(|status| {
+            self.forget(&status);
+            connection.failure(&status)
+        })
+    }
+
+    /// Makes one call that may safely be repeated. If a member is unavailable, the call is repeated at the next one.
+    pub async fn read<T>(&self, ask: impl AsyncFn(&Connection) -> Result<T, Status>) -> Result<T, Failure> {
+        let deadline = self.deadline();
+        let mut first = 0;
+        loop {
+            let connection = self.kept(first).await?;
+            match self.attempt(&connection, &ask, deadline).await? {
+                Ok(answer) => return Ok(answer),
+                Err(status) if self.forget(&status) && Instant::now() + RETRY_PAUSE < deadline => {
+                    first = connection.position + 1;
+                    sleep(RETRY_PAUSE).await;
+                }
+                Err(status) => return Err(connection.failure(&status)),
+            }
+        }
+    }
+
+    /// The connection of the last call if it still works, otherwise a new one. So a command with thousands of calls
+    /// logs in only once.
+    async fn kept(&self, first: usize) -> Result<Rc<Connection>, Failure> {
+        if let Some(connection) = &*self.last.borrow() {
+            return Ok(Rc::clone(connection));
+        }
+        let connection = Rc::new(self.connect(first).await?);
+        *self.last.borrow_mut() = Some(Rc::clone(&connection));
+        Ok(connection)
+    }
+
+    /// Closes the connection if its member is unavailable, and returns true in that case.
+    fn forget(&self, status: &Status) -> bool {
+        let away = status.code() == Code::Unavailable || is_broken(status);
+        if away {
+            self.last.borrow_mut().take();
+        }
+        away
+    }
+
+    fn deadline(&self) -> Instant {
+        Instant::now() + self.settings.command_timeout
+    }
+
+    async fn attempt<T>(
+        &self,
+        connection: &Connection,
+        ask: &impl AsyncFn(&Connection) -> Result<T, Status>,
+        deadline: Instant,
+    ) -> Result<Result<T, Status>, Failure> {
+        let asked = timeout_at(deadline, async {
+            match ask(connection).await {
+                Err(status) if stale(&status) && self.renew_login(connection).await => ask(connection).await,
+                answer => answer,
+            }
+        });
+        asked.await.map_err(|_| {
+            Failure::error(format!(
+                "context deadline exceeded: no response from {} within {:?}{}",
+                connection.endpoint,
+                self.settings.command_timeout,
+                self.settings.names.limit("command-timeout")
+            ))
+        })
+    }
+
+    /// Longest time to connect to an endpoint. As in etcdctl, 0 means as long as the limit for the command.
+    fn dial_timeout(&self) -> Duration {
+        let Settings { dial_timeout, command_timeout, .. } = self.settings;
+        if dial_timeout.is_zero() { command_timeout } else { dial_timeout }
+    }
+
+    /// Connects to the first endpoint that can be reached, beginning at position `first`. If none can be reached now,
+    /// all are tried again until the time limit, unless the errors are permanent.
+    pub async fn connect(&self, first: usize) -> Result<Connection, Failure> {
+        let endpoints = &self.settings.endpoints;
+        let deadline = Instant::now() + self.dial_timeout();
+        loop {
+            let mut troubles = Vec::new();
+            for step in 0..endpoints.len() {
+                let position = (first + step) % endpoints.len();
+                match self.dial(&endpoints[position]).await {
+                    Ok(connection) => return self.log_in(connection.at(position)).await,
+                    Err(trouble) => troubles.push((endpoints[position].as_str(), trouble)),
+                }
+            }
+            let is_hopeless = troubles.iter().all(|(_, trouble)| trouble.is_lasting());
+            if is_hopeless || Instant::now() + RETRY_PAUSE >= deadline {
+                return Err(self.unreachable(&troubles));
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    fn unreachable(&self, troubles: &[(&str, Trouble)]) -> Failure {
+        let names = self.settings.names.endpoints();
+        let summary = if troubles.is_empty() {
+            format!("no endpoint is given: set {names}")
+        } else if troubles.iter().all(|(_, trouble)| matches!(trouble.cause, Cause::Settings | Cause::OtherHistory)) {
+            "no endpoint can be used".to_string()
+        } else {
+            format!("no endpoint can be reached; start a member there, or give other addresses with {names}")
+        };
+        let lines = troubles.iter().map(|(endpoint, trouble)| format!("\n  {endpoint}: {trouble}"));
+        Failure::connection(summary + &lines.collect::<String>())
+    }
+
+    /// Makes one call at this endpoint only. An error is the reason as text.
+    pub async fn ask_endpoint<T>(
+        &self,
+        endpoint: &str,
+        ask: impl AsyncFn(&Connection) -> Result<T, Status>,
+    ) -> Result<T, String> {
+        self.ask_only(endpoint, ask).await.map_err(|trouble| trouble.text)
+    }
+
+    /// The same, but an error also has its cause.
+    pub async fn ask_only<T>(
+        &self,
+        endpoint: &str,
+        ask: impl AsyncFn(&Connection) -> Result<T, Status>,
+    ) -> Result<T, Trouble> {
+        let connection = self.dial(endpoint).await?;
+        let connection = self.log_in(connection).await.map_err(|failure| Trouble::refused(failure.to_string()))?;
+        let answer = timeout_at(self.deadline(), ask(&connection)).await;
+        let answer =
+            answer.map_err(|_| Trouble::away(format!("no response within {:?}", self.settings.command_timeout)))?;
+        answer.map_err(|status| {
+            let text = describe(&status, endpoint);
+            let is_login = advice(status.message(), self.settings.names).is_some();
+            if is_login { Trouble::refused(text) } else { Trouble::away(text) }
+        })
+    }
+
+    /// Connects to this endpoint only. An error is the reason as text.
+    pub async fn connect_only(&self, endpoint: &str) -> Result<Connection, String> {
+        let connection = self.dial(endpoint).await.map_err(|trouble| trouble.text)?;
+        self.log_in(connection).await.map_err(|failure| failure.to_string())
+    }
+
+    async fn dial(&self, endpoint: &str) -> Result<Connection, Trouble> {
+        let names = self.settings.names;
+        let address = Address::parse(endpoint).map_err(|problem| Trouble::settings(names.translate(&problem)))?;
+        let tls = self.tls.for_address(&address).map_err(Trouble::settings)?;
+        let speaks_tls = tls.is_some();
+        let channel = Endpoint::from_shared(address.uri(speaks_tls))
+            .map_err(|error| Trouble::settings(Trouble::of(&error).text))?
+            .http2_keep_alive_interval(self.settings.keepalive_time.max(KEEPALIVE_TIME_MIN))
+            .keep_alive_timeout(self.settings.keepalive_timeout);
+        let connector = Connector { address: address.clone(), tls: tls.clone() };
+        let limit = self.dial_timeout();
+        let channel = timeout(limit, channel.connect_with_connector(connector)).await;
+        let channel = channel
+            .map_err(|_| Trouble::away(format!("no connection within {limit:?}{}", names.limit("dial-timeout"))))?;
+        let channel = match channel {
+            Ok(channel) => channel,
+            Err(error) => return Err(self.explain(Trouble::of(&error), &address, speaks_tls).await),
+        };
+        let limits =
+            Limits { send: at_most(self.settings.max_request_bytes), receive: at_most(self.settings.max_recv_bytes) };
+        let connection = Connection::over(channel, limits, names, endpoint);
+        match connection.prove().await {
+            Ok(true) => Ok(connection),
+            Ok(false) => probe::why_alone(&address, tls.as_ref()).await.map_or(Ok(connection), Err),
+            Err(status) => {
+                let trouble = refused_at_first(&status, names);
+                Err(self.explain(trouble, &address, speaks_tls).await)
+            }
+        }
+    }
+
+    /// Finds a better explanation for a failed connection: checks which protocol the port uses.
+    async fn explain(&self, trouble: Trouble, address: &Address, tls: bool) -> Trouble {
+        if tls && !self.tls.has_certificate() && wants_certificate(&trouble.text) {
+            let names = self.settings.names;
+            return Trouble::settings(format!(
+                "the member requires a client certificate: set it with {}, and its private key with {}",
+                names.flag("cert"),
+                names.flag("key")
+            ));
+        }
+        if tls && trouble.text.contains(kontiki_tls::CERTIFICATE_REFUSED) {
+            return Trouble::settings(trouble.text); // the member runs, and trying again does not help
+        }
+        if trouble.is_lasting() || trouble.cause == Cause::Name {
+            return trouble;
+        }
+        let spoken = probe::look(address).await;
+        spoken.and_then(|spoken| mismatch(spoken, address, tls, self.settings.names)).unwrap_or(trouble)
+    }
+
+    /// Logs in and gives the connection the user's token, if there is a user.
+    async fn log_in(&self, connection: Connection) -> Result<Connection, Failure> {
+        if let Some(token) = self.settings.login.auth_jwt_token.as_deref().filter(|token| !token.is_empty()) {
+            connection.use_token(token.trim())?;
+            return Ok(connection);
+        }
+        if let Some((name, password)) = self.user()? {
+            let asked = timeout(self.settings.command_timeout, connection.authenticate(name, password)).await;
+            let asked =
+                asked.map_err(|_| Failure::error(format!("{} did not respond to the login", connection.endpoint)))?;
+            asked?;
+        }
+        Ok(connection)
+    }
+
+    /// Gets a new token after the old one was refused. Returns true if that succeeded.
+    pub async fn renew_login(&self, connection: &Connection) -> bool {
+        match self.user() {
+            Ok(Some((name, password))) => connection.authenticate(name, password).await.is_ok(),
+            _ => false,
+        }
+    }
+
+    /// The user and the password for the login. If the password is missing, the person at the terminal is asked for it
+    /// once.
+    fn user(&self) -> Result<Option<(&str, &str)>, Failure> {
+        match self.settings.login.given() {
+            None => Ok(None),
+            Some((name, Some(password))) => Ok(Some((name, password))),
+            Some((name, None)) => {
+                if self.typed.get().is_none() {
+                    let _ = self.typed.set(password::ask(self.settings.names.prompt())?); // only this task sets it
+                }
+                Ok(self.typed.get().map(|typed| (name, typed.as_str())))
+            }
+        }
+    }
+}
+
+/// True if an error is the TLS alert for a missing client certificate. The HTTP/2 library passes on only the text of
+/// the alert or its explanation, not its type.
+fn wants_certificate(error: &str) -> bool {
+    ["CertificateRequired", "BadCertificate", kontiki_tls::CERTIFICATE_WANTED].iter().any(|alert| error.contains(alert))
+}
+
+/// Explains why the first call on a new connection failed.
+fn refused_at_first(status: &Status, names: Names) -> Trouble {
+    if !is_broken(status) {
+        return Trouble::settings(format!("the server there is not etcd ({})", status.message()));
+    }
+    match kontiki_tls::explain(status) {
+        Some(reason) => Trouble::settings(names.translate(&reason)),
+        None => Trouble::of(status),
+    }
+}
+
+fn at_most(bytes: usize) -> usize {
+    if bytes == 0 { usize::MAX } else { bytes }
+}

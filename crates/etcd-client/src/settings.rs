@@ -1,0 +1,219 @@
+//! The flags that all commands have. Each can also be set by a variable: `ETCDCTL_` and its name.
+//!
+//! If a flag is given twice, the last one counts, as in etcdctl. Only `--endpoints` adds up.
+
+use std::time::Duration;
+
+use clap::Args;
+use clap::builder::BoolishValueParser;
+use kontiki_cli::Failure;
+use kontiki_cli::goflags;
+
+use super::endpoints;
+use super::names::Names;
+use super::variables::variable;
+
+// The flags of the command line. (This is not a doc comment, because clap would print it as the description of `ctl`.)
+#[derive(Args, Clone, Debug)]
+#[command(next_help_heading = "Options of every command")]
+pub struct Settings {
+    /// Addresses of members, separated by commas: host:port, http://…, https://… or unix://PATH
+    #[arg(long, global = true, env = variable("ETCDCTL_ENDPOINTS"), default_value = "127.0.0.1:2379", value_delimiter = ',', value_parser = endpoint)]
+    pub endpoints: Vec<String>,
+    /// Output format: simple, fields, json, protobuf or table
+    #[arg(short, long, global = true, env = variable("ETCDCTL_WRITE_OUT"), default_value = "simple", value_name = "FORM")]
+    pub write_out: String,
+    /// Print keys and values as hexadecimal bytes
+    #[arg(long, global = true, env = variable("ETCDCTL_HEX"))]
+    pub hex: bool,
+    /// Longest time to connect to an endpoint. 0 means as long as --command-timeout
+    #[arg(long, global = true, env = variable("ETCDCTL_DIAL_TIMEOUT"), default_value = "2s", value_parser = goflags::duration)]
+    pub dial_timeout: Duration,
+    /// Longest time to wait for the response to a command
+    #[arg(long, global = true, env = variable("ETCDCTL_COMMAND_TIMEOUT"), default_value = "5s", value_parser = goflags::duration)]
+    pub command_timeout: Duration,
+    /// Check the connection after this time without traffic (at least 10s)
+    #[arg(long, global = true, env = variable("ETCDCTL_KEEPALIVE_TIME"), default_value = "2s", value_parser = goflags::duration)]
+    pub keepalive_time: Duration,
+    /// Close the connection if that check gets no response in this time
+    #[arg(long, global = true, env = variable("ETCDCTL_KEEPALIVE_TIMEOUT"), default_value = "6s", value_parser = goflags::duration)]
+    pub keepalive_timeout: Duration,
+    /// Largest request to send, in bytes. 0 leaves the limit to the servers
+    #[arg(long, global = true, env = variable("ETCDCTL_MAX_REQUEST_BYTES"), default_value_t = 0, hide_default_value = true)]
+    pub max_request_bytes: usize,
+    /// Largest response to accept, in bytes. 0 means no limit
+    #[arg(long, global = true, env = variable("ETCDCTL_MAX_RECV_BYTES"), default_value_t = 0, hide_default_value = true)]
+    pub max_recv_bytes: usize,
+    #[command(flatten)]
+    pub login: Login,
+    #[command(flatten)]
+    pub tls: TlsSettings,
+    /// Find the endpoints through the SRV records of this domain
+    #[arg(short = 'd', long, global = true, env = variable("ETCDCTL_DISCOVERY_SRV"), value_name = "DOMAIN")]
+    discovery_srv: Option<String>,
+    /// Name of the cluster, if the domain has records of several
+    #[arg(long, global = true, env = variable("ETCDCTL_DISCOVERY_SRV_NAME"), value_name = "NAME")]
+    discovery_srv_name: Option<String>,
+    /// Accept endpoints without TLS from --discovery-srv. If false, all must have a certificate for the domain
+    #[arg(long, global = true, env = variable("ETCDCTL_INSECURE_DISCOVERY"), default_value = "true", num_args = 0..=1,
+        require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new(),
+        action = clap::ArgAction::Set, value_name = "BOOL", hide_possible_values = true)]
+    insecure_discovery: bool,
+    // Accepted because scripts use it. It has no effect.
+    #[arg(long, global = true, hide = true, env = variable("ETCDCTL_DEBUG"))]
+    debug: bool,
+    /// Names of these flags in the current command.
+    #[arg(skip)]
+    pub names: Names,
+}
+
+// The user for the login.
+#[derive(Args, Clone, Debug, Default)]
+pub struct Login {
+    /// Log in as this user: name or name:password. If the password is missing, the program asks for it
+    #[arg(long, global = true, env = variable("ETCDCTL_USER"), hide_env_values = true)]
+    pub user: Option<String>,
+    /// Password of the user
+    #[arg(long, global = true, env = variable("ETCDCTL_PASSWORD"), hide_env_values = true)]
+    pub password: Option<String>,
+    /// Token to send instead of logging in
+    #[arg(long, global = true, env = variable("ETCDCTL_AUTH_JWT_TOKEN"), hide_env_values = true)]
+    pub auth_jwt_token: Option<String>,
+}
+
+impl Login {
+    /// The user and, if known, the password. None without a user.
+    pub fn given(&self) -> Option<(&str, Option<&str>)> {
+        let user = bare(&self.user)?;
+        match (bare(&self.password), user.split_once(':')) {
+            (Some(password), _) => Some((user, Some(password))),
+            (None, Some((name, password))) => Some((name, Some(password))),
+            (None, None) => Some((user, None)),
+        }
+    }
+}
+
+/// A name or a password, if there is one. Values from files and from Kubernetes often end with an unwanted line break,
+/// which is removed.
+fn bare(text: &Option<String>) -> Option<&str> {
+    text.as_deref().map(|text| text.trim_end_matches(['\r', '\n'])).filter(|text| !text.is_empty())
+}
+
+// How the connection is secured.
+#[derive(Args, Clone, Debug)]
+pub struct TlsSettings {
+    /// File with the certificate authorities that a server's certificate may come from [default: the system's]
+    #[arg(long, global = true, env = variable("ETCDCTL_CACERT"), value_name = "FILE")]
+    pub cacert: Option<String>,
+    /// File with the certificate of this client
+    #[arg(long, global = true, env = variable("ETCDCTL_CERT"), value_name = "FILE")]
+    pub cert: Option<String>,
+    /// File with the private key of that certificate
+    #[arg(long, global = true, env = variable("ETCDCTL_KEY"), value_name = "FILE")]
+    pub key: Option<String>,
+    /// Connect without TLS to endpoints that begin with neither http:// nor https://, unless a certificate is given
+    #[arg(long, global = true, env = variable("ETCDCTL_INSECURE_TRANSPORT"), default_value = "true", num_args = 0..=1,
+        require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new(),
+        action = clap::ArgAction::Set, value_name = "BOOL", hide_possible_values = true)]
+    pub insecure_transport: bool,
+    /// Skip certificate verification of the server (for tests only)
+    #[arg(long, global = true, env = variable("ETCDCTL_INSECURE_SKIP_TLS_VERIFY"))]
+    pub insecure_skip_tls_verify: bool,
+}
+
+impl Default for TlsSettings {
+    fn default() -> TlsSettings {
+        TlsSettings { cacert: None, cert: None, key: None, insecure_transport: true, insecure_skip_tls_verify: false }
+    }
+}
+
+/// An endpoint of a list, without spaces and quotes around it, which people and templates sometimes leave there.
+pub fn endpoint(text: &str) -> Result<String, std::convert::Infallible> {
+    Ok(text.trim_matches(|c: char| c.is_whitespace() || c == '"' || c == '\'').to_string())
+}
+
+impl Settings {
+    /// Replaces the endpoints by those in the SRV records of `--discovery-srv`, if that is given and has usable ones.
+    pub async fn discover(&mut self) -> Result<(), Failure> {
+        let Some(domain) = self.discovery_srv.as_deref().filter(|domain| !domain.is_empty()) else { return Ok(()) };
+        let found = endpoints::find(domain, self.discovery_srv_name.as_deref().unwrap_or_default()).await;
+        let mut endpoints =
+            found.map_err(|problem| Failure::connection(format!("--discovery-srv={domain}: {problem}")))?;
+        if !self.insecure_discovery {
+            endpoints.retain(|endpoint| {
+                let insecure = endpoint.starts_with("http://");
+                if insecure {
+                    eprintln!("ignoring discovered insecure endpoint {endpoint:?}");
+                }
+                !insecure
+            });
+        }
+        if !endpoints.is_empty() {
+            self.endpoints = endpoints;
+        }
+        Ok(())
+    }
+
+    /// The domain that certificates must contain instead of the endpoint's host. As in etcdctl, this applies to
+    /// endpoints that were found by DNS and must use TLS (`--insecure-discovery=false`).
+    pub fn server_name(&self) -> Option<String> {
+        let domain = self.discovery_srv.as_deref()?.trim_end_matches('.');
+        (!self.insecure_discovery && !domain.is_empty()).then(|| domain.to_owned())
+    }
+
+    /// Settings for a cluster that other flags describe.
+    pub fn of(endpoints: Vec<String>, login: Login, tls: TlsSettings, command_timeout: Duration) -> Settings {
+        Settings {
+            endpoints,
+            write_out: "simple".into(),
+            hex: false,
+            dial_timeout: Duration::from_secs(5),
+            command_timeout,
+            keepalive_time: Duration::from_secs(10),
+            keepalive_timeout: Duration::from_secs(6),
+            max_request_bytes: 0,
+            max_recv_bytes: 0,
+            login,
+            tls,
+            discovery_srv: None,
+            discovery_srv_name: None,
+            insecure_discovery: true,
+            debug: false,
+            names: Names::Ctl,
+        }
+    }
+
+    /// The same settings for the destination of `make-mirror`, with its own user and certificates.
+    pub fn toward(&self, endpoints: Vec<String>, login: Login, tls: TlsSettings) -> Settings {
+        Settings { endpoints, login, tls, discovery_srv: None, names: Names::Destination, ..self.clone() }
+    }
+
+    /// The same settings, with other names of the flags in messages.
+    pub fn named(self, names: Names) -> Settings {
+        Settings { names, ..self }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        settings: Settings,
+    }
+
+    #[test]
+    fn certificates_of_discovered_endpoints_are_for_the_domain_where_tls_is_demanded() {
+        let settings = |words: &[&str]| Line::parse_from(["ctl"].iter().chain(words)).settings;
+        assert_eq!(settings(&["--insecure-discovery=false"]).server_name(), None);
+        assert_eq!(settings(&["--discovery-srv=example.org"]).server_name(), None);
+        let secure = settings(&["--discovery-srv=example.org.", "--insecure-discovery=false"]);
+        assert_eq!(secure.server_name().as_deref(), Some("example.org"));
+        let destination = secure.toward(Vec::new(), Login::default(), TlsSettings::default());
+        assert_eq!(destination.server_name(), None, "its endpoints are named by hand");
+    }
+}

@@ -1,0 +1,210 @@
+//! Why an endpoint cannot be used: a text that says what to do, and a cause that decides whether to try again.
+
+use std::error::Error;
+use std::io;
+
+use kontiki_cli::probe::Spoken;
+use tonic::Status;
+
+use super::dial::Address;
+use super::names::Names;
+
+/// Why an endpoint cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
+pub struct Trouble {
+    /// What is wrong and, if the settings are the reason, what to change.
+    pub text: String,
+    /// The kind of reason.
+    pub cause: Cause,
+}
+
+/// The kinds of reasons.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// The member does not respond or cannot do its work. It may be down, and may come back soon.
+    Away,
+    /// The member is running, but does not serve clients before it has reached a majority of its cluster.
+    Alone,
+    /// The member is running, but serves nothing because the others have another history. The text says what to do.
+    OtherHistory,
+    /// The name of the endpoint cannot be resolved. That may change soon if names are created together with members.
+    Name,
+    /// The settings do not fit the server, so trying again does not help.
+    Settings,
+    /// The member requires a login, or does not permit the request.
+    Refused,
+}
+
+impl Trouble {
+    /// The member does not respond.
+    pub fn away(text: impl Into<String>) -> Trouble {
+        Trouble { text: text.into(), cause: Cause::Away }
+    }
+
+    /// The member is waiting for the other members.
+    pub fn alone() -> Trouble {
+        let text = "the member is running, but has not reached a majority of its cluster since it started. Until \
+                    then, it does not serve clients";
+        Trouble { text: text.into(), cause: Cause::Alone }
+    }
+
+    /// The member has another history than the others.
+    pub fn other_history(text: impl Into<String>) -> Trouble {
+        Trouble { text: text.into(), cause: Cause::OtherHistory }
+    }
+
+    /// The name cannot be resolved.
+    pub fn name(text: impl Into<String>) -> Trouble {
+        Trouble { text: text.into(), cause: Cause::Name }
+    }
+
+    /// The settings are wrong.
+    pub fn settings(text: impl Into<String>) -> Trouble {
+        Trouble { text: text.into(), cause: Cause::Settings }
+    }
+
+    /// The member refuses the request.
+    pub fn refused(text: impl Into<String>) -> Trouble {
+        Trouble { text: text.into(), cause: Cause::Refused }
+    }
+
+    /// Finds the trouble that caused an error of the connection.
+    pub fn of(error: &(dyn Error + 'static)) -> Trouble {
+        let mut cause = error;
+        loop {
+            if let Some(trouble) = cause.downcast_ref::<Trouble>() {
+                return trouble.clone();
+            }
+            // `io::Error::source` skips the error that the `io::Error` was made from.
+            let inner = cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
+            let deeper: Option<&(dyn Error + 'static)> = match inner {
+                Some(inner) => Some(inner),
+                None => cause.source(),
+            };
+            match deeper {
+                Some(deeper) => cause = deeper,
+                None => return Trouble::away(cause.to_string()),
+            }
+        }
+    }
+
+    /// True if trying again cannot help.
+    pub fn is_lasting(&self) -> bool {
+        match self.cause {
+            Cause::Settings | Cause::Refused => true,
+            Cause::Away | Cause::Alone | Cause::OtherHistory | Cause::Name => false,
+        }
+    }
+
+    /// True if the reason is on the client's side and says nothing about the member.
+    pub fn is_on_this_side(&self) -> bool {
+        match self.cause {
+            Cause::Settings | Cause::Name | Cause::Refused => true,
+            Cause::Away | Cause::Alone | Cause::OtherHistory => false,
+        }
+    }
+}
+
+impl From<Trouble> for io::Error {
+    fn from(trouble: Trouble) -> io::Error {
+        io::Error::other(trouble)
+    }
+}
+
+/// The text of a failed call: the server's message or, if the connection failed, what happened to it.
+pub fn describe(status: &tonic::Status, endpoint: &str) -> String {
+    let Some(mut cause) = std::error::Error::source(status) else {
+        return status.message().to_string();
+    };
+    if let Some(reason) = kontiki_tls::explain(status) {
+        return format!("{endpoint} ended the connection: {reason}");
+    }
+    while let Some(deeper) = cause.source() {
+        cause = deeper;
+    }
+    format!("the connection to {endpoint} broke: {cause}")
+}
+
+/// Explains a failed connection if the port uses another protocol than expected. `tls` is true if TLS was tried.
+pub fn mismatch(spoken: Spoken, address: &Address, tls: bool, names: Names) -> Option<Trouble> {
+    let uri = address.shown(!tls);
+    let text = match (spoken, tls) {
+        (Spoken::Tls, false) => format!(
+            "this port expects TLS, but the endpoint does not use it: write {uri}, and give the file with the \
+             certificate authority with {}",
+            names.flag("cacert")
+        ),
+        (Spoken::Http2, true) => {
+            format!("this port does not use TLS: write {uri}, or leave out the flags and variables that turn TLS on")
+        }
+        (Spoken::Http1, _) => {
+            "this port serves HTTP/1 only, not clients of etcd: it may be the port for metrics or for other members. \
+             Clients usually connect to port 2379"
+                .to_string()
+        }
+        // A forwarded port does the same while nothing listens behind it, so trying again may help.
+        (Spoken::Nothing, false) => {
+            return Some(Trouble::away(
+                "a server listens there, but closes the connection without a response. Either the member behind it is \
+                 not running yet, or this is the port for other members. Clients usually connect to port 2379",
+            ));
+        }
+        (Spoken::Tls, true) | (Spoken::Http2, false) | (Spoken::Nothing, true) => return None,
+    };
+    Some(Trouble::settings(text))
+}
+
+/// What to do after a refusal, if the server's own text does not say it.
+pub fn advice(refusal: &str, names: Names) -> Option<String> {
+    let user = names.flag("user");
+    match refusal {
+        "etcdserver: user name is empty" => {
+            Some(format!("Authentication is enabled in this cluster: log in with {user}, as NAME:PASSWORD."))
+        }
+        "etcdserver: authentication failed, invalid user ID or password" => {
+            Some(format!("Check {user} and {}.", names.flag("password")))
+        }
+        "etcdserver: invalid auth token" => {
+            let token = names.known("auth-jwt-token").map(|token| format!(", or give a new {token}"));
+            Some(format!("The token is unknown or has expired: log in with {user}{}.", token.unwrap_or_default()))
+        }
+        "etcdserver: permission denied" => {
+            Some(format!("Log in as a user whose roles allow this ({user}); `user get NAME --detail` lists them."))
+        }
+        "etcdserver: unhealthy cluster" => Some(
+            "Nothing was changed, because the members that are up might not be a majority afterwards. `kontiki ctl status` \
+             shows which are down: start or remove those first. A member counts five seconds after its start."
+                .to_owned(),
+        ),
+        _ => None,
+    }
+}
+
+/// True if a status comes from the connection, not from the server.
+pub fn is_broken(status: &Status) -> bool {
+    status.source().is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn a_trouble_is_found_behind_other_errors() {
+        let trouble = Trouble::settings("no");
+        let error = io::Error::other(io::Error::from(trouble.clone()));
+        assert_eq!(Trouble::of(&error), trouble);
+        assert_eq!(Trouble::of(&io::Error::other("gone")), Trouble::away("gone"));
+    }
+
+    #[test]
+    fn a_wrong_scheme_is_said_with_the_right_one() {
+        let address = Address::parse("http://a:1").unwrap();
+        let trouble = mismatch(Spoken::Tls, &address, false, Names::Ctl).unwrap();
+        assert!(trouble.text.contains("https://a:1") && trouble.text.contains("ETCDCTL_CACERT"), "{trouble}");
+        let trouble = mismatch(Spoken::Http2, &address, true, Names::Ctl).unwrap();
+        assert!(trouble.text.contains("write http://a:1") && trouble.is_lasting(), "{trouble}");
+    }
+}

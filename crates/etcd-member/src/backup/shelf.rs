@@ -1,0 +1,188 @@
+//! The files of one history in a place.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kontiki_backups::place::{PART, Place};
+
+use super::inherited::{self, Inherited};
+use super::names::{BackupName, SegmentName, ShelfName, Timeline};
+
+/// The extension of a snapshot.
+pub const SNAPSHOT: &str = ".db";
+/// The extension of the file that is written after a snapshot was verified.
+pub const RECEIPT: &str = ".ok";
+
+/// The folder of a history, together with the files that it has inherited.
+#[derive(Clone, Debug)]
+pub struct Shelf {
+    /// Where it is.
+    pub place: Arc<dyn Place>,
+    /// Its name.
+    pub name: ShelfName,
+    /// Its files in the folder without a history.
+    pub inherited: Arc<Inherited>,
+}
+
+/// A backup that was verified after it was written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Backup {
+    /// Its name.
+    pub name: BackupName,
+    /// The length of its snapshot.
+    pub bytes: u64,
+}
+
+impl Backup {
+    /// True if no snapshot has this length, as after a copy that was interrupted.
+    pub fn is_cut(&self) -> bool {
+        self.bytes < 512 || self.bytes % 512 != 32
+    }
+}
+
+/// The backups of a cluster.
+#[derive(Debug, Default)]
+pub struct Backups {
+    /// Those that count, the oldest first.
+    pub good: Vec<Backup>,
+    /// Files of backups that are being written or were interrupted, each with its path.
+    pub unfinished: Vec<(BackupName, String)>,
+}
+
+impl Backups {
+    /// The number for the next backup.
+    pub fn next_number(&self) -> u32 {
+        self.names().map(|name| name.number).max().unwrap_or(0).saturating_add(1)
+    }
+
+    /// The names of good and unfinished backups.
+    pub fn names(&self) -> impl Iterator<Item = BackupName> {
+        self.good.iter().map(|backup| backup.name).chain(self.unfinished.iter().map(|(name, _)| *name))
+    }
+}
+
+/// The files with changes.
+#[derive(Debug, Default)]
+pub struct Segments {
+    /// The complete ones, by timeline and first revision.
+    pub whole: Vec<SegmentName>,
+    /// Those that are being written or were interrupted, each with its path.
+    pub unfinished: Vec<(SegmentName, String)>,
+}
+
+impl Shelf {
+    /// A shelf that has inherited nothing.
+    pub fn new(place: &Arc<dyn Place>, name: ShelfName) -> Shelf {
+        Shelf { place: place.clone(), name, inherited: Arc::default() }
+    }
+
+    /// A shelf with what it has inherited.
+    pub fn open(place: &Arc<dyn Place>, name: ShelfName) -> Result<Shelf, String> {
+        let mut shelf = Shelf::new(place, name);
+        if place.list(&format!("{name}/"))?.files.iter().any(|(file, _)| file == inherited::FILE) {
+            let path = format!("{name}/{}", inherited::FILE);
+            match Inherited::decode(&place.read_all(&path)?) {
+                Some(inherited) => shelf.inherited = Arc::new(inherited),
+                // The files then look like those of another history, so they can be restored and are not removed.
+                None => tracing::warn!(file = place.show(&path), "cannot read the list of earlier backups"),
+            }
+        }
+        Ok(shelf)
+    }
+
+    /// The names of all folders in a place, in order.
+    pub fn all(place: &Arc<dyn Place>) -> Result<Vec<ShelfName>, String> {
+        let mut names: Vec<_> = place.list("")?.folders.iter().filter_map(|name| ShelfName::read(name)).collect();
+        names.sort();
+        Ok(names)
+    }
+
+    /// The same for the folders of one history.
+    pub fn branches(place: &Arc<dyn Place>, cluster: u64, history: u64) -> Result<Vec<ShelfName>, String> {
+        let mut names = Shelf::all(place)?;
+        names.retain(|name| name.cluster == cluster && name.branch.is_some_and(|branch| branch.history == history));
+        Ok(names)
+    }
+
+    /// The whole folder of the clusters with this ID that do not know their history.
+    pub fn former(&self) -> Shelf {
+        Shelf::new(&self.place, ShelfName { branch: None, ..self.name })
+    }
+
+    /// Its path in full, for people.
+    pub fn show(&self) -> String {
+        self.place.show(&self.name.to_string())
+    }
+
+    /// True if a backup is in the folder without a history.
+    pub fn is_former(&self, name: &BackupName) -> bool {
+        self.name.branch.is_none() || self.inherited.backups.contains(name)
+    }
+
+    /// True if a backup is certainly of this history. No other may be removed.
+    pub fn owns(&self, name: &BackupName) -> bool {
+        !self.is_former(name) || name.timeline.is_some_and(|timeline| self.inherited.proven.contains(&timeline))
+    }
+
+    /// The same for the changes of a timeline.
+    pub fn owns_changes(&self, timeline: Timeline) -> bool {
+        let is_former = self.name.branch.is_none() || self.inherited.changes.contains_key(&timeline);
+        !is_former || self.inherited.proven.contains(&timeline)
+    }
+
+    fn folder(&self, is_inherited: bool) -> ShelfName {
+        ShelfName { branch: self.name.branch.filter(|_| !is_inherited), ..self.name }
+    }
+
+    /// The path of a file of a backup.
+    pub fn backup_path(&self, name: &BackupName, extension: &str) -> String {
+        format!("{}/backups/{name}{extension}", self.folder(self.is_former(name)))
+    }
+
+    /// The path of a segment.
+    pub fn segment_path(&self, name: &SegmentName) -> String {
+        format!("{}/changes/{name}", self.folder(name.is_inherited))
+    }
+
+    fn is_heir(&self) -> bool {
+        self.name.branch.is_some() && !self.inherited.backups.is_empty()
+    }
+
+    /// Lists the backups.
+    pub fn backups(&self) -> Result<Backups, String> {
+        let folder = format!("{}/backups/", self.name);
+        let files: BTreeMap<String, u64> = self.place.list(&folder)?.files.into_iter().collect();
+        let mut backups = if self.is_heir() { self.former().backups()? } else { Backups::default() };
+        backups.good.retain(|backup| self.inherited.backups.contains(&backup.name));
+        backups.unfinished.retain(|(name, _)| self.inherited.backups.contains(name));
+        for (file, &bytes) in &files {
+            let whole = file.strip_suffix(PART).unwrap_or(file);
+            let Some(stem) = whole.strip_suffix(SNAPSHOT).or_else(|| whole.strip_suffix(RECEIPT)) else { continue };
+            let Some(name) = BackupName::read(stem) else { continue };
+            let is_good = [SNAPSHOT, RECEIPT].iter().all(|end| files.contains_key(&format!("{stem}{end}")));
+            if !is_good || file.ends_with(PART) {
+                backups.unfinished.push((name, format!("{folder}{file}")));
+            } else if file.ends_with(SNAPSHOT) {
+                backups.good.push(Backup { name, bytes });
+            }
+        }
+        backups.good.sort_by_key(|backup| backup.name);
+        Ok(backups)
+    }
+
+    /// Lists the segments.
+    pub fn segments(&self) -> Result<Segments, String> {
+        let folder = format!("{}/changes/", self.name);
+        let mut segments = if self.is_heir() { self.former().segments()? } else { Segments::default() };
+        segments.whole.retain(|name| self.inherited.has_segment(name));
+        segments.whole.iter_mut().for_each(|name| name.is_inherited = true);
+        segments.unfinished.retain(|(name, _)| self.inherited.has_segment(name));
+        for (file, _) in self.place.list(&folder)?.files {
+            segments.whole.extend(SegmentName::read(&file));
+            let part = file.strip_suffix(PART).and_then(SegmentName::read);
+            segments.unfinished.extend(part.map(|name| (name, format!("{folder}{file}"))));
+        }
+        segments.whole.sort();
+        Ok(segments)
+    }
+}

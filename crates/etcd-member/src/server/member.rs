@@ -1,0 +1,214 @@
+//! A running member: its store, and the server for clients. Converts the configuration into the options of both.
+
+use std::sync::Arc;
+
+use kontiki_cli::url::Url;
+use kontiki_server::{Feature, Listener, ServerOptions, Traces};
+use kontiki_store::{
+    AuthOptions, InitialMember, MembershipOptions, Options, PeerListener, StartError, Store, Tuning, Upkeep,
+};
+use tokio::sync::{oneshot, watch};
+use tokio::task::JoinHandle;
+
+use crate::backup::service::BackupService;
+use crate::config::ServerConfig;
+use crate::config::compaction::AutoCompaction;
+use crate::flags::{ConfigError, value_error};
+use crate::server::ports::Ports;
+use crate::traces::Collected;
+
+/// Why a member does not start.
+#[derive(Debug, thiserror::Error)]
+pub enum MemberError {
+    /// Its data or its peers.
+    #[error("{0}")]
+    Start(#[from] StartError),
+    /// A flag.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+}
+
+/// A running member. If it is dropped without [`Member::stop`], its threads run until the process ends.
+pub struct Member {
+    store: Store,
+    door: JoinHandle<()>,
+    close_door: oneshot::Sender<()>,
+    door_failed: watch::Receiver<Option<String>>,
+    traces: Option<Arc<Collected>>,
+    backups: Option<BackupService>,
+}
+
+impl Member {
+    /// Opens the data and starts the server. A leader may not be known yet.
+    pub async fn start(config: &ServerConfig, ports: Ports) -> Result<Member, MemberError> {
+        let traces = config.traces.as_ref().map(Collected::start).transpose()?.map(Arc::new);
+        let Ports { client, http, metrics, peer, peer_failure, connector } = ports;
+        let options = Options { peer_connector: connector, ..store_options(config, peer) };
+        let store = Store::start_from(options, config.local_address).await?;
+        if let Some(error) = peer_failure {
+            // The list of members is not applied yet, but Raft has the configuration from the log.
+            if store.raft_status().await.is_none_or(|status| status.configuration.members().len() > 1) {
+                store.stop().await;
+                return Err(error.into());
+            }
+            tracing::warn!(%error, "this member runs alone, without its socket for other members: correct that before you add one");
+        }
+        store.slow_applies().set_limit(config.slow_apply);
+        let backups = config.backups.as_ref().map(|settings| BackupService::start(settings, &store)).transpose();
+        let backups = backups.map_err(|error| value_error("backup-to", format!("cannot start a thread: {error}")))?;
+        let (close_door, closing) = oneshot::channel();
+        let (report, door_failed) = watch::channel(None);
+        let traced = traces.clone().map(|traces| traces as Arc<dyn Traces>);
+        let options = ServerOptions { traces: traced, ..server_options(config, client, http, metrics) };
+        let serving = kontiki_server::serve(store.clone(), options, async {
+            let _ = closing.await; // a member that is dropped also stops its server
+        });
+        let door = tokio::spawn(async move {
+            if let Err(error) = serving.await {
+                report.send_replace(Some(format!("clients can no longer be served: {error}")));
+            }
+        });
+        Ok(Member { store, door, close_door, door_failed, traces, backups })
+    }
+
+    /// Waits until this member has caught up with its cluster. From then on, it serves clients.
+    pub async fn until_ready(&self) {
+        // An error means that the store has stopped; `failed` gives the reason.
+        let _ = self.store.caught_up().wait_for(|caught_up| *caught_up).await;
+    }
+
+    /// Waits until the store or the server fails, and returns the reason. Never returns if they do not fail.
+    pub async fn failed(&self) -> String {
+        tokio::select! {
+            reason = reason(self.store.failed()) => reason,
+            reason = reason(self.door_failed.clone()) => reason,
+        }
+    }
+
+    /// Stops the member cleanly: completes running calls, hands over the leadership, and saves the state.
+    pub async fn stop(self) {
+        let _ = self.close_door.send(()); // a server that has failed is closed already
+        let _ = self.door.await;
+        if let Some(backups) = self.backups {
+            backups.stop().await;
+        }
+        self.store.stop().await;
+        if let Some(traces) = self.traces {
+            traces.stop().await;
+        }
+    }
+}
+
+/// Waits for the reason of a failure.
+async fn reason<R: ToString>(mut failed: watch::Receiver<Option<R>>) -> String {
+    match failed.wait_for(Option::is_some).await {
+        Ok(reason) => reason.as_ref().map(R::to_string).unwrap_or_default(),
+        Err(_) => std::future::pending().await, // ended without failing
+    }
+}
+
+fn store_options(config: &ServerConfig, peer_listeners: Vec<PeerListener>) -> Options {
+    let texts = |urls: &[Url]| urls.iter().map(Url::to_string).collect::<Vec<_>>();
+    let initial = |member: &crate::config::InitialMember| InitialMember {
+        name: member.name.clone(),
+        peer_urls: texts(&member.peer_urls),
+    };
+    Options {
+        name: config.name.clone(),
+        given: config.given,
+        data_dir: config.data_dir.clone(),
+        wal_dir: config.wal_dir.clone(),
+        initial_cluster: config.initial_cluster.iter().map(initial).collect(),
+        initial_cluster_token: config.initial_cluster_token.clone(),
+        new_cluster: config.new_cluster,
+        force_new_cluster: config.force_new_cluster,
+        advertise_peer_urls: texts(&config.advertise_peer),
+        advertise_client_urls: texts(&config.advertise_client),
+        peer_listeners,
+        peer_connector: None,
+        heartbeat_interval: config.heartbeat_interval,
+        election_timeout: config.election_timeout,
+        pre_vote: config.pre_vote,
+        quota_bytes: config.quota_bytes,
+        trailing_entries: config.trailing_entries,
+        progress_notify_interval: config.progress_notify_interval,
+        request_bytes_max: config.request_bytes_max,
+        upkeep: Upkeep {
+            auto_compaction: auto_compaction(config.auto_compaction),
+            clears_no_space: config.disarms_no_space,
+            ..Upkeep::default()
+        },
+        auth: AuthOptions {
+            token: config.auth.token.clone(),
+            token_ttl: config.auth.token_ttl,
+            bcrypt_cost: config.auth.bcrypt_cost,
+        },
+        membership: MembershipOptions {
+            learners_max: u32::try_from(config.learners_max).unwrap_or(u32::MAX),
+            strict: config.strict_reconfig_check,
+            promotes_learners: config.promotes_learners,
+            ..MembershipOptions::default()
+        },
+        tuning: Tuning::default(),
+    }
+}
+
+fn auto_compaction(settings: AutoCompaction) -> Option<kontiki_store::AutoCompaction> {
+    match settings {
+        AutoCompaction::Off => None,
+        AutoCompaction::Periodic(age) => Some(kontiki_store::AutoCompaction::Periodic(age)),
+        AutoCompaction::Revision(revisions) => Some(kontiki_store::AutoCompaction::Revisions(revisions)),
+    }
+}
+
+fn server_options(
+    config: &ServerConfig,
+    client: Vec<Listener>,
+    http: Vec<Listener>,
+    metrics: Vec<Listener>,
+) -> ServerOptions {
+    let features = config.gates.all.iter().map(|(name, stage, on)| Feature { name, stage, on: *on });
+    ServerOptions {
+        listeners: client,
+        http_listeners: http,
+        metrics_listeners: metrics,
+        request_bytes_max: config.request_bytes_max,
+        txn_ops_max: config.txn_operations_max,
+        // No normal client needs more than this, and it costs memory (docs/internals/decisions/0024).
+        streams_max: config.concurrent_streams_max.min(ServerOptions::default().streams_max),
+        keepalive_interval: config.keepalive_interval,
+        keepalive_timeout: config.keepalive_timeout,
+        keepalive_min: config.keepalive_min,
+        election_timeout: config.election_timeout,
+        extensive_metrics: config.metrics_extensive,
+        host_whitelist: config.host_whitelist.clone(),
+        cors: config.cors.clone(),
+        gateway: config.gateway,
+        console: config.console,
+        debug: config.profiles,
+        slow_request: config.slow_request,
+        features: features.collect(),
+        ..ServerOptions::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+    use crate::flags::{Request, read};
+
+    fn options(words: &[&str]) -> Options {
+        let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
+        let Request::Serve(settings) = read(&words, &[]).unwrap() else { panic!("expected to serve") };
+        store_options(&ServerConfig::settle(&settings).unwrap(), Vec::new())
+    }
+
+    #[test]
+    fn what_etcd_leaves_to_operators_is_done_where_asked() {
+        let etcds = options(&[]);
+        assert!(!etcds.membership.promotes_learners && !etcds.upkeep.clears_no_space);
+        assert!(options(&["--auto-promote-learners"]).membership.promotes_learners);
+        assert!(options(&["--auto-disarm-nospace"]).upkeep.clears_no_space);
+    }
+}

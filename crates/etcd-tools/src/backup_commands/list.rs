@@ -1,0 +1,122 @@
+//! `backup list`: the backups in a place, and the moments that can be restored.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+
+use clap::Args;
+use kontiki_backups::time::{now, show};
+use kontiki_cli::Failure;
+use kontiki_cli::output::Form;
+use kontiki_cli::output::table::Table;
+use kontiki_etcd_member::backup::plan::{Chain, ranges};
+use kontiki_etcd_member::backup::shelf::Backup;
+use serde_json::{Value, json};
+
+use super::print;
+use super::source::{Found, Source};
+
+/// The flags of `backup list`.
+#[derive(Args, Debug)]
+pub struct ListArgs {
+    #[command(flatten)]
+    source: Source,
+    /// Output format
+    #[arg(short, long, default_value = "simple", value_name = "FORM")]
+    write_out: Form,
+}
+
+/// Prints the list.
+pub fn run(args: &ListArgs) -> Result<(), Failure> {
+    let location = args.source.location()?;
+    let found = args.source.survey(&location)?;
+    print(&match args.write_out {
+        Form::Json => format!("{}\n", json!({ "clusters": found.iter().map(cluster_json).collect::<Vec<_>>() })),
+        Form::Simple if found.is_empty() => format!("There are no backups in {}\n", location.address),
+        Form::Simple => found.iter().map(text).collect::<Vec<_>>().join("\n"),
+    })
+}
+
+fn unfinished(found: &Found) -> usize {
+    found.backups.unfinished.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len()
+}
+
+fn restorable(found: &Found) -> Vec<Chain> {
+    let whole: Vec<Backup> = found.backups.good.iter().copied().filter(|backup| !backup.is_cut()).collect();
+    ranges(&whole, &found.segments)
+}
+
+fn text(found: &Found) -> String {
+    let row = |Backup { name, bytes }: &Backup| {
+        let by = if name.timeline.is_some() { format!("member {:x}", name.member) } else { "backup now".to_owned() };
+        vec![name.number.to_string(), show(name.time), name.revision.to_string(), bytes.to_string(), by]
+    };
+    let rows = found.backups.good.iter().map(row).collect();
+    let table = Table::new(&["backup", "time", "revision", "bytes", "made by"], rows).draw();
+    let mut text = format!("Cluster {:x}\nHistory: --cluster {}\n{table}", found.shelf.name.cluster, found.id);
+    for range in restorable(found) {
+        let (first, since) = (range.base.name.revision, show(range.base.name.time));
+        let _ = match range.last() {
+            last if last == first => writeln!(text, "Can be restored: revision {first}, of {since}"),
+            last => {
+                writeln!(text, "Can be restored: revisions {first} to {last}, from {since} to {}", show(range.until()))
+            }
+        };
+        if let Some(beyond) = range.beyond {
+            let _ = writeln!(
+                text,
+                "Gap: the changes of revisions {} to {} are missing",
+                range.last() + 1,
+                beyond.first - 1
+            );
+        }
+    }
+    for backup in &found.backups.good {
+        let number = backup.name.number;
+        if backup.is_cut() {
+            let _ = writeln!(
+                text,
+                "Damaged: backup {number} is incomplete. `kontiki backup verify --all` checks the others"
+            );
+        } else if backup.name.time > now() + 60_000 {
+            let _ =
+                writeln!(text, "Backup {number} is dated in the future: check the clocks, and restore by --revision");
+        }
+    }
+    if let count @ 1.. = unfinished(found) {
+        let _ = writeln!(text, "Backups that are being written or were interrupted: {count}");
+    }
+    text
+}
+
+/// A backup as JSON.
+pub fn backup_json(Backup { name, bytes }: &Backup) -> Value {
+    json!({
+        "number": name.number,
+        "name": name.to_string(),
+        "time": show(name.time),
+        "revision": name.revision,
+        "bytes": bytes,
+        "scheduled": name.timeline.is_some(),
+    })
+}
+
+fn cluster_json(found: &Found) -> Value {
+    let range = |range: &Chain| {
+        json!({
+            "from_revision": range.base.name.revision,
+            "from_time": show(range.base.name.time),
+            "to_revision": range.last(),
+            "to_time": show(range.until()),
+            "gap_follows": range.beyond.is_some(),
+        })
+    };
+    json!({
+        "cluster": format!("{:x}", found.shelf.name.cluster),
+        "id": found.id,
+        "history": found.shelf.name.branch.map(|branch| format!("{:016x}", branch.history)),
+        "folder": found.shelf.name.to_string(),
+        "backups": found.backups.good.iter().map(backup_json).collect::<Vec<_>>(),
+        "restorable": restorable(found).iter().map(range).collect::<Vec<_>>(),
+        "unfinished": unfinished(found),
+    })
+}

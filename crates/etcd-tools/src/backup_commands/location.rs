@@ -1,0 +1,75 @@
+//! The flags that say where the backups are.
+
+use std::sync::Arc;
+
+use clap::Args;
+use kontiki_backups::place::{self, Place, S3Options, Wrong};
+use kontiki_cli::Failure;
+use kontiki_etcd_member::flags::Settings;
+
+// How to reach the place.
+#[derive(Args, Debug)]
+pub struct PlaceFlags {
+    /// The settings file of a member. It gives the defaults for the place, for S3 and for the flags about the member
+    #[arg(long, value_name = "FILE")]
+    config_file: Option<String>,
+    /// URL of the storage [default: AWS_ENDPOINT_URL, or that of Amazon S3]
+    #[arg(long, alias = "backup-s3-endpoint", value_name = "URL")]
+    s3_endpoint: Option<String>,
+    /// Region of the bucket [default: AWS_REGION, or us-east-1]
+    #[arg(long, alias = "backup-s3-region", value_name = "REGION")]
+    s3_region: Option<String>,
+    /// Where the bucket's name is in a URL: path, host, or auto for host with Amazon S3 and path otherwise [default:
+    /// auto]
+    #[arg(long, alias = "backup-s3-style", value_name = "STYLE")]
+    s3_style: Option<String>,
+    /// File with the certificate authorities of the storage [default: the system's]
+    #[arg(long, alias = "backup-s3-ca-file", value_name = "FILE")]
+    s3_ca_file: Option<String>,
+}
+
+/// Where the backups are.
+pub struct Location {
+    /// The flag with the address.
+    flag: &'static str,
+    /// A folder, or s3://BUCKET/PREFIX.
+    pub address: String,
+    options: S3Options,
+    /// The member's settings file, if one was given.
+    pub file: Option<Settings>,
+}
+
+impl PlaceFlags {
+    /// Joins the flags and the settings file. `address` is the value of `flag`.
+    pub fn settle(&self, flag: &'static str, address: Option<&String>) -> Result<Location, Failure> {
+        let read = |path: &String| {
+            let mut settings = Settings::defaults();
+            settings.read_file(path).map(|()| settings).map_err(|error| Failure::arguments(error.to_string()))
+        };
+        let file = self.config_file.as_ref().map(read).transpose()?;
+        let value = |given: Option<&String>, key: &str| {
+            given.cloned().or_else(|| Some(file.as_ref()?.text(key).to_owned())).unwrap_or_default()
+        };
+        if address.is_none() && value(None, "backup-to").is_empty() {
+            return Err(Failure::arguments(format!(
+                "the settings file has no backup-to: give the place with --{flag}"
+            )));
+        }
+        let options = S3Options {
+            endpoint: value(self.s3_endpoint.as_ref(), "backup-s3-endpoint"),
+            region: value(self.s3_region.as_ref(), "backup-s3-region"),
+            style: value(self.s3_style.as_ref(), "backup-s3-style"),
+            ca_file: value(self.s3_ca_file.as_ref(), "backup-s3-ca-file"),
+        };
+        Ok(Location { flag, address: value(address, "backup-to"), options, file })
+    }
+}
+
+impl Location {
+    /// Opens the place, or another address with the same settings.
+    pub fn open(&self, address: &str) -> Result<Arc<dyn Place>, Failure> {
+        place::open(address, &self.options, "").map_err(|Wrong { flag, problem }| {
+            Failure::arguments(format!("--{}: {problem}", flag.unwrap_or(self.flag)))
+        })
+    }
+}

@@ -1,0 +1,141 @@
+//! `backup now`: saves a snapshot of a running cluster in a place.
+
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+
+use clap::Args;
+use kontiki_api::rpc::SnapshotRequest;
+use kontiki_backups::place::Place;
+use kontiki_backups::time;
+use kontiki_cli::Failure;
+use kontiki_cli::progress::Progress;
+use kontiki_etcd_client::Context;
+use kontiki_etcd_client::settings::Settings;
+use kontiki_etcd_member::backup::names::{Branch, ShelfName};
+use kontiki_etcd_member::backup::retention::{self, Retention};
+use kontiki_etcd_member::backup::save;
+use kontiki_etcd_member::backup::save::Snapshot;
+use kontiki_etcd_member::backup::shelf::Shelf;
+use kontiki_server::{BACKUP_BRANCH_HEADER, HISTORY_HEADER};
+use kontiki_store::SnapshotHeader;
+use tonic::metadata::MetadataMap;
+
+use super::location::PlaceFlags;
+use super::{list, print};
+
+/// The flags of `backup now`.
+#[derive(Args, Debug)]
+pub struct NowArgs {
+    /// The place for the backup: a folder, or s3://BUCKET/PREFIX
+    #[arg(long, value_name = "PLACE", required_unless_present = "config_file")]
+    to: Option<String>,
+    /// Then keep only the N newest backups that this command has made of the cluster [default: all]
+    #[arg(long, value_name = "N")]
+    keep: Option<NonZeroUsize>,
+    #[command(flatten)]
+    place: PlaceFlags,
+    #[command(flatten)]
+    settings: Settings,
+}
+
+/// Makes the backup.
+pub fn run(args: NowArgs) -> Result<(), Failure> {
+    let NowArgs { to, keep, place, mut settings } = args;
+    let location = place.settle("to", to.as_ref())?;
+    let place = location.open(&location.address)?;
+    if let Some(file) = &location.file {
+        reach_member(&mut settings, file);
+    }
+    let as_json = match settings.write_out.as_str() {
+        "simple" | "table" => false,
+        "json" => true,
+        other => return Err(Failure::feature(format!("backup now has no format {other:?}: use simple or json"))),
+    };
+    // The connection has a thread of its own, so that it stays alive while this one waits for the place.
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::io(format!("cannot start the program's threads: {error}")))?;
+    let (connection, headers, mut blobs, mut first) = runtime.block_on(async {
+        settings.discover().await?;
+        let connection = Context::new(settings)?.connect(0).await?;
+        let failed = |status: tonic::Status| connection.failure(&status);
+        let (headers, mut blobs, _) =
+            connection.maintenance().snapshot(SnapshotRequest {}).await.map_err(failed)?.into_parts();
+        let first = blobs.message().await.map_err(failed)?;
+        Ok::<_, Failure>((connection, headers, blobs, first))
+    })?;
+    let header = first.as_ref().and_then(|first| SnapshotHeader::at_start_of(&first.blob)).ok_or_else(|| {
+        Failure::error("the endpoint is not a member of Kontiki. For an etcd, use `kontiki snapshot save`")
+    })?;
+    let estimate = first.as_ref().map_or(0, |first| first.remaining_bytes);
+    let progress = Progress::of_bytes("saving", estimate);
+    let mut source = || {
+        let next = first.take().map_or_else(|| runtime.block_on(blobs.message()), |first| Ok(Some(first)));
+        let blob = next.map_err(|status| connection.failure(&status).in_one_line())?.map(|next| next.blob);
+        Ok(blob.inspect(|blob| progress.advance(blob.len() as u64)))
+    };
+    let shelf = shelf_for(&place, &header, &headers).map_err(Failure::error)?;
+    let snapshot = Snapshot { header, estimate, timeline: None, last_change: None };
+    let backup = save::save(&shelf, &snapshot, &mut source).map_err(Failure::error)?;
+    drop(progress);
+    let file = save::shown(&shelf, &backup.name);
+    if as_json {
+        let mut json = list::backup_json(&backup);
+        (json["cluster"], json["file"]) = (format!("{:x}", shelf.name.cluster).into(), file.into());
+        print(&format!("{json}\n"))?;
+    } else {
+        print(&format!(
+            "Saved and verified a backup of revision {} ({} bytes): {file}\n",
+            header.revision, backup.bytes
+        ))?;
+    }
+    if keep.is_some() && shelf.name.branch.is_none() {
+        eprintln!(
+            "Warning: --keep removes nothing until the members are upgraded, because the older backups may be those of \
+             another cluster with the same ID"
+        );
+    }
+    let tidy = || {
+        retention::clean(&shelf, &shelf.backups()?, None, time::now())?;
+        let rule = keep.map(|keep| Retention { scheduled: false, count: keep.get(), by_all: false, age: 0 });
+        rule.map_or(Ok(0), |rule| rule.apply(&shelf, &backup.name, &[], time::now()))
+    };
+    tidy().map(drop).map_err(|problem| Failure::error(format!("the backup is good, but old files remain: {problem}")))
+}
+
+/// Takes the address and the certificates from a member's settings, unless flags or variables have changed them.
+fn reach_member(settings: &mut Settings, file: &kontiki_etcd_member::flags::Settings) {
+    let key = ["advertise-client-urls", "listen-client-urls"].into_iter().find(|key| file.is_set(key));
+    if let Some(url) = key.and_then(|key| file.list(key).first()).filter(|_| settings.endpoints == ["127.0.0.1:2379"]) {
+        settings.endpoints = vec![url.clone()];
+    }
+    if !settings.endpoints.iter().all(|endpoint| endpoint.starts_with("https://")) {
+        return;
+    }
+    let path = |key| Some(file.text(key).to_owned()).filter(|path| !path.is_empty());
+    let tls = &mut settings.tls;
+    tls.cacert = tls.cacert.take().or_else(|| path("trusted-ca-file"));
+    // With authorities for its clients, the member asks for a certificate.
+    if tls.cert.is_none() && tls.key.is_none() && path("trusted-ca-file").is_some() {
+        (tls.cert, tls.key) = (path("cert-file"), path("key-file"));
+    }
+}
+
+/// The folder for a snapshot: that of its history, unless the cluster has gone back in time since the backups there.
+fn shelf_for(place: &Arc<dyn Place>, snapshot: &SnapshotHeader, headers: &MetadataMap) -> Result<Shelf, String> {
+    let cluster = snapshot.cluster_id;
+    let number = |name: &str| u64::from_str_radix(headers.get(name)?.to_str().ok()?, 16).ok();
+    let Some(history) = number(HISTORY_HEADER) else {
+        return Ok(Shelf::new(place, ShelfName { cluster, branch: None }));
+    };
+    let mut names = Shelf::branches(place, cluster, history)?;
+    // The member knows best which folder is its own. Otherwise it is probably the newest.
+    names.sort_by_key(|name| name.branch.map(|branch| u64::from(branch.number)) == number(BACKUP_BRANCH_HEADER));
+    for name in names.iter().rev() {
+        let shelf = Shelf::open(place, *name)?;
+        let backups = shelf.backups()?.good;
+        if !backups.iter().any(|it| it.name.revision > snapshot.revision && it.name.time < snapshot.taken_ms) {
+            return Ok(shelf);
+        }
+    }
+    Ok(Shelf::new(place, ShelfName { cluster, branch: Some(Branch::after(history, &names)) }))
+}

@@ -1,0 +1,171 @@
+//! `backup restore`: creates a member from a backup and the changes after it.
+
+use std::fmt::Write as _;
+use std::io;
+use std::path::Path;
+
+use clap::Args;
+use jiff::tz::TimeZone;
+use kontiki_backups::time;
+use kontiki_cli::Failure;
+use kontiki_cli::progress::Progress;
+use kontiki_etcd_member::backup::plan::{Chain, Target, plan};
+use kontiki_etcd_member::backup::save;
+use kontiki_etcd_member::backup::segment::{self, Record};
+use kontiki_etcd_member::backup::shelf::{Backup, SNAPSHOT, Shelf};
+use kontiki_store::{SnapshotFile, restore_and_replay};
+
+use super::changes::Changes;
+use super::location::Location;
+use super::print;
+use super::source::{Found, Source};
+use crate::new_member::{MemberFlags, report};
+
+/// The flags of `backup restore`.
+#[derive(Args, Debug)]
+pub struct RestoreArgs {
+    #[command(flatten)]
+    source: Source,
+    /// Restore the state at this time: 2026-03-01T14:05:00Z, "2026-03-01 14:05 Europe/Berlin", "14:05" in the local
+    /// zone, or "10m ago" [default: the latest state]
+    #[arg(long, value_name = "TIME")]
+    time: Option<String>,
+    /// Restore the state at this revision
+    #[arg(long, value_name = "N", conflicts_with = "time", value_parser = clap::value_parser!(i64).range(1..))]
+    revision: Option<i64>,
+    /// With --revision: also the changes of users, roles and leases that followed it, up to this entry of the log. The
+    /// restore of the first member prints the number for the others
+    #[arg(long, value_name = "N", requires = "revision")]
+    log_index: Option<u64>,
+    /// The number or name of the backup to begin with. Without --time and --revision, no changes are added to it
+    #[arg(long, value_name = "BACKUP")]
+    backup: Option<String>,
+    #[command(flatten)]
+    member: MemberFlags,
+}
+
+impl RestoreArgs {
+    fn target(&self) -> Result<Target, Failure> {
+        let Some(text) = &self.time else { return Ok(self.revision.map_or(Target::Latest, Target::Revision)) };
+        let now = time::now();
+        match time::moment_of(text, now, &TimeZone::system()) {
+            Ok(moment) if moment <= now => Ok(Target::Time(moment)),
+            Ok(moment) => Err(format!("{} is in the future: check the date and the time zone", time::show(moment))),
+            Err(problem) => Err(problem),
+        }
+        .map_err(|problem| Failure::arguments(format!("--time: {problem}")))
+    }
+
+    fn history(&self, location: &Location) -> Result<Found, Failure> {
+        let mut found = self.source.with_backups(location, self.backup.as_deref())?;
+        if found.len() > 1 {
+            found.sort_by_key(|found| found.backups.good.first().map(|backup| backup.name.time));
+            let lines: String =
+                found.iter().map(|found| format!("\n  --cluster {}\n      {}", found.id, summary(found))).collect();
+            return Err(Failure::arguments(format!(
+                "there are backups of several clusters or histories. A new history begins when a cluster starts with \
+                 empty disks, is restored, or is put back to an older time, so the newest may not be the one that you \
+                 want. Choose one:{lines}"
+            )));
+        }
+        Ok(found.remove(0))
+    }
+}
+
+/// The times, revisions and keys of a history that has a good backup.
+fn summary(found: &Found) -> String {
+    let good = &found.backups.good;
+    let (first, last) = (good[0].name, Chain::reaching_furthest(good[good.len() - 1], good, &found.segments));
+    let keys =
+        keys_at_end(&found.shelf, &last).map_or_else(|problem| format!("unknown ({problem})"), |keys| keys.to_string());
+    let (since, until) = (time::show(first.time), time::show(last.until()));
+    format!("from {since} to {until}, revisions {} to {}, keys at the end: {keys}", first.revision, last.last())
+}
+
+fn keys_at_end(shelf: &Shelf, chain: &Chain) -> Result<u64, String> {
+    let (mut keys, mut revision) = (save::keys(shelf, &chain.base)?, chain.base.name.revision);
+    for name in &chain.segments {
+        let records = segment::read(shelf, name)?;
+        keys = keys.saturating_add_signed(records.iter().filter(|it| it.revision > revision).map(Record::growth).sum());
+        revision = name.last;
+    }
+    Ok(keys)
+}
+
+/// Creates the data directory.
+pub fn run(args: &RestoreArgs) -> Result<(), Failure> {
+    let location = args.source.location()?;
+    let of_file = location.file.as_ref().map(|file| args.member.or_those_of(file)).transpose()?;
+    let member = of_file.as_ref().unwrap_or(&args.member);
+    member.create(|| restore(args, &location, member))
+}
+
+fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Result<(), Failure> {
+    let (options, mut target, mut log_index) = (member.options()?, args.target()?, args.log_index);
+    let found = args.history(location)?;
+    let bases = found.named(args.backup.as_deref());
+    match (&args.backup, &bases[..]) {
+        (Some(_), [base]) if target == Target::Latest => {
+            (target, log_index) = (Target::Revision(base.name.revision), Some(0))
+        }
+        (Some(_), [one, other, ..]) => {
+            let problem = format!("--backup: this can be {} or {}: give the whole name", one.name, other.name);
+            return Err(Failure::arguments(problem));
+        }
+        _ => {}
+    }
+    let chain = plan(target, &bases, &found.backups.good, &found.segments);
+    let chain = chain.map_err(|problem| Failure::error(format!("cannot restore {target}: {problem}")))?;
+    let mut changes = Changes::of(&found.shelf, &chain, target, log_index);
+    let file = fetch(&found.shelf, &chain.base, &options.data_dir).map_err(|problem| {
+        let advice =
+            "If this backup is damaged, begin with an earlier one: add --backup NUMBER, and --time or --revision";
+        Failure::error(problem).advising(Some(advice.to_owned()))
+    })?;
+    changes.begin_after(file.header().index);
+    let progress = Progress::of_bytes("restoring", chain.base.bytes);
+    let restored =
+        restore_and_replay(&file, &mut |state| changes.next(state), &options, &mut |bytes| progress.advance(bytes));
+    drop(progress);
+    let restored = restored.map_err(|error| match changes.problem.take() {
+        Some(problem) => Failure::error(format!(
+            "{problem}. The last state before it can be restored with --revision {}",
+            changes.revision
+        )),
+        None => Failure::error(error.to_string()),
+    })?;
+    let mut text = report(&restored, &options) + &changes.describe();
+    if options.initial_cluster.len() > 1 {
+        let (name, revision) = (chain.base.name, changes.revision);
+        let index = changes.same_index.map(|index| format!(" --log-index {index}")).unwrap_or_default();
+        let _ = writeln!(
+            text,
+            "To give the other members the same state, use: --backup {name} --revision {revision}{index}"
+        );
+    }
+    print(&text)
+}
+
+/// Opens a backup's snapshot. One from another machine is copied beside the data directory, because the folder for
+/// temporary files is often small. The copy ends with the process.
+fn fetch(shelf: &Shelf, backup: &Backup, data_dir: &Path) -> Result<SnapshotFile, String> {
+    let (path, shown) = (shelf.backup_path(&backup.name, SNAPSHOT), save::shown(shelf, &backup.name));
+    let open = |path: &Path| {
+        let progress = Progress::of_bytes("checking", backup.bytes);
+        let file = SnapshotFile::open(path, true, &mut |bytes| progress.advance(bytes));
+        file.map_err(|error| error.to_string().replace(&path.display().to_string(), &shown))
+    };
+    let file = if let Some(local) = shelf.place.local(&path) {
+        open(&local)?
+    } else {
+        let beside = data_dir.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let mut builder = tempfile::Builder::new();
+        let builder = builder.prefix("kontiki-backup-");
+        let copy = builder.tempfile_in(beside).or_else(|_| builder.tempfile());
+        let mut copy = copy.map_err(|error| format!("cannot make a temporary file: {error}. Set TMPDIR"))?;
+        let copied = io::copy(&mut io::BufReader::with_capacity(1 << 20, shelf.place.read(&path)?), &mut copy);
+        copied.map_err(|error| format!("cannot copy {shown} to {}: {error}", copy.path().display()))?;
+        open(copy.path())?
+    };
+    save::check_header(shelf, &backup.name, file.header()).map(|()| file)
+}

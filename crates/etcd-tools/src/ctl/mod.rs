@@ -1,0 +1,296 @@
+//! `kontiki ctl`: the command-line client, with etcdctl's commands, flags, variables and output.
+//!
+//! Each family of commands has a file with its arguments, its requests, and the output of the responses in every format
+//! ([`show::Show`]). The output of larger families has a file of its own. [`order`] moves flags that are in front of
+//! their command, and [`words`] splits lines that are read from standard input.
+
+mod alarm;
+pub mod auth;
+mod auth_show;
+mod check;
+mod check_load;
+mod compaction;
+mod compare;
+mod completion;
+mod defrag;
+mod del;
+mod downgrade;
+mod elect;
+mod endpoint;
+mod endpoint_show;
+mod examples;
+mod get;
+pub mod lease;
+mod lease_show;
+mod lock;
+mod member;
+mod member_show;
+mod memory;
+pub mod mirror;
+mod move_leader;
+pub mod order;
+mod put;
+pub mod restore;
+mod role;
+pub mod show;
+mod snapshot;
+mod snapshot_etcd;
+mod snapshot_save;
+mod snapshot_show;
+pub mod status;
+mod txn;
+mod user;
+mod version;
+mod watch;
+mod watch_lines;
+mod watch_show;
+pub mod words;
+
+use std::process::ExitCode;
+
+use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand};
+
+use kontiki_cli::Failure;
+use kontiki_cli::goflags;
+use kontiki_etcd_client::{Context, settings, variables};
+
+/// The command line of `kontiki ctl`.
+#[derive(Debug)]
+pub struct CtlArgs(Parsed);
+
+#[derive(Args, Debug)]
+#[command(after_help = examples::CTL)]
+struct Parsed {
+    #[command(flatten)]
+    settings: settings::Settings,
+    #[command(subcommand)]
+    command: Family,
+}
+
+#[derive(Subcommand, Debug)]
+enum Family {
+    /// Print the version of this program and of its API.
+    Version,
+    /// Write a key.
+    #[command(after_help = examples::PUT)]
+    Put(put::PutArgs),
+    /// Read a key or a range of keys.
+    #[command(after_help = examples::GET)]
+    Get(get::GetArgs),
+    /// Delete a key or a range of keys.
+    #[command(after_help = examples::DEL)]
+    Del(del::DelArgs),
+    /// Run a transaction, read from standard input.
+    #[command(after_help = examples::TXN)]
+    Txn(txn::TxnArgs),
+    /// Print changes of a key or a range of keys as they happen.
+    #[command(after_help = examples::WATCH)]
+    Watch(watch::WatchArgs),
+    /// Delete the history before a revision.
+    #[command(visible_alias = "compact")]
+    Compaction(compaction::CompactionArgs),
+    /// Create, renew, revoke and list leases.
+    #[command(subcommand, after_help = examples::LEASE)]
+    Lease(lease::LeaseCommand),
+    /// List and change the members of the cluster.
+    #[command(subcommand, after_help = examples::MEMBER)]
+    Member(member::MemberCommand),
+    /// Show the health, the status or the hash of each endpoint.
+    #[command(after_help = examples::ENDPOINT)]
+    Endpoint(endpoint::EndpointArgs),
+    /// Report whether the cluster is healthy and, if it is not, what to do.
+    Status,
+    /// List and clear alarms.
+    #[command(subcommand)]
+    Alarm(alarm::AlarmCommand),
+    /// Hold a lock until interrupted, or while a command runs.
+    #[command(after_help = examples::LOCK)]
+    Lock(lock::LockArgs),
+    /// Take part in an election until interrupted, or show the winner.
+    Elect(elect::ElectArgs),
+    /// Free unused space in the members' files.
+    Defrag(defrag::DefragArgs),
+    /// Go back to an earlier version.
+    #[command(subcommand)]
+    Downgrade(downgrade::DowngradeCommand),
+    /// Copy keys to another cluster, then keep copying changes until interrupted.
+    #[command(after_help = examples::MIRROR)]
+    MakeMirror(Box<mirror::MirrorArgs>),
+    /// Measure how fast the cluster writes, or how much memory keys need.
+    #[command(subcommand)]
+    Check(check::CheckCommand),
+    /// Print a script that completes commands and flags in a shell.
+    Completion {
+        /// The shell
+        shell: completion::Name,
+    },
+    /// Print the flags that all commands have.
+    Options,
+    /// Turn authentication on or off.
+    #[command(subcommand, after_help = examples::AUTH)]
+    Auth(auth::AuthCommand),
+    /// Create and change users.
+    #[command(subcommand, after_help = examples::USER)]
+    User(user::UserCommand),
+    /// Create and change roles.
+    #[command(subcommand, after_help = examples::ROLE)]
+    Role(role::RoleCommand),
+    /// Make another member the leader.
+    MoveLeader(move_leader::MoveLeaderArgs),
+    /// Save, check and restore snapshots.
+    #[command(subcommand, after_help = examples::SNAPSHOT)]
+    Snapshot(snapshot::SnapshotCommand),
+}
+
+impl Family {
+    /// True if the command works without a cluster. Endpoints and certificates may then be wrong or missing, because
+    /// scripts pass the same ones to every command.
+    fn is_offline(&self) -> bool {
+        match self {
+            Family::Version | Family::Completion { .. } | Family::Options => true,
+            Family::Snapshot(command) => command.is_offline(),
+            _ => false,
+        }
+    }
+}
+
+/// The command line of `kontiki snapshot`, which is short for `kontiki ctl snapshot`.
+#[derive(Debug)]
+pub struct SnapshotArgs(OfSnapshot);
+
+#[derive(Args, Debug)]
+#[command(after_help = examples::SNAPSHOT)]
+struct OfSnapshot {
+    #[command(flatten)]
+    settings: settings::Settings,
+    #[command(subcommand)]
+    command: snapshot::SnapshotCommand,
+}
+
+impl From<Box<SnapshotArgs>> for CtlArgs {
+    fn from(args: Box<SnapshotArgs>) -> CtlArgs {
+        let OfSnapshot { settings, command } = args.0;
+        CtlArgs(Parsed { settings, command: Family::Snapshot(command) })
+    }
+}
+
+/// Runs one command, and reports an error on standard error. `program` returns the whole command line, for
+/// `completion`.
+pub fn run(args: CtlArgs, program: fn() -> Command) -> ExitCode {
+    let Parsed { mut settings, command } = args.0;
+    let outcome = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| Failure::io(format!("cannot start the program's threads: {error}")))
+        .and_then(|runtime| {
+            runtime.block_on(async {
+                if command.is_offline() {
+                    return dispatch(&Context::offline(settings), command, program).await;
+                }
+                let flags = settings::Settings::augment_args(Command::new("ctl"));
+                for warning in variables::warnings(variables::environment(), &flags) {
+                    eprintln!("WARNING: {warning}");
+                }
+                settings.discover().await?;
+                dispatch(&Context::new(settings)?, command, program).await
+            })
+        });
+    match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => failure.report(),
+    }
+}
+
+async fn dispatch(context: &Context, family: Family, program: fn() -> Command) -> Result<(), Failure> {
+    match family {
+        Family::Version => version::run(context),
+        Family::Put(args) => put::run(context, args).await,
+        Family::Get(args) => get::run(context, args).await,
+        Family::Del(args) => del::run(context, args).await,
+        Family::Txn(args) => txn::run(context, args).await,
+        Family::Watch(args) => watch::run(context, args).await,
+        Family::Compaction(args) => compaction::run(context, args).await,
+        Family::Lease(command) => lease::run(context, command).await,
+        Family::Member(command) => member::run(context, command).await,
+        Family::Endpoint(args) => endpoint::run(context, args).await,
+        Family::Status => status::run(context).await,
+        Family::Alarm(command) => alarm::run(context, command).await,
+        Family::Lock(args) => lock::run(context, args).await,
+        Family::Elect(args) => elect::run(context, args).await,
+        Family::Defrag(args) => defrag::run(context, &args).await,
+        Family::Downgrade(command) => downgrade::run(context, command).await,
+        Family::MakeMirror(args) => mirror::run(context, *args).await,
+        Family::Check(command) => check::run(context, command).await,
+        Family::Completion { shell } => completion::run(shell, program()),
+        Family::Options => completion::options(settings::Settings::augment_args(Command::new("ctl"))),
+        Family::Auth(command) => auth::run(context, command).await,
+        Family::User(command) => user::run(context, command).await,
+        Family::Role(command) => role::run(context, command).await,
+        Family::MoveLeader(args) => move_leader::run(context, args).await,
+        Family::Snapshot(command) => snapshot::run(context, command).await,
+    }
+}
+
+// Not derived, because all switches of the subcommands must also accept Go's spelling.
+macro_rules! taught {
+    ($outer:ident, $inner:ident) => {
+        impl Args for $outer {
+            fn augment_args(command: Command) -> Command {
+                goflags::teach($inner::augment_args(command))
+            }
+
+            fn augment_args_for_update(command: Command) -> Command {
+                goflags::teach($inner::augment_args_for_update(command))
+            }
+        }
+
+        impl FromArgMatches for $outer {
+            fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+                $inner::from_arg_matches(matches).map($outer)
+            }
+
+            fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+                self.0.update_from_arg_matches(matches)
+            }
+        }
+    };
+}
+
+taught!(CtlArgs, Parsed);
+taught!(SnapshotArgs, OfSnapshot);
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use clap::Parser;
+
+    fn parses(line: &str) -> bool {
+        crate::Arguments::try_parse_from(["kontiki"].into_iter().chain(line.split(' '))).is_ok()
+    }
+
+    #[test]
+    fn lines_that_etcdctl_takes() {
+        for line in [
+            "ctl --user root:pw user add alice --interactive=false",
+            "ctl user add alice --new-user-password=pw --no-password=false",
+            "ctl role grant-permission r readwrite a --prefix=true -w json",
+            "ctl --insecure-transport=false --insecure-skip-tls-verify --cacert ca.pem get k",
+            "ctl lock name --ttl 5 -- sh -c true",
+            "ctl elect -l name",
+            "ctl make-mirror localhost:1 --prefix a --no-dest-prefix --dest-insecure-transport=false",
+            "ctl check perf --load xl --auto-compact",
+            "ctl check datascale --load=S --prefix /x/",
+            "ctl defrag --cluster",
+            "ctl downgrade validate 3.6",
+            "ctl get k --stream --rev 3",
+            "import --from a:1,b:2 --to c:3 --follow --batch 10",
+            "import --from a:1 --data-dir d --name m0",
+        ] {
+            assert!(parses(line), "{line}");
+        }
+        for line in ["ctl user", "ctl completion tcsh", "import --from a:1", "import --from a:1 --to b:1 --data-dir d"]
+        {
+            assert!(!parses(line), "{line}");
+        }
+    }
+}

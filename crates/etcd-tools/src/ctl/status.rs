@@ -1,0 +1,32 @@
+//! `status`: asks every member and reports whether the cluster is healthy, how many more failures it can survive, and
+//! what to do about problems. If something could not be checked, it is reported as not known. etcdctl has no such
+//! command.
+
+use std::io::{IsTerminal, stdout};
+
+use kontiki_cli::Failure;
+use kontiki_etcd_client::Context;
+
+use super::show::{Format, print};
+use crate::health::{facts, judge, screen};
+
+/// Collects the reports of the members, evaluates them, and prints the result. The exit code is 1 if something is wrong
+/// or not known.
+pub async fn run(context: &Context) -> Result<(), Failure> {
+    let format = context.settings.format()?;
+    let facts = facts::gather(context).await;
+    let report = judge::judge(&facts);
+    let text = match format {
+        Format::Simple => {
+            let colours = stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
+            screen::draw(&report, colours)
+        }
+        Format::Json => format!("{}\n", report.json()),
+        Format::Table => report.table().draw(),
+        Format::Fields | Format::Protobuf => {
+            return Err(Failure::feature("status is printed as simple, json or table"));
+        }
+    };
+    print(text.as_bytes())?;
+    if report.healthy() { Ok(()) } else { Err(Failure::silent()) }
+}

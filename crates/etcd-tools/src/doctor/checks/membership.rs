@@ -1,0 +1,161 @@
+//! Who is there, and whether that is enough: the findings of `ctl status` with commands, and the shape of the cluster.
+
+use std::collections::BTreeSet;
+
+use super::super::finding::{Finding, Found, MemberLine};
+use super::super::look::member::Visit;
+use super::super::look::traffic::NotCounted;
+use super::super::words::{counted, shell};
+use super::case::Case;
+use crate::health::report::{self, Role};
+
+/// Checks the membership, and describes the cluster.
+pub fn check(case: &Case<'_>, found: &mut Found) {
+    describe(case, found);
+    for finding in &case.report.findings {
+        adopt(case, finding, found);
+    }
+    leaderless(case, found);
+    shape(case, found);
+    versions(case, found);
+}
+
+fn describe(case: &Case<'_>, found: &mut Found) {
+    let report = &case.report;
+    if report.rows.is_empty() {
+        return;
+    }
+    let state = match (report.writable, report.spare) {
+        (Some(false), _) => "It accepts no writes".to_owned(),
+        (_, Some(0)) => "It accepts writes, but not after the loss of a voter".to_owned(),
+        (_, Some(spare)) => format!("It accepts writes, also after the loss of {}", counted(spare, "voter")),
+        (Some(true), None) => "It accepts writes".to_owned(),
+        (None, None) => "It is not known whether it accepts writes".to_owned(),
+    };
+    found.examined.push(format!(
+        "Cluster {:x}, with {}. {state}.",
+        report.cluster_id,
+        counted(report.rows.len(), "member")
+    ));
+    found.members.extend(report.rows.iter().map(|row| MemberLine {
+        name: row.name.clone(),
+        id: format!("{:x}", row.id),
+        role: row.role.word(),
+        program: case.visit(row.id).and_then(|visit| program(case, visit)),
+        endpoint: case.visit(row.id).map(|visit| visit.endpoint.clone()).or(row.client_urls.first().cloned()),
+    }));
+    found.members.sort_by(|a, b| a.name.cmp(&b.name));
+}
+
+/// In its status, Kontiki reports the version of etcd that it replaces.
+fn program(case: &Case<'_>, visit: &Visit) -> Option<String> {
+    let version = &case.status(visit)?.version;
+    Some(match (&visit.traffic, &visit.metrics, visit.value("kontiki_log_bytes")) {
+        (Ok(traffic), ..) => format!("Kontiki {}", traffic.version),
+        (Err(NotCounted::Unable), _, Some(_)) => "Kontiki (an early version)".to_owned(),
+        (_, _, Some(_)) => "Kontiki".to_owned(),
+        (_, Ok(_), None) => format!("etcd {version}"),
+        (_, Err(_), None) => format!("API {version}"),
+    })
+}
+
+/// Takes over a finding of `ctl status`.
+fn adopt(case: &Case<'_>, finding: &report::Finding, found: &mut Found) {
+    let report::Finding { id, member, what, advice, .. } = finding;
+    let has = |metric| member.and_then(|id| case.visit(id)?.value(metric)) == Some(1.0);
+    let finding = match *id {
+        "proxy" => return found.gap("the other members", format!("{what}; {advice}")),
+        "cannot-check" if what.starts_with("the alarms") && case.report.writable == Some(false) => {
+            return found.gap("alarms", "they can be read only with a quorum");
+        }
+        "cannot-check" if what.ends_with("did not respond to the login") => {
+            Finding::new(id, what, "a login needs a quorum: make sure that most members run, then try again")
+        }
+        // There are more precise findings for these.
+        "versions-differ" => return,
+        "member-error" if has("kontiki_disk_full") || has("kontiki_disk_stalled") => return,
+        "no-quorum" if case.report.voters > 0 => Finding::new(id, what, REGAIN_QUORUM),
+        "member-down" | "member-never-started" => missing(case, finding),
+        "quota-nearly-full" if case.report.findings.iter().any(|other| other.id == "alarm-nospace") => {
+            return found.add(Finding::new(id, what, "see alarm-nospace"));
+        }
+        "quota-nearly-full" => Finding::new(id, what, format!("{MAKE_ROOM}. At 100%, the cluster refuses writes")),
+        "alarm-nospace" => Finding::new(id, what, format!("{MAKE_ROOM}. Then end the alarm")),
+        "alarm-corrupt" => Finding::new(id, what, advice).run([case.ctl_for_each("endpoint hashkv -w table")]),
+        "member-lagging" => Finding::new(id, what, advice).run([case.ctl_for_each("endpoint status -w table")]),
+        _ => Finding::new(id, what, advice),
+    };
+    found.add(match *id {
+        "quota-nearly-full" => finding.run(case.compaction()),
+        "alarm-nospace" => finding.run(case.compaction()).run([case.ctl("alarm disarm")]),
+        _ => finding,
+    });
+}
+
+const REGAIN_QUORUM: &str = "start the missing members with their data directories, and check the network between them: \
+                             then nothing is lost. Only if the data of most members is gone for good, restore a backup, \
+                             or start one remaining member once with --force-new-cluster";
+const MAKE_ROOM: &str = "delete keys that are not needed, compact (which deletes all history) and defragment; or restart \
+                         the members one by one with a higher --quota-backend-bytes";
+
+/// The commands that replace a member are comments, because they are right only if its data is lost.
+fn missing(case: &Case<'_>, finding: &report::Finding) -> Finding {
+    let report::Finding { id, member, what, advice, .. } = finding;
+    let listed = case.cluster.facts.members.iter().flatten().find(|listed| Some(listed.id) == *member);
+    let Some(member) = listed.filter(|_| case.report.reachable >= case.report.quorum) else {
+        return Finding::new(id, what, "start it with its data directory. Members cannot be replaced without a quorum");
+    };
+    let remove = case.ctl(&format!("member remove {:x}", member.id));
+    if member.client_urls.is_empty() {
+        return Finding::new(id, what, advice).run([format!("# {remove}")]);
+    }
+    let add =
+        case.ctl(&format!("member add --peer-urls={} -- {}", shell(member.peer_urls.join(",")), shell(&member.name)));
+    let advice = "start it with its data directory, or find out why it hangs: the end of its log says why it stopped. \
+                  Only if its data is lost, replace it with these commands, without the #";
+    Finding::new(id, what, advice).run([format!("# {remove}"), format!("# {add}")])
+}
+
+/// Without a quorum nobody can log in, so that only the metrics show what is wrong.
+fn leaderless(case: &Case<'_>, found: &mut Found) {
+    if found.findings.iter().any(|finding| ["no-quorum", "no-leader"].contains(&finding.id)) {
+        return;
+    }
+    for visit in case.cluster.visits.iter().filter(|visit| case.status(visit).is_none()) {
+        if visit.value("etcd_server_has_leader") == Some(0.0) {
+            found.add(Finding::new(
+                "no-leader",
+                format!("{} is running, but knows no leader", case.name(visit)),
+                "start the other members with their data directories, and check the network between the peer URLs",
+            ));
+        }
+    }
+}
+
+fn shape(case: &Case<'_>, found: &mut Found) {
+    let voters = case.report.voters;
+    if voters > 0 && voters.is_multiple_of(2) {
+        let survived = counted(voters - case.report.quorum, "failure");
+        found.add(Finding::new(
+            "even-voters",
+            format!("the cluster has {voters} voters. It survives {survived}, and so would one with {}", voters - 1),
+            "add a member, or remove one, unless a member is being replaced right now",
+        ));
+    }
+    for row in case.report.rows.iter().filter(|row| row.role == Role::Learner) {
+        let what = format!("{} is a learner: it has the data, but does not help if a voter fails", row.name);
+        let promote = case.ctl(&format!("member promote {:x}", row.id));
+        found.add(Finding::new("learner", what, "give it a vote, unless it is meant to have none").run([promote]));
+    }
+}
+
+fn versions(case: &Case<'_>, found: &mut Found) {
+    let is_exact = |program: &&str| *program != "Kontiki" && !program.starts_with("API");
+    let programs: BTreeSet<&str> = found.members.iter().filter_map(|m| m.program.as_deref()).filter(is_exact).collect();
+    if programs.len() > 1 || case.report.findings.iter().any(|finding| finding.id == "versions-differ") {
+        let each =
+            found.members.iter().filter_map(|member| Some(format!("{}: {}", member.name, member.program.as_ref()?)));
+        let what = format!("the members run different versions ({})", each.collect::<Vec<_>>().join(", "));
+        found.add(Finding::new("versions-differ", what, "finish the upgrade, one member at a time"));
+    }
+}

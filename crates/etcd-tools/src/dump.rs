@@ -1,0 +1,168 @@
+//! `kontiki dump`: prints the log and the state of a stopped member, a line for each record.
+
+use std::io::{self, BufWriter, Write};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use bytes::Bytes;
+use clap::Args;
+use kontiki_cli::output::gotext;
+use kontiki_cli::output::json::{Json, Object};
+use kontiki_cli::output::{Form, finish};
+use kontiki_cli::progress::Progress;
+use kontiki_store::{DumpRecord, DumpValue, InspectError, KeyFilter, LogFilter, dump_keys, dump_log};
+
+/// Arguments and flags of `dump`.
+#[derive(Args)]
+pub struct DumpArgs {
+    /// The data directory of a stopped member
+    dir: PathBuf,
+    /// Print only the log: every record, in the order in which it was written
+    #[arg(long)]
+    log: bool,
+    /// Print only the keys, as they were at the last checkpoint
+    #[arg(long)]
+    keys: bool,
+    /// The directory of its log, if it was started with --wal-dir
+    #[arg(long, value_name = "DIR")]
+    wal_dir: Option<PathBuf>,
+    /// Only log entries with this index or a later one
+    #[arg(long, default_value_t = 0, hide_default_value = true, value_name = "INDEX")]
+    from: u64,
+    /// Only log entries with this index or an earlier one
+    #[arg(long, default_value_t = u64::MAX, hide_default_value = true, value_name = "INDEX")]
+    to: u64,
+    /// Only log records of this Raft group
+    #[arg(long, value_name = "GROUP")]
+    group: Option<u64>,
+    /// Only keys that begin with this text
+    #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
+    prefix: String,
+    /// Only keys that were last changed in this revision or later
+    #[arg(long, default_value_t = 0, hide_default_value = true, value_name = "REVISION")]
+    min_revision: i64,
+    /// Only keys that were last changed in this revision or earlier
+    #[arg(long, default_value_t = i64::MAX, hide_default_value = true, value_name = "REVISION")]
+    max_revision: i64,
+    /// Format of the lines. In JSON, keys and values are in base64, as with etcdctl
+    #[arg(short, long, default_value = "simple", value_name = "FORM")]
+    write_out: Form,
+}
+
+/// Prints the log, the keys, or both.
+pub fn run(args: &DumpArgs) -> ExitCode {
+    let mut out = BufWriter::new(io::stdout().lock());
+    let outcome = dump(args, &mut out).and_then(|()| finish(out.flush()));
+    match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(text) => {
+            let _ = out.flush(); // the lines before an error are part of the output
+            eprintln!("kontiki: {text}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn dump(args: &DumpArgs, out: &mut impl Write) -> Result<(), String> {
+    let both = !args.log && !args.keys;
+    // On a terminal, the printed lines show the progress.
+    let bar = (!io::IsTerminal::is_terminal(&io::stdout())).then(|| Progress::of_steps("dumping, line"));
+    let mut written = Ok(());
+    let mut each = |record: DumpRecord| {
+        let line = match args.write_out {
+            Form::Simple => simple(&record),
+            Form::Json => json(&record).to_string(),
+        };
+        written = writeln!(out, "{line}");
+        bar.iter().for_each(|bar| bar.advance(1));
+        written.is_ok()
+    };
+    let log = LogFilter { indexes: args.from..=args.to, group: args.group };
+    let keys = KeyFilter {
+        prefix: Bytes::copy_from_slice(args.prefix.as_bytes()),
+        revisions: args.min_revision..=args.max_revision,
+    };
+    let read = |args: &DumpArgs, each: &mut dyn FnMut(DumpRecord) -> bool| -> Result<(), InspectError> {
+        let dir: &Path = &args.dir;
+        if both || args.log {
+            dump_log(dir, args.wal_dir.as_deref(), &log, each)?;
+        }
+        if both || args.keys {
+            dump_keys(dir, &keys, each)?;
+        }
+        Ok(())
+    };
+    let outcome = read(args, &mut each);
+    drop(bar);
+    finish(written)?;
+    outcome.map_err(|error| error.to_string())
+}
+
+/// `kind name=value name=value`, with bytes quoted as Go does.
+fn simple(record: &DumpRecord) -> String {
+    let mut text = record.kind.to_owned();
+    for (name, value) in &record.fields {
+        text += &format!(" {name}={}", simple_value(value));
+    }
+    text
+}
+
+fn simple_value(value: &DumpValue) -> String {
+    match value {
+        DumpValue::Number(number) => number.to_string(),
+        DumpValue::Count(number) => number.to_string(),
+        DumpValue::Id(id) => format!("{id:x}"),
+        DumpValue::Text(text) if is_word(text) => text.clone(),
+        DumpValue::Text(text) => gotext::quote(text.as_bytes()),
+        DumpValue::Bytes(bytes) => gotext::quote(bytes),
+        DumpValue::List(parts) => format!("[{}]", parts.iter().map(simple).collect::<Vec<_>>().join("; ")),
+        DumpValue::Ids(ids) => ids.iter().map(|id| format!("{id:x}")).collect::<Vec<_>>().join(","),
+    }
+}
+
+/// True if a text is a single word, which needs no quotes.
+fn is_word(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|c| c.is_ascii_graphic() && c != '"')
+}
+
+fn json(record: &DumpRecord) -> Json {
+    let object = Object::new().with("kind", record.kind);
+    record.fields.iter().fold(object, |object, (name, value)| object.with(name, json_value(value))).into()
+}
+
+fn json_value(value: &DumpValue) -> Json {
+    match value {
+        DumpValue::Number(number) => (*number).into(),
+        DumpValue::Count(number) | DumpValue::Id(number) => (*number).into(),
+        DumpValue::Text(text) => text.as_str().into(),
+        DumpValue::Bytes(bytes) => bytes.into(),
+        DumpValue::List(parts) => Json::List(parts.iter().map(json).collect()),
+        DumpValue::Ids(ids) => Json::List(ids.iter().map(|id| Json::Unsigned(*id)).collect()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines() {
+        let put = DumpRecord::new("put").with("key", &Bytes::from_static(b"a\n\xff")).with("value", &Bytes::new());
+        let record = DumpRecord::new("entry")
+            .with("index", 7u64)
+            .with("voters", DumpValue::Ids(vec![0xab, 1]))
+            .with("then", vec![put.clone(), put])
+            .with("name", "two words")
+            .with("urls", "http://a:1");
+        assert_eq!(
+            simple(&record),
+            "entry index=7 voters=ab,1 then=[put key=\"a\\n\\xff\" value=\"\"; put key=\"a\\n\\xff\" value=\"\"] \
+             name=\"two words\" urls=http://a:1"
+        );
+        assert_eq!(
+            json(&record).to_string(),
+            "{\"kind\":\"entry\",\"index\":7,\"voters\":[171,1],\"then\":[{\"kind\":\"put\",\"key\":\"YQr/\",\"value\":\"\"},{\"kind\":\"put\",\"key\":\"YQr/\",\"value\":\"\"}],\"name\":\"two \
+             words\",\"urls\":\"http://a:1\"}"
+        );
+    }
+}

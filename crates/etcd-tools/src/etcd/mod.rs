@@ -1,0 +1,46 @@
+//! Makes a state of etcd's files, and a file for etcd of a state. `import`, `export` and `snapshot` use this.
+//!
+//! [`load`] copies etcd's database, [`replay`] applies the entries of its log, and [`save`] writes a database.
+
+pub mod load;
+pub mod replay;
+pub mod save;
+
+use std::path::Path;
+
+use kontiki_etcd_files::Error as FileError;
+use redb::backends::FileBackend;
+
+use kontiki_cli::Failure;
+
+/// Why a conversion failed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A file cannot be used.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// The state in the temporary file failed.
+    #[error("cannot keep the state in a temporary file: {0}")]
+    State(#[from] kontiki_kv::KvError),
+    /// A snapshot or a member of ours failed.
+    #[error(transparent)]
+    Snapshot(#[from] kontiki_store::SnapshotError),
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        Failure::error(error.to_string())
+    }
+}
+
+/// A file without a name, close to `near`.
+pub fn temporary_file(near: &Path) -> Result<std::fs::File, Error> {
+    let dir = kontiki_cli::pipes::existing_dir(near);
+    Ok(tempfile::tempfile_in(dir).map_err(FileError::io("make a temporary file in", dir))?)
+}
+
+/// A file as the place for a state.
+pub fn backend(file: std::fs::File, near: &Path) -> Result<FileBackend, Error> {
+    Ok(FileBackend::new(file)
+        .map_err(|error| FileError::io("use a temporary file in", near)(std::io::Error::other(error)))?)
+}

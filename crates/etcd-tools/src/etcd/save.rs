@@ -1,0 +1,86 @@
+//! Writes a state as a snapshot of etcd.
+
+use std::fs::File;
+use std::path::Path;
+
+use kontiki_api::{auth, kv as mvccpb, rpc};
+use kontiki_cli::progress::Progress;
+use kontiki_etcd_files::schema::{self, Lease, Meta, Place};
+use kontiki_etcd_files::{DatabaseWriter, Error as FileError};
+use kontiki_kv::{Accounts, Alarm, KeyValue, Permission, PermissionKind, Reader, Written};
+use prost::Message;
+
+use super::Error;
+
+/// Writes the snapshot into an empty file, which `path` names in messages. Returns its length.
+pub fn save(state: &Reader, file: &File, path: &Path) -> Result<u64, Error> {
+    let io = FileError::io("write", path);
+    let mut writer = DatabaseWriter::new(file);
+    let progress = Progress::of_bytes("writing", state.size().1);
+    state.history(|Written { kv, sub, deleted }| {
+        let KeyValue { key, create_revision, mod_revision, version, value, lease } = kv;
+        let row = match deleted {
+            true => mvccpb::KeyValue { key, ..mvccpb::KeyValue::default() },
+            false => mvccpb::KeyValue { key, create_revision, mod_revision, version, value, lease },
+        };
+        progress.advance(row.encoded_len() as u64);
+        let place = Place { revision: mod_revision, sub, deleted };
+        writer.put(place.encode(), row.encode_to_vec()).map_err(|error| Error::File(io(error)))
+    })?;
+    writer.end_bucket(schema::KEYS).map_err(&io)?;
+    for (name, mut rows) in other_buckets(state)? {
+        rows.sort();
+        rows.into_iter().try_for_each(|(key, row)| writer.put(key, row)).map_err(&io)?;
+        writer.end_bucket(name).map_err(&io)?;
+    }
+    Ok(writer.finish().map_err(&io)?)
+}
+
+type Rows = Vec<(Vec<u8>, Vec<u8>)>;
+
+fn other_buckets(state: &Reader) -> Result<[(&'static [u8], Rows); 9], Error> {
+    let (index, term) = state.applied();
+    let meta = Meta { index, term, compacted: state.compacted(), version: None };
+    let lease = |(id, ttl): (i64, i64)| (id.to_be_bytes().to_vec(), Lease { id, ttl }.encode_to_vec());
+    let alarm = |(member_id, alarm)| {
+        let alarm = match alarm {
+            Alarm::NoSpace => rpc::AlarmType::Nospace,
+            Alarm::Corrupt => rpc::AlarmType::Corrupt,
+        };
+        // etcd clears an alarm by these bytes, so they must be the ones that it would write.
+        (rpc::AlarmMember { member_id, alarm: alarm.into() }.encode_to_vec(), Vec::new())
+    };
+    let Accounts { enabled, revision, users, roles } = state.accounts();
+    let users = users.into_iter().map(|(name, password, roles)| {
+        let options = Some(auth::UserAddOptions { no_password: password.is_none() });
+        let password = password.map(|hash| hash.0).unwrap_or_default();
+        (name.clone().into_bytes(), auth::User { name: name.into(), password, roles, options }.encode_to_vec())
+    });
+    let roles = roles.into_iter().map(|(name, permissions)| {
+        let key_permission = permissions.into_iter().map(permission).collect();
+        (name.clone().into_bytes(), auth::Role { name: name.into(), key_permission }.encode_to_vec())
+    });
+    let status =
+        [(schema::AUTH_ENABLED, vec![enabled.into()]), (schema::AUTH_REVISION, revision.to_be_bytes().to_vec())];
+    Ok([
+        (schema::META, meta.rows().into_iter().map(|(key, row)| (key.to_vec(), row)).collect()),
+        (schema::LEASES, state.leases()?.into_iter().map(lease).collect()),
+        (schema::ALARMS, state.alarms()?.into_iter().map(alarm).collect()),
+        (schema::AUTH, status.into_iter().map(|(key, row)| (key.to_vec(), row)).collect()),
+        (schema::USERS, users.collect()),
+        (schema::ROLES, roles.collect()),
+        // A restore writes these.
+        (schema::MEMBERS, Rows::new()),
+        (schema::REMOVED_MEMBERS, Rows::new()),
+        (schema::CLUSTER, Rows::new()),
+    ])
+}
+
+fn permission(Permission { kind, range }: Permission) -> auth::Permission {
+    let kind = match kind {
+        PermissionKind::Read => auth::permission::Type::Read,
+        PermissionKind::Write => auth::permission::Type::Write,
+        PermissionKind::ReadWrite => auth::permission::Type::Readwrite,
+    };
+    auth::Permission { perm_type: kind.into(), key: range.key, range_end: range.range_end }
+}

@@ -1,0 +1,163 @@
+//! `kontiki export`: writes a snapshot that etcd's own tools restore.
+//!
+//! A snapshot of ours is first made a state in a temporary file, because only a state can be read in the order of its
+//! history.
+
+use std::fs::File;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::Args;
+use kontiki_api::rpc::SnapshotRequest;
+use kontiki_cli::Failure;
+use kontiki_cli::output::{gotext, print};
+use kontiki_cli::pipes::{is_stream, path_of, with_plain_file};
+use kontiki_cli::progress::Progress;
+use kontiki_etcd_client::Context;
+use kontiki_etcd_client::settings::Settings;
+use kontiki_etcd_files::{Database, Error as FileError};
+use kontiki_kv::{Kv, KvError, Options, SnapshotSink};
+use kontiki_store::{SnapshotError, SnapshotFile, SnapshotOrigin, offline_snapshot};
+
+use crate::etcd::{Error, backend, save, temporary_file};
+
+const EXAMPLES: &str = "\
+Examples:
+  kontiki export etcd.db --endpoints http://10.0.0.1:2379
+  kontiki export etcd.db --snapshot backup.db
+  etcdutl snapshot restore etcd.db --data-dir /var/lib/etcd";
+
+/// The command line of `kontiki export`.
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub struct ExportArgs {
+    /// The file to write. An existing file is replaced only when the new one is complete
+    file: PathBuf,
+    /// Read the last checkpoint of a stopped member, instead of connecting to a running one
+    #[arg(long, value_name = "DIR", conflicts_with = "snapshot")]
+    data_dir: Option<PathBuf>,
+    /// Read a snapshot file of Kontiki, instead of connecting to a running member
+    #[arg(long, value_name = "FILE")]
+    snapshot: Option<PathBuf>,
+    #[command(flatten)]
+    settings: Settings,
+}
+
+/// Runs the export, and reports an error on standard error.
+pub fn run(args: ExportArgs) -> ExitCode {
+    export(args).map_or_else(|failure| failure.report(), |()| ExitCode::SUCCESS)
+}
+
+fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -> Result<(), Failure> {
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let is_source = |source: &PathBuf| {
+        source.canonicalize().is_ok_and(|source| path.canonicalize().is_ok_and(|path| path == source))
+    };
+    if !dir.is_dir() || path.is_dir() || is_stream(&path) || snapshot.as_ref().is_some_and(is_source) {
+        return Err(Failure::arguments(format!(
+            "cannot write {}: name a file in a directory that exists, and not the one that is read",
+            path.display()
+        )));
+    }
+    let received = temporary_file(dir)?;
+    let source = match (snapshot, data_dir) {
+        (Some(snapshot), _) => snapshot,
+        (None, Some(data_dir)) => read_stopped(&data_dir, &received, dir).map(|()| path_of(&received))?,
+        (None, None) => fetch(settings, &received, dir).map(|()| path_of(&received))?,
+    };
+    let (state, origin) = with_plain_file(&source, dir, |plain| {
+        if Database::is_one(plain) {
+            return Err(Failure::error(
+                "the source is etcd's already: `snapshot save` writes a file that etcdutl restores",
+            ));
+        }
+        Ok(open(plain, dir)?)
+    })?;
+    drop(received);
+    let bytes = write(&state, &path, dir)?;
+    let mut text = format!(
+        "Exported revision {} to {} ({}). Restore it with `etcdutl snapshot restore`\n",
+        state.revision(),
+        path.display(),
+        gotext::size(bytes)
+    );
+    text += match origin {
+        SnapshotOrigin::Confirmed => "",
+        SnapshotOrigin::Alone => "WARNING: the member had no leader, so other members may have later writes\n",
+        SnapshotOrigin::Checkpoint => {
+            "WARNING: this is the last checkpoint of a stopped member. Later writes in its log are missing; to get them, \
+             start it and use --endpoints\n"
+        }
+    };
+    print(text.as_bytes()).map_err(Failure::io)
+}
+
+fn append(mut file: &File, bytes: &[u8], dir: &Path) -> Result<(), Error> {
+    Ok(file.write_all(bytes).map_err(FileError::io("write a temporary file in", dir))?)
+}
+
+fn read_stopped(data_dir: &Path, file: &File, dir: &Path) -> Result<(), Failure> {
+    let mut stream = offline_snapshot(data_dir).map_err(Error::from)?;
+    while let Some(blob) = stream.next_blob().map_err(|error| Failure::error(error.to_string()))? {
+        append(file, &blob.bytes, dir)?;
+    }
+    Ok(())
+}
+
+/// Receives a snapshot from the first endpoint that can be reached.
+fn fetch(mut settings: Settings, file: &File, dir: &Path) -> Result<(), Failure> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|error| Failure::io(format!("cannot start the program's threads: {error}")))?.block_on(async {
+        settings.discover().await?;
+        let context = Context::new(settings)?;
+        let mut connection = context.connect(0).await;
+        for next in 1..context.settings.endpoints.len() {
+            if connection.is_err() {
+                connection = context.connect(next).await;
+            }
+        }
+        let connection = connection?;
+        let failed = |status: tonic::Status| connection.failure(&status);
+        let mut blobs = connection.maintenance().snapshot(SnapshotRequest {}).await.map_err(failed)?.into_inner();
+        let (progress, mut bytes) = (Progress::of_bytes("receiving", 0), 0);
+        while let Some(blob) = blobs.message().await.map_err(failed)? {
+            append(file, &blob.blob, dir)?;
+            bytes += blob.blob.len() as u64;
+            progress.expect(bytes.saturating_add(blob.remaining_bytes));
+            progress.reach(bytes);
+        }
+        Ok(())
+    })
+}
+
+/// The state of a snapshot file.
+fn open(path: &Path, dir: &Path) -> Result<(Kv, SnapshotOrigin), Error> {
+    let progress = Progress::of_bytes("reading", 2 * path.metadata().map_or(0, |found| found.len()));
+    let snapshot = SnapshotFile::open(path, true, &mut |bytes| progress.advance(bytes))?;
+    let file = temporary_file(dir)?;
+    let same = file.try_clone().map_err(FileError::io("use a temporary file in", dir))?;
+    let mut sink = SnapshotSink::create(backend(same, dir)?, 0)?;
+    snapshot.pieces(&mut |offset, piece| {
+        progress.advance(piece.len() as u64);
+        sink.write(&piece).map_err(|source| match source {
+            KvError::Snapshot { .. } => {
+                SnapshotError::Content { path: path.to_owned(), offset, what: source.to_string() }
+            }
+            source => SnapshotError::Kv { path: dir.to_owned(), source },
+        })
+    })?;
+    sink.finish()?;
+    Ok((Kv::open(backend(file, dir)?, Options::default())?, snapshot.header().origin))
+}
+
+/// Writes the file under a temporary name, and renames it when it is durable.
+fn write(state: &Kv, path: &Path, dir: &Path) -> Result<u64, Error> {
+    let io = FileError::io("write", path);
+    let part = tempfile::Builder::new().prefix("export-").suffix(".part").tempfile_in(dir).map_err(&io)?;
+    let bytes = save::save(&state.reader(), part.as_file(), path)?;
+    part.as_file().sync_all().map_err(&io)?;
+    part.persist(path).map_err(|failed| io(failed.error))?;
+    File::open(dir).and_then(|dir| dir.sync_all()).map_err(&io)?;
+    Ok(bytes)
+}

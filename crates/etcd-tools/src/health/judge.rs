@@ -1,0 +1,456 @@
+//! Evaluates the reports of the members: what is wrong, how serious it is, and what to do. This is a pure function.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kontiki_api::rpc::{AlarmMember, AlarmType, Member, StatusResponse};
+use kontiki_cli::output::gotext;
+use kontiki_etcd_client::names::Names;
+use kontiki_etcd_client::trouble::{Cause, Trouble, advice};
+use kontiki_store::HISTORY_CONFLICT;
+
+use super::facts::{Answer, Facts};
+use super::report::{Finding, Report, Role, Row};
+
+/// Number of log entries that a member may be behind without a message, because the members do not respond at the same
+/// moment.
+const LAG: u64 = 1_000;
+/// Percentage of the quota from which on a member is reported as nearly full.
+const NEARLY_FULL: i64 = 80;
+
+/// What to do if a member is running but reaches too few others.
+const OTHERS_MISSING: &str = "start the other members with their data directories, and check that members can reach \
+                              each other at their peer URLs. The log of this member names those that it cannot reach";
+
+/// What to do first if members have different histories.
+const KEEP_BOTH: &str = "delete nothing, and decide which history is to go on. `kontiki dump` shows what is in the data \
+                         directory of a stopped member";
+
+/// Evaluates the reports.
+pub fn judge(facts: &Facts) -> Report {
+    let mut findings = Vec::new();
+    let answered = by_member(facts);
+    if answered.is_empty() {
+        findings.extend(facts.answers.iter().filter_map(not_asked));
+    }
+    let (members, is_listed) = known_members(facts, &answered, &mut findings);
+    let leader = agreed_leader(&answered, &mut findings);
+    let rows: Vec<Row> = members.iter().map(|member| row(member, answered.get(&member.id).copied(), leader)).collect();
+    if !answered.is_empty() {
+        unreachable(&members, &answered, facts, &mut findings);
+        alarms(facts, &members, &mut findings);
+    }
+    one_cluster(facts, &mut findings);
+    outside_leaders(&members, &answered, &mut findings);
+    versions(&rows, &mut findings);
+    lagging(&rows, leader, &mut findings);
+    own_words(&rows, &answered, &mut findings);
+    space(&rows, &answered, &mut findings);
+    let votes = Votes::count(&members, &answered, facts, is_listed);
+    let writable = writable(facts, leader != 0 && votes.reachable >= votes.quorum);
+    findings.extend(votes.finding(writable));
+    findings.sort_by_key(|finding| finding.weight);
+    let header = answered.values().filter_map(|status| status.header).next().unwrap_or_default();
+    let term = answered.values().map(|status| status.raft_term).max().unwrap_or_default();
+    let spare = votes.spare().filter(|_| leader != 0 && !answered.values().any(is_in_conflict));
+    let Votes { voters, reachable, quorum, .. } = votes;
+    Report { cluster_id: header.cluster_id, leader, term, voters, reachable, quorum, spare, writable, rows, findings }
+}
+
+/// The voters, and which of them can be reached.
+struct Votes {
+    /// Zero if the list of members could not be read.
+    voters: usize,
+    /// Voters that respond.
+    reachable: usize,
+    quorum: usize,
+    /// True if those that do not respond are known to be down.
+    are_known: bool,
+}
+
+impl Votes {
+    fn count(members: &[Member], answered: &BTreeMap<u64, &StatusResponse>, facts: &Facts, is_listed: bool) -> Votes {
+        let voters = || members.iter().filter(|member| !member.is_learner);
+        let (there, silent): (Vec<&Member>, Vec<&Member>) =
+            voters().partition(|member| answered.contains_key(&member.id));
+        let mut troubles = silent.iter().filter_map(|member| trouble_with(member, facts));
+        Votes {
+            voters: if is_listed { voters().count() } else { 0 },
+            reachable: there.len(),
+            quorum: if is_listed { voters().count() / 2 + 1 } else { 1 },
+            are_known: is_listed && !troubles.any(Trouble::is_on_this_side),
+        }
+    }
+
+    /// Number of voters that may still fail before writes stop.
+    fn spare(&self) -> Option<usize> {
+        if self.are_known { self.reachable.checked_sub(self.quorum) } else { None }
+    }
+
+    fn finding(&self, writable: Option<bool>) -> Option<Finding> {
+        let Votes { voters, reachable, quorum, are_known } = *self;
+        if voters > 0 && reachable < quorum && writable == Some(false) {
+            return Some(Finding::problem(
+                "no-quorum",
+                format!("{reachable} of {voters} voters answer, {quorum} are needed: nothing can be written"),
+                "first try to start the missing members with their data directories. Only if half or more of the \
+                 members are permanently lost, start one that is left with --force-new-cluster. If none is left, restore a \
+                 snapshot (`kontiki snapshot restore`)",
+            ));
+        }
+        (are_known && reachable == quorum && voters > 2).then(|| {
+            Finding::note(
+                "quorum-at-risk",
+                "if one more voter fails, nothing can be written".to_string(),
+                "start or replace the missing member before you change anything else",
+            )
+        })
+    }
+}
+
+/// Whether the cluster accepts writes, if that is known. `is_led` is true if the leader and a quorum of voters respond.
+fn writable(facts: &Facts, is_led: bool) -> Option<bool> {
+    let is_full = |alarm: &AlarmMember| alarm.alarm() == AlarmType::Nospace;
+    match &facts.quorum {
+        _ if facts.answers.iter().all(|answer| answer.status.is_err()) => None,
+        _ if facts.alarms.iter().flatten().any(is_full) => Some(false),
+        // A read can be confirmed among members that refuse all clients.
+        Ok(()) if statuses(facts).all(|status| is_in_conflict(&status)) => None,
+        Ok(()) => Some(true),
+        Err(trouble) if trouble.is_on_this_side() => is_led.then_some(true),
+        Err(_) => Some(false),
+    }
+}
+
+/// Reports an endpoint that could not be reached. Used only if none could be reached.
+fn not_asked(answer: &Answer) -> Option<Finding> {
+    let trouble = answer.status.as_ref().err()?;
+    let what = format!("{} could not be reached: {trouble}", answer.endpoint);
+    Some(match trouble.cause {
+        Cause::Away => Finding::problem(
+            "unreachable",
+            what,
+            "start a member there, or give the addresses of running members with --endpoints (or ETCDCTL_ENDPOINTS)",
+        ),
+        Cause::Alone => Finding::problem("no-quorum", what, OTHERS_MISSING),
+        Cause::OtherHistory => two_histories(&answer.endpoint, &trouble.text),
+        Cause::Name | Cause::Settings | Cause::Refused => Finding::unknown("cannot-check", what, way_out(trouble)),
+    })
+}
+
+/// A member reports that another one belongs to another history. Its text says how to go on.
+fn two_histories(member: &str, text: &str) -> Finding {
+    let text = text.trim_start_matches(HISTORY_CONFLICT).trim_start_matches(": ");
+    Finding::problem("two-histories", format!("{member} reports: {text}"), KEEP_BOTH)
+}
+
+/// What to do about a problem that is not the member's.
+fn way_out(trouble: &Trouble) -> String {
+    match trouble.cause {
+        Cause::Refused => advice(&trouble.text, Names::Ctl).unwrap_or_else(|| "log in with --user".to_string()),
+        Cause::Name => "use a name that this machine can resolve, or an IP address".to_string(),
+        Cause::Alone => OTHERS_MISSING.to_string(),
+        Cause::OtherHistory => KEEP_BOTH.to_string(),
+        Cause::Away => "try again when a majority of the members runs and responds".to_string(),
+        Cause::Settings => {
+            "correct the command line or the ETCDCTL_ variables as described there, and try again".to_string()
+        }
+    }
+}
+
+fn cluster(status: &StatusResponse) -> u64 {
+    status.header.unwrap_or_default().cluster_id
+}
+
+fn statuses(facts: &Facts) -> impl Iterator<Item = &StatusResponse> {
+    facts.answers.iter().filter_map(|answer| answer.status.as_ref().ok())
+}
+
+/// The latest status of each member of the first endpoint's cluster, from any address. Members of another cluster can have
+/// the same IDs.
+fn by_member(facts: &Facts) -> BTreeMap<u64, &StatusResponse> {
+    let first = statuses(facts).next().map(cluster);
+    let answers = statuses(facts).filter(|status| Some(cluster(status)) == first);
+    answers.map(|status| (status.header.unwrap_or_default().member_id, status)).collect()
+}
+
+/// The members, and true if they are from the cluster's list. Otherwise, they are those that responded.
+fn known_members(
+    facts: &Facts,
+    answered: &BTreeMap<u64, &StatusResponse>,
+    findings: &mut Vec<Finding>,
+) -> (Vec<Member>, bool) {
+    match &facts.members {
+        Ok(members) if members.iter().all(|member| member.id != 0) => return (members.clone(), true),
+        _ if answered.is_empty() => {} // reported for each endpoint
+        // etcd's proxy lists only itself, without an ID.
+        Ok(_) => findings.push(Finding::note(
+            "proxy",
+            "this is a proxy, which does not list the members behind it, so only one of them was checked".to_string(),
+            "give the addresses of the members themselves with --endpoints to check all of them",
+        )),
+        Err(why) => {
+            findings.push(Finding::unknown(
+                "cannot-check",
+                format!("the list of members could not be read: {why}"),
+                way_out(why),
+            ));
+        }
+    }
+    let member = |(id, status): (&u64, &&StatusResponse)| Member {
+        id: *id,
+        name: format!("{id:x}"),
+        is_learner: status.is_learner,
+        ..Default::default()
+    };
+    (answered.iter().map(member).collect(), false)
+}
+
+fn agreed_leader(answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<Finding>) -> u64 {
+    let newest = answered.values().map(|status| status.raft_term).max().unwrap_or_default();
+    let voices = answered.values().filter(|status| status.raft_term == newest && status.leader != 0);
+    let leaders: BTreeSet<u64> = voices.map(|status| status.leader).collect();
+    match leaders.first() {
+        None if !answered.is_empty() => {
+            findings.push(Finding::problem(
+                "no-leader",
+                "there is no leader".to_string(),
+                "an election takes about a second. If there is still no leader after that, too few voters can reach \
+                 each other: check the unreachable members, the network between the peer URLs, and the speed of the \
+                 disks",
+            ));
+            0
+        }
+        Some(leader) if leaders.len() == 1 => {
+            let without = answered.values().filter(|status| status.leader == 0 && !is_in_conflict(status)).count();
+            if without > 0 {
+                findings.push(Finding::problem(
+                    "member-cut-off",
+                    format!("{without} of the members that respond know no leader"),
+                    "they are cut off from the others: check the network between the peer URLs",
+                ));
+            }
+            *leader
+        }
+        Some(leader) => {
+            findings.push(Finding::note(
+                "leaders-differ",
+                "members report different leaders".to_string(),
+                "either the leader has just changed, or the endpoints belong to two clusters: try again",
+            ));
+            *leader
+        }
+        None => 0,
+    }
+}
+
+fn row(member: &Member, status: Option<&StatusResponse>, leader: u64) -> Row {
+    let role = match status {
+        None => Role::Unreachable,
+        Some(_) if member.is_learner => Role::Learner,
+        Some(_) if member.id == leader => Role::Leader,
+        Some(_) => Role::Follower,
+    };
+    let status = status.cloned().unwrap_or_default();
+    Row {
+        id: member.id,
+        name: if member.name.is_empty() { "(unstarted)".into() } else { member.name.clone() },
+        role,
+        version: status.version,
+        db_size: status.db_size,
+        quota: status.db_size_quota,
+        index: status.raft_index,
+        applied: status.raft_applied_index,
+        client_urls: member.client_urls.clone(),
+    }
+}
+
+/// Why a member could not be reached at its own addresses.
+fn trouble_with<'a>(member: &Member, facts: &'a Facts) -> Option<&'a Trouble> {
+    let answers = facts.answers.iter().filter(|answer| member.client_urls.iter().any(|url| answer.is_from(url)));
+    answers.filter_map(|answer| answer.status.as_ref().err()).next()
+}
+
+fn unreachable(
+    members: &[Member],
+    answered: &BTreeMap<u64, &StatusResponse>,
+    facts: &Facts,
+    findings: &mut Vec<Finding>,
+) {
+    for member in members.iter().filter(|member| !answered.contains_key(&member.id)) {
+        // A member of another history has never told this one its addresses.
+        if member.client_urls.is_empty() && answered.values().any(is_in_conflict) {
+            continue;
+        }
+        if member.client_urls.is_empty() {
+            findings.push(
+                Finding::problem(
+                    "member-never-started",
+                    format!("member {:x} was added and never started ({})", member.id, member.peer_urls.join(",")),
+                    "start it with --initial-cluster-state=existing, or remove it with `ctl member remove`. If it did run \
+                     before, the others have lost their data: start it and delete nothing",
+                )
+                .about(member.id),
+            );
+            continue;
+        }
+        let why = trouble_with(member, facts);
+        let place = format!("{} ({:x})", member.name, member.id);
+        let urls = member.client_urls.join(",");
+        findings.push(match why {
+            Some(trouble) if trouble.cause == Cause::OtherHistory => {
+                two_histories(&place, &trouble.text).about(member.id)
+            }
+            Some(trouble) if trouble.is_on_this_side() => Finding::unknown(
+                "cannot-check",
+                format!("{place} could not be checked at {urls}: {trouble}"),
+                format!("the member itself may be healthy: {}", way_out(trouble)),
+            ),
+            _ => Finding::problem(
+                "member-down",
+                format!(
+                    "{place} cannot be reached at {urls}: {}",
+                    why.map_or("somebody else answers there", |trouble| &trouble.text)
+                ),
+                "start it with its data directory. If that is lost, remove the member with `ctl member remove` and \
+                 add a new one",
+            )
+            .about(member.id),
+        });
+    }
+}
+
+fn is_in_conflict(status: &&StatusResponse) -> bool {
+    status.errors.iter().any(|error| error.starts_with(HISTORY_CONFLICT))
+}
+
+fn one_cluster(facts: &Facts, findings: &mut Vec<Finding>) {
+    let ids: BTreeSet<u64> = statuses(facts).map(cluster).collect();
+    if ids.len() > 1 {
+        let ids: Vec<String> = ids.iter().map(|id| format!("{id:x}")).collect();
+        findings.push(Finding::problem(
+            "clusters-differ",
+            format!("the endpoints belong to different clusters: {}", ids.join(", ")),
+            "give only endpoints of one cluster. If they should be one cluster, a member was started with another \
+             --initial-cluster-token or with an old data directory",
+        ));
+    }
+}
+
+/// Finds members that have the ID of the listed ones' cluster, are not in their list, and lead all the same. They do not talk to
+/// each other, so only a client of both can notice it.
+fn outside_leaders(members: &[Member], answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<Finding>) {
+    let leaders = || answered.iter().filter(|(id, status)| status.leader == **id);
+    let is_listed = |id: u64| members.iter().any(|member| member.id == id);
+    let Some((inside, _)) = leaders().find(|(id, _)| is_listed(**id)) else { return };
+    for (id, _) in leaders().filter(|(id, _)| !is_listed(**id)) {
+        findings.push(Finding::problem(
+            "two-histories",
+            format!(
+                "members {inside:x} and {id:x} each lead a cluster of their own with the same ID, as after \
+                 --force-new-cluster on both. Stop the clients. Keep one, and add the other to it with an empty data directory"
+            ),
+            KEEP_BOTH,
+        ));
+    }
+}
+
+fn versions(rows: &[Row], findings: &mut Vec<Finding>) {
+    let versions: BTreeSet<&str> =
+        rows.iter().map(|row| row.version.as_str()).filter(|version| !version.is_empty()).collect();
+    if versions.len() > 1 {
+        let versions: Vec<&str> = versions.into_iter().collect();
+        findings.push(Finding::note(
+            "versions-differ",
+            format!("members run different versions: {}", versions.join(", ")),
+            "finish the upgrade, one member at a time",
+        ));
+    }
+}
+
+fn lagging(rows: &[Row], leader: u64, findings: &mut Vec<Finding>) {
+    let Some(front) = rows.iter().find(|row| row.id == leader).map(|row| row.index) else { return };
+    for row in rows.iter().filter(|row| row.role != Role::Unreachable) {
+        let behind = front.saturating_sub(row.applied);
+        if behind > LAG {
+            findings.push(
+                Finding::problem(
+                    "member-lagging",
+                    format!("{} is {behind} log entries behind the leader", row.name),
+                    "if the number becomes smaller, the member is catching up. If not, check its disk and its network",
+                )
+                .about(row.id),
+            );
+        }
+    }
+}
+
+fn own_words(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<Finding>) {
+    for row in rows {
+        let Some(status) = answered.get(&row.id) else { continue };
+        // There are separate and more detailed findings for alarms and for a missing leader.
+        let (conflicts, others): (Vec<_>, Vec<_>) =
+            status.errors.iter().partition(|error| error.starts_with(HISTORY_CONFLICT));
+        findings.extend(conflicts.into_iter().map(|text| two_histories(&row.name, text).about(row.id)));
+        for error in others.into_iter().filter(|error| !error.contains("no leader") && !error.contains("alarm")) {
+            findings.push(
+                Finding::problem(
+                    "member-error",
+                    format!("{} reports: {error}", row.name),
+                    "see its log for details. If the disk fails, replace the member and its disk",
+                )
+                .about(row.id),
+            );
+        }
+    }
+}
+
+fn space(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<Finding>) {
+    for row in rows.iter().filter(|row| answered.contains_key(&row.id) && row.quota > 0) {
+        let percent = row.db_size.saturating_mul(100) / row.quota;
+        if percent >= NEARLY_FULL {
+            let size = |bytes: i64| gotext::size(u64::try_from(bytes).unwrap_or_default());
+            findings.push(Finding::note(
+                "quota-nearly-full",
+                format!("{} has used {percent}% of its quota ({} of {})", row.name, size(row.db_size), size(row.quota)),
+                "delete keys that are not needed and run `ctl compaction` and `ctl defrag`, or raise \
+                 --quota-backend-bytes",
+            ));
+        }
+    }
+}
+
+fn alarms(facts: &Facts, members: &[Member], findings: &mut Vec<Finding>) {
+    let alarms = match &facts.alarms {
+        Ok(alarms) => alarms,
+        Err(why) => {
+            return findings.push(Finding::unknown(
+                "cannot-check",
+                format!("the alarms could not be read: {why}"),
+                way_out(why),
+            ));
+        }
+    };
+    for alarm in alarms {
+        let name = members.iter().find(|member| member.id == alarm.member_id).map(|member| member.name.clone());
+        let name = name.unwrap_or_else(|| format!("{:x}", alarm.member_id));
+        let (id, what, advice) = match alarm.alarm() {
+            AlarmType::Nospace => (
+                "alarm-nospace",
+                format!("alarm NOSPACE at {name}: only reads and deletions are served"),
+                "free space (`ctl del`, `ctl compaction`, `ctl defrag`) or raise --quota-backend-bytes, then run `ctl \
+                 alarm disarm`",
+            ),
+            AlarmType::Corrupt => (
+                "alarm-corrupt",
+                format!("alarm CORRUPT at {name}: its data differs from that of the other members"),
+                "compare the members with `ctl endpoint hashkv --cluster`, replace the one that differs, then run \
+                 `ctl alarm disarm`",
+            ),
+            AlarmType::None => continue,
+        };
+        findings.push(Finding::problem(id, what, advice).about(alarm.member_id));
+    }
+}
+
+#[cfg(test)]
+mod tests;

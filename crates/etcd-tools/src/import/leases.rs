@@ -1,0 +1,128 @@
+//! Copies leases. They have the same IDs in the target, and are renewed there as long as they exist in the source.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use kontiki_api::rpc::{
+    LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
+    LeaseTimeToLiveResponse,
+};
+use kontiki_cli::Failure;
+use kontiki_etcd_client::{Connection, Context};
+use tokio::time::{Instant, sleep};
+
+/// The error for a lease ID that already exists.
+const LEASE_EXISTS: &str = "etcdserver: lease already exists";
+/// Time between two requests for the leases of the source.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// The copied leases.
+pub struct Leases<'a> {
+    source: &'a Context,
+    target: &'a Context,
+    /// Time to live in seconds, by ID.
+    granted: RefCell<BTreeMap<i64, i64>>,
+}
+
+impl<'a> Leases<'a> {
+    /// Grants all leases of the source in the target.
+    pub async fn bring(source: &'a Context, target: &'a Context) -> Result<Leases<'a>, Failure> {
+        let leases = Leases { source, target, granted: RefCell::default() };
+        for id in leases.listed().await? {
+            leases.ensure(id).await?;
+        }
+        Ok(leases)
+    }
+
+    /// Number of leases.
+    pub fn len(&self) -> usize {
+        self.granted.borrow().len()
+    }
+
+    /// True if the target has this lease.
+    pub fn contains(&self, id: i64) -> bool {
+        self.granted.borrow().contains_key(&id)
+    }
+
+    async fn listed(&self) -> Result<BTreeSet<i64>, Failure> {
+        let request = LeaseLeasesRequest {};
+        let list = async |from: &Connection| Ok(from.lease().lease_leases(request).await?.into_inner());
+        Ok(self.source.read(list).await?.leases.into_iter().map(|lease| lease.id).collect())
+    }
+
+    /// Grants the lease in the target if necessary. Returns false if it no longer exists in the source.
+    pub async fn ensure(&self, id: i64) -> Result<bool, Failure> {
+        if self.contains(id) {
+            return Ok(true);
+        }
+        let request = LeaseTimeToLiveRequest { id, keys: false };
+        let ask = async |from: &Connection| Ok(from.lease().lease_time_to_live(request).await?.into_inner());
+        let life: LeaseTimeToLiveResponse = self.source.read(ask).await?;
+        if life.ttl < 0 || life.granted_ttl <= 0 {
+            return Ok(false);
+        }
+        let request = LeaseGrantRequest { ttl: life.granted_ttl, id };
+        let grant = async |to: &Connection| match to.lease().lease_grant(request).await {
+            Err(status) if status.message() == LEASE_EXISTS => Ok(()),
+            other => other.map(|_| ()),
+        };
+        self.target.read(grant).await?; // may be repeated if a member is unavailable, because the ID is the same
+        self.granted.borrow_mut().insert(id, life.granted_ttl);
+        Ok(true)
+    }
+
+    /// Renews the leases in the target, and revokes those that no longer exist in the source. Runs until the import is
+    /// complete.
+    pub async fn keep(&self) -> Failure {
+        let mut due = Instant::now();
+        loop {
+            sleep(LOOK_EVERY).await;
+            let outcome = async {
+                let listed = self.listed().await?;
+                let lost: Vec<i64> = self.granted.borrow().keys().filter(|id| !listed.contains(id)).copied().collect();
+                for id in lost {
+                    self.end(id).await?;
+                }
+                if Instant::now() >= due {
+                    self.renew().await?;
+                    let shortest = self.granted.borrow().values().min().copied().unwrap_or(60);
+                    due = Instant::now() + Duration::from_secs(shortest.unsigned_abs().clamp(3, 180)) / 3;
+                }
+                Ok::<(), Failure>(())
+            };
+            if let Err(failure) = outcome.await {
+                return failure.within("leases cannot be renewed");
+            }
+        }
+    }
+
+    async fn end(&self, id: i64) -> Result<(), Failure> {
+        let request = LeaseRevokeRequest { id };
+        self.granted.borrow_mut().remove(&id);
+        let revoke = async |to: &Connection| match to.lease().lease_revoke(request).await {
+            Err(status) if status.message() == "etcdserver: requested lease not found" => Ok(()),
+            other => other.map(|_| ()),
+        };
+        self.target.read(revoke).await
+    }
+
+    async fn renew(&self) -> Result<(), Failure> {
+        let ids: Vec<i64> = self.granted.borrow().keys().copied().collect();
+        let renew = async |to: &Connection| {
+            // The stream of requests stays open until all responses have arrived, because etcd's proxy drops the others
+            // when it ends.
+            let requests: Vec<_> = ids.iter().map(|id| LeaseKeepAliveRequest { id: *id }).collect();
+            let requests = stream::iter(requests).chain(stream::pending());
+            let mut answers = to.lease().lease_keep_alive(requests).await?.into_inner();
+            for _ in &ids {
+                if answers.message().await?.is_none() {
+                    break;
+                }
+            }
+            Ok(())
+        };
+        if ids.is_empty() { Ok(()) } else { self.target.read(renew).await }
+    }
+}

@@ -1,0 +1,173 @@
+//! `kontiki import`: copies the data of a running etcd (3.4 or later), through the API of both clusters.
+//! Without `--from`, it takes over the files of a stopped one instead: see [`takeover`].
+//!
+//! 1. [`spool`]: reads all keys at one revision, page by page, into a temporary file.
+//! 2. [`leases`]: grants the leases with the same IDs, and renews them as long as they exist in the source.
+//! 3. [`write`](mod@write): writes the keys in the order of their revisions, with one transaction for each revision.
+//! 4. [`access`]: copies roles, permissions and users.
+//! 5. [`follow`]: if requested, copies all later changes until interrupted.
+//! 6. [`sum`]: compares the number of keys and a hash of both clusters. [`report`] lists what was copied and what could
+//!    not be.
+
+mod access;
+mod args;
+mod follow;
+mod host;
+mod leases;
+mod pages;
+mod passwords;
+mod report;
+mod spool;
+mod sum;
+mod switch;
+mod takeover;
+mod takeover_report;
+mod target;
+mod write;
+
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+
+use kontiki_api::rpc::StatusRequest;
+use tokio::time::Instant;
+
+use kontiki_cli::Failure;
+use kontiki_cli::output::{Form, print};
+use kontiki_cli::owner::NewDirectory;
+use kontiki_etcd_client::{Connection, Context};
+
+use access::{Access, Brought};
+pub use args::ImportArgs;
+use follow::Followed;
+use host::Host;
+use leases::Leases;
+use report::{Auth, Report};
+use spool::Spool;
+use write::{Cut, Written};
+
+/// Runs the import, and reports an error on standard error.
+pub fn run(args: &ImportArgs) -> ExitCode {
+    let outcome = match &args.data_dir {
+        Some(dir) if args.from.is_empty() => takeover::run(args, dir),
+        Some(_) | None => tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .map_err(|error| Failure::io(format!("cannot start the program's threads: {error}")))
+            .and_then(|runtime| runtime.block_on(import(args))),
+    };
+    match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => failure.report(),
+    }
+}
+
+async fn import(args: &ImportArgs) -> Result<(), Failure> {
+    let source = args.source()?;
+    let directory = args.data_dir.as_deref().map(NewDirectory::at);
+    let host = match &args.data_dir {
+        Some(_) => Some(Host::start(args).await?),
+        None => None,
+    };
+    let endpoints = host.as_ref().map_or(args.to.clone(), |host| vec![host.endpoint.clone()]);
+    let target = args.target(&endpoints)?;
+    let report = bring(args, &source, &target).await;
+    if let Some(host) = host {
+        host.stop().await?;
+    }
+    directory.iter().for_each(|directory| directory.hand_over(None));
+    let report = report?;
+    let text = match args.write_out {
+        Form::Simple => report.text(),
+        Form::Json => format!("{}\n", report.json()),
+    };
+    print(text.as_bytes()).map_err(Failure::io)?;
+    if report.same() { Ok(()) } else { Err(Failure::error("the data of the cluster differs from that of etcd")) }
+}
+
+async fn bring(args: &ImportArgs, source: &Context, target: &Context) -> Result<Report, Failure> {
+    let start = Instant::now();
+    let passwords = passwords(args)?;
+    let going_on = args.resume || args.force;
+    if !going_on {
+        target::refuse_data(target).await?;
+    }
+    let version = version(source).await?;
+    let mut spool = Spool::fill(source).await?;
+    let extra = if going_on { target::compare(target, &mut spool).await? } else { Vec::new() };
+    let deleted = target::settle_extra(target, extra, args.force).await?;
+    let leases = Leases::bring(source, target).await?;
+    let work = async {
+        let cut = Cut { revisions: args.batch, operations: args.max_txn_ops };
+        let written = write::write(target, &spool, &leases, cut).await?;
+        let access = access::read(source).await?;
+        for name in passwords.keys().filter(|name| !access.users.contains_key(*name)) {
+            eprintln!("WARNING: --passwords has a password for the user {name}, who does not exist in etcd");
+        }
+        let brought = access::write(target, &access, &passwords).await?;
+        let followed = match args.follow {
+            true => Some(follow::follow(source, target, &leases, spool.revision, args.max_txn_ops).await?),
+            false => None,
+        };
+        Ok::<_, Failure>((written, access, brought, followed))
+    };
+    let (written, access, brought, followed) = tokio::select! {
+        done = work => done?,
+        failure = leases.keep() => return Err(failure),
+    };
+    let (source_sum, revision) = match &followed {
+        Some(followed) => (sum::of_cluster(source, followed.revision).await?, followed.revision),
+        None => (spool.sum(|pair| pair.lease != 0 && !leases.contains(pair.lease))?, spool.revision),
+    };
+    let target_sum = sum::of_cluster(target, 0).await?;
+    let auth = enable_access(target, &access, &brought).await?;
+    let Written { keys, transactions, split, expired } = written;
+    Ok(Report {
+        source: args.from.join(","),
+        source_version: version,
+        target: args.data_dir.as_ref().map_or(args.to.join(","), |directory| directory.display().to_string()),
+        revision,
+        revision_at_end: follow::present_revision(source).await?,
+        keys_written: keys,
+        keys_there_already: (spool.len() as u64).saturating_sub(keys + expired),
+        keys_deleted: deleted,
+        bytes: spool.bytes,
+        transactions,
+        split,
+        expired,
+        changes_followed: followed.as_ref().map_or(0, |Followed { changes, .. }| *changes),
+        leases: leases.len() as u64,
+        roles: access.roles.len() as u64,
+        users: access.users.len() as u64,
+        users_without_password: brought.without_password,
+        auth,
+        access_changed: access::read(source).await?.revision != access.revision,
+        source_sum,
+        target_sum,
+        took: start.elapsed(),
+    })
+}
+
+/// The passwords of the file, and the one from the login to etcd.
+fn passwords(args: &ImportArgs) -> Result<BTreeMap<String, String>, Failure> {
+    let mut known: BTreeMap<String, String> = args.known_login().into_iter().collect();
+    if let Some(path) = &args.passwords {
+        let file = passwords::read(path)?;
+        file.warnings.iter().for_each(|warning| eprintln!("WARNING: {}: {warning}", path.display()));
+        known.extend(file.of);
+    }
+    Ok(known)
+}
+
+async fn version(source: &Context) -> Result<String, Failure> {
+    let status = async |from: &Connection| Ok(from.maintenance().status(StatusRequest {}).await?.into_inner());
+    Ok(source.read(status).await?.version)
+}
+
+/// Enables authentication. This is the last step, because every later request needs a login.
+async fn enable_access(target: &Context, access: &Access, brought: &Brought) -> Result<Auth, Failure> {
+    match (access.enabled, brought.root_can_log_in) {
+        (false, _) => Ok(Auth::Off),
+        (true, false) => Ok(Auth::LeftOff),
+        (true, true) => access::enable(target).await.map(|()| Auth::On),
+    }
+}

@@ -1,0 +1,29 @@
+//! The commands for a cluster of the etcd store, and for its files. Each public module is one command.
+//!
+//! What several commands need is beside them: the [`health`] of a cluster, the [`new_member`] that a restore creates, and the
+//! conversion of [`etcd`]'s files.
+//!
+//! This crate is internal to the program `kontiki`: its items can change in any version.
+#![allow(missing_docs, rustdoc::private_intra_doc_links)]
+
+pub mod backup_commands;
+pub mod check;
+pub mod ctl;
+pub mod doctor;
+pub mod dump;
+mod etcd;
+pub mod export;
+mod health;
+pub mod import;
+mod new_member;
+
+/// The part of the program's command line that tests need.
+#[cfg(test)]
+#[derive(clap::Parser)]
+#[allow(dead_code)]
+enum Arguments {
+    Check(check::CheckArgs),
+    Ctl(Box<ctl::CtlArgs>),
+    Import(Box<import::ImportArgs>),
+    Snapshot(Box<ctl::SnapshotArgs>),
+}

@@ -1,0 +1,268 @@
+//! `kontiki demo`: runs a whole cluster on this machine, with real processes, sockets and files, to try it out.
+
+use std::fs::{File, TryLockError};
+use std::io::{Read as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use kontiki_cli::logging::LogSettings;
+use kontiki_cli::process::runtime;
+use kontiki_shards_tools::store::RangeArgs;
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+
+use crate::processes::error::{DemoError, ELECTION_PATIENCE};
+use crate::processes::plan::Plan;
+use crate::processes::process;
+
+mod cluster;
+mod command;
+#[cfg_attr(not(feature = "console"), path = "demo/no_control.rs")]
+mod control;
+mod endings;
+mod load;
+mod program;
+mod screen;
+mod sharded;
+
+use cluster::{Action, Cluster};
+use command::Command;
+use control::Control;
+use endings::Endings;
+use load::Load;
+use screen::Screen;
+use sharded::Sharded;
+
+/// Time between two questions to the members about their state.
+const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The heading in the help for the flags of the sharded store.
+const SHARDED: &str = "The sharded store";
+
+/// The options of the demo.
+#[derive(clap::Args)]
+pub struct DemoArgs {
+    /// The number of members: 1, 3 or 5 [default: 3, or as many as --data-dir has]
+    #[arg(long, value_parser = members)]
+    members: Option<usize>,
+    /// The port where the first member serves clients; the others use the ports after it [default: 2379, 22379, 32379,
+    /// or free ones]
+    #[arg(long)]
+    port: Option<u16>,
+    /// Keep the data in this directory; a later demo continues with it [default: a temporary directory, deleted at the
+    /// end]
+    #[arg(long)]
+    data_dir: Option<PathBuf>,
+    /// Run some clients that write and read all the time
+    #[arg(long)]
+    load: bool,
+    /// Print plain lines instead of a status line that changes; commands are read from a pipe only
+    #[arg(long)]
+    no_tty: bool,
+    /// Do not open the console in a browser
+    #[arg(long)]
+    no_open: bool,
+    /// Run a member of the demo with this process number, with the flags in `member`
+    #[arg(long, hide = true, requires = "member")]
+    child_of: Option<u32>,
+    #[arg(last = true, hide = true, requires = "child_of")]
+    member: Vec<String>,
+    /// Run the sharded store, which TiKV's clients can use, instead of the one for etcd's clients
+    #[arg(long, conflicts_with = "load", help_heading = SHARDED)]
+    sharded: bool,
+    /// The number of stores: 1 to 9 [default: 3, or as many as --data-dir has]
+    #[arg(long, requires = "sharded", conflicts_with = "members", help_heading = SHARDED)]
+    #[arg(value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
+    stores: Option<u8>,
+    #[command(flatten, next_help_heading = SHARDED)]
+    ranges: RangeArgs,
+}
+
+fn members(text: &str) -> Result<usize, String> {
+    match text {
+        "1" => Ok(1),
+        "3" => Ok(3),
+        "5" => Ok(5),
+        _ => Err("must be 1, 3 or 5: an even number survives no more failures than one less".to_owned()),
+    }
+}
+
+/// Runs the demo until the user or a signal ends it.
+pub fn run(args: &DemoArgs) -> ExitCode {
+    if let Some(parent) = args.child_of {
+        return process::run(parent, &args.member);
+    }
+    match start(args) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("kontiki demo: {error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn start(args: &DemoArgs) -> Result<(), DemoError> {
+    if let Some(flag) = args.ranges.words().into_iter().next().filter(|_| !args.sharded) {
+        return Err(DemoError::NotSharded { flag });
+    }
+    let failed = |path: &Path, problem| {
+        let path = path.to_owned();
+        move |source| DemoError::Directory { path, problem, source }
+    };
+    // Removed when this function returns, also after an error.
+    let mut temporary = None;
+    let directory = match &args.data_dir {
+        Some(path) => {
+            std::fs::create_dir_all(path).map_err(failed(path, "the data directory cannot be created"))?;
+            path.clone()
+        }
+        None => {
+            let created = tempfile::Builder::new().prefix("kontiki-demo-").tempdir();
+            let created = created.map_err(failed(&std::env::temp_dir(), "no temporary directory can be created"))?;
+            temporary.insert(created).path().to_owned()
+        }
+    };
+    let _taken = take(&directory)?;
+    let screen = Screen::new(args.no_tty);
+    let ended = if args.sharded {
+        let plan = Plan::find_stores(&directory, args.stores.map(usize::from).or(args.members), args.port)?;
+        let (temporary, opens) = (temporary.is_some(), !args.no_open);
+        let demo = Sharded { directory: &directory, temporary, plan, ranges: args.ranges, opens };
+        runtime()?.block_on(demo.play(screen))
+    } else {
+        let plan = Plan::find(&directory, args.members, args.port)?;
+        let log = directory.join("demo.log");
+        LogSettings::to_file(log.to_string_lossy().into_owned()).start()?;
+        let place = Place { directory: &directory, temporary: temporary.is_some(), plan };
+        runtime()?.block_on(play(args, place, screen))
+    };
+    if let Some(temporary) = temporary {
+        let path = temporary.path().to_owned();
+        temporary.close().map_err(failed(&path, "the temporary directory cannot be deleted"))?;
+    }
+    ended
+}
+
+/// The directory of the demo.
+struct Place<'p> {
+    directory: &'p Path,
+    temporary: bool,
+    plan: Plan,
+}
+
+/// Locks the directory for this demo until the returned file is closed.
+fn take(directory: &Path) -> Result<File, DemoError> {
+    let path = directory.join("demo.lock");
+    let failed = |source| DemoError::Directory { path: path.clone(), problem: "cannot be locked", source };
+    let mut file = File::options().read(true).write(true).create(true).truncate(false).open(&path).map_err(failed)?;
+    match file.try_lock() {
+        Ok(()) => {}
+        Err(TryLockError::Error(source)) => return Err(failed(source)),
+        Err(TryLockError::WouldBlock) => {
+            let mut text = String::new();
+            let holder = match file.read_to_string(&mut text) {
+                Ok(length) if length > 0 => format!(" (process {})", text.trim()),
+                _ => String::new(),
+            };
+            return Err(DemoError::Taken { path: directory.to_owned(), holder });
+        }
+    }
+    file.set_len(0).map_err(failed)?;
+    file.write_all(std::process::id().to_string().as_bytes()).map_err(failed)?;
+    Ok(file)
+}
+
+async fn play(args: &DemoArgs, place: Place<'_>, mut screen: Screen) -> Result<(), DemoError> {
+    let Place { directory, temporary, plan } = place;
+    let mut endings = Endings::listen()?;
+    let mut cluster = Cluster::start(directory, &plan).await?;
+    let ready = tokio::select! {
+        ready = timeout(ELECTION_PATIENCE, cluster.until_ready()) => {
+            ready.unwrap_or_else(|_| Err(DemoError::NoLeader { log: directory.join("demo.log") }))
+        }
+        () = endings.next() => {
+            cluster.end(!temporary).await;
+            return Ok(());
+        }
+    };
+    if let Err(error) = ready {
+        cluster.end(!temporary).await;
+        return Err(error);
+    }
+    let mut control = Control::start(cluster.endpoints()).await;
+    control.show(cluster.rows());
+    screen.introduce(&cluster, temporary, directory, plan.taken, control.url());
+    if screen.is_lively() && !args.no_open {
+        control.open_in_browser();
+    }
+    let load = args.load.then(|| Load::start(cluster.endpoints()));
+    let mut commands = command::read_from_stdin(screen.reads_commands());
+    let mut look = interval(LOOK_INTERVAL);
+    let mut status = interval(screen.status_interval());
+    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    status.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    screen.prompt();
+    while !screen.is_closed() {
+        tokio::select! {
+            () = endings.next() => break,
+            (name, reason) = cluster.ended() => {
+                screen.end(&format!("{name} has ended: {reason}. Type `start {name}` to start it again"));
+                screen.prompt();
+            }
+            _ = look.tick() => cluster.look().await,
+            _ = status.tick() => screen.status(&cluster.summary(), load.as_ref().map(Load::rate)),
+            order = control.next() => {
+                let outcome = act(&mut cluster, order.action, &order.member).await;
+                screen.end(outcome.as_ref().map_or_else(String::as_str, String::as_str));
+                screen.prompt();
+                control.show(cluster.rows());
+                order.answer(outcome);
+            }
+            Some(line) = commands.recv() => match Command::read(&line) {
+                Ok(Command::Quit) => break,
+                Ok(command) => {
+                    obey(command, &mut cluster, &mut screen).await;
+                    screen.prompt();
+                }
+                Err(problem) => {
+                    screen.say(&problem);
+                    screen.prompt();
+                }
+            },
+        }
+        control.show(cluster.rows());
+    }
+    screen.end("stopping …");
+    if let Some(load) = load {
+        load.stop();
+    }
+    tokio::select! {
+        () = cluster.end(!temporary) => {}
+        () = endings.next() => {}
+    }
+    screen.say(if temporary { "stopped; the temporary data is deleted" } else { "stopped; the data is kept" });
+    Ok(())
+}
+
+/// Runs one command and prints its result.
+async fn obey(command: Command, cluster: &mut Cluster, screen: &mut Screen) {
+    cluster.look().await;
+    match command {
+        Command::Act(action, which) => match act(cluster, action, &which).await {
+            Ok(text) | Err(text) => screen.say(&text),
+        },
+        Command::Table => screen.say(&screen::table(cluster)),
+        Command::Leader => screen.say(&cluster.summary().leader_line()),
+        Command::Help => screen.say(command::HELP),
+        Command::Nothing | Command::Quit => {}
+    }
+}
+
+/// Does something to a member. Returns what was done, with the time that it took, or why it was not.
+async fn act(cluster: &mut Cluster, action: Action, which: &str) -> Result<String, String> {
+    let began = Instant::now();
+    let done = cluster.act(cluster.find(which)?, action).await?;
+    let took = began.elapsed().as_millis();
+    cluster.look().await;
+    Ok(format!("{done} ({took} ms)"))
+}

@@ -1,0 +1,190 @@
+//! `kontiki demo --sharded`: a cluster of stores for TiKV's clients.
+
+use std::fmt::Write as _;
+use std::path::Path;
+
+use kontiki_shards::{ClusterStatus, StoreState};
+use kontiki_shards_tools::store::RangeArgs;
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
+
+use super::cluster::Action;
+use super::command::{self, Command};
+use super::endings::Endings;
+use super::program;
+use super::screen::Screen;
+use crate::processes::error::DemoError;
+use crate::processes::plan::Plan;
+use crate::processes::stores::Stores;
+
+const HELP: &str = "\
+kill N        kill store N
+stop N        let it stop cleanly
+start N       start it again with its data
+table         show all stores
+quit          end the demo, as Ctrl-C does";
+
+/// A demo that is about to begin.
+pub struct Sharded<'d> {
+    pub directory: &'d Path,
+    pub temporary: bool,
+    pub plan: Plan,
+    pub ranges: RangeArgs,
+    /// True if the console may be opened in a browser.
+    pub opens: bool,
+}
+
+impl Sharded<'_> {
+    /// Runs the demo until the user or a signal ends it.
+    pub async fn play(&self, mut screen: Screen) -> Result<(), DemoError> {
+        let mut endings = Endings::listen()?;
+        let mut stores = Stores::new(self.directory, &self.plan, self.ranges.words())?;
+        let started = tokio::select! {
+            started = stores.start_all() => Some(started),
+            () = endings.next() => None,
+        };
+        if !matches!(started, Some(Ok(()))) {
+            stores.end().await;
+            return started.unwrap_or(Ok(()));
+        }
+        let table = table(&stores, stores.status().await.as_ref());
+        screen.say(&format!("\n{table}\n{}", self.introduction(&stores, screen.reads_commands())));
+        if screen.is_lively() && self.opens {
+            #[cfg(feature = "console")]
+            crate::browser::open(&console(&stores));
+        }
+        attend(&mut stores, &mut screen, &mut endings).await;
+        screen.end("stopping …");
+        stores.end().await;
+        screen.say(if self.temporary { "stopped; the temporary data is deleted" } else { "stopped; the data is kept" });
+        Ok(())
+    }
+
+    /// The addresses, and what to try.
+    fn introduction(&self, stores: &Stores, reads_commands: bool) -> String {
+        let (program, first) = (program::command(), stores.address(0));
+        let endpoints = (0..stores.count()).map(|store| stores.address(store)).collect::<Vec<_>>().join(",");
+        let mut text = String::new();
+        if let Some(port) = self.plan.taken {
+            let _ = writeln!(text, "Port {port} is used by another process, so store1 uses another port.\n");
+        }
+        let _ = writeln!(text, "Clients: tikv://{first}");
+        if cfg!(feature = "console") {
+            let _ = writeln!(text, "Console: {}", console(stores));
+        }
+        let fate = if self.temporary { "temporary, deleted at the end" } else { "kept for the next demo" };
+        let _ = writeln!(text, "Data:    {} ({fate})", self.directory.display());
+        let _ = writeln!(text, "Logs:    {}\n", self.directory.join("store*.log").display());
+        let _ = writeln!(text, "Give a client of TiKV the address of any store as the address of PD.\n");
+        let _ = writeln!(text, "In another terminal, in this directory:");
+        for command in COMMANDS {
+            let _ = writeln!(text, "  {program} ranges --endpoints {endpoints} {command}");
+        }
+        if reads_commands && stores.count() >= 3 {
+            text.push_str(
+                "\nTry a failure: type `kill 2`, and the other stores take over its ranges. Then `start 2`.\n",
+            );
+        }
+        let typing = if reads_commands { "Type a command here, for example help. " } else { "" };
+        format!("{text}\n{typing}Ctrl-C ends the demo.")
+    }
+}
+
+/// The commands of `kontiki ranges` that the demo suggests.
+const COMMANDS: [&str; 4] = ["put greeting hello", "get greeting", "split m", "list"];
+
+fn console(stores: &Stores) -> String {
+    format!("http://{}/ui/", stores.address(0))
+}
+
+/// Shows the state and runs commands, until the demo should end.
+async fn attend(stores: &mut Stores, screen: &mut Screen, endings: &mut Endings) {
+    let mut commands = command::read_from_stdin(screen.reads_commands());
+    let mut status = interval_at(Instant::now(), screen.status_interval());
+    status.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    screen.prompt();
+    while !screen.is_closed() {
+        tokio::select! {
+            () = endings.next() => return,
+            (store, reason) = stores.ended() => {
+                let name = stores.name(store);
+                screen.end(&format!("{name} has ended: {reason}. Type `start {}` to start it again", store + 1));
+                screen.prompt();
+            }
+            _ = status.tick() => screen.status_text(&status_line(stores, stores.status().await.as_ref())),
+            Some(line) = commands.recv() => {
+                match Command::read(&line) {
+                    Ok(Command::Quit) => return,
+                    Ok(Command::Nothing) => {}
+                    Ok(Command::Table) => screen.say(&table(stores, stores.status().await.as_ref())),
+                    Ok(Command::Help) => screen.say(HELP),
+                    Ok(Command::Act(action, which)) => screen.say(&act(stores, action, &which).await),
+                    Ok(Command::Leader) | Err(_) => {
+                        screen.say(&format!("{line:?} is not a command. The commands are:\n{HELP}"));
+                    }
+                }
+                screen.prompt();
+            }
+        }
+    }
+}
+
+/// Does something to a store, and returns what was done or why it was not.
+async fn act(stores: &mut Stores, action: Action, which: &str) -> String {
+    let number = which.trim_start_matches("store").parse::<usize>().ok();
+    let Some(store) = number.and_then(|number| number.checked_sub(1)).filter(|store| *store < stores.count()) else {
+        return format!("there is no store {which:?}: they have the numbers 1 to {}", stores.count());
+    };
+    let done = match (action, stores.process(store).is_some()) {
+        (Action::Kill, true) => {
+            stores.kill(store).await;
+            "was killed"
+        }
+        (Action::Stop, true) => {
+            stores.stop(store).await;
+            "has stopped"
+        }
+        (Action::Kill | Action::Stop, false) => "does not run",
+        (Action::Start, true) => "runs already",
+        (Action::Start, false) => match stores.start(store).await {
+            Ok(()) => "is starting",
+            Err(error) => return error.to_string(),
+        },
+        (Action::Pause | Action::Resume | Action::Cut | Action::Heal, _) => {
+            return format!("this demo cannot do that. The commands are:\n{HELP}");
+        }
+    };
+    format!("{} {done}", stores.name(store))
+}
+
+/// Every store: its state, its address, and its share of the ranges.
+fn table(stores: &Stores, status: Option<&ClusterStatus>) -> String {
+    let row = |[name, state, address, replicas, leaders, process]: [&str; 6]| {
+        format!("{name:<8}{state:<10}{address:<17}{replicas:>8}{leaders:>9}{process:>9}\n")
+    };
+    let mut text = row(["STORE", "STATE", "ADDRESS", "REPLICAS", "LEADERS", "PROCESS"]);
+    for store in 0..stores.count() {
+        let (found, process) = (status.and_then(|status| stores.find(store, status)), stores.process(store));
+        let state = match found.map(|found| (found.info.state, found.is_up)) {
+            Some((StoreState::Removed, _)) => "removed",
+            _ if process.is_none() => "stopped",
+            Some((StoreState::Draining, _)) => "draining",
+            Some((StoreState::Serving, true)) => "up",
+            Some((StoreState::Serving, false)) | None => "silent",
+        };
+        let numbers = [found.map(|found| found.replicas), found.map(|found| found.leaders), process.map(u64::from)];
+        let [replicas, leaders, process] = numbers.map(|number| number.map_or("-".to_owned(), |n| n.to_string()));
+        text.push_str(&row([stores.name(store), state, &stores.address(store), &replicas, &leaders, &process]));
+    }
+    text
+}
+
+fn status_line(stores: &Stores, status: Option<&ClusterStatus>) -> String {
+    let running = (0..stores.count()).filter_map(|store| stores.process(store)).count();
+    let running = format!("{running}/{} running", stores.count());
+    match status {
+        Some(ClusterStatus { ranges, under_replicated, moving, .. }) => {
+            format!("{running} · ranges {ranges} · short of replicas {under_replicated} · moving {moving}")
+        }
+        None => format!("{running} · no store answers"),
+    }
+}

@@ -1,0 +1,10 @@
+//! Members and stores as child processes on this machine, for the demo and the benchmarks.
+//!
+//! A [`plan`] gives each [`process`] its directory and ports. Their traffic can pass through [`links`], which can be cut.
+//! [`stores`] is a whole sharded cluster of them.
+
+pub mod error;
+pub mod links;
+pub mod plan;
+pub mod process;
+pub mod stores;

@@ -1,0 +1,282 @@
+//! The command line of `kontiki ranges`.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand, ValueEnum, value_parser};
+use kontiki_cli::goflags::duration;
+use kontiki_cli::output::Form;
+
+const EXAMPLES: &str = "\
+Without a command, this shows what needs attention, the stores and the ranges. Its exit status is 1 if there is a problem.
+
+Examples:
+  kontiki ranges --endpoints 10.0.0.1:2379
+  kontiki ranges put greeting hello
+  kontiki ranges split g p
+  kontiki ranges drain 3 && kontiki ranges remove 3
+  kontiki ranges backup monday.backup";
+
+/// The arguments of `kontiki ranges`.
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub struct RangesArgs {
+    #[command(subcommand)]
+    pub(super) command: Option<Command>,
+    #[command(flatten)]
+    pub(super) connection: Connection,
+}
+
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Options of all commands")]
+pub(super) struct Connection {
+    /// Addresses of stores, separated by commas. One is enough
+    #[arg(long, global = true, env = "KONTIKI_ENDPOINTS", default_value = "127.0.0.1:2379", value_delimiter = ',')]
+    pub endpoints: Vec<String>,
+    /// Use TLS, and trust the authorities in this file
+    #[arg(long, global = true, value_name = "FILE")]
+    pub cacert: Option<PathBuf>,
+    /// Use TLS with this client certificate
+    #[arg(long, global = true, value_name = "FILE", requires = "key_file")]
+    pub cert: Option<PathBuf>,
+    /// The private key of that certificate
+    #[arg(long = "key", global = true, value_name = "FILE", requires = "cert")]
+    pub key_file: Option<PathBuf>,
+    /// How long a request is tried again
+    #[arg(long, global = true, value_name = "TIME", default_value = "20s", value_parser = limit)]
+    pub command_timeout: Duration,
+    /// The form of the output: simple or json
+    #[arg(short, long, global = true, value_name = "FORM", default_value = "simple", hide_possible_values = true)]
+    pub write_out: Form,
+}
+
+#[derive(Subcommand, Debug)]
+pub(super) enum Command {
+    /// List the ranges
+    List {
+        /// Only ranges with a replica on this store
+        #[arg(long)]
+        store: Option<u64>,
+    },
+    /// List the stores
+    Stores,
+    /// Show the range of a key
+    Locate {
+        /// The key
+        key: OsString,
+        #[command(flatten)]
+        form: KeyFlags,
+    },
+    /// Split ranges, so that one begins at each key
+    Split {
+        /// The keys
+        #[arg(required = true, value_name = "KEY")]
+        keys: Vec<OsString>,
+        #[command(flatten)]
+        form: KeyFlags,
+    },
+    /// Merge a small range into the one before it
+    Merge {
+        /// The range that disappears
+        range: u64,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Move one replica of a range to another store
+    Move {
+        /// The range
+        range: u64,
+        /// The store that has the replica
+        from: u64,
+        /// The store that gets it
+        to: u64,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Make a store the leader of a range
+    Lead {
+        /// The range
+        range: u64,
+        /// A store that has a replica of it
+        store: u64,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Move all replicas away from a store
+    Drain {
+        /// The store
+        store: u64,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Let a draining store serve again
+    Undrain {
+        /// The store
+        store: u64,
+    },
+    /// Remove a drained store for good
+    Remove {
+        /// The store
+        store: u64,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Stop or continue the splits, merges and moves that happen by themselves
+    Balance {
+        /// Lost replicas are replaced in either case
+        switch: Switch,
+    },
+    /// Set how many replicas each range has
+    Replicas {
+        /// A range works while more than half of its replicas do
+        #[arg(value_parser = value_parser!(u64).range(1..))]
+        number: u64,
+    },
+    /// List and create the keyspaces of API version 2
+    #[command(subcommand)]
+    Keyspace(KeyspaceCommand),
+    /// Print the value of a key. The exit status is 1 if there is none
+    Get {
+        /// The key
+        key: OsString,
+        #[command(flatten)]
+        form: KeyFlags,
+    },
+    /// Set the value of a key
+    Put {
+        /// The key
+        key: OsString,
+        /// The value
+        value: OsString,
+        /// The raw value expires after so many seconds
+        #[arg(long, value_name = "SECONDS", conflicts_with = "txn", value_parser = value_parser!(u64).range(1..))]
+        ttl: Option<u64>,
+        #[command(flatten)]
+        form: KeyFlags,
+    },
+    /// Remove the value of a key
+    #[command(alias = "del")]
+    Delete {
+        /// The key
+        key: OsString,
+        #[command(flatten)]
+        form: KeyFlags,
+    },
+    /// Print keys and values in order
+    Scan {
+        #[command(flatten)]
+        keys: SpanArgs,
+        #[command(flatten)]
+        form: KeyFlags,
+    },
+    /// Show what transactions have locked, and who waits for them
+    #[command(mut_arg("txn", |arg| arg.hide(true)), mut_arg("raw_v1", |arg| arg.hide(true)))]
+    Locks {
+        #[command(flatten)]
+        keys: SpanArgs,
+        #[command(flatten)]
+        form: KeyFlags,
+    },
+    /// End a stuck transaction, and remove its locks
+    Unlock {
+        /// The transaction, as `locks` shows it
+        #[arg(required_unless_present = "expired")]
+        transaction: Option<u64>,
+        /// Do it even if the transaction is alive. Its client gets an error
+        #[arg(long)]
+        force: bool,
+        /// End all transactions that have expired
+        #[arg(long, conflicts_with_all = ["transaction", "force"])]
+        expired: bool,
+    },
+    /// Let the stores remove old versions of transactional keys
+    Gc {
+        /// Keep what reads of this much of the past need, such as 10m or 24h. Older transactions fail
+        #[arg(long, value_name = "TIME", value_parser = duration)]
+        keep: Duration,
+        /// Count back from the newest timestamp, even if the timestamps are ahead of the clocks of the stores
+        #[arg(long)]
+        by_timestamps: bool,
+    },
+    /// Save the whole store as it is at one moment
+    Backup {
+        /// The file. An earlier one is replaced only when the new one is complete
+        file: PathBuf,
+    },
+    /// Fill an empty cluster from a backup. If it is interrupted, run it again
+    Restore {
+        /// The backup, also compressed with gzip or zstd; - is standard input
+        file: PathBuf,
+    },
+    /// Check a backup file, and show what it has. This needs no cluster
+    Check {
+        /// The backup, also compressed with gzip or zstd; - is standard input
+        file: PathBuf,
+    },
+}
+
+#[derive(Subcommand, Debug)]
+pub(super) enum KeyspaceCommand {
+    /// List the keyspaces
+    List,
+    /// Create a keyspace, unless it exists
+    Create {
+        /// The name that clients use
+        name: String,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(super) enum Switch {
+    On,
+    Off,
+}
+
+/// Which keys are meant, and how they are written.
+#[derive(Args, Debug)]
+pub(super) struct KeyFlags {
+    /// Keys and values are hexadecimal
+    #[arg(long)]
+    pub hex: bool,
+    /// Keys of API version 2 in this keyspace, such as DEFAULT
+    #[arg(long, value_name = "NAME")]
+    pub keyspace: Option<String>,
+    /// Keys of transactions, not raw keys
+    #[arg(long)]
+    pub txn: bool,
+    /// Raw keys of API version 1, which are not encoded. This is the default of get, put, delete and scan. Split at such
+    /// keys only if the cluster has no other kind of client
+    #[arg(long, conflicts_with_all = ["keyspace", "txn"])]
+    pub raw_v1: bool,
+}
+
+#[derive(Args, Debug)]
+pub(super) struct SpanArgs {
+    /// The first key. By default, the lowest one
+    pub start: Option<OsString>,
+    /// The key after the last one. By default, there is no limit
+    pub end: Option<OsString>,
+    /// Only keys that begin with START
+    #[arg(long, requires = "start", conflicts_with = "end")]
+    pub prefix: bool,
+    /// Show at most so many
+    #[arg(long, value_name = "NUMBER", default_value_t = 100, value_parser = value_parser!(u32).range(1..=1_000_000))]
+    pub limit: u32,
+}
+
+/// How long a command waits for a change that takes time.
+#[derive(Args, Clone, Copy, Debug)]
+pub(super) struct Wait {
+    /// Stop waiting after this time. The change goes on
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = limit)]
+    pub timeout: Duration,
+    /// Do not wait for the end of the change
+    #[arg(long, conflicts_with = "timeout")]
+    pub no_wait: bool,
+}
+
+fn limit(text: &str) -> Result<Duration, String> {
+    duration(text)
+        .and_then(|time| if time.is_zero() { Err("the time must be more than 0".to_owned()) } else { Ok(time) })
+}

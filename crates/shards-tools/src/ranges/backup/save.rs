@@ -1,0 +1,166 @@
+//! `backup`: copies the whole store into a file, which has a temporary name until it is complete.
+
+use std::ffi::OsString;
+use std::fs::{File, Permissions};
+use std::io::{self, BufReader, BufWriter};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use futures_util::TryStreamExt as _;
+use kontiki_cli::Failure;
+use kontiki_cli::file_kinds::{is_live_data, is_snapshot};
+use kontiki_cli::progress::Progress;
+use kontiki_shards::{Closure, Placement, Request, Response, Span};
+use kontiki_txn::Timestamp;
+use tempfile::NamedTempFile;
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::capture::Captured;
+use super::checked::{describe, name};
+use super::file::{Head, Reader, Totals, Writer};
+use crate::ranges::answer::Answer;
+use crate::ranges::cluster::{Cluster, failed, unexpected};
+
+pub async fn save(cluster: &Cluster, path: &Path) -> Result<Answer, Failure> {
+    let failed = |error: io::Error| Failure::io(format!("cannot write {}: {error}", name(path)));
+    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let interrupted = interruption().map_err(|error| Failure::error(format!("cannot handle signals: {error}")))?;
+    tokio::pin!(interrupted);
+    let part = temporary(path, directory).map_err(failed)?;
+    if is_snapshot(path) || is_live_data(path) {
+        let text = format!(
+            "{} is a snapshot of `kontiki server`, or part of a data directory. It was not replaced",
+            name(path)
+        );
+        return Err(Failure::error(text).advising(Some("Choose another name.".to_owned())));
+    }
+
+    let (captured, head) = tokio::select! {
+        begun = begin(cluster) => begun?,
+        failure = &mut interrupted => return Err(failure),
+    };
+    let copied = tokio::select! {
+        copied = copy(cluster, &captured, &head, part.as_file(), failed) => copied,
+        failure = &mut interrupted => Err(failure),
+    };
+    captured.end().await;
+    let totals = copied?;
+    let other = cluster_with_rows(path).filter(|other| *other != head.cluster);
+    if totals.rows == 0 && other.is_some() {
+        let text = format!("this cluster is empty, and {} is a backup of another one. It was not replaced", name(path));
+        let advice = "To fill this cluster from it, use `restore`. Otherwise choose another name.";
+        return Err(Failure::error(text).advising(Some(advice.to_owned())));
+    }
+
+    part.as_file().sync_all().map_err(failed)?;
+    let mut headline = format!("Saved {}.", name(path));
+    // A refusal would stop the nightly backups of a cluster that was restored, and so has a new ID.
+    if let Some(other) = other {
+        let kept = PathBuf::from(OsString::from_iter([path.as_os_str(), format!(".cluster-{other}").as_ref()]));
+        std::fs::rename(path, &kept).map_err(failed)?;
+        headline += &format!(" The earlier file was a backup of another cluster, and is kept as {}.", name(&kept));
+    }
+    part.persist(path).map_err(|error| failed(error.error))?;
+    File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed)?;
+    Ok(describe(&headline, path, &head, totals))
+}
+
+/// The cluster of which the file is a backup, if it is one and has keys.
+fn cluster_with_rows(path: &Path) -> Option<u64> {
+    let (mut reader, head) = Reader::begin(BufReader::new(File::open(path).ok()?)).ok()?;
+    matches!(reader.rows(), Ok(Some(_))).then_some(head.cluster)
+}
+
+/// Ends when the user stops the program, so that the temporary file is removed and the stores are told.
+fn interruption() -> io::Result<impl Future<Output = Failure>> {
+    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    Ok(async move {
+        tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} }
+        Failure::interrupted("the backup was interrupted, and nothing was saved")
+    })
+}
+
+/// A file that only its owner can read, and that is removed when it is dropped.
+fn temporary(path: &Path, directory: &Path) -> io::Result<NamedTempFile> {
+    let is_other = path.is_dir() || kontiki_cli::pipes::is_stream(path) || path.to_string_lossy().ends_with('/');
+    let Some(file_name) = path.file_name().filter(|_| !is_other) else {
+        return Err(io::Error::other("it is not a regular file"));
+    };
+    directory.metadata()?; // this error does not have the temporary name in its text
+    let prefix = format!("{}.", file_name.to_string_lossy());
+    tempfile::Builder::new()
+        .prefix(&prefix)
+        .suffix(".part")
+        .permissions(Permissions::from_mode(0o600))
+        .tempfile_in(directory)
+}
+
+/// Captures the ranges, and then reads what placement knows.
+async fn begin(cluster: &Cluster) -> Result<(Captured<'_>, Head), Failure> {
+    const ATTEMPTS: usize = 3;
+    for _ in 0..ATTEMPTS {
+        let before = safe_point(cluster).await?;
+        let captured = Captured::take(cluster).await?;
+        let head = head(cluster, &captured).await;
+        match head {
+            Ok(head) if head.safe_point == before => return Ok((captured, head)),
+            // The captured ranges may have locks from before the new safe point, whose commits would then be collected.
+            Ok(_) => captured.end().await,
+            Err(failure) => {
+                captured.end().await;
+                return Err(failure);
+            }
+        }
+    }
+    Err(Failure::error("the safe point of garbage collection changes all the time: try again later"))
+}
+
+async fn safe_point(cluster: &Cluster) -> Result<Timestamp, Failure> {
+    match cluster.ask(Placement::RaiseSafePoint(Timestamp::ZERO)).await? {
+        Response::Timestamp(safe_point) => Ok(safe_point),
+        _ => Err(unexpected()),
+    }
+}
+
+async fn head(cluster: &Cluster, captured: &Captured<'_>) -> Result<Head, Failure> {
+    let (timestamp, safe_point) = (cluster.client.timestamp().await.map_err(failed)?, safe_point(cluster).await?);
+    // The view of a store can be old, but not after that store has read the settings with a quorum.
+    let (store, _) = captured.ranges[0];
+    let ask = async |request| cluster.client.call_store(store, Request::Placement(request)).await;
+    let (Response::Settings(_, settings), Response::Cluster(status)) = (
+        ask(Placement::Settings(Span::default())).await.map_err(failed)?,
+        ask(Placement::Cluster).await.map_err(failed)?,
+    ) else {
+        return Err(unexpected());
+    };
+    if let Some(closure) = Closure::of(|mark| settings.iter().any(|setting| setting.key == mark)) {
+        return Err(Failure::error(format!("no backup was made, because {closure}")));
+    }
+    Ok(Head {
+        cluster: status.cluster,
+        timestamp,
+        safe_point,
+        keyspaces: status.keyspaces,
+        settings: settings.into_iter().map(|setting| (setting.key, setting.value)).collect(),
+        bounds: captured.ranges.iter().skip(1).map(|(_, range)| range.descriptor.span.start.clone()).collect(),
+    })
+}
+
+async fn copy(
+    cluster: &Cluster,
+    captured: &Captured<'_>,
+    head: &Head,
+    file: &File,
+    failed: impl Fn(io::Error) -> Failure,
+) -> Result<Totals, Failure> {
+    let estimate = cluster.status.stores.iter().map(|store| store.load.bytes).sum::<u64>();
+    let copies = captured.ranges[0].1.descriptor.voters.len().max(1) as u64;
+    let progress = Progress::of_bytes("Saving", estimate / copies);
+    let mut writer = Writer::begin(BufWriter::new(file), head).map_err(&failed)?;
+    let mut pages = captured.rows();
+    while let Some(rows) = pages.try_next().await? {
+        writer.rows(&rows).map_err(&failed)?;
+        progress.advance(Totals::of(&rows).bytes);
+    }
+    writer.finish().map_err(failed)
+}

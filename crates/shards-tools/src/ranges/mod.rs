@@ -1,0 +1,80 @@
+//! `kontiki ranges`: the commands with which operators watch and steer a sharded store.
+//!
+//! - [`status`] shows the cluster, and [`steer`] changes its ranges and stores;
+//! - [`data`] reads and writes keys, and [`locks`] shows and ends transactions;
+//! - [`backup`] saves and restores everything.
+//!
+//! Each command returns an [`Answer`], which has both forms of the output.
+
+mod answer;
+mod args;
+mod backup;
+mod cluster;
+mod data;
+mod locks;
+mod status;
+mod steer;
+
+use std::process::ExitCode;
+
+use kontiki_shards::{RangeId, StoreId};
+
+use answer::Answer;
+pub use args::RangesArgs;
+use args::{Command, KeyspaceCommand, Switch};
+use cluster::Cluster;
+use kontiki_cli::Failure;
+
+/// Runs a command. Returns the exit code.
+pub fn run(args: &RangesArgs) -> ExitCode {
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+    let runtime = runtime.map_err(|error| Failure::error(format!("cannot start threads: {error}")));
+    let answer = runtime.and_then(|runtime| {
+        let answer = runtime.block_on(answer(args));
+        runtime.shutdown_background(); // the lookup of a name may still be running
+        answer
+    });
+    match answer.and_then(|answer| answer.print(args.connection.write_out)) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => failure.report(),
+    }
+}
+
+async fn answer(args: &RangesArgs) -> Result<Answer, Failure> {
+    let open = async || Cluster::open(&args.connection).await;
+    let Some(command) = &args.command else { return Ok(status::overview(&open().await?).await) };
+    match command {
+        Command::List { store } => status::list(&open().await?, store.map(StoreId)).await,
+        Command::Stores => Ok(status::stores(&open().await?.status)),
+        Command::Locate { key, form } => status::locate(&open().await?, key, form).await,
+        Command::Split { keys, form } => steer::split(&open().await?, keys, form).await,
+        Command::Merge { range, wait } => steer::merge(&open().await?, RangeId(*range), *wait).await,
+        Command::Move { range, from, to, wait } => {
+            steer::move_replica(&open().await?, RangeId(*range), StoreId(*from), StoreId(*to), *wait).await
+        }
+        Command::Lead { range, store, wait } => {
+            steer::lead(&open().await?, RangeId(*range), StoreId(*store), *wait).await
+        }
+        Command::Drain { store, wait } => steer::drain(&open().await?, StoreId(*store), *wait).await,
+        Command::Undrain { store } => steer::undrain(&open().await?, StoreId(*store)).await,
+        Command::Remove { store, wait } => steer::remove(&open().await?, StoreId(*store), *wait).await,
+        Command::Balance { switch } => steer::balance(&open().await?, *switch == Switch::On).await,
+        Command::Replicas { number } => steer::replicas(&open().await?, *number).await,
+        Command::Keyspace(KeyspaceCommand::List) => Ok(status::keyspaces(&open().await?.status)),
+        Command::Keyspace(KeyspaceCommand::Create { name }) => steer::create_keyspace(&open().await?, name).await,
+        Command::Get { key, form } => data::get(&open().await?, key, form).await,
+        Command::Put { key, value, ttl, form } => data::write(&open().await?, key, Some(value), *ttl, form).await,
+        Command::Delete { key, form } => data::write(&open().await?, key, None, None, form).await,
+        Command::Scan { keys, form } => data::scan(&open().await?, keys, form).await,
+        Command::Locks { keys, form } => locks::list(&open().await?, keys, form).await,
+        Command::Unlock { transaction: Some(start), force, .. } => locks::unlock(&open().await?, *start, *force).await,
+        Command::Unlock { transaction: None, .. } => locks::unlock_expired(&open().await?).await,
+        Command::Gc { keep, by_timestamps } => locks::collect_garbage(&open().await?, *keep, *by_timestamps).await,
+        Command::Backup { file } => backup::save(&open().await?, file).await,
+        Command::Restore { file } => {
+            let checked = backup::Checked::open(file)?;
+            backup::restore(&open().await?, checked).await
+        }
+        Command::Check { file } => backup::check(file),
+    }
+}

@@ -1,0 +1,164 @@
+//! The commands that show the cluster: its state, its stores, its ranges and its keyspaces.
+
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use kontiki_cli::Failure;
+use kontiki_cli::output::gotext::size;
+use kontiki_cli::output::table::Table;
+use kontiki_shards::{ClusterStatus, Placement, RangeInfo, Span, StoreId, StoreLoad, StoreState, StoreStatus};
+use kontiki_tikv::operator::findings::{self, Finding, count};
+use kontiki_tikv::operator::json;
+use kontiki_tikv::operator::keys::{self, Form};
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+use super::answer::{Answer, cell};
+use super::args::KeyFlags;
+use super::cluster::{Cluster, failed, printable, unexpected};
+
+/// The overview shows so many ranges, so that the findings stay on the screen.
+const OVERVIEW_RANGES: usize = 20;
+/// Without a quorum, the overview shows what one store knows after this time.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+pub async fn overview(cluster: &Cluster) -> Answer {
+    let (status, patience) = (&cluster.status, PATIENCE.min(cluster.patience));
+    let (introductions, ranges, marks) = tokio::join!(
+        cluster.introductions(),
+        timeout(patience, cluster.client.ranges(Span::default())),
+        timeout(patience, cluster.settings(findings::marks())),
+    );
+    let ranges = ranges.ok().and_then(Result::ok).unwrap_or_default();
+    let marks = marks.ok().and_then(Result::ok);
+    let mut found = findings::with_marks(status, &ranges, marks.as_deref().unwrap_or_default());
+    if ranges.is_empty() {
+        found.insert(0, findings::no_ranges());
+    } else if marks.is_none() && !found.iter().any(|finding| finding.is_problem) {
+        found.insert(0, findings::unconfirmed());
+    }
+    // A new leader of placement counts a store as up for some seconds, even if it has never had a report of it.
+    let is_unheard = |store: &StoreStatus| store.load == StoreLoad::default() && store.replicas > 0;
+    for (store, _) in introductions.iter().filter(|(store, answer)| answer.is_none() && is_unheard(store)) {
+        let what = format!("Store {} does not answer, and has not reported to placement's new leader.", store.info.id);
+        found.insert(0, Finding::problem(what, "Start it if it is down, and look again in some seconds."));
+    }
+    // Several stores may have noticed the same.
+    let warnings: BTreeSet<_> =
+        introductions.into_iter().filter_map(|(_, answer)| answer).flat_map(|answer| answer.warnings).collect();
+    found.splice(..0, warnings.iter().map(|(what, advice)| Finding::problem(printable(what), printable(advice))));
+    let is_healthy = !found.iter().any(|finding| finding.is_problem);
+
+    let mut text = format!("{}\n", summary(status, is_healthy));
+    for Finding { is_problem, what, advice } in &found {
+        let _ = write!(text, "\n{} {what}\n  do: {advice}\n", if *is_problem { "PROBLEM" } else { "NOTE" });
+    }
+    let _ = write!(text, "\n{}", store_table(status.stores.iter().filter(|store| is_member(store))));
+    if !ranges.is_empty() {
+        let _ = write!(text, "\n{}", range_table(status, &ranges[..ranges.len().min(OVERVIEW_RANGES)]));
+    }
+    if ranges.len() > OVERVIEW_RANGES {
+        let _ = writeln!(text, "and {} more: see `kontiki ranges list`", ranges.len() - OVERVIEW_RANGES);
+    }
+    let mut json = json::cluster(status, &found);
+    json["ranges"] = range_json(status, &ranges);
+    Answer::new(text, json).failing((!is_healthy).then(Failure::silent))
+}
+
+fn is_member(store: &StoreStatus) -> bool {
+    store.info.state != StoreState::Removed
+}
+
+fn summary(status: &ClusterStatus, is_healthy: bool) -> String {
+    let members = status.stores.iter().filter(|store| is_member(store));
+    let (up, all) = (members.clone().filter(|store| store.is_up).count(), members.count() as u64);
+    let moving = if status.moving > 0 { format!(" ({} moving)", status.moving) } else { String::new() };
+    let placement = status.placement.leader.map_or("no store".to_owned(), |leader| format!("store {leader}"));
+    format!(
+        "Cluster {} is {}.\n{up} of {} up, {}{moving}, {placement} leads placement.",
+        status.cluster,
+        if is_healthy { "healthy" } else { "not healthy" },
+        count(all, "store"),
+        count(status.ranges, "range"),
+    )
+}
+
+pub fn stores(status: &ClusterStatus) -> Answer {
+    let stores: Value = status.stores.iter().map(json::store).collect();
+    Answer::new(store_table(status.stores.iter()), json!({ "stores": stores }))
+}
+
+fn store_table<'a>(stores: impl Iterator<Item = &'a StoreStatus>) -> String {
+    let row = |store: &StoreStatus| {
+        let quota = store.load.quota.map(|quota| format!(" of {}", size(quota))).unwrap_or_default();
+        vec![
+            store.info.id.to_string(),
+            findings::store_state(store).to_owned(),
+            printable(&store.info.client_url),
+            store.replicas.to_string(),
+            store.leaders.to_string(),
+            size(store.load.bytes) + &quota,
+            store.load.requests.to_string(),
+        ]
+    };
+    let titles = ["store", "state", "address", "replicas", "leaders", "data", "requests/s"];
+    Table::new(&titles, stores.map(row).collect()).draw()
+}
+
+pub async fn list(cluster: &Cluster, store: Option<StoreId>) -> Result<Answer, Failure> {
+    store.map(|store| cluster.store(store)).transpose()?;
+    let mut ranges = cluster.client.ranges(Span::default()).await.map_err(failed)?;
+    ranges.retain(|range| store.is_none_or(|store| range.descriptor.has(store)));
+    Ok(of_ranges(&cluster.status, &ranges))
+}
+
+pub fn of_ranges(status: &ClusterStatus, ranges: &[RangeInfo]) -> Answer {
+    Answer::new(range_table(status, ranges), json!({ "ranges": range_json(status, ranges) }))
+}
+
+fn range_json(status: &ClusterStatus, ranges: &[RangeInfo]) -> Value {
+    ranges.iter().map(|range| json::range(status, range)).collect()
+}
+
+fn range_table(status: &ClusterStatus, ranges: &[RangeInfo]) -> String {
+    let row = |range: &RangeInfo| {
+        let descriptor = &range.descriptor;
+        let filling = descriptor.learners.iter().map(|learner| format!(", {learner} (filling)"));
+        vec![
+            descriptor.id.to_string(),
+            cell(keys::bound_name(&descriptor.span.start, &status.keyspaces, "(start)")),
+            cell(keys::bound_name(&descriptor.span.end, &status.keyspaces, "(end)")),
+            range.leader.map_or("-".to_owned(), |leader| leader.to_string()),
+            findings::list(&descriptor.voters) + &filling.collect::<String>(),
+            size(range.bytes),
+            range.load.to_string(),
+            Some(findings::range_state(status, range)).filter(|state| !state.is_empty()).unwrap_or("ok".to_owned()),
+        ]
+    };
+    let titles = ["range", "from", "to", "leader", "replicas", "size", "requests/s", "state"];
+    Table::new(&titles, ranges.iter().map(row).collect()).draw()
+}
+
+pub async fn locate(cluster: &Cluster, key: &OsStr, flags: &KeyFlags) -> Result<Answer, Failure> {
+    let key = flags.bytes(key)?;
+    let find = async |form: Form| {
+        let bound = form.bound(&key).map_err(Failure::arguments)?;
+        cluster.find(Placement::Locate(bound)).await?.ok_or_else(unexpected)
+    };
+    let range = find(cluster.form(flags, Form::encoded())?).await?;
+    let mut text = range_table(&cluster.status, std::slice::from_ref(&range));
+    // Near a bound, the two kinds of keys without a keyspace can be in different ranges.
+    if flags.keyspace.is_none() && !flags.txn && !flags.raw_v1 && !range.descriptor.span.contains(&key) {
+        let other = find(Form::plain()).await?.descriptor.id;
+        let _ = writeln!(text, "As a raw key of API version 1 (--raw-v1), it is in range {other}.");
+    }
+    Ok(Answer::new(text, json::range(&cluster.status, &range)))
+}
+
+pub fn keyspaces(status: &ClusterStatus) -> Answer {
+    let rows =
+        status.keyspaces.iter().map(|keyspace| vec![keyspace.id.to_string(), keys::escape(keyspace.name.as_bytes())]);
+    Answer::new(Table::new(&["id", "name"], rows.collect()).draw(), json!({ "keyspaces": status.keyspaces }))
+}

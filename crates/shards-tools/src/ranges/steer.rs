@@ -1,0 +1,275 @@
+//! The commands that change ranges and stores. Most of them wait until the change is complete.
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::time::{Duration, Instant};
+
+use kontiki_cli::Failure;
+use kontiki_cli::output::gotext;
+use kontiki_cli::progress::Progress;
+use kontiki_shards::{ClusterStatus, Placement, RangeId, RangeInfo, Response, Span, Steer, StoreId, StoreState};
+use kontiki_tikv::operator::findings::{self, count};
+use kontiki_tikv::operator::keys::{self, Form};
+use kontiki_tikv::operator::reshape;
+use serde_json::{Value, json};
+
+use super::answer::Answer;
+use super::args::{KeyFlags, Wait};
+use super::cluster::{Cluster, failed, unexpected};
+use super::status;
+
+/// Time between two looks at a change.
+const POLL: Duration = Duration::from_millis(100);
+/// How long `split` waits for placement to know the new ranges.
+const REPORTED: Duration = Duration::from_secs(5);
+
+/// Looks again and again until `is_done`. False if the user does not want to wait.
+async fn until(
+    cluster: &Cluster,
+    wait: Wait,
+    what: &str,
+    mut is_done: impl AsyncFnMut() -> Result<bool, Failure>,
+) -> Result<bool, Failure> {
+    let began = Instant::now();
+    while !is_done().await? {
+        if wait.no_wait {
+            return Ok(false);
+        }
+        if began.elapsed() >= wait.timeout {
+            let text = format!("{what} has not finished within {}, but goes on", gotext::duration(wait.timeout));
+            return Err(Failure::error(text).advising(Some(obstacles(&cluster.current().await?))));
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    Ok(true)
+}
+
+/// What may be in the way of a change.
+fn obstacles(status: &ClusterStatus) -> String {
+    let problems = findings::of(status, &[], false).into_iter().filter(|finding| finding.is_problem);
+    let problems: Vec<String> = problems.map(|finding| format!("{} {}", finding.what, finding.advice)).collect();
+    if problems.is_empty() {
+        return "No store is down or full. Follow it with `kontiki ranges`, or use a longer --timeout.".to_owned();
+    }
+    problems.join("\n  ")
+}
+
+/// The output of a change that is complete, or has only begun.
+fn outcome(is_done: bool, done: String, begun: String, mut json: Value) -> Answer {
+    json["done"] = is_done.into();
+    Answer::new(if is_done { done } else { begun }, json)
+}
+
+pub async fn split(cluster: &Cluster, words: &[OsString], flags: &KeyFlags) -> Result<Answer, Failure> {
+    let form = cluster.form(flags, Form::encoded())?;
+    let bound = |word: &OsString| form.bound(&flags.bytes(word)?).map_err(Failure::arguments);
+    let bounds = words.iter().map(bound).collect::<Result<BTreeSet<_>, Failure>>()?;
+    let progress = Progress::of_steps("Splits left:");
+    reshape::split(&cluster.client, &bounds, |left| progress.reach(left as u64)).await.map_err(failed)?;
+
+    let (Some(first), Some(last)) = (bounds.first(), bounds.last()) else { return Err(Failure::arguments("no key")) };
+    let began = Instant::now();
+    loop {
+        let mut ranges =
+            cluster.client.ranges(Span::new(first.clone(), [&last[..], &[0]].concat())).await.map_err(failed)?;
+        ranges.retain(|range| bounds.contains(&range.descriptor.span.start));
+        if ranges.len() == bounds.len() || began.elapsed() > REPORTED {
+            return Ok(status::of_ranges(&cluster.status, &ranges));
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}
+
+pub async fn merge(cluster: &Cluster, id: RangeId, wait: Wait) -> Result<Answer, Failure> {
+    let range = cluster.range(id).await?.descriptor;
+    reshape::merge(&cluster.client, &range).await.map_err(failed)?;
+    let (progress, began) = (Progress::of_steps("Merging, seconds:"), Instant::now());
+    let mut owner = id;
+    let is_done = until(cluster, wait, "the merge", async || {
+        progress.reach(began.elapsed().as_secs());
+        let found = cluster.find(Placement::Locate(range.span.start.clone())).await?;
+        owner = found.map_or(id, |found| found.descriptor.id);
+        Ok(owner != id)
+    });
+    let is_done = is_done.await?;
+    let json = json!({ "range": id, "into": is_done.then_some(owner) });
+    let begun = format!("Range {id} is being merged into the one before it.");
+    Ok(outcome(is_done, format!("Range {id} is now part of range {owner}."), begun, json))
+}
+
+/// Waits until a range is as it should be.
+async fn until_range(
+    cluster: &Cluster,
+    id: RangeId,
+    wait: Wait,
+    what: &str,
+    is_done: impl Fn(&RangeInfo) -> bool,
+) -> Result<bool, Failure> {
+    let (progress, began) = (Progress::of_steps("Waiting, seconds:"), Instant::now());
+    until(cluster, wait, what, async || {
+        progress.reach(began.elapsed().as_secs());
+        let merged = || Failure::error(format!("range {id} has been merged into another one meanwhile"));
+        Ok(is_done(&cluster.find(Placement::Range(id)).await?.ok_or_else(merged)?))
+    })
+    .await
+}
+
+pub async fn move_replica(
+    cluster: &Cluster,
+    range: RangeId,
+    from: StoreId,
+    to: StoreId,
+    wait: Wait,
+) -> Result<Answer, Failure> {
+    cluster.range(range).await?;
+    cluster.store(from)?;
+    cluster.store(to)?;
+    cluster.steer(Steer::Move { range, from, to }).await?;
+    let has_moved = |now: &RangeInfo| now.descriptor.voters.contains(&to) && !now.descriptor.has(from);
+    let is_done = until_range(cluster, range, wait, "the move", has_moved).await?;
+    let text = |verb: &str| format!("The replica of range {range} {verb} from store {from} to store {to}.");
+    Ok(outcome(is_done, text("has moved"), text("is moving"), json!({ "range": range, "from": from, "to": to })))
+}
+
+pub async fn lead(cluster: &Cluster, range: RangeId, store: StoreId, wait: Wait) -> Result<Answer, Failure> {
+    cluster.range(range).await?;
+    cluster.store(store)?;
+    cluster.steer(Steer::Lead(range, store)).await?;
+    let is_done = until_range(cluster, range, wait, "the change of leader", |now| now.leader == Some(store)).await?;
+    let text = |verb: &str| format!("Store {store} {verb} range {range}.");
+    Ok(outcome(is_done, text("leads"), text("is taking over"), json!({ "range": range, "leader": store })))
+}
+
+pub async fn drain(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<Answer, Failure> {
+    let (is_up, room) = (cluster.store(store)?.is_up, check_room(&cluster.status, store));
+    check_majorities(cluster, &cluster.status, store).await?;
+    if is_up {
+        check_others_are_up(&cluster.status, store)?;
+    }
+    // A store that has lost its disk must be draining before a new one can take its address, and so make the room.
+    let has_room = if is_up { room.map(|()| true)? } else { room.is_ok() };
+    cluster.steer(Steer::Drain(store)).await?;
+    if !has_room {
+        let text = format!(
+            "Store {store} is down and is draining, but its replicas have nowhere to go yet. Start a store with an empty \
+             directory and --join, and then run `kontiki ranges remove {store}`."
+        );
+        return Ok(Answer::new(text, json!({ "store": store, "done": false })));
+    }
+    let is_done = until_drained(cluster, store, wait).await?;
+    let done = format!("Store {store} is drained. `kontiki ranges remove {store}` removes it for good.");
+    Ok(outcome(is_done, done, format!("Store {store} is draining."), json!({ "store": store })))
+}
+
+/// Fails if the replicas of a running store could only go to one that is down.
+fn check_others_are_up(status: &ClusterStatus, store: StoreId) -> Result<(), Failure> {
+    let others = status.stores.iter().filter(|other| other.info.id != store && other.info.state == StoreState::Serving);
+    let (up, down): (Vec<_>, Vec<_>) = others.partition(|other| other.is_up);
+    let Some(down) = down.first().map(|down| down.info.id).filter(|_| (up.len() as u64) < status.replicas) else {
+        return Ok(());
+    };
+    let advice = format!("Start store {down} first. If it is gone for good, drain that one instead.");
+    Err(Failure::error(format!("store {store} cannot be drained while store {down} is down")).advising(Some(advice)))
+}
+
+/// Fails if a store is down, and a range cannot do without it.
+async fn check_majorities(cluster: &Cluster, status: &ClusterStatus, store: StoreId) -> Result<(), Failure> {
+    // Without placement's majority no reports arrive, so all stores seem to be down.
+    if findings::is_up(status, store) || !findings::has_majority(status, &status.placement.descriptor) {
+        return Ok(());
+    }
+    let ranges = cluster.client.ranges(Span::default()).await.map_err(failed)?;
+    let mut ranges = ranges.iter().map(|range| &range.descriptor);
+    let Some(stuck) = ranges.find(|range| range.voters.contains(&store) && !findings::has_majority(status, range))
+    else {
+        return Ok(());
+    };
+    let text =
+        format!("store {store} cannot be drained: it is down, and range {} has no majority without it", stuck.id);
+    let advice = "Start the stores that are down. If their disks are lost, restore a backup into a new cluster.";
+    Err(Failure::error(text).advising(Some(advice.to_owned())))
+}
+
+/// Fails if the replicas of a store have nowhere to go, however long one waits.
+fn check_room(status: &ClusterStatus, store: StoreId) -> Result<(), Failure> {
+    let others = status.stores.iter().filter(|other| other.info.id != store && other.info.state == StoreState::Serving);
+    let others = others.count() as u64;
+    if others >= status.replicas {
+        return Ok(());
+    }
+    let (wanted, left) = (count(status.replicas, "replica"), count(others, "serving store"));
+    let lower = if others > 0 { format!(", or run `kontiki ranges replicas {others}`") } else { String::new() };
+    Err(Failure::error(format!("store {store} cannot be drained: each range needs {wanted}, and {left} would be left"))
+        .advising(Some(format!(
+            "First add a store with `kontiki store --join`{lower}. A store that has been down for some seconds can be \
+             drained without that."
+        ))))
+}
+
+async fn until_drained(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<bool, Failure> {
+    let progress = Progress::of_steps("Replicas left:");
+    // A store may answer with an old view, in which the drain has not begun.
+    let mut has_begun = false;
+    until(cluster, wait, &format!("the drain of store {store}"), async || {
+        let status = cluster.current().await?;
+        let now = status.stores.iter().find(|now| now.info.id == store).ok_or_else(unexpected)?;
+        if now.info.state == StoreState::Serving {
+            let stopped = || Failure::error(format!("somebody has stopped the drain of store {store}"));
+            return if has_begun { Err(stopped()) } else { Ok(false) };
+        }
+        has_begun = true;
+        let left = now.replicas + u64::from(status.placement.descriptor.voters.contains(&store));
+        progress.reach(left);
+        if left > 0 {
+            check_majorities(cluster, &status, store).await?;
+            check_room(&status, store)?;
+        }
+        Ok(left == 0)
+    })
+    .await
+}
+
+pub async fn undrain(cluster: &Cluster, store: StoreId) -> Result<Answer, Failure> {
+    cluster.store(store)?;
+    cluster.steer(Steer::Undrain(store)).await?;
+    Ok(Answer::new(format!("Store {store} serves again."), json!({ "store": store, "done": true })))
+}
+
+pub async fn remove(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<Answer, Failure> {
+    let first = Some(format!("Run `kontiki ranges drain {store}` first."));
+    if cluster.store(store)?.info.state == StoreState::Serving || !until_drained(cluster, store, wait).await? {
+        return Err(Failure::error(format!("store {store} is not drained")).advising(first));
+    }
+    cluster.steer(Steer::Remove(store)).await?;
+    let text = format!(
+        "Store {store} is removed. Stop its process if it still runs, and delete its data directory, unless a new store has taken its place."
+    );
+    Ok(Answer::new(text, json!({ "store": store, "done": true })))
+}
+
+pub async fn balance(cluster: &Cluster, on: bool) -> Result<Answer, Failure> {
+    cluster.steer(Steer::Balance(on)).await?;
+    let text = if on { "Balancing is on." } else { "Balancing is off. Lost replicas are still replaced." };
+    Ok(Answer::new(text, json!({ "balancing": on })))
+}
+
+pub async fn replicas(cluster: &Cluster, number: u64) -> Result<Answer, Failure> {
+    cluster.steer(Steer::Replicas(number)).await?;
+    let mut text = format!("Each range gets {}.", count(number, "replica"));
+    let serving = cluster.status.stores.iter().filter(|store| store.info.state == StoreState::Serving).count() as u64;
+    if serving < number {
+        text += &format!(" The cluster has only {} for them so far.", count(serving, "store"));
+    }
+    if number < 3 {
+        text += " With fewer than 3, a range stops when one of its stores does.";
+    }
+    Ok(Answer::new(text, json!({ "replicas": number })))
+}
+
+pub async fn create_keyspace(cluster: &Cluster, name: &str) -> Result<Answer, Failure> {
+    let Response::Number(id) = cluster.steer(Steer::CreateKeyspace(name.to_owned())).await? else {
+        return Err(unexpected());
+    };
+    let text = format!("The keyspace {} has the number {id}.", keys::quote(name.as_bytes()));
+    Ok(Answer::new(text, json!({ "id": id, "name": name })))
+}

@@ -1,0 +1,205 @@
+//! The way to the cluster that a new store joins. A store waits for a cluster that does not run yet, but not for an
+//! address that can never work. A store with data only checks that the list leads to its own cluster.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::future::{BoxFuture, join_all};
+use futures_util::stream::FuturesUnordered;
+use kontiki_cli::probe::{Spoken, look};
+use kontiki_cli::url::{Url, joined};
+use kontiki_shards::{Error, Placement, Request, Response, Service, Standing, Store, StoreId, Waiting};
+use kontiki_tikv::Remote;
+use kontiki_tls::{Connector, HandshakeError};
+use kontiki_transport::ask;
+use tokio::io::AsyncReadExt as _;
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::ports::{Ports, address};
+
+/// Longest time for one step of the search for a mistake.
+const PATIENCE: Duration = Duration::from_millis(700);
+/// Longest wait for a store to say who it is.
+const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
+/// Time between two looks of a store with data at the stores of `--join`.
+const LOOK_AGAIN: Duration = Duration::from_secs(4);
+
+/// The stores of `--join`.
+pub struct Contacts {
+    /// The other stores.
+    urls: Vec<Url>,
+    /// The addresses that lead to this store itself.
+    own: Vec<String>,
+    waiting: watch::Receiver<Waiting>,
+    /// The way to the cluster that has answered last.
+    cluster: Mutex<Option<Arc<Remote>>>,
+    tls: Option<Arc<Connector>>,
+}
+
+impl Contacts {
+    /// Reads `--join`. It may include this store, so that all stores can have the same list.
+    pub fn read(
+        given: &[String],
+        ports: &Ports,
+        tls: Option<Arc<Connector>>,
+        waiting: watch::Receiver<Waiting>,
+    ) -> Result<Contacts, String> {
+        let urls = given.iter().map(|text| address("join", text, tls.is_some(), "cert-file"));
+        let mut urls = urls.collect::<Result<Vec<Url>, String>>()?;
+        if let Some(url) = urls.iter().find(|url| url.port == 0 || url.is_every_address()) {
+            return Err(format!("--join {url}: no store can be reached there; give the --advertise of a store"));
+        }
+        urls.retain(|url| !ports.peer.is_at(url));
+        let (own, urls): (Vec<Url>, Vec<Url>) = urls.into_iter().partition(|url| ports.client.is_at(url));
+        if urls.is_empty() {
+            return Err(format!(
+                "--join {} names only this store itself: name a store that runs already, or leave --join out to found \
+                 a new cluster",
+                given.join(",")
+            ));
+        }
+        let own = own.iter().map(Url::to_string).collect();
+        Ok(Contacts { urls, own, waiting, cluster: Mutex::default(), tls })
+    }
+
+    /// Tells a store with data, and the stores of its `--join`, if they belong to different clusters.
+    pub async fn compare(&self, store: &Store, own_address: &str) {
+        let compare = async |url: &Url| {
+            let (address, own) = (url.to_string(), Some((store.cluster(), own_address)));
+            if let Ok(Standing::Member(cluster)) = self.standing(&address, own).await {
+                store.joins_through(&address, cluster);
+            }
+        };
+        join_all(self.urls.iter().map(compare)).await;
+    }
+
+    /// Does so again and again, because the others may start later. Never returns.
+    pub async fn keep_comparing(&self, store: &Store, own_address: &str) {
+        loop {
+            self.compare(store, own_address).await;
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
+    }
+
+    /// A new connection, because the store at an address may be another one by now.
+    fn remote(&self, address: &str) -> Result<Remote, Error> {
+        Remote::new(&[address.to_owned()], self.tls.clone())
+    }
+
+    async fn standing(&self, address: &str, joiner: Option<(u64, &str)>) -> Result<Standing, String> {
+        let asking = async { self.remote(address)?.introduction(joiner).await };
+        match timeout(ANSWER_PATIENCE, asking).await {
+            Ok(Ok(introduction)) => Ok(introduction.standing),
+            Ok(Err(Error::Unavailable(reason) | Error::Unknown(reason))) => Err(reason),
+            Ok(Err(error)) => Err(format!("{address}: {error}")),
+            Err(_) => Err(format!("{address} does not answer")),
+        }
+    }
+
+    /// Asks all at once, and keeps the way to the first that has a cluster.
+    async fn find_cluster(&self) -> Result<Response, Error> {
+        let ask = async |url: &Url| {
+            let remote = self.remote(&url.to_string())?;
+            Ok((remote.call(None, Request::Placement(Placement::Cluster)).await?, remote))
+        };
+        let mut asking: FuturesUnordered<_> = self.urls.iter().map(ask).collect();
+        let (mut reasons, mut refusal) = (Vec::new(), None);
+        while let Some(result) = asking.next().await {
+            match result {
+                Ok((response, remote)) => {
+                    *self.cluster.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(remote));
+                    return Ok(response);
+                }
+                Err(Error::Unavailable(reason) | Error::Unknown(reason)) => reasons.push(reason),
+                Err(error) => refusal = Some(error),
+            }
+        }
+        Err(refusal.unwrap_or_else(|| Error::Unavailable(reasons.join("; "))))
+    }
+}
+
+impl kontiki_shards::Contacts for Contacts {
+    fn list(&self) -> Vec<String> {
+        let all: BTreeSet<String> = self.urls.iter().map(Url::to_string).chain(self.own.iter().cloned()).collect();
+        all.into_iter().collect()
+    }
+
+    fn ask<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<Standing, String>> {
+        Box::pin(async move {
+            if self.own.iter().any(|own| own == address) {
+                return Ok(self.waiting.borrow().standing.clone());
+            }
+            self.standing(address, None).await
+        })
+    }
+}
+
+impl Service for Contacts {
+    fn call(&self, store: Option<StoreId>, request: Request) -> BoxFuture<'_, Result<Response, Error>> {
+        Box::pin(async move {
+            let cluster = self.cluster.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            let result = match (request, cluster) {
+                (Request::Placement(Placement::Cluster), _) => self.find_cluster().await,
+                (request, Some(cluster)) => cluster.call(store, request).await,
+                (_, None) => Err(Error::Unavailable("no store has answered yet".to_owned())),
+            };
+            let reason = match result {
+                Err(Error::Unavailable(reason) | Error::Unknown(reason)) => reason,
+                other => return other,
+            };
+            match join_all(self.urls.iter().map(|url| self.mistake(url))).await.into_iter().flatten().next() {
+                Some(mistake) => Err(Error::Invalid(mistake)),
+                None => Err(Error::Unknown(format!("--join {}: {reason}", joined(&self.urls)))),
+            }
+        })
+    }
+}
+
+impl Contacts {
+    /// Finds out whether what listens at an address does not fit the flags. Silence is no mistake: a store opens its
+    /// ports before it answers on them.
+    async fn mistake(&self, url: &Url) -> Option<String> {
+        let plain = format!("http://{}", url.to_string().split_once("://")?.1);
+        let problem = match (look(&url.host, || open(url)).await?, &self.tls) {
+            (Spoken::Http2, None) => return None,
+            (Spoken::Tls, Some(tls)) => format!(
+                "{}. Check --cert-file, --trusted-ca-file and --cacert on both stores",
+                refusal(url, tls).await?
+            ),
+            (Spoken::Tls, None) => {
+                "the store there uses TLS, and this one does not: give --cert-file, --key-file and --trusted-ca-file"
+                    .to_owned()
+            }
+            (Spoken::Http2, Some(_)) => {
+                "this store uses TLS, and the one there does not: give --cert-file and --key-file to all stores, or to \
+                 none"
+                    .to_owned()
+            }
+            (Spoken::Http1, _) => "a web server answers there, not a store: give the --advertise of a store".to_owned(),
+            (Spoken::Nothing, _) => {
+                ask(&plain, None, PATIENCE).await.ok()?;
+                "this is the port for other stores: give the address for clients, usually with port 2379".to_owned()
+            }
+        };
+        Some(format!("--join {url}: {problem}"))
+    }
+}
+
+async fn open(url: &Url) -> Option<TcpStream> {
+    TcpStream::connect((url.host.as_str(), url.port)).await.ok()
+}
+
+/// Why one side of a TLS connection does not accept the other, if that is so.
+async fn refusal(url: &Url, tls: &Connector) -> Option<String> {
+    let wire = timeout(PATIENCE, open(url)).await.ok()??;
+    match tls.connect(&url.host, wire, PATIENCE).await {
+        // With TLS 1.3, a client learns only after the handshake that its certificate was refused.
+        Ok(mut stream) => kontiki_tls::explain(&timeout(PATIENCE, stream.read_u8()).await.ok()?.err()?),
+        Err(error @ (HandshakeError::Failed(_) | HandshakeError::Name(_))) => Some(error.to_string()),
+        Err(_) => None,
+    }
+}

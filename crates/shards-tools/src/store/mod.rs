@@ -1,0 +1,206 @@
+//! `kontiki store`: runs one store of a sharded cluster.
+//!
+//! The flags ([`args`]) become open [`ports`] and the options of a node. A new store reaches its
+//! cluster through [`join`].
+
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Parser;
+use kontiki_cli::process::{STOP_TIMEOUT, Signals, THREADS_TIMEOUT, check_file_limit, raise_open_files_limit, runtime};
+use kontiki_cli::{notify, panics, version};
+use kontiki_shards::{Node, NodeError, NodeOptions, Waiting};
+use kontiki_tikv::ServerOptions;
+use tokio::sync::{oneshot, watch};
+
+mod args;
+mod join;
+mod ports;
+mod tls;
+
+pub use args::{RangeArgs, StoreArgs};
+use join::Contacts;
+use ports::Ports;
+
+/// Why a store did not start, or why it stopped: a text that says what is wrong, where, and what to do.
+type Problem = Box<dyn std::error::Error>;
+
+/// A store that is not ready after this time says why.
+const READY_PATIENCE: Duration = Duration::from_secs(10);
+/// Most stores join at once. Until then, early clients are better off waiting than being refused.
+const JOIN_PATIENCE: Duration = Duration::from_millis(500);
+
+const AFTER_PANIC: &str = "All acknowledged writes are on disk: start the store again. If the error returns, replace \
+                           it by a new store with an empty data directory, and report this line";
+
+/// Runs a store until a signal or a failure ends it.
+pub fn run(args: &StoreArgs) -> ExitCode {
+    match start(args) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(problem) => {
+            eprintln!("kontiki: {problem}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// The same with flags that are not read yet. The first word is the name of the command.
+pub fn run_words(words: &[String]) -> ExitCode {
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        args: StoreArgs,
+    }
+    run(&Line::parse_from(words).args)
+}
+
+fn start(args: &StoreArgs) -> Result<(), Problem> {
+    panics::report_with(AFTER_PANIC);
+    args.log.start()?;
+    let runtime = runtime()?;
+    let ended = runtime.block_on(serve(args));
+    // A thread may wait for a disk that does not respond. It must not keep the process running.
+    runtime.shutdown_timeout(THREADS_TIMEOUT);
+    ended
+}
+
+async fn serve(args: &StoreArgs) -> Result<(), Problem> {
+    let mut signals = Signals::listen()?;
+    raise_open_files_limit();
+    check_file_limit()?;
+    let (options, server, contacts) = prepare(args)?;
+    let address = options.client_url.clone();
+    tracing::info!(
+        data_dir = %options.dir.display(),
+        client_url = address,
+        peer_url = options.peer_url,
+        version = version::NUMBER,
+        "starting a store"
+    );
+    let waiting = options.join.is_some().then(|| options.waiting.subscribe());
+    let node = tokio::select! {
+        node = Node::start(options) => node?,
+        error = serve_waiting(&server, waiting) => return Err(format!("nobody can be served at {address}: {error}").into()),
+        name = signals.next() => {
+            tracing::info!(signal = name, "stopping before the start was complete");
+            return Ok(());
+        }
+    };
+    // A store that is alone may have been started without --join by mistake. Then it must not serve even for a moment.
+    if let Some(contacts) = contacts.as_ref().filter(|_| node.store().is_alone()) {
+        contacts.compare(node.store(), &address).await;
+    }
+    let comparing = async {
+        match &contacts {
+            Some(contacts) => contacts.keep_comparing(node.store(), &address).await,
+            None => std::future::pending().await,
+        }
+    };
+    let (close, closing) = oneshot::channel::<()>();
+    let mut serving = tokio::spawn(kontiki_tikv::serve(node.store().clone(), server, async { drop(closing.await) }));
+    let outcome = tokio::select! {
+        () = announce(&node, &address) => unreachable!("it never returns"),
+        () = comparing => unreachable!("it never returns"),
+        name = signals.next() => {
+            tracing::info!(signal = name, "stopping");
+            Ok(())
+        }
+        error = node.failed() => Err(error),
+        ended = &mut serving => {
+            let reason = ended.unwrap_or_else(|error| Err(error.into())).err().map(|error| format!(": {error}"));
+            std::mem::forget(node);
+            return Err(format!("clients can no longer be served at {address}{}", reason.unwrap_or_default()).into());
+        }
+    };
+    if !matches!(outcome, Ok(()) | Err(NodeError::Removed { .. })) {
+        // Nothing can be saved any more, and the store's threads may wait for the failed disk.
+        std::mem::forget(node);
+        return Ok(outcome?);
+    }
+    let stopping = async {
+        // While the port is still open, clients are told who leads now, and need not search.
+        if outcome.is_ok() {
+            node.store().hand_over().await;
+        }
+        drop(close);
+        let _ = serving.await; // the store stops, however its server has ended
+        node.stop().await;
+    };
+    stop(stopping, &mut signals).await;
+    Ok(outcome?)
+}
+
+/// Answers on the port for clients while a new store looks for its cluster. Returns only if the port fails.
+async fn serve_waiting(server: &ServerOptions, waiting: Option<watch::Receiver<Waiting>>) -> std::io::Error {
+    let Some(waiting) = waiting else { return std::future::pending().await };
+    tokio::time::sleep(JOIN_PATIENCE).await;
+    let Err(error) = kontiki_tikv::serve_waiting(server, waiting).await;
+    error
+}
+
+/// Checks all flags, reads the certificates and opens the ports. The data directory is not changed yet.
+fn prepare(args: &StoreArgs) -> Result<(NodeOptions, ServerOptions, Option<Arc<Contacts>>), Problem> {
+    let settings = args.settings()?;
+    let (client_tls, peer_tls) = (args.tls.for_clients()?, args.tls.for_peers()?);
+    let ports = Ports::open(args, client_tls.is_some(), peer_tls.is_some())?;
+    let (tls, connector) = client_tls.unzip();
+    let (waiting, is_new) = (watch::Sender::default(), Node::is_new(&args.data_dir));
+    let read = || Contacts::read(&args.join, &ports, connector.clone(), waiting.subscribe()).map(Arc::new);
+    let contacts = match (args.join.is_empty(), is_new) {
+        (true, _) => None,
+        (false, true) => Some(read()?),
+        (false, false) => {
+            tracing::info!("--join is ignored, because this store belongs to a cluster already; it is only checked");
+            read().ok()
+        }
+    };
+    if args.accept_older_data {
+        tracing::warn!(
+            "--accept-older-data lets this store run on an older copy of its data: leave it out at the next start"
+        );
+    }
+    let mut options = NodeOptions::new(&args.data_dir, ports.client.url.to_string(), ports.peer.listener)?;
+    (options.peer_url, options.peer_tls) = (ports.peer.url.to_string(), peer_tls);
+    (options.waiting, options.settings, options.accept_older_data) = (waiting, settings, args.accept_older_data);
+    if let Some(contacts) = contacts.clone().filter(|_| is_new) {
+        options.join = Some(contacts.clone());
+        options.contacts = Some(contacts);
+    }
+    let console = cfg!(feature = "console") && !args.no_console;
+    Ok((options, ServerOptions { listener: ports.client.listener, tls, connector, console }, contacts))
+}
+
+/// Reports when the store is ready. Never returns.
+async fn announce(node: &Node, address: &str) {
+    let (store, cluster) = (node.store().id().0, node.store().cluster());
+    while tokio::time::timeout(READY_PATIENCE, node.until_ready()).await.is_err() {
+        tracing::warn!(
+            store,
+            "not ready yet, because placement does not answer, or a new cluster lacks its replicas. Check that the other stores run, and that they reach \
+             this one at its --peer-advertise"
+        );
+    }
+    while node.store().refusal().is_some() {
+        tokio::time::sleep(JOIN_PATIENCE).await; // the reason is in the log
+    }
+    tracing::info!(store, cluster, address, "ready to serve client requests");
+    notify::ready();
+    std::future::pending().await
+}
+
+/// Waits for a clean stop, and ends the process if there is none.
+async fn stop(stopping: impl Future<Output = ()>, signals: &mut Signals) {
+    // It must not be dropped half-way, because that waits for the threads.
+    let mut stopping = std::pin::pin!(stopping);
+    tokio::select! {
+        () = &mut stopping => return tracing::info!("stopped"),
+        name = signals.next() => tracing::warn!(signal = name, "received a second signal: ending the process now"),
+        () = tokio::time::sleep(STOP_TIMEOUT) => tracing::warn!(
+            after = ?STOP_TIMEOUT,
+            "this store cannot stop cleanly, perhaps because its disk does not respond: ending the process now. No \
+             acknowledged write is lost"
+        ),
+    }
+    std::process::exit(1); // everything acknowledged is on disk; the next start replays the log
+}
