@@ -1,35 +1,13 @@
 //! A cluster with a simple TLS setup: self-signed certificates from one openssl command, which are also the trusted
 //! authorities, and signed tokens with a key from openssl.
 
-use std::path::Path;
-use std::process::Command;
-
-use crate::support::{Cluster, free_ports, run};
-
-fn openssl(directory: &Path, arguments: &str) {
-    let run = Command::new("openssl").args(arguments.split(' ')).current_dir(directory).output();
-    let output = run.expect("this test needs the program openssl");
-    assert!(output.status.success(), "openssl {arguments}: {}", String::from_utf8_lossy(&output.stderr));
-}
-
-/// Creates a self-signed certificate that is marked as an authority, as the usual openssl command does.
-fn certificate(directory: &Path, name: &str, key: &str) {
-    let names = "-addext subjectAltName=DNS:localhost,IP:127.0.0.1";
-    openssl(
-        directory,
-        &format!("req -x509 -newkey {key} -nodes -keyout {name}.key -out {name}.crt -days 30 -subj /CN={name} {names}"),
-    );
-}
+use crate::support::{Cluster, free_ports, openssl_file, run};
 
 #[tokio::test]
 async fn a_cluster_with_certificates_of_the_usual_command_serves_its_users() {
     let files = tempfile::tempdir().unwrap();
     let place = files.path();
-    certificate(place, "member", "rsa:2048");
-    certificate(place, "root", "ec -pkeyopt ec_paramgen_curve:P-521");
-    certificate(place, "stranger", "rsa:2048");
-    openssl(place, "ecparam -name secp521r1 -genkey -out token.key");
-    let path = |name: &str| place.join(name).display().to_string();
+    let path = openssl_file;
     let port = free_ports(1)[0];
 
     let mut cluster = Cluster::prepare(3, &[]);
@@ -46,7 +24,7 @@ async fn a_cluster_with_certificates_of_the_usual_command_serves_its_users() {
         }
         flags.push(format!("--peer-trusted-ca-file={}", path("member.crt")));
         flags.push(format!("--trusted-ca-file={}", path("root.crt")));
-        flags.push(format!("--auth-token=jwt,sign-method=ES512,priv-key={},ttl=1.5h", path("token.key")));
+        flags.push(format!("--auth-token=jwt,sign-method=ES512,priv-key={},ttl=1.5h", path("p521.key")));
         if index == 0 {
             flags.push(format!("--listen-client-urls={},https://127.0.0.1:{port}", cluster.client_url(0)));
         }

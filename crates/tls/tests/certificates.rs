@@ -1,10 +1,8 @@
 //! Certificates and keys as people create them with openssl. Both sides of a connection accept them, or give the
-//! reason.
+//! reason. `openssl/make` has the commands.
 #![allow(clippy::unwrap_used)]
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use kontiki_tls::{Acceptor, Connector, ConnectorFiles, Explained, Role, TlsFiles, TlsVersion, TokenKey, explain};
@@ -13,24 +11,16 @@ use tokio::net::{TcpListener, TcpStream};
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// Extensions for a certificate that servers and clients can use.
-const USUAL: &str =
-    "subjectAltName=DNS:localhost,DNS:*.etcd.svc,IP:127.0.0.1\nextendedKeyUsage=serverAuth,clientAuth\n";
-
-/// The working directory for openssl.
+/// A copy of the files that openssl has made.
 struct Workshop(tempfile::TempDir);
 
 impl Workshop {
-    /// All workshops have the same authority, because an RSA key takes long to make.
     fn new() -> Workshop {
-        static AUTHORITY: OnceLock<[String; 2]> = OnceLock::new();
         let workshop = Workshop(tempfile::tempdir().unwrap());
-        let [key, certificate] = AUTHORITY.get_or_init(|| {
-            workshop.openssl("req -x509 -newkey rsa:2048 -nodes -keyout ca.key -out ca.crt -days 30 -subj /CN=etcd-ca");
-            ["ca.key", "ca.crt"].map(|name| workshop.read(name))
-        });
-        workshop.write("ca.key", key);
-        workshop.write("ca.crt", certificate);
+        for file in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/openssl")).unwrap() {
+            let file = file.unwrap();
+            std::fs::copy(file.path(), workshop.0.path().join(file.file_name())).unwrap();
+        }
         workshop
     }
 
@@ -44,27 +34,6 @@ impl Workshop {
 
     fn write(&self, name: &str, content: impl AsRef<[u8]>) {
         std::fs::write(self.path(name), content).unwrap();
-    }
-
-    fn openssl(&self, arguments: &str) {
-        let run = Command::new("openssl").args(arguments.split(' ')).current_dir(self.0.path()).output();
-        let output = run.expect("these tests need the program openssl");
-        assert!(output.status.success(), "openssl {arguments}: {}", String::from_utf8_lossy(&output.stderr));
-    }
-
-    /// A certificate for `name.key`, issued by `ca` with these extensions. Without any it has version 1.
-    fn sign(&self, name: &str, ca: &str, extensions: &str, more: &str) {
-        self.openssl(&format!("req -new -key {name}.key -out {name}.csr -subj /O=kubeadm/CN={name}"));
-        self.write("extensions", extensions);
-        let file = if extensions.is_empty() { "" } else { " -extfile extensions" };
-        let authority = format!("-CA {ca}.crt -CAkey {ca}.key -CAcreateserial");
-        self.openssl(&format!("x509 -req -in {name}.csr {authority} -days 20 -out {name}.crt{file}{more}"));
-    }
-
-    /// A key on P-256 with an ordinary certificate.
-    fn issue(&self, name: &str, extensions: &str) {
-        self.openssl(&format!("ecparam -name prime256v1 -genkey -noout -out {name}.key"));
-        self.sign(name, "ca", extensions, "");
     }
 
     fn acceptor(&self, name: &str, ca: &str) -> Acceptor {
@@ -113,24 +82,11 @@ async fn meet(acceptor: &Acceptor, connector: &Connector, host: &str) -> Result<
 #[tokio::test]
 async fn keys_of_all_kinds_are_good_for_both_sides() {
     let shop = Workshop::new();
-    let keys = [
-        ("pkcs1", "genrsa -traditional -out pkcs1.key 2048"),
-        ("rsa3072", "genpkey -algorithm RSA -pkeyopt rsa_keygen_bits:3072 -out rsa3072.key"),
-        ("with-parameters", "ecparam -name prime256v1 -genkey -out with-parameters.key"),
-        ("p384", "genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-384 -out p384.key"),
-        ("p521", "ecparam -name secp521r1 -genkey -out p521.key"),
-        ("p521-pkcs8", "genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-521 -out p521-pkcs8.key"),
-        ("ed25519", "genpkey -algorithm ed25519 -out ed25519.key"),
-    ];
-    for (name, command) in keys {
-        shop.openssl(command);
-        shop.sign(name, "ca", USUAL, "");
-    }
+    let keys = ["pkcs1", "rsa3072", "with-parameters", "p384", "p521", "p521-pkcs8", "ed25519", "private-only"];
     // A key without its public part, as Java writes it.
-    shop.openssl("ec -in with-parameters.key -no_public -out private-only.key");
     std::fs::copy(shop.path("with-parameters.crt"), shop.path("private-only.crt")).unwrap();
     for version in [TlsVersion::Tls12, TlsVersion::Tls13] {
-        for name in keys.map(|(name, _)| name).into_iter().chain(["private-only"]) {
+        for name in keys {
             let (acceptor, connector) =
                 (shop.acceptor_for(name, "ca.crt", version), shop.connector(Some(name), "ca.crt"));
             let expected = if name == "private-only" { "with-parameters" } else { name };
@@ -142,9 +98,7 @@ async fn keys_of_all_kinds_are_good_for_both_sides() {
 #[tokio::test]
 async fn files_are_taken_as_people_save_them() {
     let shop = Workshop::new();
-    shop.openssl("genrsa -traditional -out plain.key 2048");
-    shop.sign("plain", "ca", USUAL, "");
-    let (certificate, key, authority) = (shop.read("plain.crt"), shop.read("plain.key"), shop.read("ca.crt"));
+    let (certificate, key, authority) = (shop.read("pkcs1.crt"), shop.read("pkcs1.key"), shop.read("ca.crt"));
     let save = |name: &str, certificate: &[u8], key: &[u8]| {
         shop.write(&format!("{name}.crt"), certificate);
         shop.write(&format!("{name}.key"), key);
@@ -154,16 +108,13 @@ async fn files_are_taken_as_people_save_them() {
     let together = format!("{}{}{key}", certificate.trim_end(), authority);
     save("together", together.as_bytes(), together.as_bytes());
     save("authority-first", format!("{authority}\n{certificate}").as_bytes(), key.as_bytes());
-    shop.openssl("x509 -in plain.crt -text -out text.crt");
-    save("text", shop.read("text.crt").as_bytes(), key.as_bytes());
-    shop.openssl("pkcs12 -export -inkey plain.key -in plain.crt -certfile ca.crt -passout pass: -out bag.p12");
-    shop.openssl("pkcs12 -in bag.p12 -passin pass: -nodes -out bag.pem");
+    save("text", shop.read("with-text.crt").as_bytes(), key.as_bytes());
     save("bag", shop.read("bag.pem").as_bytes(), shop.read("bag.pem").as_bytes());
     shop.write("ca-windows.crt", windows(&authority));
     for name in ["windows", "together", "authority-first", "text", "bag"] {
         let (acceptor, connector) =
             (shop.acceptor(name, "ca-windows.crt"), shop.connector(Some(name), "ca-windows.crt"));
-        assert_eq!(meet(&acceptor, &connector, "localhost").await.as_deref(), Ok("plain"), "{name}");
+        assert_eq!(meet(&acceptor, &connector, "localhost").await.as_deref(), Ok("pkcs1"), "{name}");
     }
 }
 
@@ -171,34 +122,21 @@ async fn files_are_taken_as_people_save_them() {
 #[tokio::test]
 async fn a_certificate_by_itself_is_trusted_by_being_in_the_file() {
     let shop = Workshop::new();
-    let request = "-nodes -days 30 -addext subjectAltName=IP:127.0.0.1";
-    shop.openssl(&format!("req -x509 -newkey rsa:2048 {request} -keyout server.key -out server.crt -subj /CN=server"));
-    let curve = "-newkey ec -pkeyopt ec_paramgen_curve:P-521 -sha512";
-    shop.openssl(&format!("req -x509 {curve} {request} -keyout client.key -out client.crt -subj /CN=client"));
-    let acceptor = shop.acceptor("server", "client.crt");
+    let acceptor = shop.acceptor("member", "root.crt");
     assert_eq!(
-        meet(&acceptor, &shop.connector(Some("client"), "server.crt"), "127.0.0.1").await.as_deref(),
-        Ok("client")
+        meet(&acceptor, &shop.connector(Some("root"), "member.crt"), "127.0.0.1").await.as_deref(),
+        Ok("root")
     );
     // A certificate with only the same name is not trusted.
-    shop.openssl(&format!("req -x509 {curve} {request} -keyout other.key -out other.crt -subj /CN=client"));
     let [server, client] =
-        meet(&acceptor, &shop.connector(Some("other"), "server.crt"), "127.0.0.1").await.unwrap_err();
-    assert!(server.contains("CN=client") && server.contains("client.crt (--trusted-ca-file)"), "{server}");
+        meet(&acceptor, &shop.connector(Some("namesake"), "member.crt"), "127.0.0.1").await.unwrap_err();
+    assert!(server.contains("CN=root") && server.contains("root.crt (--trusted-ca-file)"), "{server}");
     assert!(client.contains("does not trust the authority"), "{client}");
 }
 
 #[tokio::test]
 async fn what_openssl_makes_without_settings_is_good_for_clients() {
     let shop = Workshop::new();
-    shop.issue("server", USUAL);
-    shop.issue("version-1", "");
-    // openssl signs with SHA-256, whatever the length of the key.
-    shop.openssl("req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-521 -nodes -keyout long.key -out long.crt -days 30 -subj /CN=long");
-    shop.openssl("genrsa -out below.key 2048");
-    shop.sign("below", "long", "basicConstraints=CA:TRUE", "");
-    shop.openssl("genrsa -out pss.key 2048");
-    shop.sign("pss", "ca", "keyUsage=keyEncipherment", " -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:digest");
     shop.write("both.crt", shop.read("ca.crt") + &shop.read("long.crt"));
     for version in [TlsVersion::Tls12, TlsVersion::Tls13] {
         let acceptor = shop.acceptor_for("server", "both.crt", version);
@@ -212,13 +150,6 @@ async fn what_openssl_makes_without_settings_is_good_for_clients() {
 #[tokio::test]
 async fn refusals_say_why_on_both_sides() {
     let shop = Workshop::new();
-    shop.issue("server", USUAL);
-    shop.issue("client", "extendedKeyUsage=serverAuth");
-    shop.openssl(
-        "req -x509 -newkey rsa:2048 -nodes -keyout stranger.key -out stranger.crt -days 30 -subj /CN=stranger",
-    );
-    shop.issue("text", "subjectAltName=DNS:127.0.0.1");
-    shop.issue("nameless", "basicConstraints=CA:FALSE");
     let acceptor = shop.acceptor("server", "ca.crt");
     let said =
         async |acceptor: &Acceptor, name, ca, host| meet(acceptor, &shop.connector(name, ca), host).await.unwrap_err();
@@ -245,11 +176,10 @@ async fn refusals_say_why_on_both_sides() {
 #[tokio::test]
 async fn peers_that_dns_has_named_must_be_the_domain_unless_authorities_are_named() {
     let shop = Workshop::new();
-    shop.issue("member", USUAL);
-    let acceptor = shop.acceptor("member", "ca.crt");
+    let acceptor = shop.acceptor("server", "ca.crt");
     let identity = TlsFiles {
-        cert_file: Some(shop.path("member.crt")),
-        key_file: Some(shop.path("member.key")),
+        cert_file: Some(shop.path("server.crt")),
+        key_file: Some(shop.path("server.key")),
         auto_tls: true,
         ..TlsFiles::default()
     };
@@ -269,7 +199,6 @@ async fn peers_that_dns_has_named_must_be_the_domain_unless_authorities_are_name
 #[tokio::test]
 async fn who_writes_first_learns_the_reason_too() {
     let shop = Workshop::new();
-    shop.issue("server", USUAL);
     let (acceptor, connector) = (shop.acceptor("server", "ca.crt"), shop.connector(None, "ca.crt"));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
@@ -294,13 +223,6 @@ async fn who_writes_first_learns_the_reason_too() {
 #[test]
 fn files_that_cannot_be_used_are_explained() {
     let shop = Workshop::new();
-    shop.issue("good", USUAL);
-    shop.issue("other", USUAL);
-    shop.openssl("genrsa -aes128 -passout pass:secret -out locked.key 2048");
-    shop.openssl("genrsa -out short.key 1024");
-    shop.sign("short", "ca", USUAL, "");
-    shop.openssl("ecparam -name secp256k1 -genkey -out coin.key");
-    shop.openssl("x509 -in good.crt -outform der -out der.crt");
     let problem = |certificate: &str, key: &str| {
         let files = ConnectorFiles {
             ca_file: Some(shop.path("ca.crt")),
@@ -311,14 +233,14 @@ fn files_that_cannot_be_used_are_explained() {
         Connector::for_command_line(files).unwrap_err().to_string()
     };
     let cases = [
-        ("good.crt", "other.key", "--key: ", "does not belong to the certificate"),
-        ("good.crt", "locked.key", "--key: ", "password"),
+        ("server.crt", "client.key", "--key: ", "does not belong to the certificate"),
+        ("server.crt", "locked.key", "--key: ", "password"),
         ("short.crt", "short.key", "--key: ", "RSA key of 1024 bits"),
-        ("good.crt", "coin.key", "--key: ", "P-256"),
-        ("good.crt", "good.crt", "--key: ", "no private key"),
-        ("good.key", "good.key", "--cert: ", "no certificate"),
-        ("der.crt", "good.key", "--cert: ", "openssl x509 -inform der"),
-        ("nowhere.crt", "good.key", "--cert: ", "cannot be read"),
+        ("server.crt", "coin.key", "--key: ", "P-256"),
+        ("server.crt", "server.crt", "--key: ", "no private key"),
+        ("server.key", "server.key", "--cert: ", "no certificate"),
+        ("der.crt", "server.key", "--cert: ", "openssl x509 -inform der"),
+        ("nowhere.crt", "server.key", "--cert: ", "cannot be read"),
     ];
     for (certificate, key, flag, why) in cases {
         let problem = problem(certificate, key);
@@ -330,12 +252,8 @@ fn files_that_cannot_be_used_are_explained() {
 #[test]
 fn tokens_are_signed_as_openssl_signs() {
     let shop = Workshop::new();
-    shop.openssl("genrsa -traditional -out rsa.key 2048");
-    shop.openssl("rsa -in rsa.key -RSAPublicKey_out -out rsa.pub");
-    shop.write("message", "header.claims");
-    shop.openssl("dgst -sha384 -sign rsa.key -out signature message");
     let file = |path: &Path| std::fs::read(path).unwrap();
-    let (public, private) = (file(&shop.path("rsa.pub")), file(&shop.path("rsa.key")));
+    let (public, private) = (file(&shop.path("pkcs1.pub")), file(&shop.path("pkcs1.key")));
     let verifying = TokenKey::new("RS384", Some(&public), None).unwrap();
     assert!(verifying.verify(b"header.claims", &file(&shop.path("signature"))));
     assert!(!verifying.verify(b"header.claimS", &file(&shop.path("signature"))));

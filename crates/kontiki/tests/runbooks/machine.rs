@@ -127,6 +127,7 @@ fn sign(request: &str, days: u32, certificate: &str) -> String {
 }
 
 #[test]
+#[ignore = "the runbook needs OpenSSL 3; .ci/run runs this test"]
 fn expired_certificates() {
     let mut page = Section::named("Expired certificates");
     let settings = format!("client-transport-security:\n{TLS}\npeer-transport-security:\n{TLS}");

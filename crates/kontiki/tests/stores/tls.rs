@@ -1,22 +1,14 @@
 //! Stores with TLS, and stores whose TLS does not fit that of their cluster.
 
-use std::path::Path;
-use std::process::Command;
-
 use kontiki_shards::Space;
 use kontiki_tls::{Connector, ConnectorFiles};
 
 use super::cluster::{Store, client, status, until_voters};
+use crate::support::openssl_file;
 
-/// Creates a certificate that is also its own authority. Returns the flags that use it for clients, and for peers.
-fn certificate(place: &Path, name: &str) -> [Vec<String>; 2] {
-    let arguments = format!(
-        "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout {name}.key -out {name}.crt -days 30 \
-         -subj /CN={name} -addext subjectAltName=IP:127.0.0.1"
-    );
-    let run = Command::new("openssl").args(arguments.split(' ')).current_dir(place).output();
-    assert!(run.expect("this test needs the program openssl").status.success());
-    let path = place.join(name).display().to_string();
+/// The flags that use a certificate which is its own authority: those for clients, and those for peers.
+fn certificate(name: &str) -> [Vec<String>; 2] {
+    let path = openssl_file(name);
     ["", "peer-"].map(|side| {
         let files = [("cert", "crt"), ("key", "key"), ("trusted-ca", "crt")];
         files.map(|(flag, ending)| format!("--{side}{flag}-file={path}.{ending}")).into()
@@ -29,9 +21,8 @@ fn words<'w>(lists: &[&'w [String]]) -> Vec<&'w str> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn only_stores_with_the_right_certificates_join() {
-    let files = tempfile::tempdir().unwrap();
-    let [clients, peers] = certificate(files.path(), "ours");
-    let [other_clients, other_peers] = certificate(files.path(), "other");
+    let [clients, peers] = certificate("member");
+    let [other_clients, other_peers] = certificate("stranger");
     let first = Store::ready(&words(&[&clients, &peers]));
     let (mut second, join) = (Store::new(), [first.join()]);
     // These trust the cluster, but the cluster does not trust them.
@@ -54,7 +45,7 @@ async fn only_stores_with_the_right_certificates_join() {
     second.start(&words(&[&join, &clients, &peers]));
     second.until_ready();
     let third = Store::ready(&words(&[&join, &clients, &peers]));
-    let [ca_file, cert_file, key_file] = ["ours.crt", "ours.crt", "ours.key"].map(|name| Some(files.path().join(name)));
+    let [ca_file, cert_file, key_file] = ["member.crt", "member.crt", "member.key"].map(|name| Some(openssl_file(name).into()));
     let tls = Connector::for_command_line(ConnectorFiles { ca_file, cert_file, key_file, ..Default::default() });
     let stores = [first, second, third];
     let client = client(&stores, Some(tls.unwrap()));

@@ -365,6 +365,11 @@ pub async fn http_get(port: u16, path: &str) -> std::io::Result<String> {
     Ok(String::from_utf8_lossy(&answer).into_owned())
 }
 
+/// The path of a key or certificate that openssl has made.
+pub fn openssl_file(name: &str) -> String {
+    format!("{}/../tls/tests/openssl/{name}", env!("CARGO_MANIFEST_DIR"))
+}
+
 /// The output of a command that must succeed.
 pub fn told(dir: &Path, words: &[&str]) -> String {
     let (status, out, err) = run(dir, words);
