@@ -162,6 +162,20 @@ fn no_file_of_tests_is_forgotten() {
     }
 }
 
+/// A crate can do without a program for the tests in its library only as long as there are none.
+#[test]
+fn no_test_in_a_library_is_forgotten() {
+    let sources = files("rs");
+    for (name, manifest) in manifests() {
+        if manifest.get("lib").and_then(|lib| lib.get("test")?.as_bool()) == Some(false) {
+            let folder = root().join("crates").join(name).join("src");
+            for path in sources.iter().filter(|path| path.starts_with(&folder)) {
+                assert!(!read(path).contains("#[cfg(test)]"), "{}: remove `test = false`", path.display());
+            }
+        }
+    }
+}
+
 #[test]
 fn links_lead_somewhere() {
     for path in files("md") {

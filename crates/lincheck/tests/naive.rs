@@ -2,13 +2,12 @@
 //! histories.
 #![allow(clippy::unwrap_used)]
 
-mod support;
 
 use kontiki_lincheck::{
     Checker, Compare, Counter, CounterInput, Found, History, Kv, KvCall, KvInput, KvOutput, Model, Operation, Register,
     RegisterCall, RegisterInput, RegisterOutput, Return, Verdict,
 };
-use support::{Random, is_linearizable};
+use crate::support::{Random, is_linearizable};
 
 /// Compares both checkers on `count` histories of random operations at random times. Returns how many were legal.
 fn compare<M: Model>(

@@ -1,7 +1,6 @@
 //! Histories of a simulated store that is correct, and of one that returns wrong results.
 #![allow(clippy::unwrap_used)]
 
-mod support;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -11,7 +10,7 @@ use kontiki_lincheck::{
     Checker, Found, History, Kv, KvCall, KvInput, KvOutput, Operation, Register, RegisterCall, RegisterInput,
     RegisterOutput, Return, Verdict,
 };
-use support::{Random, is_linearizable};
+use crate::support::{Random, is_linearizable};
 
 type KvOperation = Operation<KvInput<u64, u64>, KvOutput<u64>>;
 

@@ -2,7 +2,6 @@
 //! freed.
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
-mod support;
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kontiki_kv::{Command, DeleteRangeRequest, Failure, PutRequest, RangeRequest};
 use kontiki_store::Store;
-use support::{Cluster, TIMEOUT, all, put, read};
+use crate::support::{Cluster, TIMEOUT, all, put, read};
 
 fn files(dir: &Path) -> Vec<std::path::PathBuf> {
     let entries = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());

@@ -1,7 +1,6 @@
 //! Tests of a first start in a directory that is not empty, and of its flags if there is already data.
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
-mod support;
 
 use std::fs;
 use std::io::{Read, Write};
@@ -10,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kontiki_store::{Given, InitialMember, MembershipOptions, Options, StartError, StopReason, Store};
-use support::{Cluster, TIMEOUT, options, put, read};
+use crate::support::{Cluster, TIMEOUT, options, put, read};
 use tokio::time::{Instant, sleep, timeout};
 
 fn listener() -> TcpListener {

@@ -1,7 +1,6 @@
 //! Tests of membership changes in a running cluster with real files, threads and sockets.
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
-mod support;
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -11,7 +10,7 @@ use std::time::Duration;
 
 use kontiki_kv::OperationError;
 use kontiki_store::{InitialMember, MembershipOptions, Options, StartError, StopReason, Store, StoreError};
-use support::{put, read};
+use crate::support::{put, read};
 use tokio::time::{Instant, sleep, timeout};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -48,7 +47,7 @@ fn options(
         new_cluster: false,
         advertise_client_urls: vec![format!("http://{name}:1")],
         membership,
-        ..support::options(dir, &[own], 0, listener)
+        ..crate::support::options(dir, &[own], 0, listener)
     }
 }
 

@@ -1,7 +1,6 @@
 //! Members with real sockets: order, loss, restart, refusal, classes of traffic.
 #![allow(clippy::unwrap_used)]
 
-mod common;
 
 use std::collections::BTreeMap;
 use std::os::unix::net::UnixListener;
@@ -9,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use common::{LIMIT, Member, ack, call, chunk, cluster, identity, listener, listener_at, until};
+use crate::common::{LIMIT, Member, ack, call, chunk, cluster, identity, listener, listener_at, until};
 use kontiki_raft::{GroupId, NodeId};
 use kontiki_transport::{Frame, Identity, Options, Received, Transport};
 use tokio::time::timeout;

@@ -1,16 +1,13 @@
 //! Members with TLS: who may connect, and the errors for those who may not.
 #![allow(clippy::unwrap_used)]
 
-#[path = "../../tls/tests/support/authority.rs"]
-mod authority;
-mod common;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use authority::Authority;
-use common::{LIMIT, Member, call, identity, listener, until};
+use crate::authority::Authority;
+use crate::common::{LIMIT, Member, call, identity, listener, until};
 use kontiki_raft::NodeId;
 use kontiki_tls::{Acceptor, Connector, Role, TlsFiles};
 use kontiki_transport::{Listener, Options, Received, Transport};

@@ -2,13 +2,12 @@
 //! bytes are written by hand from `docs/internals/formats/peer.md`, so these tests also check that page.
 #![allow(clippy::unwrap_used)]
 
-mod common;
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::{BufMut, BytesMut};
-use common::{CLUSTER, LIMIT, Member, call, chunk, identity, listener, until};
+use crate::common::{CLUSTER, LIMIT, Member, call, chunk, identity, listener, until};
 use kontiki_raft::NodeId;
 use kontiki_transport::{Frame, Options, Received, decode, encode, split_frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -1,5 +1,4 @@
 //! Random numbers from a seed, and the definition of linearizability.
-#![allow(dead_code, reason = "each test file uses a part of it")]
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,4 @@
 //! A cluster with real files, threads and sockets in one process, which several test programs use.
-#![allow(dead_code, reason = "each program of tests needs a part of it")]
 
 use std::net::TcpListener;
 use std::path::Path;

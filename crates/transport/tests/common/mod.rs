@@ -1,5 +1,4 @@
 //! Members on loopback for tests, and functions that wait for what they receive.
-#![allow(dead_code, reason = "each test program uses its part")]
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;

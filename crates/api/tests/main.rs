@@ -1,0 +1,5 @@
+//! The tests of this crate, in one program, because each program is linked with all that it uses.
+
+mod contract;
+mod json;
+mod wire;

@@ -1,0 +1,6 @@
+//! The tests of this crate, in one program, because each program is linked with all that it uses.
+
+mod corpus;
+mod naive;
+mod simulated;
+mod support;

@@ -1,0 +1,7 @@
+//! The tests of this crate, in one program, because each program is linked with all that it uses.
+
+mod cluster;
+mod files;
+mod first_start;
+mod membership;
+mod support;

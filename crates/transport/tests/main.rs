@@ -1,0 +1,8 @@
+//! The tests of this crate, in one program, because each program is linked with all that it uses.
+
+#[path = "../../tls/tests/support/authority.rs"]
+mod authority;
+mod common;
+mod members;
+mod secure;
+mod strangers;
