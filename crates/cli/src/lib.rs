@@ -1,6 +1,7 @@
 //! What the commands of all products share.
 //!
-//! - Input: [`goflags`], [`units`] and [`url`] read the values of flags; [`pipes`] and [`file_kinds`] look at files.
+//! - Input: [`goflags`], [`units`] and [`url`] read the values of flags, and [`order`] arranges them;
+//!   [`pipes`] and [`file_kinds`] look at files.
 //! - Output: [`output`], [`progress`], [`logging`], and a [`Failure`] with its exit code.
 //! - A [`process`] that serves: its threads and signals, its [`panics`], the message to [`notify`] systemd.
 //! - The machine: the [`owner`] of new files, [`disk_speed`], and a [`probe`] of a port.
@@ -15,6 +16,7 @@ pub mod file_kinds;
 pub mod goflags;
 pub mod logging;
 pub mod notify;
+pub mod order;
 pub mod output;
 pub mod owner;
 pub mod panics;

@@ -1,11 +1,10 @@
-//! The program `kontiki`. Its commands run a member (`server`) or a whole cluster (`demo`), talk to a cluster (`ctl`,
-//! `snapshot`, `import`, `bench`), read the files of a stopped member (`check`, `dump`) and run simulations (`sim`,
-//! `playground`). Without a command, it is the server, so that the binary can replace `etcd`.
+//! The program `kontiki`: it reads the command line, and calls a command in the crate of its product. Without a command, it
+//! is the server, so that the binary can replace `etcd`.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use kontiki_etcd_member::version;
 use kontiki_etcd_tools::{backup_commands, check, ctl, doctor, dump, export, import};
 #[cfg(feature = "playground")]
@@ -15,6 +14,7 @@ use kontiki_shards_tools::{ranges, store};
 
 #[cfg(test)]
 mod compatibility;
+mod help;
 mod man;
 #[cfg(test)]
 mod released;
@@ -29,8 +29,16 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[derive(Parser)]
 #[command(
     name = "kontiki",
-    about = "A replicated key-value store that speaks etcd v3",
-    after_help = "Without a command, `kontiki` runs a member, as `kontiki server` does."
+    about = "Kontiki keeps data safe on several machines, with Raft",
+    long_about = "\
+Kontiki keeps data safe on several machines, with Raft. This program contains two stores:
+
+  the etcd store     replaces etcd, with its API, flags and metrics
+  the sharded store  spreads more data over more machines, with transactions, for TiKV's clients
+
+For a state machine of your own there is a Rust library, kontiki-embed. To try a cluster, run `kontiki demo`.",
+    after_help = "\
+`kontiki help COMMAND` explains a command. Without a command, `kontiki` runs a member, as `kontiki server` does."
 )]
 struct Arguments {
     #[command(subcommand)]
@@ -62,10 +70,13 @@ enum Command {
     Import(Box<import::ImportArgs>),
     /// Write a snapshot that etcd's own tools restore
     Export(Box<export::ExportArgs>),
-    /// Examine a machine and a cluster, and report what to do. Exit status: 0 if nothing was found, 1 if something was
+    /// Examine a machine and a cluster, and report what to do
+    ///
+    /// This is for the etcd store. Exit status: 0 if nothing was found, 1 if something was
     Doctor(Box<doctor::DoctorArgs>),
-    /// Check the data directory of a stopped member. Exit status: 0 if it is intact, 1 if it is damaged, 2 if it cannot
-    /// be checked
+    /// Check the data directory of a stopped member
+    ///
+    /// This is for the etcd store. Exit status: 0 if it is intact, 1 if it is damaged, 2 if it cannot be checked
     Check(check::CheckArgs),
     /// Print the log and the state of a stopped member
     Dump(dump::DumpArgs),
@@ -74,8 +85,8 @@ enum Command {
     /// Try Raft on simulated clusters, in a browser
     #[cfg(feature = "playground")]
     Playground(playground::PlaygroundArgs),
-    /// Measure the throughput and latency of a cluster. Writes keys under bench/
-    Bench(Box<bench::BenchArgs>),
+    /// Measure either store, etcd, or many Raft groups in one process
+    Bench(Box<bench::BenchCommand>),
     /// Print a script that completes commands and flags in a shell
     #[command(after_help = start::COMPLETION_HELP)]
     Completion {
@@ -96,13 +107,18 @@ fn main() -> ExitCode {
     match start::program(&program, words) {
         start::Program::Server(words) => start::server(&words),
         start::Program::Commands(words) => {
-            let words = ctl::order::arrange(words, &Arguments::command());
-            match Arguments::try_parse_from(&words) {
+            let program = command_line();
+            let words = kontiki_cli::order::arrange(words, &program, &["ctl", "snapshot", "bench"]);
+            match program.try_get_matches_from(&words).and_then(|matches| Arguments::from_arg_matches(&matches)) {
                 Ok(arguments) => run(arguments.command),
-                Err(error) => start::refuse(&error, &words[1..], &Arguments::command()),
+                Err(error) => start::refuse(&error, &words[1..], &command_line()),
             }
         }
     }
+}
+
+fn command_line() -> clap::Command {
+    help::grouped(Arguments::command())
 }
 
 fn run(command: Command) -> ExitCode {
@@ -111,8 +127,8 @@ fn run(command: Command) -> ExitCode {
         Command::Store(args) => store::run(&args),
         Command::Ranges(args) => ranges::run(&args),
         Command::Demo(args) => demo::run(&args),
-        Command::Ctl(args) => ctl::run(*args, Arguments::command),
-        Command::Snapshot(args) => ctl::run(args.into(), Arguments::command),
+        Command::Ctl(args) => ctl::run(*args, command_line),
+        Command::Snapshot(args) => ctl::run(args.into(), command_line),
         Command::Backup(args) => backup_commands::run(*args),
         Command::Import(args) => import::run(&args),
         Command::Export(args) => export::run(*args),
@@ -122,9 +138,9 @@ fn run(command: Command) -> ExitCode {
         Command::Sim(args) => sim::run(&args),
         #[cfg(feature = "playground")]
         Command::Playground(args) => playground::run(&args),
-        Command::Bench(args) => bench::run(&args),
-        Command::Completion { shell } => start::print(&start::completion(shell, Arguments::command())),
-        Command::Man(args) => man::run(&args, Arguments::command()),
+        Command::Bench(args) => bench::run(&args.into_args()),
+        Command::Completion { shell } => start::print(&start::completion(shell, command_line())),
+        Command::Man(args) => man::run(&args, command_line()),
         Command::Version => start::print(version::text().as_bytes()),
     }
 }
@@ -135,7 +151,7 @@ mod tests {
 
     #[test]
     fn the_command_line_fits_together() {
-        Arguments::command().debug_assert();
+        command_line().debug_assert();
     }
 
     #[test]

@@ -38,6 +38,8 @@ fn help_of_the_server_is_found_in_every_way() {
     assert!(out.contains("--listen-client-urls") && out.contains("--max-wals"), "{out}");
     let (_, out, _) = run(directory.path(), &["help"]);
     assert!(out.contains("completion") && out.contains("runs a member"), "{out}");
+    let sharded = out.split("\n\n").find(|group| group.starts_with("Commands for the sharded store:")).unwrap();
+    assert!(sharded.contains("  ranges ") && !sharded.contains("  ctl ") && out.starts_with("Kontiki keeps"), "{out}");
 }
 
 #[test]

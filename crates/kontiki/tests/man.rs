@@ -32,7 +32,7 @@ fn every_command_and_every_flag_is_on_a_page() {
             let described = |text: &str| text.contains(&format!("<{flag}>")) || text.contains(&format!("  {flag} "));
             assert!(described(&own) || described(&family), "{flag} of {words:?} is missing in:\n{own}");
         }
-        let commands = help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
+        let commands = help.split("\n\n").filter(|paragraph| paragraph.starts_with("Commands")).flat_map(str::lines);
         let commands = commands.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
         for command in commands.filter(|command| !["", "help"].contains(command)) {
             assert!(own.contains(&format!("-{command}(1)")), "{words:?} does not lead to {command}");

@@ -1,7 +1,7 @@
 //! `kontiki ctl`: the command-line client, with etcdctl's commands, flags, variables and output.
 //!
 //! Each family of commands has a file with its arguments, its requests, and the output of the responses in every format
-//! ([`show::Show`]). The output of larger families has a file of its own. [`order`] moves flags that are in front of
+//! ([`show::Show`]). The output of larger families has a file of its own. [`kontiki_cli::order`] moves flags that are in front of
 //! their command, and [`words`] splits lines that are read from standard input.
 
 mod alarm;
@@ -28,7 +28,6 @@ mod member_show;
 mod memory;
 pub mod mirror;
 mod move_leader;
-pub mod order;
 mod put;
 pub mod restore;
 mod role;
@@ -262,7 +261,10 @@ taught!(SnapshotArgs, OfSnapshot);
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use clap::Parser;
+    use std::ffi::OsString;
+
+    use clap::{CommandFactory, Parser};
+    use kontiki_cli::order::arrange;
 
     fn parses(line: &str) -> bool {
         crate::Arguments::try_parse_from(["kontiki"].into_iter().chain(line.split(' '))).is_ok()
@@ -292,5 +294,42 @@ mod tests {
         {
             assert!(!parses(line), "{line}");
         }
+    }
+
+    fn arranged(line: &str) -> String {
+        let words = ["kontiki"].into_iter().chain(line.split(' ')).map(OsString::from).collect();
+        let words = arrange(words, &crate::Arguments::command(), &["ctl", "snapshot"]);
+        let outcome = crate::Arguments::try_parse_from(&words).map(|_| ());
+        let line = words[1..].join(std::ffi::OsStr::new(" ")).into_string().unwrap();
+        match outcome {
+            Ok(()) => line,
+            Err(error) => format!("{line}: {}", error.kind()),
+        }
+    }
+
+    #[test]
+    fn flags_in_front_of_their_command() {
+        for (line, expected) in [
+            ("ctl get a --prefix", "ctl get a --prefix"),
+            ("ctl --prefix=true get a", "ctl get --prefix=true a"),
+            ("ctl --prefix get a", "ctl get --prefix a"),
+            ("ctl --limit 3 --order ASCEND get a -- b", "ctl get --limit 3 --order ASCEND a -- b"),
+            ("ctl -w json --cluster endpoint status", "ctl endpoint status -w json --cluster"),
+            ("ctl -wjson endpoint --cluster status", "ctl endpoint status -wjson --cluster"),
+            ("ctl --prefix a/ make-mirror b:1", "ctl make-mirror --prefix a/ b:1"),
+            ("ctl --endpoints a:1 lock n -- sh --limit", "ctl lock --endpoints a:1 n -- sh --limit"),
+            ("snapshot --data-dir d restore f", "snapshot restore --data-dir d f"),
+            ("ctl --learner member --peer-urls=http://a:1 add n", "ctl member add --learner --peer-urls=http://a:1 n"),
+        ] {
+            assert_eq!(arranged(line), expected, "{line}");
+        }
+    }
+
+    #[test]
+    fn what_cannot_be_arranged_is_left_to_the_parser() {
+        for line in ["ctl --nonsense get a", "ctl frob --limit 3", "ctl --limit"] {
+            assert!(arranged(line).starts_with(&format!("{line}: ")), "{}", arranged(line));
+        }
+        assert_eq!(arranged("check --wal-dir a b"), "check --wal-dir a b");
     }
 }

@@ -11,22 +11,10 @@ use serde::Serialize;
 use super::arrivals::Spacing;
 use super::groups::Fault;
 
-/// Explains in the help which keys a run writes, so that nobody is surprised.
-const LEFT_BEHIND: &str = "\
-Which keys are written: every operation writes keys that begin with --prefix and are numbered from 0 to --keys minus \
-1. It overwrites existing keys with these names. Operations that only read write the keys first if some are missing \
-or have values of another length. The keys are kept for the next run. With --cleanup, all keys from the first to the \
-last of these names are deleted at the end, even if the run is interrupted.
-
-The load is spread over all --endpoints. The report can be printed as simple or json (--write-out). Ctrl-C ends a run \
-early and prints the results so far.";
-
-/// The command line of `kontiki bench`.
+// The operation and the flags of all operations. `command.rs` says which one has which.
 #[derive(Args, Debug)]
-#[command(after_help = LEFT_BEHIND)]
 pub struct BenchArgs {
-    /// The operation that every client repeats
-    #[arg(value_enum)]
+    #[arg(skip = Operation::Put)]
     pub operation: Operation,
     /// Number of clients. Each has one operation in progress at a time
     #[arg(long, default_value_t = 64, value_name = "N")]
@@ -69,34 +57,34 @@ pub struct BenchArgs {
     /// Seed for random choices. The same seed gives the same choices
     #[arg(long, default_value_t = 1, value_name = "N")]
     pub seed: u64,
-    /// For range and list: number of keys in a response
+    /// Number of keys in a response
     #[arg(long, default_value_t = 100, value_name = "N")]
     pub limit: u32,
-    /// For mixed: percentage of operations that read
+    /// Percentage of operations that read
     #[arg(long, default_value_t = 80, value_name = "PERCENT")]
     pub reads: u8,
-    /// For watch: number of watchers. Each watches all keys
+    /// Number of watchers. Each watches all keys
     #[arg(long, default_value_t = 100, value_name = "N")]
     pub watchers: usize,
-    /// For groups: number of Raft groups
+    /// Number of Raft groups
     #[arg(long, default_value_t = 1_000, value_name = "N")]
     pub groups: u64,
-    /// For groups: how long nobody uses them
+    /// How long nobody uses the groups
     #[arg(long, default_value = "10s", value_name = "DURATION", value_parser = goflags::duration)]
     pub idle: Duration,
-    /// For groups: also write in only so many of them, to compare. Separate several numbers with commas
+    /// Also write in only so many groups, to compare. Separate several numbers with commas
     #[arg(long, value_delimiter = ',', value_name = "N")]
     pub active: Vec<u64>,
-    /// For groups: measure how fast one member hands all its groups to the others and gets them back
+    /// Measure how fast one member hands all its groups to the others and gets them back
     #[arg(long)]
     pub transfers: bool,
-    /// For groups: end all members after the writes, start them again, and measure how long until all groups have a leader
+    /// End all members after the writes, start them again, and measure how long until all groups have a leader
     #[arg(long)]
     pub restart: bool,
-    /// For groups: split off so many new groups at the end, and write in each. For shards: the number of splits
+    /// Split off so many new groups at the end, and write in each
     #[arg(long, value_name = "NUMBER")]
     pub splits: Option<u64>,
-    /// For groups: let a member fail that leads a third of them, and measure how long its groups take no writes. It
+    /// Let a member fail that leads a third of them, and measure how long its groups take no writes. It
     /// returns after --away. Separate several faults with commas
     #[arg(long, value_enum, value_delimiter = ',', value_name = "FAULT")]
     pub fault: Vec<Fault>,
@@ -106,7 +94,7 @@ pub struct BenchArgs {
     /// With --fault: the member leads all groups when it fails
     #[arg(long, requires = "fault")]
     pub one_leader: bool,
-    /// For shards: measure the cluster at --endpoints instead of starting one. The ranges that are split off remain
+    /// Measure the cluster at --endpoints instead of starting one. The ranges that are split off remain
     /// until they merge by themselves
     #[arg(long)]
     pub running: bool,
@@ -159,15 +147,11 @@ pub enum Operation {
     Watch,
     /// Grant a lease, attach a key to it, revoke it
     Lease,
-    /// Start three members with --groups Raft groups in this process, and measure elections, idle groups and writes. No
-    /// cluster is needed. Only --write-out, --clients, --seconds, --value-size and the flags for groups count
+    /// The library: start three members with many Raft groups in this process, and measure elections, idle groups and writes
     Groups,
-    /// Start three stores of the sharded store, and measure memory, timestamps, a scan of --keys rows, the waits of a
-    /// writer during splits, and --splits splits (10000). Each part takes --seconds (5). Besides, only --write-out,
-    /// --clients, --value-size, --prefix and --running count
+    /// The sharded store: start three stores, and measure memory, timestamps, a scan and splits
     Shards,
-    /// Start five stores of the sharded store, kill them and cut them off at random under load for --seconds (600), and
-    /// check that nothing is lost. Besides, only --write-out, --seed and --progress count
+    /// The sharded store: start five stores, kill them and cut them off under load, and check that nothing is lost
     ShardFaults,
 }
 
@@ -197,11 +181,4 @@ impl BenchArgs {
     pub fn patience(&self) -> Duration {
         self.settings.command_timeout
     }
-}
-
-#[cfg(test)]
-pub fn parse(line: &str) -> Result<BenchArgs, clap::Error> {
-    let matches = BenchArgs::augment_args(clap::Command::new("bench").no_binary_name(true))
-        .try_get_matches_from(line.split(' '))?;
-    clap::FromArgMatches::from_arg_matches(&matches)
 }

@@ -1,7 +1,7 @@
 //! `kontiki bench` measures the throughput and latency of a cluster of Kontiki or etcd. `docs/bench.md` explains the
 //! report.
 //!
-//! 1. The arguments ([`args`]) become a [`plan`], or an error that says what to change.
+//! 1. The arguments ([`command`], [`args`]) become a [`plan`], or an error that says what to change.
 //! 2. [`environment`], [`servers`] and, if requested, [`disk_speed`] collect the first part of the report.
 //! 3. [`run`](mod@run) starts clients ([`load`]) and [`watchers`]. [`pace`] decides which client may send next, and
 //!    when; [`arrivals`] has the times at which operations of an open loop are due. [`operate`] makes the calls on the
@@ -12,6 +12,7 @@
 
 mod args;
 mod arrivals;
+mod command;
 mod environment;
 mod groups;
 mod hgrm;
@@ -42,8 +43,8 @@ use kontiki_cli::output::print;
 use kontiki_etcd_client::session::asked_to_end;
 use kontiki_etcd_client::{Connection, Context};
 
-pub use args::BenchArgs;
-use args::Operation;
+use args::{BenchArgs, Operation};
+pub use command::BenchCommand;
 use environment::Environment;
 use operate::Work;
 use plan::{BadInput, Plan};

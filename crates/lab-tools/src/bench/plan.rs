@@ -243,7 +243,7 @@ fn check_operation(args: &BenchArgs) -> Result<(), BadInput> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::bench::args::parse;
+    use crate::bench::command::parse;
 
     fn settle(line: &str) -> Result<Plan, BadInput> {
         Plan::settle(&parse(line).unwrap())

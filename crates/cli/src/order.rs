@@ -5,10 +5,10 @@ use std::ffi::OsString;
 
 use clap::{Arg, Command};
 
-/// Moves flags of `ctl` and `snapshot` that are in front of the command's name behind it. `words` begins with the name
+/// Moves flags of the commands in `families` that are in front of the command's name behind it. `words` begins with the name
 /// of this program, and `program` describes its command line.
-pub fn arrange(words: Vec<OsString>, program: &Command) -> Vec<OsString> {
-    let family = words.get(1).and_then(|word| word.to_str()).filter(|word| ["ctl", "snapshot"].contains(word));
+pub fn arrange(words: Vec<OsString>, program: &Command, families: &[&str]) -> Vec<OsString> {
+    let family = words.get(1).and_then(|word| word.to_str()).filter(|word| families.contains(word));
     let Some(mut command) = family.and_then(|word| program.find_subcommand(word)) else { return words };
     let (mut names, mut flags) = (words[..2].to_vec(), Vec::new());
     let mut rest = words[2..].iter().peekable();
@@ -66,49 +66,4 @@ fn is_called(arg: &Arg, name: &str) -> bool {
 fn collect<'a>(command: &'a Command, is_meant: &impl Fn(&Arg) -> bool, found: &mut Vec<&'a Arg>) {
     found.extend(command.get_arguments().filter(|arg| is_meant(arg)));
     command.get_subcommands().for_each(|below| collect(below, is_meant, found));
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use clap::{CommandFactory, Parser};
-
-    use super::*;
-
-    fn arranged(line: &str) -> String {
-        let words = ["kontiki"].into_iter().chain(line.split(' ')).map(OsString::from).collect();
-        let words = arrange(words, &crate::Arguments::command());
-        let outcome = crate::Arguments::try_parse_from(&words).map(|_| ());
-        let line = words[1..].join(std::ffi::OsStr::new(" ")).into_string().unwrap();
-        match outcome {
-            Ok(()) => line,
-            Err(error) => format!("{line}: {}", error.kind()),
-        }
-    }
-
-    #[test]
-    fn flags_in_front_of_their_command() {
-        for (line, expected) in [
-            ("ctl get a --prefix", "ctl get a --prefix"),
-            ("ctl --prefix=true get a", "ctl get --prefix=true a"),
-            ("ctl --prefix get a", "ctl get --prefix a"),
-            ("ctl --limit 3 --order ASCEND get a -- b", "ctl get --limit 3 --order ASCEND a -- b"),
-            ("ctl -w json --cluster endpoint status", "ctl endpoint status -w json --cluster"),
-            ("ctl -wjson endpoint --cluster status", "ctl endpoint status -wjson --cluster"),
-            ("ctl --prefix a/ make-mirror b:1", "ctl make-mirror --prefix a/ b:1"),
-            ("ctl --endpoints a:1 lock n -- sh --limit", "ctl lock --endpoints a:1 n -- sh --limit"),
-            ("snapshot --data-dir d restore f", "snapshot restore --data-dir d f"),
-            ("ctl --learner member --peer-urls=http://a:1 add n", "ctl member add --learner --peer-urls=http://a:1 n"),
-        ] {
-            assert_eq!(arranged(line), expected, "{line}");
-        }
-    }
-
-    #[test]
-    fn what_cannot_be_arranged_is_left_to_the_parser() {
-        for line in ["ctl --nonsense get a", "ctl frob --limit 3", "ctl --limit"] {
-            assert!(arranged(line).starts_with(&format!("{line}: ")), "{}", arranged(line));
-        }
-        assert_eq!(arranged("check --wal-dir a b"), "check --wal-dir a b");
-    }
 }
