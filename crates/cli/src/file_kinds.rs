@@ -1,8 +1,13 @@
-//! Tells the backups of the two stores by their first bytes, so that neither replaces a file of the other, or live data.
+//! Tells the backups and the data directories of the two stores apart, so that a command leaves those of the other alone.
 
 use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
+
+use crate::Failure;
+
+/// What to do with the data directory of a sharded store.
+pub const STORE_COMMANDS: &str = "`kontiki store` runs it. Then `kontiki ranges` shows its health, and `kontiki ranges backup` saves its data.";
 
 /// The first bytes of a snapshot of the etcd store.
 const SNAPSHOT_MAGIC: &[u8; 16] = b"kontiki-snapshot";
@@ -34,4 +39,27 @@ pub fn is_live_data(path: &Path) -> bool {
     };
     let is_written = path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0);
     is_written && path.ancestors().skip(1).take(2).any(is_data_dir) && !is_snapshot(&path) && !is_ranges_backup(&path)
+}
+
+/// True for the data directory of a sharded store.
+pub fn is_store_dir(dir: &Path) -> bool {
+    dir.join("store-identity").is_file()
+}
+
+/// Refuses the data directory of a sharded store, for a command of the etcd store.
+pub fn refuse_store_dir(dir: &Path) -> Result<(), Failure> {
+    if !is_store_dir(dir) {
+        return Ok(());
+    }
+    let text = format!("{} has the data of a sharded store, and this command is for the etcd store", dir.display());
+    Err(Failure::error(text).advising(Some(STORE_COMMANDS.to_owned())))
+}
+
+/// Refuses a backup of the sharded store, for a command of the etcd store.
+pub fn refuse_ranges_backup(path: &Path) -> Result<(), Failure> {
+    if !path.is_file() || !is_ranges_backup(path) {
+        return Ok(());
+    }
+    let text = format!("{} is a backup of a sharded store, and this command is for the etcd store", path.display());
+    Err(Failure::error(text).advising(Some("Use `kontiki ranges check` or `kontiki ranges restore`.".to_owned())))
 }

@@ -11,6 +11,7 @@ use flate2::read::MultiGzDecoder;
 use ruzstd::decoding::{FrameDecoder, StreamingDecoder};
 
 use crate::Failure;
+use crate::file_kinds::{STORE_COMMANDS, is_store_dir};
 
 /// So many bytes show how a file is packed.
 const HEAD_BYTES: usize = 512;
@@ -103,6 +104,8 @@ fn packed_or_piped(path: &Path) -> io::Result<Option<Box<dyn Read>>> {
     if kind.is_dir() {
         let advice = if path.join("member").is_dir() {
             "`kontiki snapshot save --data-dir` makes a snapshot of the member in it"
+        } else if is_store_dir(path) {
+            STORE_COMMANDS
         } else {
             "Name a file in it, or use `kontiki backup restore --from` if it has regular backups"
         };

@@ -27,6 +27,20 @@ use super::trouble::{advice, is_broken};
 /// connection is used anyway.
 const PROOF: Duration = Duration::from_millis(500);
 
+/// A service that only a sharded store knows. Such a store has etcd's port, and takes some of etcd's calls for the settings
+/// of its clients, so a put would seem to work.
+const SHARDED_SERVICE: &str = "tikvpb.Tikv";
+
+/// What the first call shows about the other end of a connection.
+pub enum Server {
+    /// A member of Kontiki or etcd, or a proxy for them.
+    Member,
+    /// A store of a sharded cluster.
+    ShardedStore,
+    /// There is no response yet.
+    Silent,
+}
+
 /// True if a call was refused because its token has expired, or is older than the last change of users and roles. Such
 /// a call has had no effect.
 pub fn stale(status: &Status) -> bool {
@@ -100,13 +114,19 @@ impl Connection {
         Failure::error(describe(status, &self.endpoint)).advising(advice(status.message(), self.names))
     }
 
-    /// Makes a first call without an effect, because only a response shows that the server accepts clients. Returns
-    /// false if there is no response yet, and an error if the connection failed.
-    pub async fn prove(&self) -> Result<bool, Status> {
-        let mut health = HealthClient::new(self.channel.clone());
-        match timeout(PROOF, health.check(HealthCheckRequest::default())).await {
+    /// Makes a first call without an effect, because only a response shows that the server accepts clients. Returns an
+    /// error if the connection failed.
+    pub async fn identify(&self) -> Result<Server, Status> {
+        let check = async |service: &str| {
+            let mut health = HealthClient::new(self.channel.clone());
+            timeout(PROOF, health.check(HealthCheckRequest { service: service.into() })).await
+        };
+        match check(SHARDED_SERVICE).await {
+            Err(_) => Ok(Server::Silent),
             Ok(Err(status)) if is_broken(&status) || is_foreign(&status) => Err(status),
-            answer => Ok(answer.is_ok()), // any response of the service is enough
+            // A proxy may call every service healthy.
+            Ok(Ok(_)) if matches!(check("no.Service").await, Ok(Err(_))) => Ok(Server::ShardedStore),
+            Ok(_) => Ok(Server::Member),
         }
     }
 

@@ -2,18 +2,20 @@
 //!
 //! If a member is unavailable, a read is repeated at the next endpoint until the time limit of the command. A write is
 //! sent only once, because a member that does not respond may already have carried it out.
+//!
+//! The futures that connect and log in are boxed. Otherwise they would be compiled again into every call of every command.
 
 use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
 use kontiki_cli::Failure;
+use futures_util::future::LocalBoxFuture;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::transport::Endpoint;
 use tonic::{Code, Status};
 
-use super::connection::Limits;
-use super::connection::{Connection, stale};
+use super::connection::{Connection, Limits, Server, stale};
 use super::dial::{Address, Connector};
 use super::names::Names;
 use super::password;
@@ -134,7 +136,11 @@ impl Context {
 
     /// Connects to the first endpoint that can be reached, beginning at position `first`. If none can be reached now,
     /// all are tried again until the time limit, unless the errors are permanent.
-    pub async fn connect(&self, first: usize) -> Result<Connection, Failure> {
+    pub fn connect(&self, first: usize) -> LocalBoxFuture<'_, Result<Connection, Failure>> {
+        Box::pin(self.try_endpoints(first))
+    }
+
+    async fn try_endpoints(&self, first: usize) -> Result<Connection, Failure> {
         let endpoints = &self.settings.endpoints;
         let deadline = Instant::now() + self.dial_timeout();
         loop {
@@ -142,7 +148,7 @@ impl Context {
             for step in 0..endpoints.len() {
                 let position = (first + step) % endpoints.len();
                 match self.dial(&endpoints[position]).await {
-                    Ok(connection) => return self.log_in(connection.at(position)).await,
+                    Ok(connection) => return self.log_in(connection.at(position)).await.map_err(|(failure, _)| failure),
                     Err(trouble) => troubles.push((endpoints[position].as_str(), trouble)),
                 }
             }
@@ -158,7 +164,7 @@ impl Context {
         let names = self.settings.names.endpoints();
         let summary = if troubles.is_empty() {
             format!("no endpoint is given: set {names}")
-        } else if troubles.iter().all(|(_, trouble)| matches!(trouble.cause, Cause::Settings | Cause::OtherHistory)) {
+        } else if troubles.iter().all(|(_, trouble)| matches!(trouble.cause, Cause::Settings | Cause::OtherHistory | Cause::ShardedStore)) {
             "no endpoint can be used".to_string()
         } else {
             format!("no endpoint can be reached; start a member there, or give other addresses with {names}")
@@ -182,8 +188,7 @@ impl Context {
         endpoint: &str,
         ask: impl AsyncFn(&Connection) -> Result<T, Status>,
     ) -> Result<T, Trouble> {
-        let connection = self.dial(endpoint).await?;
-        let connection = self.log_in(connection).await.map_err(|failure| Trouble::refused(failure.to_string()))?;
+        let connection = self.connect_to(endpoint).await?;
         let answer = timeout_at(self.deadline(), ask(&connection)).await;
         let answer =
             answer.map_err(|_| Trouble::away(format!("no response within {:?}", self.settings.command_timeout)))?;
@@ -196,8 +201,14 @@ impl Context {
 
     /// Connects to this endpoint only. An error is the reason as text.
     pub async fn connect_only(&self, endpoint: &str) -> Result<Connection, String> {
-        let connection = self.dial(endpoint).await.map_err(|trouble| trouble.text)?;
-        self.log_in(connection).await.map_err(|failure| failure.to_string())
+        self.connect_to(endpoint).await.map_err(|trouble| trouble.text)
+    }
+
+    fn connect_to<'a>(&'a self, endpoint: &'a str) -> LocalBoxFuture<'a, Result<Connection, Trouble>> {
+        Box::pin(async move {
+            let connection = self.dial(endpoint).await?;
+            self.log_in(connection).await.map_err(|(failure, cause)| Trouble { text: failure.to_string(), cause })
+        })
     }
 
     async fn dial(&self, endpoint: &str) -> Result<Connection, Trouble> {
@@ -221,9 +232,10 @@ impl Context {
         let limits =
             Limits { send: at_most(self.settings.max_request_bytes), receive: at_most(self.settings.max_recv_bytes) };
         let connection = Connection::over(channel, limits, names, endpoint);
-        match connection.prove().await {
-            Ok(true) => Ok(connection),
-            Ok(false) => probe::why_alone(&address, tls.as_ref()).await.map_or(Ok(connection), Err),
+        match connection.identify().await {
+            Ok(Server::Member) => Ok(connection),
+            Ok(Server::ShardedStore) => Err(Trouble::sharded_store()),
+            Ok(Server::Silent) => probe::why_alone(&address, tls.as_ref()).await.map_or(Ok(connection), Err),
             Err(status) => {
                 let trouble = refused_at_first(&status, names);
                 Err(self.explain(trouble, &address, speaks_tls).await)
@@ -252,26 +264,28 @@ impl Context {
     }
 
     /// Logs in and gives the connection the user's token, if there is a user.
-    async fn log_in(&self, connection: Connection) -> Result<Connection, Failure> {
+    async fn log_in(&self, connection: Connection) -> Result<Connection, (Failure, Cause)> {
+        let refused = |failure| (failure, Cause::Refused);
         if let Some(token) = self.settings.login.auth_jwt_token.as_deref().filter(|token| !token.is_empty()) {
-            connection.use_token(token.trim())?;
+            connection.use_token(token.trim()).map_err(refused)?;
             return Ok(connection);
         }
-        if let Some((name, password)) = self.user()? {
+        if let Some((name, password)) = self.user().map_err(refused)? {
             let asked = timeout(self.settings.command_timeout, connection.authenticate(name, password)).await;
-            let asked =
-                asked.map_err(|_| Failure::error(format!("{} did not respond to the login", connection.endpoint)))?;
-            asked?;
+            let late = || Failure::error(format!("{} did not respond to the login", connection.endpoint));
+            asked.map_err(|_| (late(), Cause::LoginTimeout))?.map_err(refused)?;
         }
         Ok(connection)
     }
 
     /// Gets a new token after the old one was refused. Returns true if that succeeded.
-    pub async fn renew_login(&self, connection: &Connection) -> bool {
-        match self.user() {
-            Ok(Some((name, password))) => connection.authenticate(name, password).await.is_ok(),
-            _ => false,
-        }
+    pub fn renew_login<'a>(&'a self, connection: &'a Connection) -> LocalBoxFuture<'a, bool> {
+        Box::pin(async move {
+            match self.user() {
+                Ok(Some((name, password))) => connection.authenticate(name, password).await.is_ok(),
+                _ => false,
+            }
+        })
     }
 
     /// The user and the password for the login. If the password is missing, the person at the terminal is asked for it

@@ -34,6 +34,10 @@ pub enum Cause {
     Settings,
     /// The member requires a login, or does not permit the request.
     Refused,
+    /// The member does not respond to the login, for which it needs a quorum.
+    LoginTimeout,
+    /// It is not a member, but a store of a sharded cluster.
+    ShardedStore,
 }
 
 impl Trouble {
@@ -52,6 +56,12 @@ impl Trouble {
     /// The member has another history than the others.
     pub fn other_history(text: impl Into<String>) -> Trouble {
         Trouble { text: text.into(), cause: Cause::OtherHistory }
+    }
+
+    /// The endpoint is a store of a sharded cluster.
+    pub fn sharded_store() -> Trouble {
+        let text = "this is a store of a sharded cluster, which `kontiki ranges` operates. This command is for the etcd store";
+        Trouble { text: text.into(), cause: Cause::ShardedStore }
     }
 
     /// The name cannot be resolved.
@@ -92,7 +102,7 @@ impl Trouble {
     /// True if trying again cannot help.
     pub fn is_lasting(&self) -> bool {
         match self.cause {
-            Cause::Settings | Cause::Refused => true,
+            Cause::Settings | Cause::Refused | Cause::LoginTimeout | Cause::ShardedStore => true,
             Cause::Away | Cause::Alone | Cause::OtherHistory | Cause::Name => false,
         }
     }
@@ -100,7 +110,7 @@ impl Trouble {
     /// True if the reason is on the client's side and says nothing about the member.
     pub fn is_on_this_side(&self) -> bool {
         match self.cause {
-            Cause::Settings | Cause::Name | Cause::Refused => true,
+            Cause::Settings | Cause::Name | Cause::Refused | Cause::LoginTimeout | Cause::ShardedStore => true,
             Cause::Away | Cause::Alone | Cause::OtherHistory => false,
         }
     }

@@ -12,6 +12,7 @@ use clap::Args;
 use kontiki_api::rpc::SnapshotRequest;
 use kontiki_cli::Failure;
 use kontiki_cli::output::{gotext, print};
+use kontiki_cli::file_kinds::refuse_ranges_backup;
 use kontiki_cli::pipes::{is_stream, path_of, with_plain_file};
 use kontiki_cli::progress::Progress;
 use kontiki_etcd_client::Context;
@@ -67,6 +68,7 @@ fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -
         (None, None) => fetch(settings, &received, dir).map(|()| path_of(&received))?,
     };
     let (state, origin) = with_plain_file(&source, dir, |plain| {
+        refuse_ranges_backup(plain)?;
         if Database::is_one(plain) {
             return Err(Failure::error(
                 "the source is etcd's already: `snapshot save` writes a file that etcdutl restores",

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use kontiki_cli::file_kinds::is_store_dir;
 use kontiki_cli::logging::LogSettings;
 use kontiki_cli::process::runtime;
 use kontiki_shards_tools::store::RangeArgs;
@@ -112,6 +113,7 @@ fn start(args: &DemoArgs) -> Result<(), DemoError> {
     // Removed when this function returns, also after an error.
     let mut temporary = None;
     let directory = match &args.data_dir {
+        Some(path) if is_store_dir(path) || path.join("member").is_dir() => return Err(DemoError::RealData { path: path.clone() }),
         Some(path) => {
             std::fs::create_dir_all(path).map_err(failed(path, "the data directory cannot be created"))?;
             path.clone()

@@ -1,10 +1,12 @@
 //! The flags that say where the backups are.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use clap::Args;
 use kontiki_backups::place::{self, Place, S3Options, Wrong};
 use kontiki_cli::Failure;
+use kontiki_cli::file_kinds::{refuse_ranges_backup, refuse_store_dir};
 use kontiki_etcd_member::flags::Settings;
 
 // How to reach the place.
@@ -68,6 +70,8 @@ impl PlaceFlags {
 impl Location {
     /// Opens the place, or another address with the same settings.
     pub fn open(&self, address: &str) -> Result<Arc<dyn Place>, Failure> {
+        refuse_store_dir(Path::new(address))?;
+        refuse_ranges_backup(Path::new(address))?;
         place::open(address, &self.options, "").map_err(|Wrong { flag, problem }| {
             Failure::arguments(format!("--{}: {problem}", flag.unwrap_or(self.flag)))
         })

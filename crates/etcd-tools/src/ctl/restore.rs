@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use kontiki_cli::Failure;
+use kontiki_cli::file_kinds::refuse_ranges_backup;
 use kontiki_cli::pipes::with_plain_file;
 use kontiki_cli::progress::Progress;
 use kontiki_etcd_files::Database;
@@ -39,6 +40,7 @@ pub fn run(args: RestoreArgs) -> Result<(), Failure> {
 }
 
 fn from_file(path: &Path, args: &RestoreArgs, options: &RestoreOptions) -> Result<(), Failure> {
+    refuse_ranges_backup(path)?;
     if Database::is_one(path) {
         let restored = snapshot_etcd::restore(path, !args.skip_hash_check, options)?;
         return print(report(&restored, options).as_bytes());

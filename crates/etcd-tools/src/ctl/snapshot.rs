@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use kontiki_api::rpc::SnapshotRequest;
 use kontiki_cli::Failure;
+use kontiki_cli::file_kinds::refuse_ranges_backup;
 use kontiki_cli::pipes::with_plain_file;
 use kontiki_cli::progress::Progress;
 use kontiki_etcd_client::Context;
@@ -66,7 +67,7 @@ pub async fn run(context: &Context, command: SnapshotCommand) -> Result<(), Fail
             }
         }
         SnapshotCommand::Status { file } => {
-            with_plain_file(only_file("status", &file)?, &std::env::temp_dir(), |plain| status(context, plain))
+            with_plain_file(only_file("status", &file)?, &std::env::temp_dir(), |plain| refuse_ranges_backup(plain).and_then(|()| status(context, plain)))
         }
         SnapshotCommand::Restore(args) => restore::run(*args),
     }

@@ -9,7 +9,7 @@ use kontiki_etcd_client::trouble::{Cause, Trouble, advice};
 use kontiki_store::HISTORY_CONFLICT;
 
 use super::facts::{Answer, Facts};
-use super::report::{Finding, Report, Role, Row};
+use super::report::{Finding, Report, Role, Row, Subject};
 
 /// Number of log entries that a member may be behind without a message, because the members do not respond at the same
 /// moment.
@@ -133,7 +133,8 @@ fn not_asked(answer: &Answer) -> Option<Finding> {
         ),
         Cause::Alone => Finding::problem("no-quorum", what, OTHERS_MISSING),
         Cause::OtherHistory => two_histories(&answer.endpoint, &trouble.text),
-        Cause::Name | Cause::Settings | Cause::Refused => Finding::unknown("cannot-check", what, way_out(trouble)),
+        Cause::ShardedStore => Finding::unknown(Subject::Status, format!("{} is a store of a sharded cluster, and this command is for the etcd store", answer.endpoint), way_out(trouble)),
+        Cause::Name | Cause::Settings | Cause::Refused | Cause::LoginTimeout => Finding::unknown(Subject::Status, what, way_out(trouble)),
     })
 }
 
@@ -147,6 +148,8 @@ fn two_histories(member: &str, text: &str) -> Finding {
 fn way_out(trouble: &Trouble) -> String {
     match trouble.cause {
         Cause::Refused => advice(&trouble.text, Names::Ctl).unwrap_or_else(|| "log in with --user".to_string()),
+        Cause::LoginTimeout => "a login needs a quorum: make sure that most members run, then try again".to_string(),
+        Cause::ShardedStore => "`kontiki ranges` with the same --endpoints shows the health of a sharded cluster".to_string(),
         Cause::Name => "use a name that this machine can resolve, or an IP address".to_string(),
         Cause::Alone => OTHERS_MISSING.to_string(),
         Cause::OtherHistory => KEEP_BOTH.to_string(),
@@ -190,7 +193,7 @@ fn known_members(
         )),
         Err(why) => {
             findings.push(Finding::unknown(
-                "cannot-check",
+                Subject::Members,
                 format!("the list of members could not be read: {why}"),
                 way_out(why),
             ));
@@ -301,7 +304,7 @@ fn unreachable(
                 two_histories(&place, &trouble.text).about(member.id)
             }
             Some(trouble) if trouble.is_on_this_side() => Finding::unknown(
-                "cannot-check",
+                Subject::Status,
                 format!("{place} could not be checked at {urls}: {trouble}"),
                 format!("the member itself may be healthy: {}", way_out(trouble)),
             ),
@@ -424,7 +427,7 @@ fn alarms(facts: &Facts, members: &[Member], findings: &mut Vec<Finding>) {
         Ok(alarms) => alarms,
         Err(why) => {
             return findings.push(Finding::unknown(
-                "cannot-check",
+                Subject::Alarms,
                 format!("the alarms could not be read: {why}"),
                 way_out(why),
             ));

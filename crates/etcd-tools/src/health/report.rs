@@ -82,6 +82,16 @@ pub struct Finding {
     pub weight: Weight,
     pub what: String,
     pub advice: String,
+    /// What could not be read.
+    pub gap: Option<Subject>,
+}
+
+/// What the members are asked for.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Subject {
+    Status,
+    Members,
+    Alarms,
 }
 
 impl Finding {
@@ -92,17 +102,17 @@ impl Finding {
 
     /// Something is wrong.
     pub fn problem(id: &'static str, what: String, advice: impl Into<String>) -> Finding {
-        Finding { id, member: None, weight: Weight::Problem, what, advice: advice.into() }
+        Finding { id, member: None, weight: Weight::Problem, what, advice: advice.into(), gap: None }
     }
 
     /// Something could not be checked.
-    pub fn unknown(id: &'static str, what: String, advice: impl Into<String>) -> Finding {
-        Finding { id, member: None, weight: Weight::Unknown, what, advice: advice.into() }
+    pub fn unknown(gap: Subject, what: String, advice: impl Into<String>) -> Finding {
+        Finding { id: "cannot-check", member: None, weight: Weight::Unknown, what, advice: advice.into(), gap: Some(gap) }
     }
 
     /// Worth knowing.
     pub fn note(id: &'static str, what: String, advice: impl Into<String>) -> Finding {
-        Finding { id, member: None, weight: Weight::Note, what, advice: advice.into() }
+        Finding { id, member: None, weight: Weight::Note, what, advice: advice.into(), gap: None }
     }
 }
 

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use kontiki_cli::Failure;
+use kontiki_cli::file_kinds::refuse_store_dir;
 use kontiki_cli::output::{Form, print};
 use kontiki_cli::owner::NewDirectory;
 use kontiki_cli::progress::Progress;
@@ -25,6 +26,7 @@ use crate::etcd::{Error, load, replay};
 
 /// Takes over the etcd in this directory, and prints the report.
 pub fn run(args: &ImportArgs, dir: &Path) -> Result<(), Failure> {
+    refuse_store_dir(dir)?;
     let source = Places::of(dir, args.wal_dir.as_deref());
     let text = match (take_over(args, &source)?, args.write_out) {
         (Some(report), Form::Simple) => report.text(),

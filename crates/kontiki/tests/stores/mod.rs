@@ -4,6 +4,7 @@ mod cluster;
 mod commands;
 mod identities;
 mod mistakes;
+mod other_kind;
 mod ranges;
 mod running;
 mod tls;

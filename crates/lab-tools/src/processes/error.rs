@@ -17,6 +17,8 @@ pub enum DemoError {
     Directory { path: PathBuf, problem: &'static str, source: std::io::Error },
     #[error("{path}: this directory contains a demo of {found} {kind}; use --{kind} {found}, or another --data-dir", path = path.display())]
     OtherSize { path: PathBuf, found: usize, kind: &'static str },
+    #[error("{path}: this is the data directory of a member or a store, not of a demo; use another --data-dir", path = path.display())]
+    RealData { path: PathBuf },
     #[error("{flag} is for the sharded store: add --sharded")]
     NotSharded { flag: String },
     #[error("{0}")]

@@ -22,11 +22,21 @@ pub use check::{CheckReport, CheckStep, Finding, LogFigures, Severity, check};
 pub use dump::{KeyFilter, LogFilter, dump_keys, dump_log};
 pub use record::{DumpRecord, DumpValue};
 
+/// What to do with a directory that holds no member.
+fn instead_of_a_member(dir: &Path) -> &'static str {
+    if dir.join("store-identity").is_file() {
+        "it has the data of a sharded store, which `kontiki store` runs. Then `kontiki ranges` shows its health, and \
+         `kontiki ranges backup` saves its data"
+    } else {
+        "name the directory that the member was started with (--data-dir)"
+    }
+}
+
 /// Why a data directory cannot be inspected.
 #[derive(Debug, thiserror::Error)]
 pub enum InspectError {
     /// The directory is not a data directory.
-    #[error("{} holds no member: name the directory that the member was started with (--data-dir). This command does not read the data of `kontiki store`", .dir.display())]
+    #[error("{} holds no member: {}", .dir.display(), instead_of_a_member(.dir))]
     NoMember {
         /// The directory.
         dir: PathBuf,

@@ -153,7 +153,8 @@ fn refusal(headers: &HeaderMap) -> Result<Result<Response, Error>, Lost> {
     let text = percent_encoding::percent_decode(text).decode_utf8_lossy().replace(char::is_control, " ");
     match headers.get("grpc-status").map(|code| Code::from_bytes(code.as_bytes())) {
         Some(Code::Unimplemented) => Ok(Err(Error::Invalid(
-            "the endpoint is not a sharded store of Kontiki: name one that was started with `kontiki store`".to_owned(),
+            "the endpoint is not a sharded store of Kontiki: name one that was started with `kontiki store`. For \
+             the etcd store, use `kontiki ctl`".to_owned(),
         ))),
         Some(Code::ResourceExhausted) => Ok(Err(Error::Busy)),
         Some(Code::InvalidArgument | Code::OutOfRange) => Ok(Err(Error::Invalid(text))),

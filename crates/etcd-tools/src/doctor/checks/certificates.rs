@@ -15,7 +15,7 @@ const RENEW: &str = "issue a new certificate, and replace the files of certifica
 
 /// Checks all certificates that were seen.
 pub fn check(seen: &Seen, found: &mut Found) {
-    for Certificates { origin, read } in seen.files.iter().chain(seen.cluster.iter().flat_map(|c| &c.presented)) {
+    for Certificates { origin, read, is_forbidden } in seen.files.iter().chain(seen.cluster.iter().flat_map(|c| &c.presented)) {
         let (place, show) = match origin {
             Origin::File(flag, path) => (
                 format!("in {} (--{flag})", path.display()),
@@ -30,7 +30,7 @@ pub fn check(seen: &Seen, found: &mut Found) {
                 let findings = relevant(all, is_bundle, seen.now).filter_map(|one| judge(one, &place, seen.now));
                 found.findings.extend(findings.map(|finding| finding.run(show.clone())));
             }
-            (Err(why), Origin::File(..)) if !why.contains("Permission denied") => found.add(Finding::new(
+            (Err(why), Origin::File(..)) if !is_forbidden => found.add(Finding::new(
                 "certificate-unreadable",
                 format!("the certificate {place} cannot be used: {why}"),
                 "correct the path or the file. A member does not start with it",

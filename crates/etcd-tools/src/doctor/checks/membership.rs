@@ -7,7 +7,7 @@ use super::super::look::member::Visit;
 use super::super::look::traffic::NotCounted;
 use super::super::words::{counted, shell};
 use super::case::Case;
-use crate::health::report::{self, Role};
+use crate::health::report::{self, Role, Subject};
 
 /// Checks the membership, and describes the cluster.
 pub fn check(case: &Case<'_>, found: &mut Found) {
@@ -65,11 +65,8 @@ fn adopt(case: &Case<'_>, finding: &report::Finding, found: &mut Found) {
     let has = |metric| member.and_then(|id| case.visit(id)?.value(metric)) == Some(1.0);
     let finding = match *id {
         "proxy" => return found.gap("the other members", format!("{what}; {advice}")),
-        "cannot-check" if what.starts_with("the alarms") && case.report.writable == Some(false) => {
+        _ if finding.gap == Some(Subject::Alarms) && case.report.writable == Some(false) => {
             return found.gap("alarms", "they can be read only with a quorum");
-        }
-        "cannot-check" if what.ends_with("did not respond to the login") => {
-            Finding::new(id, what, "a login needs a quorum: make sure that most members run, then try again")
         }
         // There are more precise findings for these.
         "versions-differ" => return,

@@ -1,5 +1,6 @@
 //! Reads the certificates in files, and those that members present to clients and to each other.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use futures_util::future::join_all;
@@ -26,6 +27,8 @@ const FLAGS: [&str; 6] = [
 pub struct Certificates {
     pub origin: Origin,
     pub read: Result<Vec<Validity>, String>,
+    /// This user may not open the file, although a member may.
+    pub is_forbidden: bool,
 }
 
 /// Where certificates are.
@@ -50,6 +53,7 @@ pub fn in_files(context: &Context, config: Option<&Settings>) -> Vec<Certificate
     }
     let read = |(flag, path): (&'static str, PathBuf)| Certificates {
         read: Validity::in_file(flag, &path).map_err(|error| error.problem),
+        is_forbidden: std::fs::File::open(&path).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied),
         origin: Origin::File(flag, path),
     };
     files.into_iter().map(read).collect()
@@ -67,7 +71,7 @@ pub async fn presented(context: &Context, facts: &Facts) -> Vec<Certificates> {
         |url: &&String| Address::parse(url).is_ok_and(|address| !matches!(context.tls.for_address(&address), Ok(None)));
     let of_clients = facts.answers.iter().map(|answer| &answer.endpoint).filter(uses_tls).filter(|url| !is_down(url));
     let fetch =
-        async |url: &String| Certificates { origin: Origin::Port(url.clone()), read: fetch(context, url).await };
+        async |url: &String| Certificates { origin: Origin::Port(url.clone()), read: fetch(context, url).await, is_forbidden: false };
     join_all(of_clients.chain(of_peers).map(fetch)).await
 }
 

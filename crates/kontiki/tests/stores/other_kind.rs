@@ -1,0 +1,60 @@
+//! A command that is pointed at the other kind of cluster, directory or backup changes nothing, and names the right one.
+
+use rustix::process::Signal;
+
+use super::cluster::Store;
+use crate::support::{Cluster, refused, run, told};
+
+#[test]
+fn commands_of_the_etcd_store_recognise_a_sharded_store() {
+    let mut store = Store::ready(&[]);
+    let (place, endpoints) = (&store.place().to_owned(), format!("--endpoints={}", store.address));
+    for command in [
+        "ctl put greeting hello",
+        "ctl get greeting",
+        "ctl endpoint health",
+        "ctl status",
+        "snapshot save file",
+        "backup now --to backups",
+        "export file",
+        "doctor",
+        "bench put",
+    ] {
+        let words: Vec<&str> = command.split(' ').chain([endpoints.as_str()]).collect();
+        let (status, out, err) = run(place, &words);
+        let said = out + &err;
+        assert!(!status.success() && said.contains("`kontiki ranges`"), "{command}: {said}");
+        assert!(!said.contains("unreachable") && !said.contains("start a member"), "{command}: {said}");
+    }
+    told(place, &["ranges", &endpoints, "backup", "saved"]);
+    store.end(Signal::TERM);
+
+    for command in [
+        "check data",
+        "dump data",
+        "snapshot save file --data-dir data",
+        "snapshot restore data",
+        "export file --data-dir data",
+        "import --data-dir data",
+        "backup list --from data",
+        "ranges check data",
+    ] {
+        let said = refused(place, &command.split(' ').collect::<Vec<_>>());
+        assert!(said.contains("`kontiki store` runs"), "{command}: {said}");
+    }
+    for command in ["snapshot status saved", "snapshot restore saved", "backup restore --from saved"] {
+        let said = refused(place, &command.split(' ').collect::<Vec<_>>());
+        assert!(said.contains("`kontiki ranges restore`"), "{command}: {said}");
+    }
+    assert!(refused(place, &["demo", "--data-dir=data"]).contains("not of a demo"));
+    assert!(!place.join("file").exists() && !place.join("data/demo.lock").exists());
+}
+
+#[tokio::test]
+async fn commands_of_the_sharded_store_recognise_the_etcd_store() {
+    let cluster = Cluster::start(1, &[]).await;
+    let (place, endpoints) = (cluster.directory(), format!("--endpoints={}", cluster.client_url(0)));
+    assert!(refused(place, &["ranges", &endpoints, "put", "greeting", "hello"]).contains("`kontiki ctl`"));
+    told(place, &["snapshot", "save", "saved", &endpoints]);
+    assert!(refused(place, &["ranges", "check", "saved"]).contains("`kontiki snapshot restore`"));
+}
