@@ -40,36 +40,7 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 
 /// Reads a duration as Go writes them: `1h30m`, `100ms`, `1.5s`, `0`.
 pub fn duration_of(text: &str) -> Result<Duration, String> {
-    let text = text.trim();
-    let expected = || "expected a duration such as 100ms, 5s or 1h30m".to_owned();
-    if text == "0" {
-        return Ok(Duration::ZERO);
-    }
-    let mut rest = text.strip_prefix('+').unwrap_or(text);
-    if rest.is_empty() {
-        return Err(expected());
-    }
-    let mut total = Duration::ZERO;
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.').ok_or_else(expected)?;
-        let (number, after) = rest.split_at(digits);
-        let unit_end = after.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(after.len());
-        let (unit, after) = after.split_at(unit_end);
-        let seconds = match unit {
-            "ns" => 1e-9,
-            "us" | "\u{b5}s" | "\u{3bc}s" => 1e-6,
-            "ms" => 1e-3,
-            "s" => 1.0,
-            "m" => 60.0,
-            "h" => 3600.0,
-            _ => return Err(expected()),
-        };
-        let number: f64 = number.parse().map_err(|_| expected())?;
-        let part = Duration::try_from_secs_f64(number * seconds).map_err(|_| expected())?;
-        total = total.checked_add(part).ok_or_else(expected)?;
-        rest = after;
-    }
-    Ok(total)
+    kontiki_world::go_duration(text.trim()).ok_or_else(|| "expected a duration such as 100ms, 5s or 1h30m".to_owned())
 }
 
 #[cfg(test)]

@@ -51,6 +51,7 @@ mod direct;
 mod disk;
 #[cfg(unix)]
 mod displacement;
+mod duration;
 mod entropy;
 mod faulty;
 mod hashing;
@@ -71,6 +72,7 @@ pub use content::directory_content;
 pub use disk::{Disk, File, OpenMode, is_full, remedy};
 #[cfg(unix)]
 pub use displacement::DirectoryWatch;
+pub use duration::go_duration;
 pub use entropy::{Entropy, Random, RealEntropy, SeededEntropy, entropy};
 pub use faulty::{Damage, Fault, FaultId, FaultyDisk, Operation};
 pub use hashing::{NumberHasher, NumberHashing};

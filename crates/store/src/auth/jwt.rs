@@ -134,25 +134,7 @@ fn read(name: &str, path: &str) -> Result<Vec<u8>, String> {
 
 /// Reads a duration as in Go: `1h30m`, `1.5h`, `300s`. Zero is invalid, because no token would ever be valid.
 fn duration(text: &str) -> Option<Duration> {
-    let (mut total, mut rest) = (Duration::ZERO, text);
-    while !rest.is_empty() {
-        let (number, after) = rest.split_at(rest.find(|letter: char| !letter.is_ascii_digit() && letter != '.')?);
-        let end = after.find(|letter: char| letter.is_ascii_digit() || letter == '.').unwrap_or(after.len());
-        let (unit, after) = after.split_at(end);
-        let seconds = match unit {
-            "h" => 3600.0,
-            "m" => 60.0,
-            "s" => 1.0,
-            "ms" => 1e-3,
-            "us" | "\u{b5}s" | "\u{3bc}s" => 1e-6,
-            "ns" => 1e-9,
-            _ => return None,
-        };
-        let part = Duration::try_from_secs_f64(number.parse::<f64>().ok()? * seconds).ok()?;
-        total = total.checked_add(part)?;
-        rest = after;
-    }
-    (!total.is_zero()).then_some(total)
+    kontiki_world::go_duration(text).filter(|time| !time.is_zero())
 }
 
 #[cfg(test)]

@@ -67,35 +67,7 @@ const GO_SECONDS_MAX: u64 = 9_223_372_036;
 
 /// Reads a duration as in Go: numbers with units.
 fn go_duration(text: &str) -> Option<Duration> {
-    let mut rest = text.strip_prefix('+').unwrap_or(text);
-    let mut total = 0.0_f64;
-    if rest == "0" {
-        return Some(Duration::ZERO);
-    }
-    if rest.is_empty() {
-        return None;
-    }
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-        let (number, behind) = rest.split_at(digits);
-        let number: f64 = number.parse().ok()?;
-        let letters = behind.find(|c: char| c.is_ascii_digit() || c == '.').unwrap_or(behind.len());
-        let (unit, next) = behind.split_at(letters);
-        let seconds = match unit {
-            "ns" => 1e-9,
-            "us" | "µs" | "μs" => 1e-6,
-            "ms" => 1e-3,
-            "s" => 1.0,
-            "m" => 60.0,
-            "h" => 3_600.0,
-            _ => return None,
-        };
-        total += number * seconds;
-        rest = next;
-    }
-    #[allow(clippy::cast_precision_loss, reason = "a bound")]
-    let in_bounds = total <= GO_SECONDS_MAX as f64;
-    in_bounds.then(|| Duration::from_secs_f64(total))
+    kontiki_world::go_duration(text).filter(|time| *time <= Duration::from_secs(GO_SECONDS_MAX))
 }
 
 #[cfg(test)]
