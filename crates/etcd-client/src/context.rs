@@ -17,6 +17,7 @@ use tonic::{Code, Status};
 
 use super::connection::{Connection, Limits, Server, stale};
 use super::dial::{Address, Connector};
+use super::http::{Request, Response};
 use super::names::Names;
 use super::password;
 use super::probe;
@@ -199,6 +200,12 @@ impl Context {
         })
     }
 
+    /// Sends a request in HTTP/1.1 to this endpoint, with the settings for TLS.
+    pub async fn http(&self, endpoint: &str, request: Request<'_>) -> Result<Response, String> {
+        let address = Address::parse(endpoint)?;
+        request.send(&address, self.tls.for_address(&address)?.map(|_| self.tls.files())).await
+    }
+
     /// Connects to this endpoint only. An error is the reason as text.
     pub async fn connect_only(&self, endpoint: &str) -> Result<Connection, String> {
         self.connect_to(endpoint).await.map_err(|trouble| trouble.text)
@@ -235,7 +242,7 @@ impl Context {
         match connection.identify().await {
             Ok(Server::Member) => Ok(connection),
             Ok(Server::ShardedStore) => Err(Trouble::sharded_store()),
-            Ok(Server::Silent) => probe::why_alone(&address, tls.as_ref()).await.map_or(Ok(connection), Err),
+            Ok(Server::Silent) => probe::why_alone(&address, tls.map(|_| self.tls.files())).await.map_or(Ok(connection), Err),
             Err(status) => {
                 let trouble = refused_at_first(&status, names);
                 Err(self.explain(trouble, &address, speaks_tls).await)

@@ -17,6 +17,7 @@ mod dial;
 mod dns;
 pub mod endpoints;
 mod format;
+pub mod http;
 pub mod keys;
 pub mod names;
 pub mod password;

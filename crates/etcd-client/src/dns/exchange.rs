@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
 
-use super::message::{Header, Record, question};
+use super::message::{Body, Header, Record, question};
 
 /// A query, and the server for it.
 pub struct Exchange<'q> {
@@ -99,14 +99,14 @@ impl Exchange<'_> {
     /// Compares a response with the query, and reads it.
     fn judge(&self, id: u16, message: &[u8]) -> Verdict {
         let header = match Header::read(message) {
-            Some(header) if header.is_answer() && header.id == id => header,
+            Some(header) if header.is_answer && header.id == id => header,
             _ => return Verdict::Foreign,
         };
-        if header.is_truncated() {
+        if header.is_truncated {
             return Verdict::Truncated; // it may end in the middle of a record
         }
-        let Some(body) = header.body(message) else {
-            return Verdict::Useless(match header.code() {
+        let Some(body) = Body::read(message) else {
+            return Verdict::Useless(match header.code {
                 0 => "sent an unreadable answer".to_owned(),
                 code => failure(code),
             });
@@ -114,10 +114,10 @@ impl Exchange<'_> {
         if !body.name.eq_ignore_ascii_case(self.name.trim_end_matches('.')) {
             return Verdict::Foreign;
         }
-        match header.code() {
+        match header.code {
             0 if !body.records.is_empty() => Verdict::Final(Outcome::Records(body.records)),
             // A server that is not responsible for the domain and does not ask others knows nothing about the name.
-            0 if header.answers == 0 && !header.is_informed() => {
+            0 if header.answers == 0 && !header.is_informed => {
                 Verdict::Useless("does not know this domain and does not ask others".to_owned())
             }
             0 | NO_SUCH_NAME => Verdict::Final(Outcome::NoRecord),

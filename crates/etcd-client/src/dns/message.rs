@@ -1,20 +1,10 @@
-//! Encodes queries for service records, and decodes the responses (RFC 1035 and RFC 2782). Only the parts of a response
-//! that are needed here are read, so that nothing else in it can cause harm.
+//! Queries for service records, and what is needed of the responses (RFC 2782).
+
+use simple_dns::rdata::{OPT, RData};
+use simple_dns::{CLASS, Name, Packet, PacketFlag, QCLASS, QTYPE, Question, TYPE, header_buffer};
 
 /// The largest answer over UDP that passes every network in one piece (<https://www.dnsflagday.net/2020/>).
 const UDP_ANSWER: u16 = 1232;
-const SRV: u16 = 33;
-const OPT: u16 = 41;
-const INTERNET: u16 = 1;
-const LONGEST_NAME: usize = 255;
-
-// Flags in the header of a message.
-const IS_ANSWER: u16 = 0x8000;
-const IS_AUTHORITATIVE: u16 = 0x0400;
-const IS_TRUNCATED: u16 = 0x0200;
-const ASK_OTHERS: u16 = 0x0100;
-const ASKS_OTHERS: u16 = 0x0080;
-const CODE: u16 = 0x000f;
 
 /// A service record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,15 +19,21 @@ pub struct Record {
     pub host: String,
 }
 
-/// The header of a message.
+/// The header of a message. It can be read even if the rest is cut off or malformed.
 #[derive(Clone, Copy, Debug)]
 pub struct Header {
     /// The number of the question.
     pub id: u16,
     /// The number of records in the answer.
     pub answers: u16,
-    questions: u16,
-    flags: u16,
+    /// Zero for success; the others are in RFC 1035, section 4.1.1.
+    pub code: u16,
+    /// The message is an answer, not a question.
+    pub is_answer: bool,
+    /// The answer was too long, and was cut off.
+    pub is_truncated: bool,
+    /// The server is responsible for the domain, or asks those that are.
+    pub is_informed: bool,
 }
 
 /// What follows the header of an answer.
@@ -51,130 +47,50 @@ pub struct Body {
 
 /// Writes a question for the service records of a name, which must be valid. The server shall ask others if it has to.
 pub fn question(id: u16, name: &str) -> Vec<u8> {
-    let mut message = Vec::with_capacity(64 + name.len());
-    put(&mut message, &[id, ASK_OTHERS, 1, 0, 0, 1]); // one question, and one additional record
-    for label in name.split('.').filter(|label| !label.is_empty()) {
-        message.push(label.len() as u8);
-        message.extend_from_slice(label.as_bytes());
-    }
-    message.push(0);
-    put(&mut message, &[SRV, INTERNET]);
-    message.push(0); // the additional record has no name; it says how long an answer may be (RFC 6891)
-    put(&mut message, &[OPT, UDP_ANSWER, 0, 0, 0]);
-    message
-}
-
-fn put(message: &mut Vec<u8>, numbers: &[u16]) {
-    message.extend(numbers.iter().flat_map(|number| number.to_be_bytes()));
+    let mut packet = Packet::new_query(id);
+    packet.set_flags(PacketFlag::RECURSION_DESIRED);
+    packet.questions.push(Question::new(Name::new_unchecked(name), TYPE::SRV.into(), CLASS::IN.into(), false));
+    *packet.opt_mut() = Some(OPT { opt_codes: Vec::new(), udp_packet_size: UDP_ANSWER, version: 0 });
+    packet.build_bytes_vec().expect("a vector takes all bytes")
 }
 
 impl Header {
-    /// Reads the header. Returns none if the message is too short for one.
+    /// Returns none if the message is too short for a header.
     pub fn read(message: &[u8]) -> Option<Header> {
-        let mut reader = Reader { message, at: 0 };
-        let (id, flags, questions, answers) = (reader.number()?, reader.number()?, reader.number()?, reader.number()?);
-        Some(Header { id, answers, questions, flags })
+        let header = message.get(..12)?;
+        let has = |flag| header_buffer::has_flags(header, flag).ok();
+        Some(Header {
+            id: header_buffer::id(header).ok()?,
+            answers: header_buffer::answers(header).ok()?,
+            code: header_buffer::rcode(header).ok()? as u16,
+            is_answer: has(PacketFlag::RESPONSE)?,
+            is_truncated: has(PacketFlag::TRUNCATION)?,
+            is_informed: has(PacketFlag::AUTHORITATIVE_ANSWER)? || has(PacketFlag::RECURSION_AVAILABLE)?,
+        })
     }
+}
 
-    /// The message is an answer, not a question.
-    pub fn is_answer(&self) -> bool {
-        self.flags & IS_ANSWER != 0
-    }
-
-    /// The answer was too long, and was cut off.
-    pub fn is_truncated(&self) -> bool {
-        self.flags & IS_TRUNCATED != 0
-    }
-
-    /// The server is responsible for the domain, or asks those that are.
-    pub fn is_informed(&self) -> bool {
-        self.flags & (IS_AUTHORITATIVE | ASKS_OTHERS) != 0
-    }
-
-    /// Zero for success; the others are in RFC 1035, section 4.1.1.
-    pub fn code(&self) -> u16 {
-        self.flags & CODE
-    }
-
-    /// Reads the rest of the message. Returns none if it is malformed, or does not repeat one question for service
-    /// records.
-    pub fn body(&self, message: &[u8]) -> Option<Body> {
-        let mut reader = Reader { message, at: 12 };
-        let name = reader.name()?;
-        if (self.questions, reader.number()?, reader.number()?) != (1, SRV, INTERNET) {
+impl Body {
+    /// Returns none if the message is malformed, or does not repeat one question for service records.
+    pub fn read(message: &[u8]) -> Option<Body> {
+        let packet = Packet::parse(message).ok()?;
+        let [question] = &packet.questions[..] else { return None };
+        if (question.qtype, question.qclass) != (QTYPE::TYPE(TYPE::SRV), QCLASS::CLASS(CLASS::IN)) {
             return None;
         }
-        let mut records = Vec::new();
-        for _ in 0..self.answers {
-            reader.name()?;
-            let (kind, class) = (reader.number()?, reader.number()?);
-            reader.skip(4)?; // how long the record may be kept
-            let length = usize::from(reader.number()?);
-            let mut data = Reader { message, at: reader.at };
-            reader.skip(length)?;
-            if (kind, class) == (SRV, INTERNET) {
-                let (priority, weight, port) = (data.number()?, data.number()?, data.number()?);
-                records.push(Record { priority, weight, port, host: data.name()? });
+        let records = packet.answers.iter().filter_map(|answer| match (&answer.rdata, answer.class) {
+            (RData::SRV(srv), CLASS::IN) => {
+                Some(Record { priority: srv.priority, weight: srv.weight, port: srv.port, host: text(&srv.target) })
             }
-        }
-        Some(Body { name, records })
+            _ => None,
+        });
+        Some(Body { name: text(&question.qname), records: records.collect() })
     }
 }
 
-/// Reads a message from one place on.
-struct Reader<'m> {
-    message: &'m [u8],
-    at: usize,
-}
-
-impl<'m> Reader<'m> {
-    fn skip(&mut self, length: usize) -> Option<&'m [u8]> {
-        let bytes = self.message.get(self.at..)?.get(..length)?;
-        self.at += length;
-        Some(bytes)
-    }
-
-    fn number(&mut self) -> Option<u16> {
-        let bytes = self.skip(2)?;
-        Some(u16::from_be_bytes([bytes[0], bytes[1]]))
-    }
-
-    /// Reads a name, whose end may be at an earlier place in the message.
-    fn name(&mut self) -> Option<String> {
-        let mut name = String::new();
-        let mut part = Reader { message: self.message, at: self.at };
-        let mut after = None;
-        loop {
-            let start = part.at;
-            let length = part.skip(1)?[0];
-            match length {
-                0 => break,
-                1..=63 => {
-                    let label = part.skip(usize::from(length))?;
-                    if !name.is_empty() {
-                        name.push('.');
-                    }
-                    // A dot within a label would make another name of it.
-                    let text =
-                        |byte: &u8| if *byte == b'.' { '\u{fffd}' } else { char::from(byte.to_ascii_lowercase()) };
-                    name.extend(label.iter().map(text));
-                    if name.len() > LONGEST_NAME {
-                        return None;
-                    }
-                }
-                0xc0.. => {
-                    let low = part.skip(1)?[0];
-                    after = after.or(Some(part.at));
-                    let earlier = usize::from(u16::from_be_bytes([length & 0x3f, low]));
-                    if earlier >= start {
-                        return None; // it would lead in a circle
-                    }
-                    part.at = earlier;
-                }
-                _ => return None,
-            }
-        }
-        self.at = after.unwrap_or(part.at);
-        Some(name)
-    }
+fn text(name: &Name<'_>) -> String {
+    // A dot within a label would make another name of it.
+    let letter = |byte: &u8| if *byte == b'.' { '\u{fffd}' } else { char::from(byte.to_ascii_lowercase()) };
+    let labels: Vec<String> = name.as_bytes().map(|label| label.iter().map(letter).collect()).collect();
+    labels.join(".")
 }

@@ -299,7 +299,7 @@ fn long_answer() -> Vec<u8> {
 }
 
 #[test]
-fn a_question_is_what_another_library_understands() {
+fn a_question_asks_for_service_records_and_takes_long_answers() {
     let question = message::question(0x1234, "_a._tcp.example.org.");
     let read = Packet::parse(&question).unwrap();
     assert_eq!((read.id(), read.questions.len()), (0x1234, 1));
@@ -312,7 +312,7 @@ fn a_question_is_what_another_library_understands() {
 #[test]
 fn names_that_lead_in_a_circle_are_refused() {
     let answer = long_answer();
-    let body = |message: &[u8]| message::Header::read(message).unwrap().body(message);
+    let body = message::Body::read;
     let record = Record { priority: 1, weight: 2, port: 3, host: "a.example.org".into() };
     assert_eq!(body(&answer), Some(message::Body { name: BLUE.into(), records: vec![record] }));
     let mut circle = answer.clone();
@@ -329,9 +329,9 @@ proptest! {
             message[place % length] = byte;
         }
         message.truncate(end);
-        if let Some(header) = message::Header::read(&message) {
-            for record in header.body(&message).map(|body| body.records).unwrap_or_default() {
-                prop_assert!(record.host.len() <= 255);
+        if message::Header::read(&message).is_some() {
+            for record in message::Body::read(&message).map(|body| body.records).unwrap_or_default() {
+                prop_assert!(record.host.chars().count() <= 255);
             }
         }
     }

@@ -1,34 +1,17 @@
 //! Reads the memory usage of a member from its metrics.
 
 use kontiki_cli::Failure;
-use kontiki_etcd_client::Address;
 use kontiki_etcd_client::Context;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::timeout;
+use kontiki_etcd_client::http::Request;
 
 /// The metric for it.
 const METRIC: &str = "process_resident_memory_bytes";
 
 /// The resident memory of a member in bytes.
 pub async fn resident(context: &Context, endpoint: &str) -> Result<u64, Failure> {
-    let page = timeout(context.settings.command_timeout, metrics(context, endpoint)).await;
-    let page = page.unwrap_or_else(|_| Err("it does not respond in time".into()));
+    let page = context.http(endpoint, Request::get("/metrics", context.settings.command_timeout)).await;
     let page = page.map_err(|why| Failure::error(format!("cannot read {endpoint}/metrics: {why}")))?;
-    find(&page).ok_or_else(|| Failure::error(format!("{endpoint}/metrics does not contain {METRIC}")))
-}
-
-async fn metrics(context: &Context, endpoint: &str) -> Result<String, String> {
-    let address = Address::parse(endpoint)?;
-    let tls = context.tls.for_address(&address)?;
-    if tls.is_some() {
-        return Err("metrics can only be read without TLS: use an http:// endpoint".into());
-    }
-    let mut wire = address.open(None).await.map_err(|error| error.to_string())?;
-    let request = format!("GET /metrics HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n", address.host());
-    wire.write_all(request.as_bytes()).await.map_err(|error| error.to_string())?;
-    let mut page = Vec::new();
-    wire.read_to_end(&mut page).await.map_err(|error| error.to_string())?;
-    Ok(String::from_utf8_lossy(&page).into_owned())
+    find(&page.body).ok_or_else(|| Failure::error(format!("{endpoint}/metrics does not contain {METRIC}")))
 }
 
 fn find(page: &str) -> Option<u64> {

@@ -4,9 +4,9 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 use kontiki_cli::Failure;
+use kontiki_etcd_client::Address;
+use kontiki_etcd_client::http::Request;
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -83,12 +83,7 @@ impl Host {
 
 /// True if the member is healthy.
 async fn healthy(port: u16) -> bool {
-    let ask = async {
-        let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
-        stream.write_all(b"GET /health HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").await?;
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).await?;
-        std::io::Result::Ok(answer.starts_with(b"HTTP/1.1 200"))
-    };
-    matches!(timeout(Duration::from_secs(1), ask).await, Ok(Ok(true)))
+    let Ok(address) = Address::parse(&format!("127.0.0.1:{port}")) else { return false };
+    let response = Request::get("/health", Duration::from_secs(1)).send(&address, None).await;
+    response.is_ok_and(|response| response.status == 200)
 }

@@ -3,7 +3,6 @@
 
 pub mod certificates;
 pub mod config;
-mod http;
 pub mod machine;
 pub mod member;
 pub mod metrics;

@@ -10,7 +10,7 @@ use kontiki_etcd_client::{Connection, Context};
 use serde::Deserialize;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::http;
+use kontiki_etcd_client::http::{Method, Request};
 
 /// For how long the load is observed.
 pub const SAMPLE: Duration = Duration::from_secs(1);
@@ -58,7 +58,9 @@ pub enum NotCounted {
 
 /// Asks a member to count.
 pub async fn ask(context: &Context, endpoint: &str, token: Option<String>) -> Result<Traffic, NotCounted> {
-    let response = http::request(context, endpoint, "POST /debug/traffic", token.as_deref(), SAMPLE).await;
+    let timeout = context.settings.command_timeout.saturating_add(SAMPLE);
+    let request = Request { method: Method::POST, path: "/debug/traffic", token: token.as_deref(), timeout };
+    let response = context.http(endpoint, request).await;
     let response = response.map_err(NotCounted::Failed)?;
     match response.status {
         200 => serde_json::from_str(&response.body)

@@ -1,0 +1,122 @@
+//! One HTTP/1.1 request to a member's client port. etcd serves its metrics only in this protocol if there is no TLS.
+
+use std::error::Error;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use bytes::Bytes;
+use http::header::{AUTHORIZATION, CONNECTION, CONTENT_LENGTH, DATE, HOST};
+use http_body_util::{BodyExt as _, Empty, Limited};
+use hyper_util::rt::TokioIo;
+use kontiki_tls::{Connector, ConnectorFiles, Explained};
+use tokio::time::timeout;
+
+use super::dial::{Address, Wire};
+
+pub use http::Method;
+
+/// The largest response.
+const BYTES_MAX: usize = 16 << 20;
+
+/// A request without a body.
+#[derive(Debug)]
+pub struct Request<'a> {
+    pub method: Method,
+    pub path: &'a str,
+    /// The token of a login.
+    pub token: Option<&'a str>,
+    /// Longest time from the start of the connection to the end of the response.
+    pub timeout: Duration,
+}
+
+/// A complete response.
+#[derive(Debug)]
+pub struct Response {
+    pub status: u16,
+    pub body: String,
+    /// The least and the most by which the server's clock is ahead of this machine's, in seconds. The header `Date` has
+    /// whole seconds, and was written at some moment between request and response.
+    pub clock: Option<(f64, f64)>,
+}
+
+impl Request<'_> {
+    pub fn get(path: &str, timeout: Duration) -> Request<'_> {
+        Request { method: Method::GET, path, token: None, timeout }
+    }
+
+    /// Sends the request on a connection of its own, with TLS if there are files for it.
+    pub async fn send(&self, address: &Address, tls: Option<&ConnectorFiles>) -> Result<Response, String> {
+        let asked = timeout(self.timeout, async {
+            let mut wire = address.open(None).await?;
+            if let Some(files) = tls {
+                let connector = Connector::for_http1(files.clone())?;
+                wire = Box::new(Explained::from(connector.connect(address.host(), wire, self.timeout).await?));
+            }
+            self.exchange(wire, &address.uri(false).replace("http://", "")).await
+        });
+        let answered = asked.await.map_err(|_| format!("no response within {:?}", self.timeout))?;
+        answered.map_err(|error| match error.source() {
+            Some(cause) => format!("{error}: {cause}"),
+            None => error.to_string(),
+        })
+    }
+
+    async fn exchange(&self, wire: Box<dyn Wire>, host: &str) -> Result<Response, Box<dyn Error + Send + Sync>> {
+        let head = http::Request::builder().method(&self.method).uri(self.path).header(HOST, host);
+        let mut head = head.header(CONNECTION, "close").header(CONTENT_LENGTH, 0);
+        if let Some(token) = self.token {
+            head = head.header(AUTHORIZATION, token);
+        }
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(wire)).await?;
+        tokio::spawn(connection); // its errors also reach the request, and it ends with it
+        let sent = seconds(SystemTime::now());
+        let (head, body) = sender.send_request(head.body(Empty::<Bytes>::new())?).await?.into_parts();
+        let received = seconds(SystemTime::now());
+        let date = head.headers.get(DATE).and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
+        let body = Limited::new(body, BYTES_MAX).collect().await?.to_bytes();
+        Ok(Response {
+            status: head.status.as_u16(),
+            body: String::from_utf8_lossy(&body).into_owned(),
+            clock: date.map(seconds).map(|date| (date - received, date + 1.0 - sent)),
+        })
+    }
+}
+
+fn seconds(time: SystemTime) -> f64 {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    use super::*;
+
+    async fn answered_with(bytes: &[u8]) -> Option<Response> {
+        let (near, mut far) = tokio::io::duplex(4096);
+        let server = async move {
+            assert!(far.read(&mut [0; 1024]).await.unwrap() > 0);
+            far.write_all(bytes).await.unwrap();
+        };
+        let request = Request::get("/", Duration::MAX);
+        tokio::join!(request.exchange(Box::new(near), "host"), server).0.ok()
+    }
+
+    #[tokio::test]
+    async fn only_complete_responses_are_read() {
+        let head = "HTTP/1.1 200 OK\r\nDate: Thu, 01 Jan 1970 00:01:40 GMT\r\n";
+        for rest in ["Transfer-Encoding: chunked\r\n\r\n1\r\na\r\n2;x\r\nbc\r\n0\r\n\r\n", "content-length: 3\r\n\r\nabc"] {
+            let whole = format!("{head}{rest}").into_bytes();
+            let before = seconds(SystemTime::now());
+            let response = answered_with(&whole).await.unwrap();
+            assert_eq!((response.status, &*response.body), (200, "abc"));
+            let (least, most) = response.clock.unwrap();
+            assert!(least <= 100.0 - before && most >= 101.0 - seconds(SystemTime::now()) && most - least < 60.0);
+            for length in 0..whole.len() {
+                assert!(answered_with(&whole[..length]).await.is_none(), "{length}");
+            }
+        }
+        assert!(answered_with(b"SSH-2.0\r\n\r\n").await.is_none());
+    }
+}
