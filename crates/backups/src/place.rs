@@ -1,63 +1,14 @@
 //! Where backups are kept: a folder, or a prefix in a bucket. All calls block. Errors are texts for people.
 
-use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 mod folder;
+mod interface;
 mod s3;
 
+pub use interface::{Listing, PART, Place, Wrong};
 pub use s3::S3Options;
-
-/// The extension of a file that shows that a write has begun and not ended. Removing it frees the write's space.
-pub const PART: &str = ".part";
-
-/// The content of a folder.
-#[derive(Debug, Default)]
-pub struct Listing {
-    /// Names and lengths of its files.
-    pub files: Vec<(String, u64)>,
-    /// Names of its folders.
-    pub folders: Vec<String>,
-}
-
-/// Files with paths like `a/b/c`.
-pub trait Place: Send + Sync + std::fmt::Debug {
-    /// Lists a folder, whose path is empty or ends with a slash. One that does not exist is empty.
-    fn list(&self, folder: &str) -> Result<Listing, String>;
-    /// Writes a file of about `estimate` bytes durably. It gets its name only when it is complete.
-    fn write_stream(&self, path: &str, from: &mut dyn Read, estimate: u64) -> Result<(), String>;
-    /// Opens a file.
-    fn read(&self, path: &str) -> Result<Box<dyn Read + '_>, String>;
-    /// Removes a file if it exists.
-    fn remove(&self, path: &str) -> Result<(), String>;
-    /// A path in full, for people.
-    fn show(&self, path: &str) -> String;
-    /// The path of a file on this machine, if it is there.
-    fn local(&self, path: &str) -> Option<PathBuf>;
-
-    /// Writes a small file.
-    fn write(&self, path: &str, mut bytes: &[u8]) -> Result<(), String> {
-        let length = bytes.len() as u64;
-        self.write_stream(path, &mut bytes, length)
-    }
-
-    /// Reads a small file.
-    fn read_all(&self, path: &str) -> Result<Vec<u8>, String> {
-        let mut bytes = Vec::new();
-        let read = self.read(path)?.read_to_end(&mut bytes);
-        read.map(|_| bytes).map_err(|error| format!("cannot read {}: {error}", self.show(path)))
-    }
-}
-
-/// A setting that is wrong.
-#[derive(Debug)]
-pub struct Wrong {
-    /// Its flag without the prefix `backup-`. None means the address itself.
-    pub flag: Option<&'static str>,
-    /// What is wrong.
-    pub problem: String,
-}
 
 /// Checks the settings of a place, without changing it. `prefix` is what the names of the flags begin with.
 pub fn open(address: &str, options: &S3Options, prefix: &'static str) -> Result<Arc<dyn Place>, Wrong> {

@@ -7,7 +7,8 @@ use std::path::Path;
 use crate::Failure;
 
 /// What to do with the data directory of a sharded store.
-pub const STORE_COMMANDS: &str = "`kontiki store` runs it. Then `kontiki ranges` shows its health, and `kontiki ranges backup` saves its data.";
+pub const STORE_COMMANDS: &str =
+    "`kontiki store` runs it. Then `kontiki ranges` shows its health, and `kontiki ranges backup` saves its data.";
 
 /// The first bytes of a snapshot of the etcd store.
 const SNAPSHOT_MAGIC: &[u8; 16] = b"kontiki-snapshot";

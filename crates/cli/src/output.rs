@@ -8,6 +8,8 @@ use std::io::{self, ErrorKind, Write};
 
 use clap::ValueEnum;
 
+use crate::Failure;
+
 /// Output formats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Form {
@@ -21,6 +23,11 @@ pub enum Form {
 pub fn print(bytes: &[u8]) -> Result<(), String> {
     let mut out = io::stdout().lock();
     finish(out.write_all(bytes).and_then(|()| out.flush()))
+}
+
+/// The same for a text, with the error of a command.
+pub fn print_text(text: &str) -> Result<(), Failure> {
+    print(text.as_bytes()).map_err(Failure::io)
 }
 
 /// Handles the result of writing to standard output.

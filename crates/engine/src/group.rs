@@ -13,6 +13,7 @@ mod guarding;
 mod packed;
 mod proposing;
 mod resting;
+mod seals;
 mod snapshots;
 
 use bytes::Bytes;
@@ -28,7 +29,7 @@ use crate::error::EngineError;
 use crate::group::changes::Change;
 use crate::group::checkpoints::Unsaved;
 use crate::group::entries::{NO_PAYLOADS, Payloads, Sizes};
-use crate::group::guarding::Seals;
+use crate::group::seals::Seals;
 use crate::held::Held;
 use crate::machine::{Progress, StateMachine};
 use crate::replica::Replica;

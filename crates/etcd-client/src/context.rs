@@ -9,8 +9,8 @@ use std::cell::{OnceCell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use kontiki_cli::Failure;
 use futures_util::future::LocalBoxFuture;
+use kontiki_cli::Failure;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::transport::Endpoint;
 use tonic::{Code, Status};
@@ -149,7 +149,9 @@ impl Context {
             for step in 0..endpoints.len() {
                 let position = (first + step) % endpoints.len();
                 match self.dial(&endpoints[position]).await {
-                    Ok(connection) => return self.log_in(connection.at(position)).await.map_err(|(failure, _)| failure),
+                    Ok(connection) => {
+                        return self.log_in(connection.at(position)).await.map_err(|(failure, _)| failure);
+                    }
                     Err(trouble) => troubles.push((endpoints[position].as_str(), trouble)),
                 }
             }
@@ -165,7 +167,10 @@ impl Context {
         let names = self.settings.names.endpoints();
         let summary = if troubles.is_empty() {
             format!("no endpoint is given: set {names}")
-        } else if troubles.iter().all(|(_, trouble)| matches!(trouble.cause, Cause::Settings | Cause::OtherHistory | Cause::ShardedStore)) {
+        } else if troubles
+            .iter()
+            .all(|(_, trouble)| matches!(trouble.cause, Cause::Settings | Cause::OtherHistory | Cause::ShardedStore))
+        {
             "no endpoint can be used".to_string()
         } else {
             format!("no endpoint can be reached; start a member there, or give other addresses with {names}")
@@ -242,7 +247,9 @@ impl Context {
         match connection.identify().await {
             Ok(Server::Member) => Ok(connection),
             Ok(Server::ShardedStore) => Err(Trouble::sharded_store()),
-            Ok(Server::Silent) => probe::why_alone(&address, tls.map(|_| self.tls.files())).await.map_or(Ok(connection), Err),
+            Ok(Server::Silent) => {
+                probe::why_alone(&address, tls.map(|_| self.tls.files())).await.map_or(Ok(connection), Err)
+            }
             Err(status) => {
                 let trouble = refused_at_first(&status, names);
                 Err(self.explain(trouble, &address, speaks_tls).await)

@@ -106,7 +106,9 @@ mod tests {
     #[tokio::test]
     async fn only_complete_responses_are_read() {
         let head = "HTTP/1.1 200 OK\r\nDate: Thu, 01 Jan 1970 00:01:40 GMT\r\n";
-        for rest in ["Transfer-Encoding: chunked\r\n\r\n1\r\na\r\n2;x\r\nbc\r\n0\r\n\r\n", "content-length: 3\r\n\r\nabc"] {
+        for rest in
+            ["Transfer-Encoding: chunked\r\n\r\n1\r\na\r\n2;x\r\nbc\r\n0\r\n\r\n", "content-length: 3\r\n\r\nabc"]
+        {
             let whole = format!("{head}{rest}").into_bytes();
             let before = seconds(SystemTime::now());
             let response = answered_with(&whole).await.unwrap();

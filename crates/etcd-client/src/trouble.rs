@@ -60,7 +60,8 @@ impl Trouble {
 
     /// The endpoint is a store of a sharded cluster.
     pub fn sharded_store() -> Trouble {
-        let text = "this is a store of a sharded cluster, which `kontiki ranges` operates. This command is for the etcd store";
+        let text =
+            "this is a store of a sharded cluster, which `kontiki ranges` operates. This command is for the etcd store";
         Trouble { text: text.into(), cause: Cause::ShardedStore }
     }
 

@@ -6,7 +6,10 @@ use clap::Command;
 
 /// The headings, and the commands under each.
 const GROUPS: [(&str, &[&str]); 4] = [
-    ("Commands for the etcd store", &["server", "ctl", "doctor", "backup", "snapshot", "import", "export", "check", "dump"]),
+    (
+        "Commands for the etcd store",
+        &["server", "ctl", "doctor", "backup", "snapshot", "import", "export", "check", "dump"],
+    ),
     ("Commands for the sharded store", &["store", "ranges"]),
     ("Commands to try, measure and learn", &["demo", "playground", "bench", "sim"]),
     ("Commands about this program", &["completion", "man", "version"]),

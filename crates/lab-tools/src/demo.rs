@@ -113,7 +113,9 @@ fn start(args: &DemoArgs) -> Result<(), DemoError> {
     // Removed when this function returns, also after an error.
     let mut temporary = None;
     let directory = match &args.data_dir {
-        Some(path) if is_store_dir(path) || path.join("member").is_dir() => return Err(DemoError::RealData { path: path.clone() }),
+        Some(path) if is_store_dir(path) || path.join("member").is_dir() => {
+            return Err(DemoError::RealData { path: path.clone() });
+        }
         Some(path) => {
             std::fs::create_dir_all(path).map_err(failed(path, "the data directory cannot be created"))?;
             path.clone()

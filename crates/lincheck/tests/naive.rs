@@ -2,12 +2,11 @@
 //! histories.
 #![allow(clippy::unwrap_used)]
 
-
+use crate::support::{Random, is_linearizable};
 use kontiki_lincheck::{
     Checker, Compare, Counter, CounterInput, Found, History, Kv, KvCall, KvInput, KvOutput, Model, Operation, Register,
     RegisterCall, RegisterInput, RegisterOutput, Return, Verdict,
 };
-use crate::support::{Random, is_linearizable};
 
 /// Compares both checkers on `count` histories of random operations at random times. Returns how many were legal.
 fn compare<M: Model>(

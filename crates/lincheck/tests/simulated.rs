@@ -1,16 +1,15 @@
 //! Histories of a simulated store that is correct, and of one that returns wrong results.
 #![allow(clippy::unwrap_used)]
 
-
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
+use crate::support::{Random, is_linearizable};
 use kontiki_lincheck::ordered::{self, Kind};
 use kontiki_lincheck::{
     Checker, Found, History, Kv, KvCall, KvInput, KvOutput, Operation, Register, RegisterCall, RegisterInput,
     RegisterOutput, Return, Verdict,
 };
-use crate::support::{Random, is_linearizable};
 
 type KvOperation = Operation<KvInput<u64, u64>, KvOutput<u64>>;
 

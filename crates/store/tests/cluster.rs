@@ -1,14 +1,13 @@
 //! Tests of a cluster with real files, threads and sockets in one process.
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
-
 use std::net::TcpListener;
 use std::time::Duration;
 
+use crate::support::{Cluster, TIMEOUT, all, one, options, put, read};
 use bytes::Bytes;
 use kontiki_kv::{Command, DeleteRangeRequest, PutRequest, RangeRequest, Reply, RequestOp, TxnRequest};
 use kontiki_store::{Given, InitialMember, Options, StartError, Store, StoreError, Upkeep, WatchCreate, WatchKind};
-use crate::support::{Cluster, TIMEOUT, all, one, options, put, read};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_member_serves_and_remembers() {

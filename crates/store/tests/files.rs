@@ -2,14 +2,13 @@
 //! freed.
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
-
 use std::path::Path;
 use std::time::Duration;
 
+use crate::support::{Cluster, TIMEOUT, all, put, read};
 use bytes::Bytes;
 use kontiki_kv::{Command, DeleteRangeRequest, Failure, PutRequest, RangeRequest};
 use kontiki_store::Store;
-use crate::support::{Cluster, TIMEOUT, all, put, read};
 
 fn files(dir: &Path) -> Vec<std::path::PathBuf> {
     let entries = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());

@@ -1,15 +1,14 @@
 //! Tests of a first start in a directory that is not empty, and of its flags if there is already data.
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
-
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kontiki_store::{Given, InitialMember, MembershipOptions, Options, StartError, StopReason, Store};
 use crate::support::{Cluster, TIMEOUT, options, put, read};
+use kontiki_store::{Given, InitialMember, MembershipOptions, Options, StartError, StopReason, Store};
 use tokio::time::{Instant, sleep, timeout};
 
 fn listener() -> TcpListener {

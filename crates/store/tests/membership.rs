@@ -1,16 +1,15 @@
 //! Tests of membership changes in a running cluster with real files, threads and sockets.
 #![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
-
 use std::net::TcpListener;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use crate::support::{put, read};
 use kontiki_kv::OperationError;
 use kontiki_store::{InitialMember, MembershipOptions, Options, StartError, StopReason, Store, StoreError};
-use crate::support::{put, read};
 use tokio::time::{Instant, sleep, timeout};
 
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -123,10 +123,7 @@ async fn files_are_taken_as_people_save_them() {
 async fn a_certificate_by_itself_is_trusted_by_being_in_the_file() {
     let shop = Workshop::new();
     let acceptor = shop.acceptor("member", "root.crt");
-    assert_eq!(
-        meet(&acceptor, &shop.connector(Some("root"), "member.crt"), "127.0.0.1").await.as_deref(),
-        Ok("root")
-    );
+    assert_eq!(meet(&acceptor, &shop.connector(Some("root"), "member.crt"), "127.0.0.1").await.as_deref(), Ok("root"));
     // A certificate with only the same name is not trusted.
     let [server, client] =
         meet(&acceptor, &shop.connector(Some("namesake"), "member.crt"), "127.0.0.1").await.unwrap_err();

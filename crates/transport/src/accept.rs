@@ -15,12 +15,29 @@ use crate::error::FrameError;
 use crate::frame::Class;
 use crate::handshake::{Answer, HandshakeError, Opening};
 use crate::listener::{Address, Listening, Origin};
-use crate::member_list;
 use crate::peer::{Peer, Task};
 use crate::received::Received;
 use crate::screening::Stranger;
 use crate::stream::Stream;
 use crate::transport::TransportState;
+
+/// Answers a request for the list of members; [`crate::member_list`] describes the bytes.
+async fn tell_members(shared: &TransportState, stream: Stream, address: Origin) {
+    let told = shared.tell();
+    let refusal = told.is_none().then(|| "this member is just starting; try again in a moment".to_owned());
+    let mut bytes = Answer { identity: shared.identity, refusal, removed: false }.encode();
+    if let Some(told) = told {
+        bytes.extend((told.len() as u32).to_le_bytes());
+        bytes.extend(crc32c::crc32c(&told).to_le_bytes());
+        bytes.extend(told);
+    }
+    // Where dials are screened, each of them asks.
+    if shared.screening().is_none() {
+        tracing::info!(%address, "sent the list of members to a process that will join a cluster");
+    }
+    // If the other side is already gone, the answer does not matter.
+    let _ = timeout(shared.options.handshake_timeout, stream.write_all(&bytes)).await;
+}
 
 #[cfg(test)]
 mod tests;
@@ -75,7 +92,7 @@ async fn welcome(shared: Arc<TransportState>, tls: Option<Arc<Acceptor>>, stream
             addresses.retain(|told| matches!(stream, Stream::Plain(_)) || Address::of(told).secure);
             (hello, addresses)
         }
-        Ok(Opening::MemberList) => return member_list::answer(&shared, stream, address).await,
+        Ok(Opening::MemberList) => return tell_members(&shared, stream, address).await,
         Err(error @ HandshakeError::Version(_)) => {
             return refuse(&shared, stream, address, error.to_string(), false).await;
         }

@@ -10,6 +10,7 @@
 
 pub(crate) mod batch;
 mod configuration;
+mod positions;
 mod raft;
 mod repair;
 #[cfg(test)]
@@ -19,6 +20,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kontiki_raft::{GroupId, Index, LogPosition, SnapshotMeta, Term};
 
 use self::configuration::{configuration, put_configuration};
+use self::positions::{position, put_position, put_snapshot_meta, snapshot_meta};
 use crate::error::FrameError;
 use crate::frame::Frame;
 use crate::wire::{COUNT_MAX, Reader, put_varint};
@@ -298,22 +300,4 @@ fn read_payloads(reader: &mut Reader, frame: &mut Frame) -> Result<(), FrameErro
         Frame::SnapshotAck { .. } | Frame::Repair { .. } => {}
     }
     Ok(())
-}
-
-fn put_position(out: &mut BytesMut, position: LogPosition) {
-    put_varint(out, position.term.0);
-    put_varint(out, position.index.0);
-}
-
-fn position(reader: &mut Reader) -> Result<LogPosition, FrameError> {
-    Ok(LogPosition { term: Term(reader.varint("term")?), index: Index(reader.varint("index")?) })
-}
-
-fn put_snapshot_meta(out: &mut BytesMut, meta: &SnapshotMeta) {
-    put_position(out, meta.position);
-    put_configuration(out, &meta.configuration);
-}
-
-fn snapshot_meta(reader: &mut Reader) -> Result<SnapshotMeta, FrameError> {
-    Ok(SnapshotMeta { position: position(reader)?, configuration: configuration(reader)? })
 }

@@ -117,24 +117,6 @@ async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Bytes, AskFailure
     if crc32c::crc32c(&bytes) == checksum { Ok(bytes.into()) } else { Err(AskError::Damaged.into()) }
 }
 
-/// Answers the request on an accepted connection.
-pub(crate) async fn answer(shared: &TransportState, stream: Stream, address: Origin) {
-    let told = shared.tell();
-    let refusal = told.is_none().then(|| "this member is just starting; try again in a moment".to_owned());
-    let mut bytes = Answer { identity: shared.identity, refusal, removed: false }.encode();
-    if let Some(told) = told {
-        bytes.extend((told.len() as u32).to_le_bytes());
-        bytes.extend(crc32c::crc32c(&told).to_le_bytes());
-        bytes.extend(told);
-    }
-    // Where dials are screened, each of them asks.
-    if shared.screening().is_none() {
-        tracing::info!(%address, "sent the list of members to a process that will join a cluster");
-    }
-    // If the other side is already gone, the answer does not matter.
-    let _ = timeout(shared.options.handshake_timeout, stream.write_all(&bytes)).await;
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]

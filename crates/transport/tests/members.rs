@@ -1,7 +1,6 @@
 //! Members with real sockets: order, loss, restart, refusal, classes of traffic.
 #![allow(clippy::unwrap_used)]
 
-
 use std::collections::BTreeMap;
 use std::os::unix::net::UnixListener;
 use std::sync::Arc;

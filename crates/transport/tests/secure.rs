@@ -1,7 +1,6 @@
 //! Members with TLS: who may connect, and the errors for those who may not.
 #![allow(clippy::unwrap_used)]
 
-
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -2,12 +2,11 @@
 //! bytes are written by hand from `docs/internals/formats/peer.md`, so these tests also check that page.
 #![allow(clippy::unwrap_used)]
 
-
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bytes::{BufMut, BytesMut};
 use crate::common::{CLUSTER, LIMIT, Member, call, chunk, identity, listener, until};
+use bytes::{BufMut, BytesMut};
 use kontiki_raft::NodeId;
 use kontiki_transport::{Frame, Options, Received, decode, encode, split_frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

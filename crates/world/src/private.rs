@@ -13,24 +13,13 @@ use std::path::{Path, PathBuf};
 
 mod concern;
 mod link;
+mod modes;
 mod user;
 
 use concern::Concerns;
 pub use concern::{Concern, Matter};
+use modes::{GROUP_AND_OTHERS, GROUP_WRITES, MODE, OTHERS, OTHERS_WRITE, SHARED};
 use user::{NewFiles, Standing, User};
-
-/// Mode bit: the group may write.
-const GROUP_WRITES: u32 = 0o020;
-/// Mode bit: everybody may write.
-const OTHERS_WRITE: u32 = 0o002;
-/// Mode bits: any permission for users outside the group.
-const OTHERS: u32 = 0o007;
-/// Mode bits: any permission for anybody but the owner.
-const GROUP_AND_OTHERS: u32 = 0o077;
-/// Mode bit of a directory that many users share on purpose, such as `/tmp` (the sticky bit).
-const SHARED: u32 = 0o1000;
-/// The permission bits of a mode.
-const MODE: u32 = 0o7777;
 
 /// Why a directory or one of its files cannot be used.
 #[derive(Debug, thiserror::Error)]

@@ -6,7 +6,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown, lchown};
 use std::path::{Path, PathBuf};
 
-use super::{Listing, PART, Place};
+use super::interface::{Listing, PART, Place};
 
 /// A file is synced after this many bytes, so that no large sync delays the member's log on the same disk.
 const SYNC_BYTES: u64 = 8 << 20;

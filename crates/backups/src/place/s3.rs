@@ -10,7 +10,7 @@ use ::http::{Method, StatusCode};
 use bytes::{Buf, Bytes};
 use rusty_s3::{Bucket, Credentials, S3Action};
 
-use super::{Listing, PART, Place, Wrong};
+use super::interface::{Listing, PART, Place, Wrong};
 
 mod address;
 mod credentials;

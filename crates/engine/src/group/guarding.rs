@@ -8,6 +8,7 @@ use kontiki_raft::{Incarnation, Index, Input, NodeId, PaceKind};
 use crate::error::EngineError;
 use crate::group::Group;
 use crate::group::entries::Payloads;
+use crate::group::seals::Seals;
 use crate::history::HistoryGuard;
 use crate::history::commits_file::CommitsFile;
 use crate::history::fork::Sample;
@@ -18,26 +19,6 @@ use crate::shared::TurnContext;
 
 /// A leader appends a seal when it has applied no command for this many heartbeats.
 const SEAL_HEARTBEATS: u32 = 2;
-
-/// A *seal* is an empty entry that is not the first of its term. It says that all entries before it are committed.
-///
-/// A replica that starts may know only of its checkpoint that it is committed. It would let a leader from an older copy of
-/// the directories replace everything after that. So groups that do not make a checkpoint when they are quiet get seals.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Seals {
-    /// The last one in the log when the core started.
-    found: Index,
-    /// The last entry that is in the log since the core started. Whether those after the seal are committed is not known.
-    recovered: Index,
-    /// When the last command was applied, unless this replica has appended a seal since.
-    wanted_since: Option<Duration>,
-}
-
-impl Seals {
-    pub fn command_applied(&mut self, now: Duration) {
-        self.wanted_since = Some(now);
-    }
-}
 
 impl<S: StateMachine> Group<S> {
     pub fn incarnation(&self) -> Option<Incarnation> {

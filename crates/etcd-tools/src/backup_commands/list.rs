@@ -7,12 +7,12 @@ use clap::Args;
 use kontiki_backups::time::{now, show};
 use kontiki_cli::Failure;
 use kontiki_cli::output::Form;
+use kontiki_cli::output::print_text;
 use kontiki_cli::output::table::Table;
 use kontiki_etcd_member::backup::plan::{Chain, ranges};
 use kontiki_etcd_member::backup::shelf::Backup;
 use serde_json::{Value, json};
 
-use super::print;
 use super::source::{Found, Source};
 
 /// The flags of `backup list`.
@@ -29,7 +29,7 @@ pub struct ListArgs {
 pub fn run(args: &ListArgs) -> Result<(), Failure> {
     let location = args.source.location()?;
     let found = args.source.survey(&location)?;
-    print(&match args.write_out {
+    print_text(&match args.write_out {
         Form::Json => format!("{}\n", json!({ "clusters": found.iter().map(cluster_json).collect::<Vec<_>>() })),
         Form::Simple if found.is_empty() => format!("There are no backups in {}\n", location.address),
         Form::Simple => found.iter().map(text).collect::<Vec<_>>().join("\n"),

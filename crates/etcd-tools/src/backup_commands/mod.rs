@@ -3,7 +3,6 @@
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use kontiki_cli::Failure;
 
 mod changes;
 mod list;
@@ -52,8 +51,4 @@ pub fn run(args: BackupArgs) -> ExitCode {
         BackupCommand::Restore(args) => restore::run(&args),
     };
     outcome.map_or_else(|failure| failure.report(), |()| ExitCode::SUCCESS)
-}
-
-fn print(text: &str) -> Result<(), Failure> {
-    kontiki_cli::output::print(text.as_bytes()).map_err(Failure::io)
 }

@@ -8,6 +8,7 @@ use kontiki_api::rpc::SnapshotRequest;
 use kontiki_backups::place::Place;
 use kontiki_backups::time;
 use kontiki_cli::Failure;
+use kontiki_cli::output::print_text;
 use kontiki_cli::progress::Progress;
 use kontiki_etcd_client::Context;
 use kontiki_etcd_client::settings::Settings;
@@ -20,8 +21,8 @@ use kontiki_server::{BACKUP_BRANCH_HEADER, HISTORY_HEADER};
 use kontiki_store::SnapshotHeader;
 use tonic::metadata::MetadataMap;
 
+use super::list;
 use super::location::PlaceFlags;
-use super::{list, print};
 
 /// The flags of `backup now`.
 #[derive(Args, Debug)]
@@ -81,9 +82,9 @@ pub fn run(args: NowArgs) -> Result<(), Failure> {
     if as_json {
         let mut json = list::backup_json(&backup);
         (json["cluster"], json["file"]) = (format!("{:x}", shelf.name.cluster).into(), file.into());
-        print(&format!("{json}\n"))?;
+        print_text(&format!("{json}\n"))?;
     } else {
-        print(&format!(
+        print_text(&format!(
             "Saved and verified a backup of revision {} ({} bytes): {file}\n",
             header.revision, backup.bytes
         ))?;

@@ -8,6 +8,7 @@ use clap::Args;
 use jiff::tz::TimeZone;
 use kontiki_backups::time;
 use kontiki_cli::Failure;
+use kontiki_cli::output::print_text;
 use kontiki_cli::progress::Progress;
 use kontiki_etcd_member::backup::plan::{Chain, Target, plan};
 use kontiki_etcd_member::backup::save;
@@ -17,7 +18,6 @@ use kontiki_store::{SnapshotFile, restore_and_replay};
 
 use super::changes::Changes;
 use super::location::Location;
-use super::print;
 use super::source::{Found, Source};
 use crate::new_member::{MemberFlags, report};
 
@@ -143,7 +143,7 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
             "To give the other members the same state, use: --backup {name} --revision {revision}{index}"
         );
     }
-    print(&text)
+    print_text(&text)
 }
 
 /// Opens a backup's snapshot. One from another machine is copied beside the data directory, because the folder for

@@ -2,11 +2,11 @@
 
 use clap::Args;
 use kontiki_cli::Failure;
+use kontiki_cli::output::print_text;
 use kontiki_etcd_member::backup::plan::ranges;
 use kontiki_etcd_member::backup::shelf::Backup;
 use kontiki_etcd_member::backup::{save, segment};
 
-use super::print;
 use super::source::{Found, Source};
 
 /// The flags of `backup verify`.
@@ -45,7 +45,7 @@ fn check(found: &Found, backups: &[Backup]) -> Result<usize, Failure> {
     let mut problems = 0;
     let mut report = |outcome: Result<String, String>| {
         problems += usize::from(outcome.is_err());
-        print(&outcome.map_or_else(|problem| format!("FAILED: {problem}\n"), |what| format!("ok: {what}\n")))
+        print_text(&outcome.map_or_else(|problem| format!("FAILED: {problem}\n"), |what| format!("ok: {what}\n")))
     };
     let damage = |name| segment::read(&found.shelf, name).err();
     // A running member soon replaces its newest notes, so they are read before the large files.

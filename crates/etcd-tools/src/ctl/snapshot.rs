@@ -67,7 +67,9 @@ pub async fn run(context: &Context, command: SnapshotCommand) -> Result<(), Fail
             }
         }
         SnapshotCommand::Status { file } => {
-            with_plain_file(only_file("status", &file)?, &std::env::temp_dir(), |plain| refuse_ranges_backup(plain).and_then(|()| status(context, plain)))
+            with_plain_file(only_file("status", &file)?, &std::env::temp_dir(), |plain| {
+                refuse_ranges_backup(plain).and_then(|()| status(context, plain))
+            })
         }
         SnapshotCommand::Restore(args) => restore::run(*args),
     }

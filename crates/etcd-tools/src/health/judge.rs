@@ -133,8 +133,14 @@ fn not_asked(answer: &Answer) -> Option<Finding> {
         ),
         Cause::Alone => Finding::problem("no-quorum", what, OTHERS_MISSING),
         Cause::OtherHistory => two_histories(&answer.endpoint, &trouble.text),
-        Cause::ShardedStore => Finding::unknown(Subject::Status, format!("{} is a store of a sharded cluster, and this command is for the etcd store", answer.endpoint), way_out(trouble)),
-        Cause::Name | Cause::Settings | Cause::Refused | Cause::LoginTimeout => Finding::unknown(Subject::Status, what, way_out(trouble)),
+        Cause::ShardedStore => Finding::unknown(
+            Subject::Status,
+            format!("{} is a store of a sharded cluster, and this command is for the etcd store", answer.endpoint),
+            way_out(trouble),
+        ),
+        Cause::Name | Cause::Settings | Cause::Refused | Cause::LoginTimeout => {
+            Finding::unknown(Subject::Status, what, way_out(trouble))
+        }
     })
 }
 
@@ -149,7 +155,9 @@ fn way_out(trouble: &Trouble) -> String {
     match trouble.cause {
         Cause::Refused => advice(&trouble.text, Names::Ctl).unwrap_or_else(|| "log in with --user".to_string()),
         Cause::LoginTimeout => "a login needs a quorum: make sure that most members run, then try again".to_string(),
-        Cause::ShardedStore => "`kontiki ranges` with the same --endpoints shows the health of a sharded cluster".to_string(),
+        Cause::ShardedStore => {
+            "`kontiki ranges` with the same --endpoints shows the health of a sharded cluster".to_string()
+        }
         Cause::Name => "use a name that this machine can resolve, or an IP address".to_string(),
         Cause::Alone => OTHERS_MISSING.to_string(),
         Cause::OtherHistory => KEEP_BOTH.to_string(),

@@ -107,7 +107,14 @@ impl Finding {
 
     /// Something could not be checked.
     pub fn unknown(gap: Subject, what: String, advice: impl Into<String>) -> Finding {
-        Finding { id: "cannot-check", member: None, weight: Weight::Unknown, what, advice: advice.into(), gap: Some(gap) }
+        Finding {
+            id: "cannot-check",
+            member: None,
+            weight: Weight::Unknown,
+            what,
+            advice: advice.into(),
+            gap: Some(gap),
+        }
     }
 
     /// Worth knowing.

@@ -45,7 +45,8 @@ async fn only_stores_with_the_right_certificates_join() {
     second.start(&words(&[&join, &clients, &peers]));
     second.until_ready();
     let third = Store::ready(&words(&[&join, &clients, &peers]));
-    let [ca_file, cert_file, key_file] = ["member.crt", "member.crt", "member.key"].map(|name| Some(openssl_file(name).into()));
+    let [ca_file, cert_file, key_file] =
+        ["member.crt", "member.crt", "member.key"].map(|name| Some(openssl_file(name).into()));
     let tls = Connector::for_command_line(ConnectorFiles { ca_file, cert_file, key_file, ..Default::default() });
     let stores = [first, second, third];
     let client = client(&stores, Some(tls.unwrap()));

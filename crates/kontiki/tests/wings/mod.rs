@@ -7,12 +7,12 @@ use std::path::Path;
 type Module = Vec<String>;
 
 /// Files that import each other in a circle may be at most so many.
-const CIRCLE_MAX: usize = 6;
+const CIRCLE_MAX: usize = 3;
 
 /// What is wrong with a crate's wings, one sentence each. A wing is a folder directly in `src`, or a file there.
 ///
 /// - No circle of imports may go through a folder and anything outside it: otherwise nobody can say which is the lower one.
-/// - A circle among files has at most six of them.
+/// - A circle among files has at most three of them.
 pub fn faults(src: &Path) -> Vec<String> {
     let imports = imports(&read_modules(src));
     let wing = |module: &Module| module.first().cloned().unwrap_or_default();

@@ -6,91 +6,35 @@
 pub(crate) mod auth;
 mod decode;
 mod encode;
+mod layout;
+
+use bytes::Bytes;
+
+use crate::request::Command;
 
 pub(crate) use decode::{Decoder, decode, decode_level, decode_member};
 pub(crate) use encode::{append, encode, encode_level, encode_member};
+pub use layout::DecodeError;
+pub(crate) use layout::{DEPTH_MAX, alarm_byte, alarm_of};
 
-use crate::request::Alarm;
-
-/// The first byte of every command.
-const VERSION: u8 = 1;
-
-/// The deepest nesting of transactions that is decoded. Deeper ones are refused before they are proposed.
-pub(crate) const DEPTH_MAX: usize = 256;
-
-/// Why bytes are not a command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum DecodeError {
-    /// This program does not know the version byte.
-    #[error("command has version {found}, this program reads {VERSION}; run the version that wrote it")]
-    Version {
-        /// The version byte.
-        found: u8,
-    },
-    /// The bytes end early, or a number or length in them is out of bounds.
-    #[error("command is cut short or has a bad length at byte {offset}")]
-    Length {
-        /// Its position in the bytes.
-        offset: usize,
-    },
-    /// A byte has a value that does not exist.
-    #[error("command has unknown {what} {found} at byte {offset}")]
-    Kind {
-        /// What the byte stands for.
-        what: &'static str,
-        /// Its value.
-        found: u8,
-        /// Its position in the bytes.
-        offset: usize,
-    },
-    /// A name or URL is not UTF-8.
-    #[error("command has text that is not UTF-8 before byte {offset}")]
-    Text {
-        /// The position after the text.
-        offset: usize,
-    },
-    /// Transactions are nested too deeply.
-    #[error("command nests transactions deeper than {DEPTH_MAX}")]
-    Depth,
-    /// More bytes follow after the command.
-    #[error("command is followed by other bytes from byte {offset}")]
-    Trailing {
-        /// The position of the first one.
-        offset: usize,
-    },
-}
-
-const PUT: u8 = 1;
-const DELETE_RANGE: u8 = 2;
-const TXN: u8 = 3;
-const COMPACT: u8 = 4;
-const LEASE_GRANT: u8 = 5;
-const LEASE_REVOKE: u8 = 6;
-const ALARM: u8 = 7;
-const MEMBER_ATTRIBUTES: u8 = 8;
-const RANGE: u8 = 9;
-const MEMBER_ADD: u8 = 40;
-const MEMBER_UPDATE: u8 = 41;
-const MEMBERS_SETTLE: u8 = 42;
-const LEASE_CHECKPOINT: u8 = 50;
-const LEASE_EXPIRE: u8 = 51;
-const CLUSTER_VERSION: u8 = 52;
-const DOWNGRADE: u8 = 53;
-
-/// The byte for an alarm, in commands and in the table `alarms`.
-pub(crate) fn alarm_byte(alarm: Alarm) -> u8 {
-    match alarm {
-        Alarm::NoSpace => 1,
-        Alarm::Corrupt => 2,
+impl Command {
+    /// The command as it is stored in the log.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        encode(self)
     }
-}
 
-/// The alarm for a byte.
-pub(crate) fn alarm_of(byte: u8) -> Option<Alarm> {
-    match byte {
-        1 => Some(Alarm::NoSpace),
-        2 => Some(Alarm::Corrupt),
-        _ => None,
+    /// Appends the bytes of [`Command::encode`], for callers that write something before them.
+    pub fn append_to(&self, out: &mut Vec<u8>) {
+        append(out, self);
+    }
+
+    /// Decodes a command. Keys and values are slices of `bytes`, not copies.
+    ///
+    /// # Errors
+    /// If the bytes are not a command of this version.
+    pub fn decode(bytes: &Bytes) -> Result<Command, DecodeError> {
+        decode(bytes)
     }
 }
 

@@ -219,24 +219,3 @@ pub enum ResponseOp {
     /// To a nested transaction.
     Txn(TxnReply),
 }
-
-impl Command {
-    /// The command as it is stored in the log.
-    #[must_use]
-    pub fn encode(&self) -> Bytes {
-        crate::request::codec::encode(self)
-    }
-
-    /// Appends the bytes of [`Command::encode`], for callers that write something before them.
-    pub fn append_to(&self, out: &mut Vec<u8>) {
-        crate::request::codec::append(out, self);
-    }
-
-    /// Decodes a command. Keys and values are slices of `bytes`, not copies.
-    ///
-    /// # Errors
-    /// If the bytes are not a command of this version.
-    pub fn decode(bytes: &Bytes) -> Result<Command, crate::request::codec::DecodeError> {
-        crate::request::codec::decode(bytes)
-    }
-}

@@ -9,7 +9,6 @@ use kontiki_etcd_client::settings::Settings;
 use serde::Serialize;
 
 use super::arrivals::Spacing;
-use super::groups::Fault;
 
 // The operation and the flags of all operations. `command.rs` says which one has which.
 #[derive(Args, Debug)]
@@ -153,6 +152,16 @@ pub enum Operation {
     Shards,
     /// The sharded store: start five stores, kill them and cut them off under load, and check that nothing is lost
     ShardFaults,
+}
+
+/// How a member fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum Fault {
+    /// A member ends without handing over its groups, as after `kill -9`
+    Kill,
+    /// A member's disk does not finish any write, while its connections keep working
+    Disk,
 }
 
 impl Operation {

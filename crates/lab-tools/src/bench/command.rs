@@ -32,7 +32,9 @@ fn own_flags(operation: Operation) -> impl Iterator<Item = &'static str> {
         Operation::Range | Operation::List => [LOAD, "limit"],
         Operation::Mixed => [LOAD, "reads"],
         Operation::Watch => [LOAD, "watchers"],
-        Operation::Groups => ["groups idle active transfers restart splits fault away one_leader", "clients seconds value_size"],
+        Operation::Groups => {
+            ["groups idle active transfers restart splits fault away one_leader", "clients seconds value_size"]
+        }
         Operation::Shards => ["running splits keys prefix", "clients seconds value_size"],
         Operation::ShardFaults => ["seed progress", "seconds"],
     };
@@ -86,14 +88,16 @@ impl Args for BenchCommand {
                 Some(help) => flag.clone().help(help),
                 None => flag.clone(),
             });
-            let command = Command::new(named.get_name().to_owned()).about(named.get_help().cloned().unwrap_or_default());
+            let command =
+                Command::new(named.get_name().to_owned()).about(named.get_help().cloned().unwrap_or_default());
             let writes_keys = own_flags(*operation).any(|id| id == "cleanup");
             if writes_keys { command.args(own).after_help(LEFT_BEHIND) } else { command.args(own) }
         };
         let subcommands: Vec<Command> = Operation::value_variants().iter().map(subcommand).collect();
         // A global flag goes to each subcommand that does not have it itself.
         let about = bench.get_about().cloned().unwrap_or_default();
-        let bench = Settings::augment_args(bench.next_help_heading("Connection and output")).about(about).long_about(None);
+        let bench =
+            Settings::augment_args(bench.next_help_heading("Connection and output")).about(about).long_about(None);
         let bench = bench.args(flags.into_iter().map(|flag| flag.global(true).hide(true)));
         bench.subcommands(subcommands).subcommand_required(true).arg_required_else_help(true).after_help(OVERVIEW)
     }
@@ -112,7 +116,10 @@ impl FromArgMatches for BenchCommand {
             matches.value_source(id) == Some(ValueSource::CommandLine) && own_flags(operation).all(|own| own != id)
         };
         let ignored = all_flags().into_iter().filter(is_ignored).filter_map(|flag| flag.get_long().map(str::to_owned));
-        Ok(BenchCommand { args: BenchArgs { operation, ..BenchArgs::from_arg_matches(matches)? }, ignored: ignored.collect() })
+        Ok(BenchCommand {
+            args: BenchArgs { operation, ..BenchArgs::from_arg_matches(matches)? },
+            ignored: ignored.collect(),
+        })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -150,7 +157,8 @@ mod tests {
 
     #[test]
     fn the_help_of_an_operation_has_only_its_flags() {
-        let (put, groups) = (parse("put --help").unwrap_err().to_string(), parse("groups --help").unwrap_err().to_string());
+        let (put, groups) =
+            (parse("put --help").unwrap_err().to_string(), parse("groups --help").unwrap_err().to_string());
         assert!(put.contains("--rate <") && put.contains("--endpoints <") && !put.contains("--idle"), "{put}");
         assert!(groups.contains("--idle <") && !groups.contains("--rate"), "{groups}");
     }

@@ -27,7 +27,6 @@ use kontiki_cli::output::print;
 use kontiki_etcd_client::Context;
 use kontiki_etcd_client::session::asked_to_end;
 use load::Load;
-pub use outage::Fault;
 use report::{FORMAT, Idle, Report};
 use usage::Sample;
 

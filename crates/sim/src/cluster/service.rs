@@ -5,7 +5,6 @@
 //! Also records when the leader had committed entries that it had not applied yet. While too much data waits for a slow
 //! disk, it applies none and ends no leases.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -17,39 +16,6 @@ use crate::subject::Subject;
 
 /// Time between two checks.
 const LOOKS_EVERY: Duration = Duration::from_millis(10);
-
-/// The times at which groups were not able to work.
-#[derive(Debug, Default)]
-pub(super) struct Service {
-    looked: Duration,
-    out_of_service: Periods,
-    leader_behind: Periods,
-}
-
-/// The periods in which something was true of a group.
-#[derive(Debug, Default)]
-struct Periods {
-    /// For each group of which it is true now, since when.
-    since: BTreeMap<GroupId, Duration>,
-    over: BTreeMap<GroupId, Vec<Range<Duration>>>,
-}
-
-impl Periods {
-    /// Takes note whether it is true now. A period begins with the check before.
-    fn note(&mut self, group: GroupId, is_true: bool, before: Duration, now: Duration) {
-        if is_true {
-            self.since.entry(group).or_insert(before);
-        } else if let Some(since) = self.since.remove(&group) {
-            self.over.entry(group).or_default().push(since..now);
-        }
-    }
-
-    /// All periods so far, in order.
-    fn of(&self, group: GroupId) -> Vec<Range<Duration>> {
-        let now = self.since.get(&group).map(|since| *since..Duration::MAX);
-        self.over.get(&group).into_iter().flatten().cloned().chain(now).collect()
-    }
-}
 
 impl<S: Subject> Cluster<S> {
     /// Checks whether groups are able to work, if a check is due.

@@ -3,62 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_engine::{CheckpointJob, Engine, Outbox, PartJob, Scrub, StateMachine};
-use kontiki_log::{Entry, ReserveJob, WriteJob};
+use kontiki_engine::{Engine, Outbox, StateMachine};
+use kontiki_log::Entry;
 use kontiki_raft::{Decision, GroupId, Index, NodeId, PeerStatus, RoleKind};
-use kontiki_transport::Frame;
 use kontiki_world::Clock;
 
-use super::member::{Background, LogJob, Running};
+use super::member::Running;
 use super::shadow::Shadow;
 use super::{Cluster, TURN_TIME};
 use crate::marks::SharedMarks;
 use crate::observation::{Checker, CoreView, End, Observation, Violation};
 use crate::subject::Subject;
 use crate::trace::Trace;
-
-/// The output of a turn.
-pub(super) struct TurnOutput<M: StateMachine> {
-    frames: Vec<(NodeId, Vec<Frame>)>,
-    log_jobs: Vec<LogJob>,
-    background: Vec<Background<M>>,
-}
-
-impl<M: StateMachine> Default for TurnOutput<M> {
-    fn default() -> TurnOutput<M> {
-        TurnOutput { frames: Vec::new(), log_jobs: Vec::new(), background: Vec::new() }
-    }
-}
-
-impl<M: StateMachine> Outbox<M> for TurnOutput<M> {
-    fn send(&mut self, to: NodeId, frames: Vec<Frame>) {
-        self.frames.push((to, frames));
-    }
-
-    fn write(&mut self, job: WriteJob) {
-        self.log_jobs.push(LogJob::Write(job));
-    }
-
-    fn reserve(&mut self, job: ReserveJob) {
-        self.log_jobs.push(LogJob::Reserve(job));
-    }
-
-    fn receive(&mut self, group: GroupId, job: PartJob) {
-        self.background.push(Background::Part(group, job));
-    }
-
-    fn checkpoint(&mut self, group: GroupId, job: CheckpointJob<M::CheckpointDone>) {
-        self.background.push(Background::Checkpoint(group, job));
-    }
-
-    fn scrub(&mut self, job: Scrub) {
-        self.background.push(Background::Scrub(job));
-    }
-
-    fn note_commits(&mut self, job: kontiki_engine::CommitsJob) {
-        job.run();
-    }
-}
 
 impl<S: Subject> Cluster<S> {
     /// One turn of a member.

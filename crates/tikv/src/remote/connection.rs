@@ -154,7 +154,8 @@ fn refusal(headers: &HeaderMap) -> Result<Result<Response, Error>, Lost> {
     match headers.get("grpc-status").map(|code| Code::from_bytes(code.as_bytes())) {
         Some(Code::Unimplemented) => Ok(Err(Error::Invalid(
             "the endpoint is not a sharded store of Kontiki: name one that was started with `kontiki store`. For \
-             the etcd store, use `kontiki ctl`".to_owned(),
+             the etcd store, use `kontiki ctl`"
+                .to_owned(),
         ))),
         Some(Code::ResourceExhausted) => Ok(Err(Error::Busy)),
         Some(Code::InvalidArgument | Code::OutOfRange) => Ok(Err(Error::Invalid(text))),

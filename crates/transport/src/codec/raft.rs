@@ -8,7 +8,8 @@ use kontiki_raft::{
     Incarnation, Index, LogPosition, Message, Pull, ReadId, RequestVote, RequestVoteReply, Term, TermRun, TermRuns,
 };
 
-use super::{configuration, position, put_configuration, put_position, put_snapshot_meta, snapshot_meta};
+use super::configuration::{configuration, put_configuration};
+use super::positions::{position, put_position, put_snapshot_meta, snapshot_meta};
 use crate::error::FrameError;
 use crate::wire::{Reader, put_varint};
 

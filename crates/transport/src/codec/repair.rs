@@ -3,7 +3,7 @@
 use bytes::{BufMut, BytesMut};
 use kontiki_raft::{Index, Term, TermRun, TermRuns};
 
-use super::{position, put_position};
+use super::positions::{position, put_position};
 use crate::error::FrameError;
 use crate::frame::Held;
 use crate::wire::{Reader, put_varint};

@@ -9,7 +9,7 @@ use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use rustix::process::{getegid, geteuid, getgroups};
 
-use super::{GROUP_AND_OTHERS, GROUP_WRITES};
+use super::modes::{GROUP_AND_OTHERS, GROUP_WRITES};
 use crate::disk::{Disk, OpenMode};
 use crate::real::RealDisk;
 

@@ -3,7 +3,7 @@
 use rusty_s3::{Bucket, UrlStyle};
 
 use super::credentials::variable;
-use crate::place::Wrong;
+use crate::place::interface::Wrong;
 
 /// How to reach the storage. An empty text means the default.
 #[derive(Clone, Debug, Default)]

@@ -15,7 +15,9 @@ const RENEW: &str = "issue a new certificate, and replace the files of certifica
 
 /// Checks all certificates that were seen.
 pub fn check(seen: &Seen, found: &mut Found) {
-    for Certificates { origin, read, is_forbidden } in seen.files.iter().chain(seen.cluster.iter().flat_map(|c| &c.presented)) {
+    for Certificates { origin, read, is_forbidden } in
+        seen.files.iter().chain(seen.cluster.iter().flat_map(|c| &c.presented))
+    {
         let (place, show) = match origin {
             Origin::File(flag, path) => (
                 format!("in {} (--{flag})", path.display()),

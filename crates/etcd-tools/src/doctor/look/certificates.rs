@@ -70,8 +70,11 @@ pub async fn presented(context: &Context, facts: &Facts) -> Vec<Certificates> {
     let uses_tls =
         |url: &&String| Address::parse(url).is_ok_and(|address| !matches!(context.tls.for_address(&address), Ok(None)));
     let of_clients = facts.answers.iter().map(|answer| &answer.endpoint).filter(uses_tls).filter(|url| !is_down(url));
-    let fetch =
-        async |url: &String| Certificates { origin: Origin::Port(url.clone()), read: fetch(context, url).await, is_forbidden: false };
+    let fetch = async |url: &String| Certificates {
+        origin: Origin::Port(url.clone()),
+        read: fetch(context, url).await,
+        is_forbidden: false,
+    };
     join_all(of_clients.chain(of_peers).map(fetch)).await
 }
 

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use kontiki_api::rpc::StatusRequest;
+use kontiki_etcd_client::http::Request;
 use kontiki_etcd_client::{Connection, Context};
 use tokio::time::{Instant, sleep, timeout};
 
-use kontiki_etcd_client::http::Request;
 use super::metrics::{Metrics, label};
 use super::traffic::{self, NotCounted, SAMPLE, Traffic};
 use crate::health::facts::Answer;
@@ -70,7 +70,8 @@ pub async fn visit(context: &Context, answer: &Answer, connection: Option<&Conne
 }
 
 async fn observe(context: &Context, endpoint: &str) -> Result<Observed, String> {
-    let read = async || match context.http(endpoint, Request::get("/metrics", context.settings.command_timeout)).await? {
+    let read = async || match context.http(endpoint, Request::get("/metrics", context.settings.command_timeout)).await?
+    {
         response if response.status == 200 => Ok((Metrics { text: response.body }, response.clock)),
         response => Err(format!("/metrics has the status {}", response.status)),
     };

@@ -99,7 +99,9 @@ fn running(facts: &Facts) -> Vec<&Answer> {
     for answer in &facts.answers {
         let is_new = match &answer.status {
             Ok(_) => running.iter().all(|known| id(known) != id(answer)),
-            Err(trouble) => matches!(trouble.cause, Cause::Alone | Cause::OtherHistory | Cause::Refused | Cause::LoginTimeout),
+            Err(trouble) => {
+                matches!(trouble.cause, Cause::Alone | Cause::OtherHistory | Cause::Refused | Cause::LoginTimeout)
+            }
         };
         if is_new {
             running.push(answer);

@@ -6,11 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use kontiki_api::rpc::{RangeRequest, WatchCreateRequest, WatchRequest, watch_request::RequestUnion};
+use kontiki_etcd_client::http::{Method, Request};
 use kontiki_etcd_client::{Connection, Context};
 use serde::Deserialize;
 use tokio::time::{Instant, timeout, timeout_at};
-
-use kontiki_etcd_client::http::{Method, Request};
 
 /// For how long the load is observed.
 pub const SAMPLE: Duration = Duration::from_secs(1);

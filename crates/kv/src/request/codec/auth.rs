@@ -1,7 +1,8 @@
 //! Encodes commands about users, roles and tokens.
 
+use super::decode::Decoder;
 use super::encode::write_key_range;
-use super::{DecodeError, Decoder};
+use super::layout::DecodeError;
 use crate::request::{AuthCommand, PasswordHash, Permission, PermissionKind, TokenDigest};
 use crate::wire::{put_bytes, put_varint};
 

@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 
-use super::{
+use super::auth;
+use super::layout::{
     ALARM, CLUSTER_VERSION, COMPACT, DELETE_RANGE, DEPTH_MAX, DOWNGRADE, DecodeError, LEASE_CHECKPOINT, LEASE_EXPIRE,
     LEASE_GRANT, LEASE_REVOKE, MEMBER_ADD, MEMBER_ATTRIBUTES, MEMBER_UPDATE, MEMBERS_SETTLE, PUT, RANGE, TXN, VERSION,
-    alarm_of, auth,
+    alarm_of,
 };
 use crate::request::{
     Command, Compare, CompareResult, CompareTarget, DeleteRangeRequest, FeatureLevel, KeyRange, Member, MemberCommand,

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 
-use super::{
+use super::auth;
+use super::layout::{
     ALARM, CLUSTER_VERSION, COMPACT, DELETE_RANGE, DOWNGRADE, LEASE_CHECKPOINT, LEASE_EXPIRE, LEASE_GRANT,
     LEASE_REVOKE, MEMBER_ADD, MEMBER_ATTRIBUTES, MEMBER_UPDATE, MEMBERS_SETTLE, PUT, RANGE, TXN, VERSION, alarm_byte,
-    auth,
 };
 use crate::request::{
     Command, Compare, CompareResult, CompareTarget, DeleteRangeRequest, FeatureLevel, KeyRange, Member, MemberCommand,

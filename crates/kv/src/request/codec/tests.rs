@@ -4,6 +4,7 @@ use bytes::Bytes;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
+use super::layout::{TXN, VERSION};
 use super::*;
 use crate::request::*;
 

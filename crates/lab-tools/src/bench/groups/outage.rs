@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use clap::ValueEnum;
 use kontiki_cli::Failure;
 use kontiki_embed::{GroupId, Node, NodeId};
 use kontiki_world::{Damage, Fault as DiskFault, FaultyDisk, Operation, RealDisk};
@@ -14,16 +13,7 @@ use super::counter::Counter;
 use super::quiet::{self, Quiet};
 use super::reach::{self, Reached};
 use super::transfers::gather;
-
-/// How a member fails.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
-#[serde(rename_all = "lowercase")]
-pub enum Fault {
-    /// A member ends without handing over its groups, as after `kill -9`
-    Kill,
-    /// A member's disk does not finish any write, while its connections keep working
-    Disk,
-}
+use crate::bench::args::Fault;
 
 /// The time in which a member had failed, and what came before and after it. All times are in seconds.
 #[derive(Debug, Serialize)]

@@ -5,8 +5,8 @@ use std::io::{BufReader, Seek as _};
 use std::path::{Path, PathBuf};
 
 use kontiki_cli::Failure;
-use kontiki_cli::output::gotext::size;
 use kontiki_cli::file_kinds::is_snapshot;
+use kontiki_cli::output::gotext::size;
 use kontiki_cli::pipes::with_plain_file;
 use kontiki_cli::progress::Progress;
 use kontiki_tikv::operator::findings::count;
@@ -38,7 +38,8 @@ impl Checked {
             Ok(Checked { path: path.to_owned(), head, totals, checksum, file })
         };
         with_plain_file(path, &std::env::temp_dir(), |plain| {
-            let advice = "It is a snapshot of the etcd store: use `kontiki snapshot status` or `kontiki snapshot restore`.";
+            let advice =
+                "It is a snapshot of the etcd store: use `kontiki snapshot status` or `kontiki snapshot restore`.";
             read(plain).map_err(|fault| refusal(path, &fault).advising(is_snapshot(plain).then(|| advice.to_owned())))
         })
     }

@@ -6,7 +6,7 @@ use kontiki_raft::GroupId;
 use kontiki_shards::{Operation, Placement, RangeId, Raw, RawPut, Request, Response, Space, StoreId, Warning};
 use kontiki_world::Clock as _;
 
-use super::{NOTICED, SAYS_WHY, Scene};
+use super::scene::{NOTICED, SAYS_WHY, Scene};
 use crate::clock::MemberClock;
 use crate::observation::Violation;
 use crate::script::{Action, ClockFault, Shape, Target};

@@ -3,7 +3,7 @@
 use kontiki_raft::NodeId;
 use kontiki_shards::{Store, StoreId};
 
-use super::Scene;
+use super::scene::Scene;
 use crate::observation::Violation;
 use crate::script::Action;
 use crate::shards::machines::{self, Copy};

@@ -6,13 +6,12 @@
 mod clocks;
 mod directories;
 mod founding;
+mod scene;
 mod strangers;
 
 use std::time::Duration;
 
-use kontiki_shards::{Store, StoreId, Warning};
-use kontiki_world::Random;
-
+use self::scene::Scene;
 use super::clients::operator;
 use super::clients::worker::Worker;
 use super::driver::{Driver, OnLine};
@@ -22,15 +21,10 @@ use crate::marks::SharedMarks;
 use crate::observation::Violation;
 use crate::order::Report;
 use crate::random::{purpose, stream};
-use crate::script::{Action, Target};
 use crate::swarm::Plan;
 
-/// The stores must have noticed a mistake, and acted on it, within this time.
-const NOTICED: Duration = Duration::from_secs(30);
 /// The numbers of the operator and of the other clients of this profile begin here.
 const FIRST_CLIENT: u64 = 1 << 20;
-/// The property that a store which does not work says why.
-const SAYS_WHY: &str = "a mistake is named";
 
 type Mistake = fn(&mut Scene<'_, '_>) -> Result<(), Violation>;
 
@@ -44,14 +38,6 @@ const MISTAKES: [(&str, Mistake); 8] = [
     ("start-with-wrong-clock", clocks::start_wrong),
     ("directory-copied", directories::copy_running),
 ];
-
-/// The cluster on which a mistake is made.
-struct Scene<'d, 'a> {
-    driver: &'d mut Driver<'a>,
-    random: Random,
-    /// The only store that may be lost.
-    victim: StoreId,
-}
 
 /// Makes a run.
 pub(crate) fn run(plan: Plan, on_line: OnLine<'_>) -> (Report, Result<(), Violation>) {
@@ -82,54 +68,4 @@ pub(crate) fn run(plan: Plan, on_line: OnLine<'_>) -> (Report, Result<(), Violat
     });
     report.note_marks(&marks);
     (report, outcome)
-}
-
-impl Scene<'_, '_> {
-    /// Lets between so many milliseconds pass.
-    fn pass(&mut self, least: u64, most: u64) -> Result<(), Violation> {
-        let until = self.driver.cluster.now() + Duration::from_millis(least + self.random.below(most - least));
-        while self.driver.cluster.now() < until {
-            self.driver.step()?;
-        }
-        Ok(())
-    }
-
-    /// Lets time pass until something is so. Otherwise the property is violated, and `missing` says how.
-    fn until(&mut self, property: &'static str, missing: &str, is_so: impl Fn(&Self) -> bool) -> Result<(), Violation> {
-        let until = self.driver.cluster.now() + NOTICED;
-        while !is_so(self) {
-            if self.driver.cluster.now() >= until {
-                return Err(self.driver.violation(property, format!("after {NOTICED:?}, {missing}")));
-            }
-            self.driver.step()?;
-        }
-        Ok(())
-    }
-
-    fn act(&mut self, action: impl FnOnce(Target) -> Action, machine: StoreId) -> Result<(), Violation> {
-        self.driver.cluster.act(&action(Target::Member(machine.0)))
-    }
-
-    /// Starts a process, and waits until it runs.
-    fn start(&mut self, store: StoreId) -> Result<(), Violation> {
-        self.act(Action::Start, store)?;
-        self.until("liveness", "a store does not run", |scene| scene.store(store).is_some())
-    }
-
-    fn store(&self, id: StoreId) -> Option<Store> {
-        self.driver.site.stores.get(id)
-    }
-
-    fn running(&self) -> Vec<Store> {
-        self.driver.site.stores.lock().running.values().map(|(store, _)| store.clone()).collect()
-    }
-
-    fn any_store(&mut self) -> StoreId {
-        StoreId(1 + self.random.below(self.driver.site.habits.stores))
-    }
-
-    /// True if a store of the cluster has such a warning.
-    fn is_warned(&self, fits: impl Fn(&Warning) -> bool) -> bool {
-        self.running().iter().flat_map(Store::warnings).any(|warning| fits(&warning))
-    }
 }

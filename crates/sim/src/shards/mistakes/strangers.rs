@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kontiki_shards::{Error, Operation, RangeId, Raw, RawPut, Request, Response, Space, Store, Target, Warning};
 
-use super::{SAYS_WHY, Scene};
+use super::scene::{SAYS_WHY, Scene};
 use crate::observation::Violation;
 use crate::script::{Action, Shape};
 use crate::shards::subject::info;
