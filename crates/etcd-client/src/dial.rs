@@ -24,13 +24,13 @@ const THIS_MACHINE: &str = "localhost";
 /// The address in an endpoint.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Address {
-    pub place: Place,
+    pub place: Socket,
     pub secure: Secure,
 }
 
 /// Where to connect to.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Place {
+pub enum Socket {
     /// A host by name or number, and a port.
     Tcp(String, u16),
     /// A socket in the file system.
@@ -53,7 +53,7 @@ impl Address {
             other => return Err(format!("unknown scheme {other}://; use http, https, unix or unixs")),
         };
         if scheme.starts_with("unix") {
-            let place = Place::Unix(rest.into());
+            let place = Socket::Unix(rest.into());
             return if rest.is_empty() {
                 Err("the path is missing after the scheme".into())
             } else {
@@ -61,14 +61,14 @@ impl Address {
             };
         }
         let (host, port) = host_and_port(rest.split(['/', '?', '#']).next().unwrap_or_default())?;
-        Ok(Address { place: Place::Tcp(host, port), secure })
+        Ok(Address { place: Socket::Tcp(host, port), secure })
     }
 
     /// The name that the server's certificate must contain if TLS is used.
     pub fn host(&self) -> &str {
         match &self.place {
-            Place::Tcp(host, _) => host,
-            Place::Unix(_) => "localhost",
+            Socket::Tcp(host, _) => host,
+            Socket::Unix(_) => "localhost",
         }
     }
 
@@ -76,26 +76,26 @@ impl Address {
     pub fn uri(&self, tls: bool) -> String {
         let scheme = if tls { "https" } else { "http" };
         match &self.place {
-            Place::Tcp(host, port) if host.contains(':') => format!("{scheme}://[{host}]:{port}"),
-            Place::Tcp(host, port) => format!("{scheme}://{host}:{port}"),
-            Place::Unix(_) => format!("{scheme}://localhost"),
+            Socket::Tcp(host, port) if host.contains(':') => format!("{scheme}://[{host}]:{port}"),
+            Socket::Tcp(host, port) => format!("{scheme}://{host}:{port}"),
+            Socket::Unix(_) => format!("{scheme}://localhost"),
         }
     }
 
     /// The address as a person would write it, with TLS or without.
     pub fn shown(&self, tls: bool) -> String {
         match (&self.place, tls) {
-            (Place::Tcp(..), _) => self.uri(tls),
-            (Place::Unix(path), true) => format!("unixs://{}", path.display()),
-            (Place::Unix(path), false) => format!("unix://{}", path.display()),
+            (Socket::Tcp(..), _) => self.uri(tls),
+            (Socket::Unix(path), true) => format!("unixs://{}", path.display()),
+            (Socket::Unix(path), false) => format!("unix://{}", path.display()),
         }
     }
 
     /// Opens a connection.
     pub async fn open(&self, tls: Option<&ClientTls>) -> Result<Box<dyn Wire>, Trouble> {
         let wire: Box<dyn Wire> = match &self.place {
-            Place::Tcp(host, port) => Box::new(open_tcp(host, *port).await?),
-            Place::Unix(path) => {
+            Socket::Tcp(host, port) => Box::new(open_tcp(host, *port).await?),
+            Socket::Unix(path) => {
                 let stream = UnixStream::connect(path).await;
                 Box::new(stream.map_err(|error| Trouble::away(format!("{}: {error}", path.display())))?)
             }
@@ -183,7 +183,7 @@ mod tests {
 
     #[test]
     fn endpoints() {
-        let tcp = |host: &str, port| Place::Tcp(host.into(), port);
+        let tcp = |host: &str, port| Socket::Tcp(host.into(), port);
         let cases = [
             ("127.0.0.1:2379", tcp("127.0.0.1", 2379), Secure::IfAsked),
             (" 127.0.0.1:2379\r", tcp("127.0.0.1", 2379), Secure::IfAsked),
@@ -198,11 +198,11 @@ mod tests {
             ("::1", tcp("::1", 2379), Secure::IfAsked),
             ("::1:5", tcp("::1", 5), Secure::IfAsked),
             ("unix:1", tcp("unix", 1), Secure::IfAsked),
-            ("unix:run/k.sock", Place::Unix("run/k.sock".into()), Secure::IfAsked),
-            ("unix:/run/k.sock", Place::Unix("/run/k.sock".into()), Secure::IfAsked),
-            ("unix:///run/k.sock", Place::Unix("/run/k.sock".into()), Secure::IfAsked),
-            ("unixs://k.sock:2", Place::Unix("k.sock:2".into()), Secure::Always),
-            ("unixs:k.sock", Place::Unix("k.sock".into()), Secure::Always),
+            ("unix:run/k.sock", Socket::Unix("run/k.sock".into()), Secure::IfAsked),
+            ("unix:/run/k.sock", Socket::Unix("/run/k.sock".into()), Secure::IfAsked),
+            ("unix:///run/k.sock", Socket::Unix("/run/k.sock".into()), Secure::IfAsked),
+            ("unixs://k.sock:2", Socket::Unix("k.sock:2".into()), Secure::Always),
+            ("unixs:k.sock", Socket::Unix("k.sock".into()), Secure::Always),
         ];
         for (endpoint, place, secure) in cases {
             assert_eq!(Address::parse(endpoint).unwrap(), Address { place, secure }, "{endpoint}");

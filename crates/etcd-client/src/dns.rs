@@ -9,7 +9,7 @@ use resolver::Resolver;
 
 /// A host and a port that offer a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Place {
+pub struct ServiceHost {
     /// The host's name in lower case, without the dot at its end.
     pub host: String,
     /// The port.
@@ -23,11 +23,11 @@ pub fn service(service: &str, name: &str) -> String {
 
 /// Returns the places where a domain offers a service over TCP, in the order in which a client should try them. It is
 /// an error if there are none; the message contains the full name of the record.
-pub async fn lookup(service: &str, domain: &str) -> Result<Vec<Place>, String> {
+pub async fn lookup(service: &str, domain: &str) -> Result<Vec<ServiceHost>, String> {
     ask(&Resolver::of_the_system(), service, domain).await
 }
 
-async fn ask(resolver: &Resolver, service: &str, domain: &str) -> Result<Vec<Place>, String> {
+async fn ask(resolver: &Resolver, service: &str, domain: &str) -> Result<Vec<ServiceHost>, String> {
     let name = format!("_{service}._tcp.{domain}");
     let problem = |problem: &dyn std::fmt::Display| format!("{name}: {problem}");
     if !is_domain_name(&name) {
@@ -57,7 +57,7 @@ async fn ask(resolver: &Resolver, service: &str, domain: &str) -> Result<Vec<Pla
 
 /// Puts records in the order of RFC 2782: by priority, and by chance among equal priorities, where a higher weight
 /// makes an early place more likely. `random` returns a number below the given one.
-fn arrange(mut records: Vec<Record>, mut random: impl FnMut(u32) -> u32) -> Vec<Place> {
+fn arrange(mut records: Vec<Record>, mut random: impl FnMut(u32) -> u32) -> Vec<ServiceHost> {
     records.sort_by_key(|record| (record.priority, record.weight));
     let mut places = Vec::with_capacity(records.len());
     while let Some(first) = records.first() {
@@ -71,7 +71,7 @@ fn arrange(mut records: Vec<Record>, mut random: impl FnMut(u32) -> u32) -> Vec<
             found
         });
         let Record { host, port, .. } = records.remove(chosen.unwrap_or(0));
-        places.push(Place { host, port });
+        places.push(ServiceHost { host, port });
     }
     places
 }

@@ -12,7 +12,7 @@ use kontiki_cli::process::runtime;
 use kontiki_shards_tools::store::RangeArgs;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-use crate::processes::error::{DemoError, ELECTION_PATIENCE};
+use crate::processes::error::{DemoError, ELECTION_TIMEOUT};
 use crate::processes::plan::Plan;
 use crate::processes::process;
 
@@ -137,7 +137,7 @@ fn start(args: &DemoArgs) -> Result<(), DemoError> {
         let plan = Plan::find(&directory, args.members, args.port)?;
         let log = directory.join("demo.log");
         LogSettings::to_file(log.to_string_lossy().into_owned()).start()?;
-        let place = Place { directory: &directory, temporary: temporary.is_some(), plan };
+        let place = DemoDirectory { directory: &directory, temporary: temporary.is_some(), plan };
         runtime()?.block_on(play(args, place, screen))
     };
     if let Some(temporary) = temporary {
@@ -148,7 +148,7 @@ fn start(args: &DemoArgs) -> Result<(), DemoError> {
 }
 
 /// The directory of the demo.
-struct Place<'p> {
+struct DemoDirectory<'p> {
     directory: &'p Path,
     temporary: bool,
     plan: Plan,
@@ -176,12 +176,12 @@ fn take(directory: &Path) -> Result<File, DemoError> {
     Ok(file)
 }
 
-async fn play(args: &DemoArgs, place: Place<'_>, mut screen: Screen) -> Result<(), DemoError> {
-    let Place { directory, temporary, plan } = place;
+async fn play(args: &DemoArgs, place: DemoDirectory<'_>, mut screen: Screen) -> Result<(), DemoError> {
+    let DemoDirectory { directory, temporary, plan } = place;
     let mut endings = Endings::listen()?;
     let mut cluster = Cluster::start(directory, &plan).await?;
     let ready = tokio::select! {
-        ready = timeout(ELECTION_PATIENCE, cluster.until_ready()) => {
+        ready = timeout(ELECTION_TIMEOUT, cluster.until_ready()) => {
             ready.unwrap_or_else(|_| Err(DemoError::NoLeader { log: directory.join("demo.log") }))
         }
         () = endings.next() => {

@@ -17,9 +17,8 @@ mod repair;
 mod tests;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use kontiki_raft::{GroupId, Index, LogPosition, SnapshotMeta, Term};
+use kontiki_raft::{GroupId, Index};
 
-use self::configuration::{configuration, put_configuration};
 use self::positions::{position, put_position, put_snapshot_meta, snapshot_meta};
 use crate::error::FrameError;
 use crate::frame::Frame;

@@ -11,13 +11,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use kontiki_tls::Connector;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
-use tokio::time::timeout;
 
 use crate::connect::{ConnectError, Dialer};
-use crate::handshake::{self, Answer, HandshakeError};
-use crate::listener::Origin;
-use crate::stream::Stream;
-use crate::transport::TransportState;
+use crate::handshake::{self, HandshakeError};
 
 /// The longest answer that is accepted.
 const ANSWER_BYTES_MAX: usize = 1 << 20;

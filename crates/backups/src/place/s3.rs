@@ -129,7 +129,7 @@ impl S3 {
             attempts.set(attempts.get() + 1);
             let action = self.bucket.complete_multipart_upload(keys, key, id, tags.iter().map(String::as_str));
             let request = Request::new(Method::POST, action.sign(VALID));
-            Request { body: action.body().into(), patience: COMPLETION, ..request }
+            Request { body: action.body().into(), time_limit: COMPLETION, ..request }
         })?;
         if response.status.is_success() {
             return Ok(());

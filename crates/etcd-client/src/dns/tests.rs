@@ -117,7 +117,7 @@ fn blue(question: &Packet<'_>, records: &[(u16, u16, u16, &'static str)]) -> Vec
     answer.build_bytes_vec_compressed().unwrap()
 }
 
-/// Asks these servers, with patience for a busy machine.
+/// Asks these servers, with enough time for a busy machine.
 fn resolver(servers: &[&NameServer]) -> Resolver {
     Resolver {
         servers: servers.iter().map(|server| server.address).collect(),

@@ -12,7 +12,7 @@ use super::names::{Branch, SegmentName, ShelfName, Timeline};
 use super::plan::{Chain, lines};
 use super::save;
 use super::segment::{self, Record};
-use super::shared::Shared;
+use super::shared::BackupState;
 use super::shelf::{Backup, Shelf};
 
 /// How well files fit the member's state, from worst to best.
@@ -44,11 +44,16 @@ pub struct Past {
 
 impl Past {
     /// Lists a shelf and compares it.
-    pub fn of(shared: &Shared, shelf: &Shelf) -> Result<Past, String> {
+    pub fn of(shared: &BackupState, shelf: &Shelf) -> Result<Past, String> {
         Past::compare(shared, shelf, &shelf.backups()?.good, &shelf.segments()?.whole)
     }
 
-    fn compare(shared: &Shared, shelf: &Shelf, backups: &[Backup], segments: &[SegmentName]) -> Result<Past, String> {
+    fn compare(
+        shared: &BackupState,
+        shelf: &Shelf,
+        backups: &[Backup],
+        segments: &[SegmentName],
+    ) -> Result<Past, String> {
         // After this, the member has everything that any member can have saved in the listed files.
         shared.catch_up()?;
         let revision = shared.store.reader().revision();
@@ -85,7 +90,7 @@ impl Past {
 }
 
 /// The branch of a history that has the member's past, or else a new one. `taken` is one that belongs to a copy.
-pub fn branch(shared: &Shared, history: u64, taken: Option<ShelfName>) -> Result<Shelf, String> {
+pub fn branch(shared: &BackupState, history: u64, taken: Option<ShelfName>) -> Result<Shelf, String> {
     let (place, cluster) = (&shared.settings.place, shared.store.status().cluster_id);
     let mut found = Vec::new();
     let names = Shelf::branches(place, cluster, history)?;
@@ -111,7 +116,7 @@ pub fn branch(shared: &Shared, history: u64, taken: Option<ShelfName>) -> Result
 
 /// The folder for clusters without a history, and which of its files lead to the member's state. The past is that of
 /// these files.
-pub fn before_history(shared: &Shared) -> Result<(Shelf, Option<Past>), String> {
+pub fn before_history(shared: &BackupState) -> Result<(Shelf, Option<Past>), String> {
     let name = ShelfName { cluster: shared.store.status().cluster_id, branch: None };
     let mut shelf = Shelf::new(&shared.settings.place, name);
     let backups = shelf.backups()?;
@@ -151,7 +156,7 @@ pub fn before_history(shared: &Shared) -> Result<(Shelf, Option<Past>), String> 
 
 /// Gives a history's folder the files that members of an earlier version wrote. There can be more each time, because
 /// such a member may have led again meanwhile.
-pub fn inherit(shared: &Shared, shelf: &mut Shelf) -> Result<(), String> {
+pub fn inherit(shared: &BackupState, shelf: &mut Shelf) -> Result<(), String> {
     // The first branch has them, and its retention alone decides about them.
     if shelf.name.branch.is_none_or(|branch| branch.number != 1) {
         return Ok(());

@@ -13,14 +13,14 @@ use super::lineage::{self, Fit, Past};
 use super::names::{self, SegmentName, ShelfName, Timeline};
 use super::notes::Note;
 use super::segment::{self, Encoded, Record};
-use super::shared::{Backoff, Chosen, Duty, Shared, TICK};
+use super::shared::{Backoff, BackupState, Chosen, Duty, TICK};
 use super::shelf::Shelf;
 use super::tail::Next;
 
 /// The longest pause after a failure.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// A member that does not know its history for this long is in a cluster with members of an earlier version.
-const HISTORY_PATIENCE: Duration = Duration::from_secs(10);
+const HISTORY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time for a copy of the cluster to finish a write that it began before its claim was refused.
 const LAST_WRITE: Duration = Duration::from_secs(1);
 /// Above this many notes on one revision, those on leases are replaced by a statement of all leases.
@@ -29,7 +29,7 @@ const NOTES_MAX: usize = 4096;
 const NOTE_FILES: usize = 16;
 
 struct Recorder<'s> {
-    shared: &'s Shared,
+    shared: &'s BackupState,
     /// The last revision that needs no saving.
     saved: i64,
     /// The notes on the revision after it that are saved.
@@ -48,7 +48,7 @@ struct Recorder<'s> {
 }
 
 /// Works until the member stops, and then saves the last changes.
-pub fn run(shared: &Shared) {
+pub fn run(shared: &BackupState) {
     let mut recorder = Recorder {
         shared,
         saved: 0,
@@ -235,7 +235,7 @@ impl Recorder<'_> {
     /// Members of an earlier version may lead again, so the files stay where they look for them.
     fn take_over_without_history(&mut self, duty: Duty) -> Result<(), String> {
         let since = *self.without_history.get_or_insert_with(Instant::now);
-        if since.elapsed() < HISTORY_PATIENCE {
+        if since.elapsed() < HISTORY_TIMEOUT {
             return Ok(());
         }
         let (shelf, past) = lineage::before_history(self.shared)?;

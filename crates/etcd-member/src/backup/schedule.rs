@@ -10,7 +10,7 @@ use super::claim::Standing;
 use super::names::{BackupName, ShelfName};
 use super::plan::Chain;
 use super::save::Snapshot;
-use super::shared::{Backoff, Chosen, Shared, TICK};
+use super::shared::{Backoff, BackupState, Chosen, TICK};
 use super::shelf::{Backups, Shelf};
 use super::{lineage, retention, save};
 
@@ -22,7 +22,7 @@ const LIST_REMOTE_CHANGES_EVERY: Duration = Duration::from_secs(600);
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 
 /// Works until the member stops.
-pub fn run(shared: &Shared) {
+pub fn run(shared: &BackupState) {
     let mut backoff = Backoff::default();
     let (mut next, mut before) = (Instant::now(), None);
     let (mut known, mut listed) = (None, Instant::now());
@@ -55,7 +55,7 @@ pub fn run(shared: &Shared) {
 
 /// Looks at the backups that another member makes. `known` has the folders of the history, and this cluster's among
 /// them.
-fn watch(shared: &Shared, known: &mut Option<(Vec<ShelfName>, ShelfName)>) -> Result<(), String> {
+fn watch(shared: &BackupState, known: &mut Option<(Vec<ShelfName>, ShelfName)>) -> Result<(), String> {
     let Some(history) = shared.history() else {
         return look(shared, &lineage::before_history(shared)?.0).map(drop);
     };
@@ -72,7 +72,7 @@ fn watch(shared: &Shared, known: &mut Option<(Vec<ShelfName>, ShelfName)>) -> Re
 }
 
 /// Lists the backups, sets the metric, and removes what interruptions have left.
-fn look(shared: &Shared, shelf: &Shelf) -> Result<Backups, String> {
+fn look(shared: &BackupState, shelf: &Shelf) -> Result<Backups, String> {
     let backups = shelf.backups()?;
     let newest = backups.good.iter().rfind(|backup| shelf.owns(&backup.name) && !backup.is_cut());
     shared.store.backups().last_success_ms.store(newest.map_or(0, |backup| backup.name.time), Relaxed);
@@ -83,7 +83,7 @@ fn look(shared: &Shared, shelf: &Shelf) -> Result<Backups, String> {
 }
 
 /// Takes a backup if one is due. Returns when to look again. `listed` is when the changes were last found to be whole.
-fn step(shared: &Shared, chosen: &Chosen, listed: &mut Instant) -> Result<Duration, String> {
+fn step(shared: &BackupState, chosen: &Chosen, listed: &mut Instant) -> Result<Duration, String> {
     let (shelf, interval) = (&chosen.shelf, shared.settings.interval);
     // The folder of a history gets a backup at once, so that it does not depend on what it has inherited.
     let counts = |name: &BackupName| {
@@ -117,13 +117,13 @@ fn step(shared: &Shared, chosen: &Chosen, listed: &mut Instant) -> Result<Durati
     take(shared, chosen).map(|()| Duration::ZERO)
 }
 
-fn holds(shared: &Shared, chosen: &Chosen) -> Result<bool, String> {
+fn holds(shared: &BackupState, chosen: &Chosen) -> Result<bool, String> {
     let holds = chosen.standing()? == Standing::Held;
     shared.doubts_claim.fetch_or(!holds, Relaxed);
     Ok(holds)
 }
 
-fn take(shared: &Shared, chosen: &Chosen) -> Result<(), String> {
+fn take(shared: &BackupState, chosen: &Chosen) -> Result<(), String> {
     let shelf = &chosen.shelf;
     let began = Instant::now();
     // Its backup would count for the retention, and become the base of a restore.

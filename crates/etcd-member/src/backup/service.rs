@@ -12,15 +12,15 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use super::settings::BackupSettings;
-use super::shared::Shared;
+use super::shared::BackupState;
 use super::{recorder, schedule};
 
 /// How long a stopping member waits for its last changes to be saved, and for an unfinished backup to be removed.
-const STOP_PATIENCE: Duration = Duration::from_secs(1);
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The running backups of a member.
 pub struct BackupService {
-    shared: Arc<Shared>,
+    shared: Arc<BackupState>,
     watch: JoinHandle<()>,
     threads: Vec<Thread>,
     /// Closed when all threads have ended.
@@ -31,7 +31,7 @@ impl BackupService {
     /// Starts the work. Must be called in the member's runtime.
     pub fn start(settings: &BackupSettings, store: &Store) -> std::io::Result<BackupService> {
         store.backups().interval_ms.store(time::milliseconds(settings.interval), Relaxed);
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(BackupState {
             store: store.clone(),
             runtime: Handle::current(),
             settings: settings.clone(),
@@ -43,7 +43,7 @@ impl BackupService {
             stopping: Default::default(),
         });
         let (alive, ended) = mpsc::channel(1);
-        let spawn = |name: &str, work: fn(&Shared)| {
+        let spawn = |name: &str, work: fn(&BackupState)| {
             let (shared, alive) = (shared.clone(), alive.clone());
             let thread = std::thread::Builder::new().name(name.to_owned()).spawn(move || {
                 work(&shared);
@@ -66,7 +66,7 @@ impl BackupService {
     pub async fn stop(mut self) {
         self.shared.stopping.store(true, Relaxed);
         self.threads.iter().for_each(Thread::unpark);
-        if tokio::time::timeout(STOP_PATIENCE, self.ended.recv()).await.is_err() {
+        if tokio::time::timeout(STOP_TIMEOUT, self.ended.recv()).await.is_err() {
             tracing::info!("not waiting for the backup that is being written; it is made again later");
         }
         self.watch.abort();

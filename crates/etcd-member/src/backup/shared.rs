@@ -20,7 +20,7 @@ use super::tail::Tail;
 pub const TICK: Duration = Duration::from_millis(100);
 
 /// The state of a member's backups.
-pub struct Shared {
+pub struct BackupState {
     /// The member.
     pub store: Store,
     /// Its runtime.
@@ -64,7 +64,7 @@ impl Chosen {
     }
 }
 
-impl Shared {
+impl BackupState {
     /// The ID of the cluster's history. None for a moment after a start, and while it has members of an earlier
     /// version.
     pub fn history(&self) -> Option<u64> {

@@ -26,7 +26,7 @@ use crate::flags::{ConfigError, Settings, value_error};
 /// The time between two looks at the list of members.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 /// If the registry does not answer, the time until the next request doubles, up to this.
-const PATIENCE_MAX: Duration = Duration::from_secs(32);
+const TIMEOUT_MAX: Duration = Duration::from_secs(32);
 
 /// The address of the registry, and the name of the new cluster there.
 #[derive(Clone, Debug)]
@@ -150,15 +150,15 @@ async fn read(context: &Context, key: &str, prefix: bool) -> Result<Vec<KeyValue
 
 /// Repeats a request until there is an answer.
 async fn persist<T, F: Future<Output = Result<T, Failure>>>(ask: impl Fn() -> F) -> T {
-    let mut patience = LOOK_AGAIN;
+    let mut time_limit = LOOK_AGAIN;
     loop {
         match ask().await {
             Ok(answer) => return answer,
             Err(failure) => {
                 let problem = failure.in_one_line();
-                tracing::warn!(again_in_s = patience.as_secs(), "the registry of members does not answer: {problem}");
-                sleep(patience).await;
-                patience = (patience * 2).min(PATIENCE_MAX);
+                tracing::warn!(again_in_s = time_limit.as_secs(), "the registry of members does not answer: {problem}");
+                sleep(time_limit).await;
+                time_limit = (time_limit * 2).min(TIMEOUT_MAX);
             }
         }
     }

@@ -46,17 +46,17 @@ impl Delivery {
         let _ = self.spans.try_send(span);
     }
 
-    /// Sends the remaining spans, but does not wait longer than `patience`.
-    pub async fn end(&self, patience: Duration) {
+    /// Sends the remaining spans, but does not wait longer than `time_limit`.
+    pub async fn end(&self, time_limit: Duration) {
         self.ending.send_replace(true);
         let task = self.task.lock().unwrap_or_else(std::sync::PoisonError::into_inner).take();
         if let Some(mut task) = task
-            && timeout(patience, &mut task).await.is_err()
+            && timeout(time_limit, &mut task).await.is_err()
         {
             task.abort();
             tracing::warn!(
                 "the last spans could not be sent to the trace collector within {} s",
-                patience.as_secs_f32()
+                time_limit.as_secs_f32()
             );
         }
     }

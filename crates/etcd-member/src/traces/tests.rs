@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use super::*;
 
 /// For what should happen within milliseconds.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const CLIENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
 /// Each batch that a collector got, with the header `authorization`.
@@ -97,7 +97,7 @@ async fn a_call_is_a_span_of_its_clients_trace() {
     drop(traces.begin("/etcdserverpb.KV/Range", &headers(CLIENT)).unwrap());
     traces.stop().await;
 
-    let (request, header) = timeout(PATIENCE, batches.recv()).await.unwrap().unwrap();
+    let (request, header) = timeout(TIMEOUT, batches.recv()).await.unwrap().unwrap();
     assert_eq!(header, "secret");
     let [process] = &request.resource_spans[..] else { panic!("{request:?}") };
     let known = attributes(&process.resource.as_ref().unwrap().attributes);
@@ -137,7 +137,7 @@ async fn a_full_batch_is_sent_at_once_and_others_after_the_delay() {
         traces.begin("/a/b", &headers(CLIENT)).unwrap().end(Code::Ok);
     }
     for expected in [2, 1] {
-        let (request, _) = timeout(PATIENCE, batches.recv()).await.unwrap().unwrap();
+        let (request, _) = timeout(TIMEOUT, batches.recv()).await.unwrap().unwrap();
         assert_eq!(request.resource_spans[0].scope_spans[0].spans.len(), expected);
     }
 }
@@ -149,7 +149,7 @@ async fn calls_do_not_wait_for_a_collector_that_is_away() {
     for _ in 0..1_000 {
         traces.begin("/a/b", &HeaderMap::new()).unwrap().end(Code::Ok);
     }
-    timeout(LAST_SPANS + PATIENCE, traces.stop()).await.unwrap();
+    timeout(LAST_SPANS + TIMEOUT, traces.stop()).await.unwrap();
 }
 
 #[tokio::test]

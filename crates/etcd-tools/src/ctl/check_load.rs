@@ -65,13 +65,13 @@ pub async fn run_load(context: &Context, prefix: &str, plan: Plan) -> Result<Out
     }
     let progress = Progress::of_steps("writes acknowledged");
     let start = Instant::now();
-    let shared = Arc::new(Shared {
+    let shared = Arc::new(LoadState {
         start,
         plan,
         next: AtomicU64::new(0),
         prefix: prefix.to_string(),
         value: vec![b'v'; VALUE].into(),
-        patience: context.settings.command_timeout,
+        time_limit: context.settings.command_timeout,
         // The keys are in a random-looking order, so that the store cannot simply append them.
         seed: std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).map_or(1, |age| age.as_nanos() as u64),
     });
@@ -97,17 +97,17 @@ pub async fn run_load(context: &Context, prefix: &str, plan: Plan) -> Result<Out
     Ok(outcome)
 }
 
-struct Shared {
+struct LoadState {
     start: Instant,
     plan: Plan,
     next: AtomicU64,
     prefix: String,
     value: Bytes,
-    patience: Duration,
+    time_limit: Duration,
     seed: u64,
 }
 
-async fn write(shared: Arc<Shared>, connection: Arc<Connection>) -> Outcome {
+async fn write(shared: Arc<LoadState>, connection: Arc<Connection>) -> Outcome {
     let mut outcome = Outcome::default();
     let mut client = connection.kv();
     loop {
@@ -122,7 +122,7 @@ async fn write(shared: Arc<Shared>, connection: Arc<Connection>) -> Outcome {
         let key = format!("{}{:016x}", shared.prefix, scramble(shared.seed.wrapping_add(number)));
         let request = PutRequest { key: key.into(), value: shared.value.clone(), ..Default::default() };
         let asked = Instant::now();
-        let error = match timeout(shared.patience, client.put(request)).await {
+        let error = match timeout(shared.time_limit, client.put(request)).await {
             Ok(Ok(_)) => {
                 outcome.latencies.push(asked.elapsed().as_secs_f64());
                 continue;

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::args::ImportArgs;
 
 /// Longest time for the member to start or to stop.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 
 /// The member.
@@ -53,7 +53,7 @@ impl Host {
             .spawn()
             .map_err(|error| failed("start a member", error))?;
         let mut host = Host { process, endpoint };
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !healthy(client).await {
             let ended = host.process.try_wait().map_err(|error| failed("watch the member", error))?;
             if let Some(status) = ended {
@@ -72,7 +72,7 @@ impl Host {
         if let Some(pid) = self.process.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?)) {
             let _ = kill_process(pid, Signal::TERM); // it may have ended by itself, which is checked next
         }
-        match timeout(PATIENCE, self.process.wait()).await {
+        match timeout(TIMEOUT, self.process.wait()).await {
             Ok(Ok(status)) if status.success() => Ok(()),
             Ok(Ok(status)) => Err(Failure::error(format!("the member did not stop cleanly ({status})"))),
             Ok(Err(error)) => Err(Failure::io(format!("cannot wait for the member: {error}"))),

@@ -16,7 +16,7 @@ use super::sum::{Sum, Summing};
 
 /// Position of a key in the file, and the revision of its last change.
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct KeyPosition {
     mod_revision: i64,
     offset: u64,
     length: u32,
@@ -28,7 +28,7 @@ struct Place {
 pub struct Spool {
     file: File,
     /// Sorted by key.
-    places: Vec<Place>,
+    places: Vec<KeyPosition>,
     /// The revision at which the keys were read.
     pub revision: i64,
     /// Total size of keys and values in bytes.
@@ -48,7 +48,7 @@ impl Spool {
                 let record = pair.encode_to_vec();
                 out.write_all(&record).map_err(failed)?;
                 let length = u32::try_from(record.len()).map_err(|_| Failure::error("a key is larger than 4 GiB"))?;
-                places.push(Place { mod_revision: pair.mod_revision, offset, length, settled: false });
+                places.push(KeyPosition { mod_revision: pair.mod_revision, offset, length, settled: false });
                 offset += u64::from(length);
                 bytes += (pair.key.len() + pair.value.len()) as u64;
             }
@@ -132,7 +132,7 @@ mod tests {
             let record = pair.encode_to_vec();
             file.write_all(&record).unwrap();
             let length = record.len() as u32;
-            places.push(Place { mod_revision: *mod_revision, offset, length, settled: false });
+            places.push(KeyPosition { mod_revision: *mod_revision, offset, length, settled: false });
             offset += u64::from(length);
         }
         Spool { file, places, revision: 9, bytes: 0 }

@@ -1,6 +1,5 @@
 //! Commands, which are the entries of the log, and their results.
 
-use bytes::Bytes;
 
 use crate::error::OperationError;
 use crate::request::{

@@ -187,7 +187,7 @@ impl Operation {
 
 impl BenchArgs {
     /// Longest time to wait for the response to one operation.
-    pub fn patience(&self) -> Duration {
+    pub fn time_limit(&self) -> Duration {
         self.settings.command_timeout
     }
 }

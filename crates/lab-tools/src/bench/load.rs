@@ -57,14 +57,14 @@ impl Board {
     }
 }
 
-/// Runs one client until there are no more turns. An operation without a response within `patience` has failed.
-pub async fn work(mut client: impl Operate, number: usize, pace: Arc<Pace>, board: Arc<Board>, patience: Duration) {
+/// Runs one client until there are no more turns. An operation without a response within `time_limit` has failed.
+pub async fn work(mut client: impl Operate, number: usize, pace: Arc<Pace>, board: Arc<Board>, time_limit: Duration) {
     while let Some(turn) = pace.next().await {
         let sent = Instant::now();
         let since = turn.due.unwrap_or(sent);
-        let outcome = timeout(patience, client.operate(turn, since)).await;
+        let outcome = timeout(time_limit, client.operate(turn, since)).await;
         let finished = Finished { turn, sent, answered: Instant::now() };
-        let outcome = outcome.unwrap_or_else(|_| Err(format!("no response within {patience:?} (--command-timeout)")));
+        let outcome = outcome.unwrap_or_else(|_| Err(format!("no response within {time_limit:?} (--command-timeout)")));
         match outcome {
             Ok(done) => board.shard(number).succeeded(finished, done.kind, done.conflict),
             Err(text) => {

@@ -48,7 +48,7 @@ pub use command::BenchCommand;
 use environment::Environment;
 use operate::Work;
 use plan::{BadInput, Plan};
-use report::{Around, Place, Report};
+use report::{Around, Report, Setup};
 use run::Run;
 use stamp::Stamps;
 
@@ -81,7 +81,7 @@ async fn bench(args: &BenchArgs) -> Result<(), Failure> {
     let connections = servers::connect(&context, &plan, &servers).await?;
     let members = servers::count_members(&context).await?;
     let disk = args.disk.as_deref().map(|path| measure_disk(path, plan.key_size + plan.value_size)).transpose()?;
-    let place = Place { environment, servers, members, disk };
+    let place = Setup { environment, servers, members, disk };
     let work = Arc::new(work(&plan)?);
 
     let measured = measure(args, &plan, &context, &work, connections).await;
@@ -121,8 +121,8 @@ async fn measure(
         }
     }
     let (revision_before, _) = servers::revision_and_keys(context, work).await?;
-    let (patience, pids, progress) = (args.patience(), &*args.pids, args.progress);
-    let ran = Run { plan, work: Arc::clone(work), connections, patience, pids, progress }.make().await?;
+    let (time_limit, pids, progress) = (args.time_limit(), &*args.pids, args.progress);
+    let ran = Run { plan, work: Arc::clone(work), connections, time_limit, pids, progress }.make().await?;
     // The report is useful even if the cluster cannot be reached any more.
     let revision_after = servers::revision_and_keys(context, work).await.ok().map(|(revision, _)| revision);
     Ok((ran, Around { keys_before, revision_before, revision_after, keys_deleted: None }))

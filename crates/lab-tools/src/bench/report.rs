@@ -132,7 +132,7 @@ pub struct Around {
 
 /// Machine and servers of a run, with which the report begins.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct Setup {
     pub environment: Environment,
     pub servers: Vec<Server>,
     pub members: Members,
@@ -141,8 +141,8 @@ pub struct Place {
 
 impl Report {
     /// Makes the report of a finished run.
-    pub fn new(plan: Plan, place: Place, ran: Ran, around: Around) -> Report {
-        let Place { environment, servers, members, disk } = place;
+    pub fn new(plan: Plan, place: Setup, ran: Ran, around: Around) -> Report {
+        let Setup { environment, servers, members, disk } = place;
         let result = Figures::of(&plan, &ran, around);
         let Ran { interrupted, processes, .. } = ran;
         Report { format: FORMAT, settings: plan, environment, servers, members, disk, interrupted, result, processes }
@@ -253,7 +253,7 @@ pub mod tests {
         Report::new(plan, place(), ran, around)
     }
 
-    fn place() -> Place {
+    fn place() -> Setup {
         let environment = Environment {
             kontiki_version: "0.1.0",
             build: "debug",
@@ -283,7 +283,7 @@ pub mod tests {
             max_ms: 3.0,
         };
         let members = Members { voters: 3, learners: 0 };
-        Place { environment, servers: vec![server], members, disk: Some(disk) }
+        Setup { environment, servers: vec![server], members, disk: Some(disk) }
     }
 
     fn json(line: &str) -> serde_json::Value {

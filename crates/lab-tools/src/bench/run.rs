@@ -29,7 +29,7 @@ pub struct Run<'a> {
     pub work: Arc<Work>,
     pub connections: Vec<Arc<Connection>>,
     /// Longest time to wait for a response.
-    pub patience: Duration,
+    pub time_limit: Duration,
     pub pids: &'a [u32],
     pub progress: bool,
 }
@@ -53,7 +53,7 @@ impl Run<'_> {
         let board = Arc::new(Board::new(self.progress));
         let watchers = match self.plan.watchers {
             Some(count) => {
-                let watchers = Watchers::start(count, &self.connections, &self.work, &board, self.patience).await;
+                let watchers = Watchers::start(count, &self.connections, &self.work, &board, self.time_limit).await;
                 Some(watchers.map_err(Failure::error)?)
             }
             None => None,
@@ -88,7 +88,7 @@ impl Run<'_> {
         for number in 0..self.plan.clients {
             let connection = &self.connections[number % self.connections.len()];
             let client = Client::new(Arc::clone(&self.work), Arc::clone(connection));
-            clients.spawn(work(client, number, Arc::clone(pace), Arc::clone(board), self.patience));
+            clients.spawn(work(client, number, Arc::clone(pace), Arc::clone(board), self.time_limit));
         }
         if let (Some(rate), Some(spacing)) = (self.plan.rate, self.plan.arrivals) {
             let arrivals = Arrivals::new(rate, spacing, self.plan.seed);

@@ -34,9 +34,9 @@ const TELLERS: u64 = 4;
 const FLAGS: [&str; 5] =
     ["--range-bytes=64KiB", "--merge-after=3s", "--dead-after=5s", "--memory-bytes=512KiB", "--report-interval=250ms"];
 /// How long a client tries during the faults.
-const CLIENT_PATIENCE: Duration = Duration::from_secs(5);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest time for the cluster to be whole again after the faults.
-const RECOVERY_PATIENCE: Duration = Duration::from_secs(90);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// What has happened in a run in which nothing was lost.
 #[derive(Debug, Serialize)]
@@ -86,7 +86,7 @@ async fn test(stores: &mut Stores, args: &BenchArgs) -> Result<Report, String> {
     let until = Instant::now() + Duration::from_secs_f64(seconds);
     let mut seeds = Random::new(args.seed);
     let mut random = || Random::new(seeds.next_u64());
-    let client = || stores.client().with_patience(CLIENT_PATIENCE);
+    let client = || stores.client().with_patience(CLIENT_TIMEOUT);
     let writing = try_join_all((0..WRITERS).map(|writer| writers::write(client(), writer, random(), until)));
     let paying = try_join_all((0..TELLERS).map(|teller| bank::transfer(client(), teller, random(), until)));
     let (auditing, steering) = (bank::audit(client(), until), ranges::steer(client(), random(), until));
@@ -103,11 +103,11 @@ async fn test(stores: &mut Stores, args: &BenchArgs) -> Result<Report, String> {
         }
         Ok::<(), String>(())
     };
-    let late = |_| format!("{RECOVERY_PATIENCE:?} after the last fault, a store is silent or a range lacks replicas");
-    tokio::time::timeout(RECOVERY_PATIENCE, recovering).await.map_err(late)??;
+    let late = |_| format!("{RECOVERY_TIMEOUT:?} after the last fault, a store is silent or a range lacks replicas");
+    tokio::time::timeout(RECOVERY_TIMEOUT, recovering).await.map_err(late)??;
     let seconds_to_recover = begin.elapsed().as_secs_f64();
     patient.call(Request::Steer(Steer::Balance(false))).await.map_err(|error| format!("cannot steer: {error}"))?;
-    let ranges = ranges::check(&patient, RECOVERY_PATIENCE).await?;
+    let ranges = ranges::check(&patient, RECOVERY_TIMEOUT).await?;
     let (writes, transfers) = (writers::check(&patient, &writes).await?, bank::check(&patient, &transfers).await?);
     if writes.acknowledged == 0 || transfers.acknowledged == 0 {
         return Err("no write or no transfer was acknowledged, so the run shows nothing".to_owned());

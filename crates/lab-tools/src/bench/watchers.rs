@@ -34,13 +34,13 @@ impl Watchers {
         connections: &[Arc<Connection>],
         work: &Arc<Work>,
         board: &Arc<Board>,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<Watchers, String> {
         let (received, ended) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicUsize::new(0)));
         let mut tasks = JoinSet::new();
         for number in 0..count {
             let connection = Arc::clone(&connections[number % connections.len()]);
-            let opened = timeout(patience, open(&connection, work)).await;
+            let opened = timeout(time_limit, open(&connection, work)).await;
             let opened = opened.map_err(|_| format!("watcher {number}: no response from {}", connection.endpoint))?;
             let events = opened.map_err(|status| {
                 format!("watcher {number} cannot watch: {}", describe(&status, &connection.endpoint))

@@ -14,13 +14,13 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::processes::error::DemoError;
 use crate::processes::links::{Door, Links};
-use crate::processes::plan::{Plan, Seat, free_port};
+use crate::processes::plan::{MemberPorts, Plan, free_port};
 use crate::processes::process::Process;
 
 /// How often members are started again if a port is taken at the last moment.
 const STARTS_MAX: u32 = 5;
 /// Longest time for a member to report its state.
-const STATUS_PATIENCE: Duration = Duration::from_millis(300);
+const STATUS_TIMEOUT: Duration = Duration::from_millis(300);
 /// Pause before a member that is starting is asked again.
 const AGAIN: Duration = Duration::from_millis(20);
 
@@ -32,7 +32,7 @@ pub struct Cluster {
 
 /// A place in the cluster, and its member while that is running.
 struct Occupied {
-    seat: Seat,
+    seat: MemberPorts,
     data_dir: PathBuf,
     /// The flags of the member, except for the port where it listens for the others.
     flags: Vec<String>,
@@ -122,7 +122,7 @@ impl Cluster {
     pub async fn start(directory: &Path, plan: &Plan) -> Result<Cluster, DemoError> {
         let peers: Vec<String> = plan.seats.iter().map(|seat| format!("{}={}", seat.name, seat.peer_url())).collect();
         let log = directory.join("demo.log");
-        let occupied = |seat: &Seat| Occupied {
+        let occupied = |seat: &MemberPorts| Occupied {
             flags: vec![
                 format!("--name={}", seat.name),
                 format!("--data-dir={}", seat.data_dir(directory).display()),
@@ -138,7 +138,7 @@ impl Cluster {
             data_dir: seat.data_dir(directory),
             channel: Endpoint::from_shared(seat.client_url())
                 .expect("the address of a port is valid")
-                .connect_timeout(STATUS_PATIENCE)
+                .connect_timeout(STATUS_TIMEOUT)
                 .connect_lazy(),
             seat: seat.clone(),
             member: None,
@@ -236,7 +236,7 @@ impl Cluster {
                 self.begin(index).await.map_err(|problem| format!("{name}: {problem}"))?;
                 tokio::select! {
                     () = until_ready(self.seats[index].channel.clone()) => {}
-                    () = sleep(STATUS_PATIENCE * 4) => {} // without a majority it waits for the others
+                    () = sleep(STATUS_TIMEOUT * 4) => {} // without a majority it waits for the others
                     (name, reason) = self.ended() => return Err(format!("{name} has ended: {reason}")),
                 }
                 "is running again"
@@ -348,7 +348,7 @@ fn leads(status: &StatusResponse) -> bool {
 
 async fn status(channel: Channel) -> Option<StatusResponse> {
     let mut member = MaintenanceClient::new(channel);
-    let answer = timeout(STATUS_PATIENCE, member.status(StatusRequest {})).await;
+    let answer = timeout(STATUS_TIMEOUT, member.status(StatusRequest {})).await;
     Some(answer.ok()?.ok()?.into_inner())
 }
 

@@ -45,7 +45,7 @@ impl Order {
     }
 }
 
-struct Shared {
+struct ControlState {
     /// `127.0.0.1:PORT`
     host: String,
     key: String,
@@ -67,7 +67,7 @@ impl Control {
         let Ok(address) = listener.local_addr() else { return control };
         let key = format!("{:032x}", u128::from_le_bytes(key));
         control.url = Some(format!("http://{address}/ui/#key={key}"));
-        let shared = Arc::new(Shared { host: address.to_string(), key, endpoints, orders: sender, rows: shown });
+        let shared = Arc::new(ControlState { host: address.to_string(), key, endpoints, orders: sender, rows: shown });
         tokio::spawn(accept(listener, shared));
         control
     }
@@ -96,7 +96,7 @@ impl Control {
     }
 }
 
-async fn accept(listener: TcpListener, shared: Arc<Shared>) {
+async fn accept(listener: TcpListener, shared: Arc<ControlState>) {
     loop {
         let Ok((stream, _)) = listener.accept().await else { continue };
         let shared = Arc::clone(&shared);
@@ -108,7 +108,7 @@ async fn accept(listener: TcpListener, shared: Arc<Shared>) {
     }
 }
 
-async fn respond(shared: &Shared, request: Request<Incoming>) -> Response<Bytes> {
+async fn respond(shared: &ControlState, request: Request<Incoming>) -> Response<Bytes> {
     let header = |name| request.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
     // A page whose name was changed to this address has another host.
     if header(header::HOST) != shared.host {
@@ -144,7 +144,7 @@ async fn respond(shared: &Shared, request: Request<Incoming>) -> Response<Bytes>
     }
 }
 
-async fn order(shared: &Shared, action: Action, member: String) -> Response<Bytes> {
+async fn order(shared: &ControlState, action: Action, member: String) -> Response<Bytes> {
     let (sender, outcome) = oneshot::channel();
     let order = Order { action, member, answer: sender };
     let sent = shared.orders.send(order).await;

@@ -15,7 +15,7 @@ const KEYS: u64 = 1_000;
 /// Pause after each pair of operations, so that the machine has time for other commands.
 const PAUSE: Duration = Duration::from_millis(2);
 /// Longest time for a request. After that, the client tries the next member.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A running workload.
 pub struct Load {
@@ -64,13 +64,13 @@ async fn client(number: usize, endpoints: Vec<String>, operations: Arc<AtomicU64
     let mut clients: Vec<KvClient<Channel>> = endpoints
         .into_iter()
         .filter_map(|url| Endpoint::from_shared(url).ok())
-        .map(|endpoint| KvClient::new(endpoint.connect_timeout(PATIENCE).connect_lazy()))
+        .map(|endpoint| KvClient::new(endpoint.connect_timeout(TIMEOUT).connect_lazy()))
         .collect();
     let mut at = number % clients.len().max(1);
     for round in 0_u64.. {
         let Some(kv) = clients.get_mut(at) else { return };
         let key = format!("demo/{:04}", (round * 7919 + number as u64 * 127) % KEYS);
-        match timeout(PATIENCE, put_and_get(kv, &key, round)).await {
+        match timeout(TIMEOUT, put_and_get(kv, &key, round)).await {
             Ok(Ok(())) => {
                 operations.fetch_add(2, Ordering::Relaxed);
                 sleep(PAUSE).await;

@@ -8,7 +8,7 @@ use kontiki_cli::logging::LogError;
 use kontiki_cli::process::SystemError;
 
 /// Longest time for the first election.
-pub const ELECTION_PATIENCE: Duration = Duration::from_secs(30);
+pub const ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why the demo cannot run.
 #[derive(Debug, thiserror::Error)]
@@ -38,7 +38,7 @@ pub enum DemoError {
     NoPort(std::io::Error),
     #[error("member {name}: {problem}")]
     Member { name: String, problem: String },
-    #[error("the members elected no leader within {} s; their log is {log}", ELECTION_PATIENCE.as_secs(), log = log.display())]
+    #[error("the members elected no leader within {} s; their log is {log}", ELECTION_TIMEOUT.as_secs(), log = log.display())]
     NoLeader { log: PathBuf },
     #[error(transparent)]
     Log(#[from] LogError),

@@ -18,9 +18,9 @@ const HEAD_BYTES: usize = SENDER_AT + 8;
 
 /// All connections.
 #[derive(Clone)]
-pub struct Links(Arc<Shared>);
+pub struct Links(Arc<LinkState>);
 
-struct Shared {
+struct LinkState {
     /// For each member, whether it is cut off.
     cut: watch::Sender<Vec<bool>>,
     /// The members by their IDs.
@@ -39,7 +39,7 @@ impl Drop for Door {
 impl Links {
     /// Connections between so many members.
     pub fn new(members: usize) -> Links {
-        Links(Arc::new(Shared { cut: watch::channel(vec![false; members]).0, ids: Mutex::default() }))
+        Links(Arc::new(LinkState { cut: watch::channel(vec![false; members]).0, ids: Mutex::default() }))
     }
 
     /// Remembers the ID with which a member introduces itself.
@@ -78,7 +78,7 @@ impl Links {
 }
 
 /// Passes on one connection until either side ends it.
-async fn carry(mut caller: TcpStream, to: usize, inner: u16, shared: &Shared) -> io::Result<()> {
+async fn carry(mut caller: TcpStream, to: usize, inner: u16, shared: &LinkState) -> io::Result<()> {
     caller.set_nodelay(true)?;
     let mut head = Vec::new();
     while head.len() < HEAD_BYTES && head.iter().zip(GREETING).all(|(found, expected)| found == expected) {

@@ -15,7 +15,7 @@ use super::error::DemoError;
 const CUSTOMARY: u16 = 2379;
 const MEMBERS: usize = 3;
 /// Longest wait for the ports of a demo that has just ended.
-const FREE_PATIENCE: Duration = Duration::from_millis(500);
+const FREE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The names in a demo of members, or in one of stores.
 struct Kind {
@@ -31,7 +31,7 @@ const OF_STORES: Kind = Kind { file: "stores.json", prefix: "store", plural: "st
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Plan {
     /// One entry for each member.
-    pub seats: Vec<Seat>,
+    pub seats: Vec<MemberPorts>,
     /// The port that the first member should have, if another process uses it.
     #[serde(skip)]
     pub taken: Option<u16>,
@@ -39,7 +39,7 @@ pub struct Plan {
 
 /// The ports of one member.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Seat {
+pub struct MemberPorts {
     /// Its name, `m1`, `m2`, … or `store1`, `store2`, ….
     pub name: String,
     /// The port where it serves clients.
@@ -48,7 +48,7 @@ pub struct Seat {
     pub peer_port: u16,
 }
 
-impl Seat {
+impl MemberPorts {
     /// The URL for clients.
     pub fn client_url(&self) -> String {
         format!("http://127.0.0.1:{}", self.client_port)
@@ -117,7 +117,7 @@ impl Plan {
                 _ => ports.near(preferred)?,
             };
             let peer_port = ports.near(preferred.and_then(|port| port.checked_add(1)))?;
-            seats.push(Seat { name: format!("{}{}", kind.prefix, number + 1), client_port, peer_port });
+            seats.push(MemberPorts { name: format!("{}{}", kind.prefix, number + 1), client_port, peer_port });
         }
         Ok(Plan::checked(seats, port.is_none().then_some(CUSTOMARY)))
     }
@@ -143,16 +143,16 @@ impl Plan {
         Ok(Plan::checked(seats, before.filter(|_| port.is_none())))
     }
 
-    fn checked(seats: Vec<Seat>, preferred: Option<u16>) -> Plan {
+    fn checked(seats: Vec<MemberPorts>, preferred: Option<u16>) -> Plan {
         let taken = preferred.filter(|port| seats.first().is_some_and(|seat| seat.client_port != *port));
         Plan { seats, taken }
     }
 }
 
 /// Waits a moment for the members of a demo that was just killed: their processes end a little later.
-fn until_free(seats: &[Seat]) {
+fn until_free(seats: &[MemberPorts]) {
     let is_free = |port: u16| port == 0 || TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let deadline = Instant::now() + FREE_PATIENCE;
+    let deadline = Instant::now() + FREE_TIMEOUT;
     while !seats.iter().all(|seat| is_free(seat.client_port) && is_free(seat.peer_port)) && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(10));
     }

@@ -13,7 +13,7 @@ use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 /// Longest time for a member to end by itself.
-const STOP_PATIENCE: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The process of a running member.
 pub struct Process {
@@ -74,7 +74,7 @@ impl Process {
     pub async fn stop(mut self) {
         self.signal(Signal::TERM);
         self.signal(Signal::CONT);
-        if timeout(STOP_PATIENCE, self.child.wait()).await.is_err() {
+        if timeout(STOP_TIMEOUT, self.child.wait()).await.is_err() {
             self.kill().await;
         }
     }

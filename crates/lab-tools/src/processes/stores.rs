@@ -12,19 +12,19 @@ use tokio::time::{sleep, timeout};
 
 use super::error::DemoError;
 use super::links::{Door, Links};
-use super::plan::{Plan, Seat, free_port};
+use super::plan::{MemberPorts, Plan, free_port};
 use super::process::Process;
 
 /// Longest time until all stores have joined and every range has its replicas.
-const READY_PATIENCE: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longest wait for the state of the cluster.
-const STATUS_PATIENCE: Duration = Duration::from_secs(1);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
 /// All stores. They are counted from zero here, and their names from one.
 pub struct Stores {
     directory: PathBuf,
-    seats: Vec<Seat>,
+    seats: Vec<MemberPorts>,
     /// The flags that all stores get.
     flags: Vec<String>,
     running: Vec<Option<(Process, Option<Door>)>>,
@@ -36,7 +36,7 @@ pub struct Stores {
 impl Stores {
     /// Describes the stores of a plan. None runs yet.
     pub fn new(directory: &Path, plan: &Plan, flags: Vec<String>) -> Result<Stores, DemoError> {
-        let endpoints: Vec<String> = plan.seats.iter().map(Seat::client_url).collect();
+        let endpoints: Vec<String> = plan.seats.iter().map(MemberPorts::client_url).collect();
         let remote = Remote::new(&endpoints, None).map_err(|error| DemoError::Stores(error.to_string()))?;
         Ok(Stores {
             directory: directory.to_owned(),
@@ -62,10 +62,10 @@ impl Stores {
     pub async fn start_all(&mut self) -> Result<(), DemoError> {
         let late = DemoError::Stores(format!(
             "the stores were not ready within {} s; their logs are in {}",
-            READY_PATIENCE.as_secs(),
+            READY_TIMEOUT.as_secs(),
             self.directory.display()
         ));
-        timeout(READY_PATIENCE, self.start_in_order()).await.map_err(|_| late)?
+        timeout(READY_TIMEOUT, self.start_in_order()).await.map_err(|_| late)?
     }
 
     /// New stores join one after the other, so that their IDs are the numbers in their names.
@@ -102,7 +102,7 @@ impl Stores {
             return false;
         }
         let wanted = self.count().min(status.replicas as usize);
-        let Ok(Ok(ranges)) = timeout(STATUS_PATIENCE * 5, self.client().ranges(Span::default())).await else {
+        let Ok(Ok(ranges)) = timeout(STATUS_TIMEOUT * 5, self.client().ranges(Span::default())).await else {
             return false;
         };
         ranges.iter().all(|range| range.leader.is_some() && range.descriptor.voters.len() >= wanted)
@@ -175,7 +175,7 @@ impl Stores {
     /// The cluster as any of its stores sees it.
     pub async fn status(&self) -> Option<ClusterStatus> {
         let asking = self.remote.call(None, Request::Placement(Placement::Cluster));
-        let Ok(Ok(Response::Cluster(status))) = timeout(STATUS_PATIENCE, asking).await else { return None };
+        let Ok(Ok(Response::Cluster(status))) = timeout(STATUS_TIMEOUT, asking).await else { return None };
         if let Some(links) = &self.links {
             for store in 0..self.count() {
                 self.find(store, &status).inspect(|found| links.know(found.info.id.0, store));

@@ -8,7 +8,7 @@ use std::time::Duration;
 use kontiki_sim::{Failure, Order, Report};
 
 /// Time after which a run counts as hanging. On a slow machine, a run of the profile storm takes minutes.
-const PATIENCE: Duration = Duration::from_secs(1_200);
+const TIMEOUT: Duration = Duration::from_secs(1_200);
 
 /// The property of a failure that does not come from the run: no process could be started.
 pub const NO_PROCESS: &str = "a process to run in";
@@ -66,7 +66,7 @@ impl Worker {
         let Some(running) = &mut self.0 else { return Err(lost("no process to run in".to_owned())) };
         let asked = writeln!(running.orders, "{text}").and_then(|()| running.orders.flush());
         let answer =
-            asked.map_err(|_| RecvTimeoutError::Disconnected).and_then(|()| running.reports.recv_timeout(PATIENCE));
+            asked.map_err(|_| RecvTimeoutError::Disconnected).and_then(|()| running.reports.recv_timeout(TIMEOUT));
         match answer.map(|line| serde_json::from_str(&line)) {
             Ok(Ok(report)) => Ok(report),
             Ok(Err(error)) => Err(lost(format!("unreadable report: {error}"))),
@@ -81,7 +81,7 @@ impl Worker {
                     RecvTimeoutError::Timeout => Failure {
                         property: "ends".to_owned(),
                         at: Duration::ZERO,
-                        what: format!("the run had not ended after {PATIENCE:?}"),
+                        what: format!("the run had not ended after {TIMEOUT:?}"),
                     },
                     RecvTimeoutError::Disconnected => lost(words.trim().to_owned()),
                 })

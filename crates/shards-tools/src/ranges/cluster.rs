@@ -22,29 +22,29 @@ use tokio::time::{timeout, timeout_at};
 use super::args::{Connection, KeyFlags, SpanArgs};
 
 /// When one endpoint has answered, the others have so much longer to show that they belong to another cluster.
-const OTHERS_PATIENCE: Duration = Duration::from_millis(250);
+const OTHERS_TIMEOUT: Duration = Duration::from_millis(250);
 /// Longest wait for what a store tells about itself.
-const INTRODUCTION_PATIENCE: Duration = Duration::from_secs(2);
+const INTRODUCTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub struct Cluster {
     pub client: Client,
     /// The cluster as it was when the command began.
     pub status: ClusterStatus,
     /// How long a request is tried again.
-    pub patience: Duration,
+    pub time_limit: Duration,
     tls: Option<Arc<Connector>>,
 }
 
 impl Cluster {
     /// Asks all endpoints at the same time and once, so that neither a silent store nor a wrong address takes long.
     pub async fn open(flags: &Connection) -> Result<Cluster, Failure> {
-        let (tls, patience) = (connector(flags)?, flags.command_timeout);
+        let (tls, time_limit) = (connector(flags)?, flags.command_timeout);
         let mut asking = FuturesUnordered::new();
         for endpoint in &flags.endpoints {
             let remote = Remote::new(std::slice::from_ref(endpoint), tls.clone());
             let remote = remote.map_err(|error| Failure::arguments(format!("--endpoints: {error}")))?;
             asking.push(async move {
-                let response = timeout(patience, remote.call(None, Request::Placement(Placement::Cluster))).await;
+                let response = timeout(time_limit, remote.call(None, Request::Placement(Placement::Cluster))).await;
                 let late = || Err(Error::Unavailable(format!("{endpoint} has not answered in time")));
                 (response.unwrap_or_else(|_| late()), remote, endpoint)
             });
@@ -53,7 +53,7 @@ impl Cluster {
         while let Some((response, remote, endpoint)) = asking.next().await {
             match response {
                 Ok(Response::Cluster(status)) => {
-                    let until = tokio::time::Instant::now() + OTHERS_PATIENCE;
+                    let until = tokio::time::Instant::now() + OTHERS_TIMEOUT;
                     while let Ok(Some((response, _, elsewhere))) = timeout_at(until, asking.next()).await {
                         if let Ok(Response::Cluster(other)) = response
                             && other.cluster != status.cluster
@@ -67,8 +67,9 @@ impl Cluster {
                         }
                     }
                     // The first response has named all other stores.
-                    let client = Client::new(Arc::new(remote), Arc::new(RealClock::default())).with_patience(patience);
-                    return Ok(Cluster { client, status: *status, patience, tls });
+                    let client =
+                        Client::new(Arc::new(remote), Arc::new(RealClock::default())).with_patience(time_limit);
+                    return Ok(Cluster { client, status: *status, time_limit, tls });
                 }
                 Ok(_) => return Err(unexpected()),
                 Err(Error::Unknown(reason)) => reasons.push(printable(&reason)),
@@ -84,7 +85,7 @@ impl Cluster {
     pub async fn introductions(&self) -> Vec<(&StoreStatus, Option<Introduction>)> {
         let ask = async |store: &StoreStatus| {
             let remote = Remote::new(std::slice::from_ref(&store.info.client_url), self.tls.clone()).ok()?;
-            let introduction = timeout(INTRODUCTION_PATIENCE, remote.introduction(None)).await.ok()?.ok()?;
+            let introduction = timeout(INTRODUCTION_TIMEOUT, remote.introduction(None)).await.ok()?.ok()?;
             (introduction.standing == Standing::Member(self.status.cluster)).then_some(introduction)
         };
         let up = self.status.stores.iter().filter(|store| store.is_up && store.info.state != StoreState::Removed);

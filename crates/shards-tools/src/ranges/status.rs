@@ -22,14 +22,14 @@ use super::cluster::{Cluster, failed, printable, unexpected};
 /// The overview shows so many ranges, so that the findings stay on the screen.
 const OVERVIEW_RANGES: usize = 20;
 /// Without a quorum, the overview shows what one store knows after this time.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 pub async fn overview(cluster: &Cluster) -> Answer {
-    let (status, patience) = (&cluster.status, PATIENCE.min(cluster.patience));
+    let (status, time_limit) = (&cluster.status, TIMEOUT.min(cluster.time_limit));
     let (introductions, ranges, marks) = tokio::join!(
         cluster.introductions(),
-        timeout(patience, cluster.client.ranges(Span::default())),
-        timeout(patience, cluster.settings(findings::marks())),
+        timeout(time_limit, cluster.client.ranges(Span::default())),
+        timeout(time_limit, cluster.settings(findings::marks())),
     );
     let ranges = ranges.ok().and_then(Result::ok).unwrap_or_default();
     let marks = marks.ok().and_then(Result::ok);

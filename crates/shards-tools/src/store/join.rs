@@ -22,9 +22,9 @@ use tokio::time::timeout;
 use super::ports::{Ports, address};
 
 /// Longest time for one step of the search for a mistake.
-const PATIENCE: Duration = Duration::from_millis(700);
+const TIMEOUT: Duration = Duration::from_millis(700);
 /// Longest wait for a store to say who it is.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time between two looks of a store with data at the stores of `--join`.
 const LOOK_AGAIN: Duration = Duration::from_secs(4);
 
@@ -92,7 +92,7 @@ impl Contacts {
 
     async fn standing(&self, address: &str, joiner: Option<(u64, &str)>) -> Result<Standing, String> {
         let asking = async { self.remote(address)?.introduction(joiner).await };
-        match timeout(ANSWER_PATIENCE, asking).await {
+        match timeout(ANSWER_TIMEOUT, asking).await {
             Ok(Ok(introduction)) => Ok(introduction.standing),
             Ok(Err(Error::Unavailable(reason) | Error::Unknown(reason))) => Err(reason),
             Ok(Err(error)) => Err(format!("{address}: {error}")),
@@ -181,7 +181,7 @@ impl Contacts {
             }
             (Spoken::Http1, _) => "a web server answers there, not a store: give the --advertise of a store".to_owned(),
             (Spoken::Nothing, _) => {
-                ask(&plain, None, PATIENCE).await.ok()?;
+                ask(&plain, None, TIMEOUT).await.ok()?;
                 "this is the port for other stores: give the address for clients, usually with port 2379".to_owned()
             }
         };
@@ -195,10 +195,10 @@ async fn open(url: &Url) -> Option<TcpStream> {
 
 /// Why one side of a TLS connection does not accept the other, if that is so.
 async fn refusal(url: &Url, tls: &Connector) -> Option<String> {
-    let wire = timeout(PATIENCE, open(url)).await.ok()??;
-    match tls.connect(&url.host, wire, PATIENCE).await {
+    let wire = timeout(TIMEOUT, open(url)).await.ok()??;
+    match tls.connect(&url.host, wire, TIMEOUT).await {
         // With TLS 1.3, a client learns only after the handshake that its certificate was refused.
-        Ok(mut stream) => kontiki_tls::explain(&timeout(PATIENCE, stream.read_u8()).await.ok()?.err()?),
+        Ok(mut stream) => kontiki_tls::explain(&timeout(TIMEOUT, stream.read_u8()).await.ok()?.err()?),
         Err(error @ (HandshakeError::Failed(_) | HandshakeError::Name(_))) => Some(error.to_string()),
         Err(_) => None,
     }

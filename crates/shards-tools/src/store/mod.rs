@@ -27,9 +27,9 @@ use ports::Ports;
 type Problem = Box<dyn std::error::Error>;
 
 /// A store that is not ready after this time says why.
-const READY_PATIENCE: Duration = Duration::from_secs(10);
+const READY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Most stores join at once. Until then, early clients are better off waiting than being refused.
-const JOIN_PATIENCE: Duration = Duration::from_millis(500);
+const JOIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 const AFTER_PANIC: &str = "All acknowledged writes are on disk: start the store again. If the error returns, replace \
                            it by a new store with an empty data directory, and report this line";
@@ -134,7 +134,7 @@ async fn serve(args: &StoreArgs) -> Result<(), Problem> {
 /// Answers on the port for clients while a new store looks for its cluster. Returns only if the port fails.
 async fn serve_waiting(server: &ServerOptions, waiting: Option<watch::Receiver<Waiting>>) -> std::io::Error {
     let Some(waiting) = waiting else { return std::future::pending().await };
-    tokio::time::sleep(JOIN_PATIENCE).await;
+    tokio::time::sleep(JOIN_TIMEOUT).await;
     let Err(error) = kontiki_tikv::serve_waiting(server, waiting).await;
     error
 }
@@ -174,7 +174,7 @@ fn prepare(args: &StoreArgs) -> Result<(NodeOptions, ServerOptions, Option<Arc<C
 /// Reports when the store is ready. Never returns.
 async fn announce(node: &Node, address: &str) {
     let (store, cluster) = (node.store().id().0, node.store().cluster());
-    while tokio::time::timeout(READY_PATIENCE, node.until_ready()).await.is_err() {
+    while tokio::time::timeout(READY_TIMEOUT, node.until_ready()).await.is_err() {
         tracing::warn!(
             store,
             "not ready yet, because placement does not answer, or a new cluster lacks its replicas. Check that the other stores run, and that they reach \
@@ -182,7 +182,7 @@ async fn announce(node: &Node, address: &str) {
         );
     }
     while node.store().refusal().is_some() {
-        tokio::time::sleep(JOIN_PATIENCE).await; // the reason is in the log
+        tokio::time::sleep(JOIN_TIMEOUT).await; // the reason is in the log
     }
     tracing::info!(store, cluster, address, "ready to serve client requests");
     notify::ready();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_engine::{Engine, Outbox, StateMachine};
+use kontiki_engine::{Engine, StateMachine};
 use kontiki_log::Entry;
 use kontiki_raft::{Decision, GroupId, Index, NodeId, PeerStatus, RoleKind};
 use kontiki_world::Clock;

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 /// Longest time to connect, and for the handshake of TLS.
 const CONNECT: Duration = Duration::from_secs(10);
 /// Longest time for most requests, and how many bytes add a second to it.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const BYTES_PER_SECOND: u64 = 128 << 10;
 /// The longest response. No part that is asked for and no page of a list is longer.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
@@ -38,13 +38,13 @@ pub struct Request {
     /// The value of the header `Content-MD5`.
     pub checksum: Option<String>,
     /// How long the response may take, besides the time for the transfer.
-    pub patience: Duration,
+    pub time_limit: Duration,
 }
 
 impl Request {
     /// A request without a body.
     pub fn new(method: Method, url: impl Into<String>) -> Request {
-        Request { method, url: url.into(), range: None, body: Bytes::new(), checksum: None, patience: PATIENCE }
+        Request { method, url: url.into(), range: None, body: Bytes::new(), checksum: None, time_limit: TIMEOUT }
     }
 
     /// An upload, signed for the time `valid`. It has a checksum, because a bucket with Object Lock takes none without.
@@ -112,17 +112,17 @@ impl Client {
             .map_err(|error| format!("no connection to {server}: {error}. Check --{}s3-endpoint", self.flags))?;
         let _ = socket.set_nodelay(true); // only for speed
         let bytes = request.range.map_or(request.body.len() as u64, |(first, last)| last - first);
-        let patience = request.patience + Duration::from_secs(bytes / BYTES_PER_SECOND);
+        let time_limit = request.time_limit + Duration::from_secs(bytes / BYTES_PER_SECOND);
         let exchanged = match &self.tls {
-            None => timeout(patience, exchange(socket, &uri, request)).await,
+            None => timeout(time_limit, exchange(socket, &uri, request)).await,
             Some(tls) => {
                 let secure = tls.connect(host, socket, CONNECT).await.map_err(|error| {
                     format!("no TLS connection to {server}: {}", with_our_flag(&error.to_string(), self.flags))
                 })?;
-                timeout(patience, exchange(secure, &uri, request)).await
+                timeout(time_limit, exchange(secure, &uri, request)).await
             }
         };
-        let response = exchanged.map_err(|_| format!("{server} did not respond within {} s", patience.as_secs()))?;
+        let response = exchanged.map_err(|_| format!("{server} did not respond within {} s", time_limit.as_secs()))?;
         response.map_err(|error| format!("the connection to {server} failed: {error}"))
     }
 }

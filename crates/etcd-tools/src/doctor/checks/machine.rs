@@ -7,7 +7,7 @@ use kontiki_cli::output::gotext::size;
 use super::super::args::Options;
 use super::super::finding::{Finding, Found};
 use super::super::look::Seen;
-use super::super::look::machine::{Directory, PATIENCE, Space, Unusable};
+use super::super::look::machine::{Directory, Space, TIMEOUT, Unusable};
 use super::super::look::mounts::Mount;
 use super::super::words::{shell, shell_path, span};
 use super::case::Audience;
@@ -67,7 +67,7 @@ pub fn check(seen: &Seen, options: &Options, audience: Audience, found: &mut Fou
         match directory {
             Ok(directory) => self::directory(path, directory, options, found),
             Err(Unusable::Hangs) => {
-                let what = format!("the disk of {} has not responded within {PATIENCE:?}", path.display());
+                let what = format!("the disk of {} has not responded within {TIMEOUT:?}", path.display());
                 let finding = Finding::new("disk-stalled", what, "look for errors of the disk");
                 found.add(finding.run(["dmesg --level=err,warn | tail".into()]));
             }

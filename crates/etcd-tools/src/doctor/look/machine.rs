@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use super::mounts::{self, Mount};
 
 /// Longest time for a directory. The measurement of its disk takes two seconds, and one more sync.
-pub const PATIENCE: Duration = Duration::from_secs(8);
+pub const TIMEOUT: Duration = Duration::from_secs(8);
 /// The size of a typical write.
 const APPEND_BYTES: usize = 2_048;
 /// Limits for the list of files.
@@ -59,7 +59,7 @@ pub struct Space {
 pub async fn look(directories: Vec<PathBuf>) -> Machine {
     let look = async |path: PathBuf| {
         let place = path.clone();
-        let directory = match timeout(PATIENCE, spawn_blocking(move || directory(&place))).await {
+        let directory = match timeout(TIMEOUT, spawn_blocking(move || directory(&place))).await {
             Ok(Ok(directory)) => directory.map_err(|error| Unusable::Failed(error.to_string())),
             Ok(Err(error)) => Err(Unusable::Failed(error.to_string())),
             Err(_) => Err(Unusable::Hangs),

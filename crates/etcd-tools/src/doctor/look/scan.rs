@@ -36,16 +36,16 @@ pub async fn scan(context: &Context, member: &Connection, time: Duration) -> Res
     if time.is_zero() {
         return Err("--scan-time is 0".to_owned());
     }
-    let (began, patience) = (Instant::now(), context.settings.command_timeout);
+    let (began, time_limit) = (Instant::now(), context.settings.command_timeout);
     let (mut scan, mut bytes, mut has_skipped) = (Scan::default(), 0, false);
     let (mut key, mut limit) = (Bytes::from_static(&[0]), PAGE_KEYS_MIN);
     let mut stretch: Option<(Instant, Bytes)> = None;
     while began.elapsed() < time {
         let range_end = Bytes::from_static(&[0]);
         let request = RangeRequest { key, range_end, limit, serializable: true, ..RangeRequest::default() };
-        let page = match timeout(patience, member.kv().range(request)).await {
+        let page = match timeout(time_limit, member.kv().range(request)).await {
             Ok(page) => page.map_err(|status| member.failure(&status).in_one_line())?.into_inner(),
-            Err(_) if scan.read == 0 => return Err(format!("no response within {patience:?}")),
+            Err(_) if scan.read == 0 => return Err(format!("no response within {time_limit:?}")),
             Err(_) => break,
         };
         scan.total = scan.total.max(usize::try_from(page.count).unwrap_or_default());

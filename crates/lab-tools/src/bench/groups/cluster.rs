@@ -17,9 +17,9 @@ pub const MEMBERS: u64 = 3;
 /// How often to look for something that is not reported.
 pub const LOOK_AGAIN: Duration = Duration::from_millis(20);
 /// Longest time until all groups must have leaders.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// Longest time until the port of a member that has ended is free.
-const PORT_PATIENCE: Duration = Duration::from_secs(5);
+const PORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The members and their groups.
 pub struct Cluster {
@@ -77,7 +77,7 @@ impl Cluster {
                 builder = builder.disk(Arc::clone(disk));
             }
             match builder.start(|_group| Counter::default()).await {
-                Err(StartError::Listen { .. }) if begin.elapsed() < PORT_PATIENCE => {
+                Err(StartError::Listen { .. }) if begin.elapsed() < PORT_TIMEOUT => {
                     tokio::time::sleep(LOOK_AGAIN).await;
                 }
                 started => return started.map_err(|error| Failure::io(error.to_string())),
@@ -103,10 +103,10 @@ impl Cluster {
             if waiting.peek().is_none() {
                 return Ok(());
             }
-            if begin.elapsed() > PATIENCE {
+            if begin.elapsed() > TIMEOUT {
                 let left = waiting.filter(|id| self.leader(*id).is_none()).count();
                 return Err(Failure::error(format!(
-                    "{left} of {} groups have no leader after {PATIENCE:?}",
+                    "{left} of {} groups have no leader after {TIMEOUT:?}",
                     self.groups
                 ))
                 .advising(Some("this machine is too slow for so many groups; use a smaller --groups".to_owned())));

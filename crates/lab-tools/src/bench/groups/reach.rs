@@ -11,7 +11,7 @@ use super::cluster::LOOK_AGAIN;
 use super::counter::Counter;
 
 /// Longest time until all groups must have executed a command.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// After how many seconds groups had executed a command. A number is missing if it took too long.
 #[derive(Debug, Serialize)]
@@ -50,7 +50,7 @@ pub async fn measure(
     let (mut attempts, mut left) = (JoinSet::new(), clients.len());
     let mut look = tokio::time::interval(LOOK_AGAIN);
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while left > 0 && begin.elapsed() < PATIENCE {
+    while left > 0 && begin.elapsed() < TIMEOUT {
         tokio::select! {
             Some(Ok((place, result, is_led))) = attempts.join_next() => {
                 let client: &mut Client = &mut clients[place];

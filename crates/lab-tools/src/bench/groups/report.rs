@@ -7,7 +7,8 @@ use serde::Serialize;
 
 use super::cluster::MEMBERS;
 use super::load::{Active, Writes};
-use super::outage::{Fault, Outage};
+use super::outage::Outage;
+use crate::bench::args::Fault;
 use super::quiet::Quiet;
 use super::reach::Reached;
 use super::splits::Splits;

@@ -16,7 +16,7 @@ use super::{bank, writers};
 
 const ORDER_PAUSE: Duration = Duration::from_millis(100);
 /// An order to a range without a leader is given up after this time, so that the other ranges go on changing.
-const ORDER_PATIENCE: Duration = Duration::from_secs(1);
+const ORDER_TIMEOUT: Duration = Duration::from_secs(1);
 const LOOK_PAUSE: Duration = Duration::from_millis(250);
 
 /// The changes that were seen. Those that were undone between two looks are missing.
@@ -31,7 +31,7 @@ pub struct Counts {
 pub async fn steer(client: Client, mut random: Random, until: Instant) -> Result<(), String> {
     while Instant::now() < until {
         // Many orders are refused, for example a merge of a large range, or a move to a store that is away.
-        let _ = timeout(ORDER_PATIENCE, order(&client, &mut random)).await;
+        let _ = timeout(ORDER_TIMEOUT, order(&client, &mut random)).await;
         sleep(ORDER_PAUSE).await;
     }
     Ok(())
@@ -101,8 +101,8 @@ impl Seen {
 }
 
 /// Waits until placement lists ranges that have every key once, and the leader of each agrees. Returns them.
-pub async fn check(client: &Client, patience: Duration) -> Result<Vec<RangeInfo>, String> {
-    let until = Instant::now() + patience;
+pub async fn check(client: &Client, time_limit: Duration) -> Result<Vec<RangeInfo>, String> {
+    let until = Instant::now() + time_limit;
     loop {
         match confirmed(client).await {
             Err(_) if Instant::now() < until => sleep(LOOK_PAUSE).await, // a merge or a move may still be under way

@@ -12,7 +12,7 @@ use super::outcome::{Outcome, Tally, Written, compare, read_all};
 /// The pause between two writes. It keeps the data of a long run small.
 const PAUSE: Duration = Duration::from_millis(10);
 /// A request is given up after this time, so that one range without a leader does not end the load on all others.
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The key and the value of a write.
 pub fn row(writer: u64, number: u64) -> (Bytes, Bytes) {
@@ -27,7 +27,7 @@ pub async fn write(client: Client, writer: u64, mut random: Random, until: Insta
     while Instant::now() < until {
         let number = outcomes.len() as u64;
         let (key, value) = row(writer, number);
-        let written = timeout(PATIENCE, client.raw(Space::Encoded).put(&key, &value)).await;
+        let written = timeout(TIMEOUT, client.raw(Space::Encoded).put(&key, &value)).await;
         outcomes.push(match written.unwrap_or_else(|late| Err(Error::Unknown(late.to_string()))) {
             Ok(()) => Outcome::Acknowledged,
             Err(Error::Unknown(_)) => Outcome::Unknown,
@@ -38,7 +38,7 @@ pub async fn write(client: Client, writer: u64, mut random: Random, until: Insta
         if random.one_in(4) && outcomes[earlier as usize] == Outcome::Acknowledged {
             let (key, value) = row(writer, earlier);
             let raw = client.raw(Space::Encoded).with_any_replica(random.one_in(2));
-            if let Ok(Ok(found)) = timeout(PATIENCE, raw.get(&key)).await
+            if let Ok(Ok(found)) = timeout(TIMEOUT, raw.get(&key)).await
                 && found.as_ref() != Some(&value)
             {
                 return Err(format!("{key:?} was acknowledged, but a later read has returned {found:?}"));

@@ -12,7 +12,7 @@ use super::report::{Quantiles, Splits, Waits};
 /// Pause between two splits under the steady writer.
 const SPLIT_PAUSE: Duration = Duration::from_millis(20);
 /// Longest wait for placement to know all new ranges.
-const KNOWN_PATIENCE: Duration = Duration::from_secs(120);
+const KNOWN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// One client writes one key after the other, for so long. A `splitter` splits the range of its key all the time.
 /// The key is always in the new part, which is the worse case: that part needs a leader, and the client has to find it.
@@ -86,8 +86,8 @@ pub async fn many(
         if ranges.iter().filter(|range| range.leader.is_some() && is_new(&range.descriptor)).count() == count {
             break;
         }
-        if begin.elapsed().as_secs_f64() > seconds + KNOWN_PATIENCE.as_secs_f64() {
-            return Err(Error::Unavailable(format!("placement does not know all new ranges after {KNOWN_PATIENCE:?}")));
+        if begin.elapsed().as_secs_f64() > seconds + KNOWN_TIMEOUT.as_secs_f64() {
+            return Err(Error::Unavailable(format!("placement does not know all new ranges after {KNOWN_TIMEOUT:?}")));
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

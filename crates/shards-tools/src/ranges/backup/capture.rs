@@ -16,9 +16,9 @@ use tokio::time::{sleep, timeout};
 use crate::ranges::cluster::{Cluster, failed, printable, unexpected};
 
 /// A store holds writes for a second at most. One that is slow must not use up that time for the others.
-const HOLD_PATIENCE: Duration = Duration::from_millis(500);
+const HOLD_TIMEOUT: Duration = Duration::from_millis(500);
 /// The limit for the other short steps.
-const STEP_PATIENCE: Duration = Duration::from_secs(3);
+const STEP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Every attempt holds the writes of clients, so the pauses between them grow.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
@@ -47,14 +47,14 @@ impl<'a> Captured<'a> {
                 return Ok(captured);
             };
             captured.end().await;
-            if began.elapsed() >= cluster.patience {
+            if began.elapsed() >= cluster.time_limit {
                 let key = keys::bound_name(&key, &cluster.status.keyspaces, "the lowest key");
                 let text = format!("the ranges cannot be read at one moment: the one at {key} has no steady leader");
                 let advice = "`kontiki ranges` shows the state of the cluster. Every range needs a majority. If many ranges move, turn balancing off.";
                 let lines: Vec<String> = trouble.into_iter().chain([advice.to_owned()]).collect();
                 return Err(Failure::error(text).advising(Some(lines.join("\n  "))));
             }
-            let _ = tokio::join!(sleep(pause), timeout(STEP_PATIENCE, captured.wake_missing()));
+            let _ = tokio::join!(sleep(pause), timeout(STEP_TIMEOUT, captured.wake_missing()));
             pause = PAUSE_MAX.min(pause * 2);
         }
     }
@@ -67,12 +67,12 @@ impl<'a> Captured<'a> {
         let stores = stores.map(|store| store.info.id).collect();
         let mut round = Round { client: &cluster.client, stores, trouble: Vec::new() };
         // This opens the connections, so that writes are held as briefly as possible.
-        round.send(Request::Counters, STEP_PATIENCE).await;
+        round.send(Request::Counters, STEP_TIMEOUT).await;
         let asked = round.stores.clone();
-        round.send(Request::Backup(Backup::Hold(number)), HOLD_PATIENCE).await;
-        round.send(Request::Backup(Backup::Capture(number)), STEP_PATIENCE).await;
+        round.send(Request::Backup(Backup::Hold(number)), HOLD_TIMEOUT).await;
+        round.send(Request::Backup(Backup::Capture(number)), STEP_TIMEOUT).await;
         let mut ranges = Vec::new();
-        for (store, response) in round.send(Request::Backup(Backup::Confirm(number)), cluster.patience).await {
+        for (store, response) in round.send(Request::Backup(Backup::Confirm(number)), cluster.time_limit).await {
             let Response::Ranges(confirmed) = response else { return Err(unexpected()) };
             ranges.extend(confirmed.into_iter().map(|range| (store, range)));
         }
@@ -116,7 +116,7 @@ impl<'a> Captured<'a> {
                 Ok(Response::Rows(rows)) => return Ok(rows),
                 Ok(_) => return Err(unexpected()),
                 Err(Error::Busy | Error::Unavailable(_) | Error::Unknown(_))
-                    if began.elapsed() < self.cluster.patience =>
+                    if began.elapsed() < self.cluster.time_limit =>
                 {
                     sleep(PAUSE_MIN).await;
                 }
@@ -130,7 +130,7 @@ impl<'a> Captured<'a> {
     /// A store that misses this forgets the backup by itself.
     pub async fn end(&self) {
         let mut round = Round { client: &self.cluster.client, stores: self.asked.clone(), trouble: Vec::new() };
-        round.send(Request::Backup(Backup::End(self.number)), STEP_PATIENCE).await;
+        round.send(Request::Backup(Backup::End(self.number)), STEP_TIMEOUT).await;
     }
 }
 
@@ -143,8 +143,9 @@ struct Round<'a> {
 
 impl Round<'_> {
     /// Sends a request to all at once. A store that fails takes no further part.
-    async fn send(&mut self, request: Request, patience: Duration) -> Vec<(StoreId, Response)> {
-        let calls = self.stores.iter().map(|store| timeout(patience, self.client.call_store(*store, request.clone())));
+    async fn send(&mut self, request: Request, time_limit: Duration) -> Vec<(StoreId, Response)> {
+        let calls =
+            self.stores.iter().map(|store| timeout(time_limit, self.client.call_store(*store, request.clone())));
         let results = join_all(calls).await;
         let mut responses = Vec::new();
         for (store, result) in self.stores.drain(..).zip(results) {
