@@ -18,7 +18,9 @@ pub async fn by_scheme(services: [&str; 2], domain: &str, name: &str) -> Result<
     let (mut urls, mut problems) = (Vec::new(), Vec::new());
     for (scheme, found) in [(Scheme::Https, secure), (Scheme::Http, plain)] {
         match found {
-            Ok(places) => urls.extend(places.into_iter().map(|dns::ServiceHost { host, port }| Url { scheme, host, port })),
+            Ok(places) => {
+                urls.extend(places.into_iter().map(|dns::ServiceHost { host, port }| Url { scheme, host, port }))
+            }
             Err(problem) => problems.push(problem),
         }
     }

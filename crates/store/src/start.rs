@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::path::Path;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -63,6 +64,19 @@ impl Store {
     /// # Errors
     /// As for [`Store::start`].
     pub async fn start_from(options: Options, local_address: Option<IpAddr>) -> Result<Store, StartError> {
+        Store::start_boxed(options, local_address).await
+    }
+
+    /// A future is compiled in the crate that makes a trait object of it. Without this, that would be the crate of each caller.
+    #[inline(never)]
+    fn start_boxed(
+        options: Options,
+        local_address: Option<IpAddr>,
+    ) -> Pin<Box<dyn Future<Output = Result<Store, StartError>> + Send>> {
+        Box::pin(Store::open_and_start(options, local_address))
+    }
+
+    async fn open_and_start(options: Options, local_address: Option<IpAddr>) -> Result<Store, StartError> {
         let surroundings = Surroundings::real();
         data_dir::check(&options.data_dir, &Places::of(&options))?;
         let dialing = Dialing { connector: options.peer_connector.clone(), local_address };

@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use kontiki_shards::{Store, Waiting};
 use kontiki_tls::{Acceptor, Connector};
 use tokio::sync::watch;
@@ -43,7 +44,7 @@ pub async fn serve(store: Store, options: ServerOptions, shutdown: impl Future<O
     let server = Arc::new(Server::new(store, client, options.console));
     let mut open = JoinSet::new();
     tokio::select! {
-        () = connection::accept(listener, options.tls, &server, &mut open) => {}
+        () = accept(listener, options.tls, &server, &mut open) => {}
         () = shutdown => {}
     }
     server.stop();
@@ -52,6 +53,17 @@ pub async fn serve(store: Store, options: ServerOptions, shutdown: impl Future<O
         open.shutdown().await;
     }
     Ok(())
+}
+
+/// A future is compiled in the crate that makes a trait object of it. Without this, that would be the crate of each caller.
+#[inline(never)]
+fn accept<'a>(
+    listener: tokio::net::TcpListener,
+    tls: Option<Arc<Acceptor>>,
+    server: &'a Arc<Server>,
+    open: &'a mut JoinSet<()>,
+) -> BoxFuture<'a, ()> {
+    Box::pin(connection::accept(listener, tls, server, open))
 }
 
 /// Serves the port of a store that waits for its cluster, until the future is dropped: `/livez` succeeds, other new stores hear

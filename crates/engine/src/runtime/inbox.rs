@@ -39,9 +39,31 @@ const CAUSE_TIMEOUT: Duration = Duration::from_millis(if cfg!(test) { 2_000 } el
 /// Limit for the turns that a thread with other work runs in a row. It then leaves the rest to the engine's thread.
 const BORROWED_TURNS_MAX: u32 = 4;
 
+/// What the inbox needs of an [`Engine`]. Behind this trait the engine is compiled only in the crate that starts it. Otherwise
+/// every crate that posts an event would get a copy.
+trait Turns<S: StateMachine>: Send {
+    fn turn(&mut self, now: Duration, events: Vec<Event<S>>, outbox: &mut dyn Outbox<S>) -> Result<bool, EngineError>;
+    fn next_tick(&self) -> Duration;
+    fn log_bytes(&self) -> u64;
+}
+
+impl<S: StateMachine> Turns<S> for Engine<S> {
+    fn turn(&mut self, now: Duration, events: Vec<Event<S>>, outbox: &mut dyn Outbox<S>) -> Result<bool, EngineError> {
+        Engine::turn(self, now, events, outbox)
+    }
+
+    fn next_tick(&self) -> Duration {
+        Engine::next_tick(self)
+    }
+
+    fn log_bytes(&self) -> u64 {
+        self.log().disk_bytes()
+    }
+}
+
 /// The engine and everything that a turn needs.
 pub(crate) struct Driver<S: StateMachine> {
-    engine: Engine<S>,
+    engine: Box<dyn Turns<S>>,
     outbox: Box<dyn Outbox<S> + Send>,
     clock: Arc<dyn Clock>,
     timings: Arc<Timings>,
@@ -57,14 +79,14 @@ impl<S: StateMachine> Driver<S> {
         timings: Arc<Timings>,
         failed: Box<dyn FnOnce(EngineError) + Send>,
     ) -> Driver<S> {
-        Driver { engine, outbox, clock, timings, failed: Some(failed) }
+        Driver { engine: Box::new(engine), outbox, clock, timings, failed: Some(failed) }
     }
 
     /// Runs one turn. The clock is read after the events were taken from the queue. Otherwise a read could be answered
     /// under a lease that ended before the read arrived.
     fn turn(&mut self, events: Vec<Event<S>>) -> Result<Remaining, EngineError> {
         let more = self.engine.turn(self.clock.now(), events, &mut *self.outbox)?;
-        self.timings.log_bytes.store(self.engine.log().disk_bytes(), Relaxed);
+        self.timings.log_bytes.store(self.engine.log_bytes(), Relaxed);
         Ok(Remaining { more, next_tick: self.engine.next_tick() })
     }
 }

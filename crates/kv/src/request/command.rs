@@ -1,6 +1,5 @@
 //! Commands, which are the entries of the log, and their results.
 
-
 use crate::error::OperationError;
 use crate::request::{
     AuthCommand, AuthReply, DeleteRangeRequest, Event, KeyValue, PutRequest, RangeResult, TxnRequest,

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use kontiki_engine::{EngineError, Runtime};
 use kontiki_raft::NodeId;
 use kontiki_transport::{Frame, Transport, ask};
@@ -59,6 +60,16 @@ impl Node {
     /// # Errors
     /// If the directory, the cluster or the operating system do not allow it.
     pub async fn start(options: NodeOptions) -> Result<Node, NodeError> {
+        Node::start_boxed(options).await
+    }
+
+    /// A future is compiled in the crate that makes a trait object of it. Without this, that would be the crate of each caller.
+    #[inline(never)]
+    fn start_boxed(options: NodeOptions) -> BoxFuture<'static, Result<Node, NodeError>> {
+        Box::pin(Node::open_and_start(options))
+    }
+
+    async fn open_and_start(options: NodeOptions) -> Result<Node, NodeError> {
         let dir = options.dir.clone();
         let (directory, found) = on_thread(&options.dir, move || Directory::open(&dir)).await?;
         let directory = Arc::new(directory);

@@ -8,11 +8,11 @@ use serde::Serialize;
 use super::cluster::MEMBERS;
 use super::load::{Active, Writes};
 use super::outage::Outage;
-use crate::bench::args::Fault;
 use super::quiet::Quiet;
 use super::reach::Reached;
 use super::splits::Splits;
 use super::transfers::Transfers;
+use crate::bench::args::Fault;
 use crate::bench::environment::Environment;
 
 /// Is increased when a name in the report gets another meaning.
