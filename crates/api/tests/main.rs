@@ -1,4 +1,5 @@
 //! The tests of this crate, in one program, because each program is linked with all that it uses.
+#![allow(clippy::unwrap_used)]
 
 mod contract;
 mod json;

@@ -1,5 +1,4 @@
 //! Known histories with known verdicts, drawn in `corpus.txt`, and the witnesses of illegal ones.
-#![allow(clippy::unwrap_used)]
 
 use kontiki_lincheck::{Checker, Compare, Found, History, Kv, KvCall, KvInput, KvOutput, Operation, Return, Verdict};
 

@@ -1,6 +1,5 @@
 //! Compares the checker with the definition of linearizability: a naive one that tries all orders of small random
 //! histories.
-#![allow(clippy::unwrap_used)]
 
 use crate::support::{Random, is_linearizable};
 use kontiki_lincheck::{

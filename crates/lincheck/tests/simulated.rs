@@ -1,5 +1,4 @@
 //! Histories of a simulated store that is correct, and of one that returns wrong results.
-#![allow(clippy::unwrap_used)]
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

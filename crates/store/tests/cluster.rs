@@ -1,5 +1,4 @@
 //! Tests of a cluster with real files, threads and sockets in one process.
-#![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
 use std::net::TcpListener;
 use std::time::Duration;

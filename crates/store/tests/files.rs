@@ -1,6 +1,5 @@
 //! Tests of the files of members: values that are only in the log, damage that the others repair, and space that is
 //! freed.
-#![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
 use std::path::Path;
 use std::time::Duration;

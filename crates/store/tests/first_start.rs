@@ -1,5 +1,4 @@
 //! Tests of a first start in a directory that is not empty, and of its flags if there is already data.
-#![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
 use std::fs;
 use std::io::{Read, Write};

@@ -1,5 +1,4 @@
 //! Tests of membership changes in a running cluster with real files, threads and sockets.
-#![allow(clippy::unwrap_used, reason = "a test ends at the first surprise")]
 
 use std::net::TcpListener;
 use std::path::Path;

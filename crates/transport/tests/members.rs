@@ -1,5 +1,4 @@
 //! Members with real sockets: order, loss, restart, refusal, classes of traffic.
-#![allow(clippy::unwrap_used)]
 
 use std::collections::BTreeMap;
 use std::os::unix::net::UnixListener;

@@ -1,5 +1,4 @@
 //! Members with TLS: who may connect, and the errors for those who may not.
-#![allow(clippy::unwrap_used)]
 
 use std::net::SocketAddr;
 use std::sync::Arc;

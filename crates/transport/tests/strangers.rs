@@ -1,6 +1,5 @@
 //! Members that receive something unexpected: random bytes, outdated connections, peers that do not read or answer. The
 //! bytes are written by hand from `docs/internals/formats/peer.md`, so these tests also check that page.
-#![allow(clippy::unwrap_used)]
 
 use std::net::SocketAddr;
 use std::time::Duration;

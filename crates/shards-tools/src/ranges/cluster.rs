@@ -93,11 +93,11 @@ impl Cluster {
     }
 
     pub async fn ask(&self, request: Placement) -> Result<Response, Failure> {
-        Ok(self.client.call(Request::Placement(request)).await.map_err(failed)?)
+        self.client.call(Request::Placement(request)).await.map_err(failed)
     }
 
     pub async fn steer(&self, order: Steer) -> Result<Response, Failure> {
-        Ok(self.client.call(Request::Steer(order)).await.map_err(failed)?)
+        self.client.call(Request::Steer(order)).await.map_err(failed)
     }
 
     /// The cluster as it is now.

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use kontiki_raft::{
     AppendAccepted, AppendEntries, AppendRejected, Attributes, Body, Configuration, Entries, Exclusion, Heartbeat,
-    HeartbeatReply, Incarnation, Lease, Message, NodeId, Pull, ReadId, RequestVote, RequestVoteReply, Term, TermRun,
-    TermRuns,
+    HeartbeatReply, Incarnation, Lease, LogPosition, Message, NodeId, Pull, ReadId, RequestVote, RequestVoteReply,
+    SnapshotMeta, Term, TermRun, TermRuns,
 };
 use proptest::prelude::*;
 
