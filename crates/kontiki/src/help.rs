@@ -28,7 +28,7 @@ pub fn grouped(program: Command) -> Command {
             let _ = writeln!(template, "  {literal}{:10}{literal:#}  {about}", command.get_name());
         }
     }
-    program.help_template(template + "{after-help}")
+    program.help_template(format!("{}{{after-help}}", template.trim_end()))
 }
 
 #[cfg(test)]

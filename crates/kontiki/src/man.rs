@@ -58,7 +58,9 @@ fn name(command: &Command) -> &str {
 fn page(command: &Command, above: &[&Command]) -> io::Result<Vec<u8>> {
     // Options that a whole family of commands has are described once, on the page of the family.
     let owner = |option: &clap::Arg| {
-        let has = |family: &&&Command| family.get_arguments().any(|own| own.is_global_set() && own == option);
+        let has = |family: &&&Command| {
+            family.get_arguments().any(|own| own.is_global_set() && !own.is_hide_set() && own == option)
+        };
         above.iter().find(has).map(|family| name(family))
     };
     let usage = command.clone().render_usage().to_string();

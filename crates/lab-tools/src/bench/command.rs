@@ -96,8 +96,7 @@ impl Args for BenchCommand {
         let subcommands: Vec<Command> = Operation::value_variants().iter().map(subcommand).collect();
         // A global flag goes to each subcommand that does not have it itself.
         let about = bench.get_about().cloned().unwrap_or_default();
-        let bench =
-            Settings::augment_args(bench.next_help_heading("Connection and output")).about(about).long_about(None);
+        let bench = Settings::augment_args(bench).about(about).long_about(None);
         let bench = bench.args(flags.into_iter().map(|flag| flag.global(true).hide(true)));
         bench.subcommands(subcommands).subcommand_required(true).arg_required_else_help(true).after_help(OVERVIEW)
     }
