@@ -76,6 +76,10 @@ pub enum BadInput {
          with --user"
     )]
     Unreachable { endpoint: String, reason: String },
+    #[error(
+        "{0} is a store of a sharded cluster, which `kontiki ranges` operates; `kontiki bench shards --running` measures it"
+    )]
+    ShardedStore(String),
     #[error("--disk {path}: {reason}; name a directory that can be written to")]
     Disk { path: String, reason: String },
     #[error("--hgrm {path}: {reason}; name a file that can be written")]

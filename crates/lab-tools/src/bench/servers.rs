@@ -9,6 +9,7 @@ use kontiki_api::rpc::{
 };
 use kontiki_cli::Failure;
 use kontiki_cli::progress::Progress;
+use kontiki_etcd_client::trouble::Cause;
 use kontiki_etcd_client::{Connection, Context};
 use serde::Serialize;
 use tonic::Status;
@@ -43,11 +44,12 @@ pub async fn ask(context: &Context) -> Result<Vec<Server>, BadInput> {
     let mut servers = Vec::new();
     for endpoint in &context.settings.endpoints {
         let status = context
-            .ask_endpoint(endpoint, async |member| {
-                Ok(member.maintenance().status(StatusRequest {}).await?.into_inner())
-            })
+            .ask_only(endpoint, async |member| Ok(member.maintenance().status(StatusRequest {}).await?.into_inner()))
             .await;
-        let status = status.map_err(|reason| BadInput::Unreachable { endpoint: endpoint.clone(), reason })?;
+        let status = status.map_err(|trouble| match trouble.cause {
+            Cause::ShardedStore => BadInput::ShardedStore(endpoint.clone()),
+            _ => BadInput::Unreachable { endpoint: endpoint.clone(), reason: trouble.text },
+        })?;
         let member_id = status.header.unwrap_or_default().member_id;
         servers.push(Server {
             endpoint: endpoint.clone(),
