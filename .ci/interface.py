@@ -13,7 +13,7 @@ import os
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -37,7 +37,8 @@ def listed(parts: Iterable[str]) -> str:
 class Crate:
     """The documentation of one crate."""
 
-    def __init__(self, documentation: Json) -> None:
+    def __init__(self, documentation: Json, internal: Callable[[str], "Crate | None"]) -> None:
+        self.internal = internal
         self.index: Json = documentation["index"]
         self.paths: Json = documentation["paths"]
         self.root: Json = self.index[str(documentation["root"])]
@@ -127,11 +128,25 @@ class Crate:
             if use is None:
                 yield from self.item(item, f"{name}::{item['name']}")
             elif not (targets := self.items([use["id"]])):
-                yield f"use {name}::{use['name']}"
+                yield from self.passed_on(use["id"], f"{name}::{use['name']}")
             elif use["is_glob"]:
                 yield from self.module(targets[0], name)
             else:
                 yield from self.item(targets[0], f"{name}::{use['name']}")
+
+    def passed_on(self, id: int | None, name: str) -> Iterator[str]:
+        """An item of another crate. If that crate is internal, its facts are promised here."""
+        path = self.paths.get(str(id), {}).get("path", [""])
+        origin = self.internal(path[0])
+        if origin is None:
+            yield f"use {name}"
+            return
+        for item in origin.items(int(key) for key, each in origin.paths.items() if each["path"] == path):
+            yield from origin.item(item, name)
+        # The other crate cannot know how this one converts the type.
+        impls = ((each["id"], each["inner"].get("impl")) for each in self.index.values())
+        uses = [id for id, impl in impls if impl and impl["trait"] and f"<{path[-1]}>" in self.path(impl["trait"])]
+        yield from self.implementations(uses, name)
 
     def fields(self, item: Json, shape: Json, name: str) -> Iterator[str]:
         """The fields of a struct or a variant. If programs can build or match it, there must be no more."""
@@ -207,6 +222,7 @@ def interface(checkout: Path) -> set[str]:
 
     workspace = json.loads(cargo("metadata", "--no-deps", "--format-version=1"))
     released = [each for each in workspace["packages"] if not (each["metadata"] or {}).get("internal")]
+    internal = {each["name"].replace("-", "_") for each in workspace["packages"] if each not in released}
     libraries = [target["name"] for each in released for target in each["targets"] if "lib" in target["kind"]]
     with tempfile.TemporaryDirectory() as folder:
         # Only rustdoc may see the variable: some dependencies would be built again because of it.
@@ -216,9 +232,14 @@ def interface(checkout: Path) -> set[str]:
         # With all packages, the crates have the features of the workspace's other builds, and nothing is checked again.
         flags = "-Zunstable-options --output-format=json"
         cargo("doc", "--locked", "--quiet", "--workspace", "--no-deps", RUSTDOC=str(rustdoc), RUSTDOCFLAGS=flags)
+
+    def load(name: str) -> Crate:
+        text = (Path(workspace["target_directory"]) / "doc" / f"{name}.json").read_text()
+        return Crate(json.loads(text), lambda other: load(other) if other in internal else None)
+
     facts: set[str] = set()
     for name in libraries:
-        crate = Crate(json.loads((Path(workspace["target_directory"]) / "doc" / f"{name}.json").read_text()))
+        crate = load(name)
         facts.update(crate.module(crate.root, name.removeprefix("kontiki_")))
     return facts
 
