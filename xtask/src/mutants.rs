@@ -30,12 +30,12 @@ pub const USAGE: &str =
     "usage: cargo xtask mutants [CRATE …] [--sample N] [--seed S] [--simulate SECONDS] [--all-tests]
                            [--whole-program] [--limit SECONDS] [--jobs N] [--only TEXT] [--again]
 
-Changes these crates (default: all six that a write passes) in small ways and lists the changes that nothing notices.
+Changes these crates (default: all seven that a write passes) in small ways and lists the changes that nothing notices.
 
   --sample N           try N changes, drawn at random
   --seed S             draw others (default 1)
   --simulate SECONDS   let the runs that the simulator makes in this processor time look, too (default 0)
-  --all-tests          also ask the tests of the other five crates, of embed and of sim
+  --all-tests          also ask the tests of the other six crates, of embed and of sim
   --whole-program      and those of server and kontiki, which take minutes for each change
   --limit SECONDS      leave out the trials that do not fit into this time for each change
   --jobs N             try N changes at the same time (default: the number of cores)
@@ -43,7 +43,7 @@ Changes these crates (default: all six that a write passes) in small ways and li
   --again              try those that nothing noticed the last time
 ";
 
-const CRATES: [&str; 6] = ["raft", "log", "engine", "kv", "store", "transport"];
+const CRATES: [&str; 7] = ["raft", "log", "engine", "kv", "sealed", "store", "transport"];
 
 /// A change in a certain file.
 #[derive(Clone, Debug)]

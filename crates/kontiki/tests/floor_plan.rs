@@ -25,10 +25,12 @@ const FLOORS: &[(&str, u8)] = &[
     ("engine", 2),
     ("backups", 2),
     ("cli", 1),
+    ("net", 1),
     ("log", 1),
     ("transport", 1),
+    ("kv", 1),
     ("raft", 0),
-    ("kv", 0),
+    ("sealed", 0),
     ("world", 0),
     ("lincheck", 0),
     ("tls", 0),
@@ -71,8 +73,8 @@ const PRODUCTS: [&[&str]; 3] = [
     &["embed"],
 ];
 
-/// The sharded store has the etcd store's file with checksums, and TiKV's clients make some calls of etcd's API.
-const SHARED_WITH_ANOTHER_PRODUCT: [(&str, &str); 2] = [("shards", "kv"), ("tikv", "api")];
+/// TiKV's clients make some calls of etcd's API.
+const SHARED_WITH_ANOTHER_PRODUCT: [(&str, &str); 1] = [("tikv", "api")];
 
 #[test]
 fn a_product_uses_no_other_product() {

@@ -2,7 +2,8 @@
 
 use std::io;
 
-use crate::damage::{self, BlockDamage};
+use kontiki_sealed::{BlockDamage, block_text, damage_in, format_text, is_full};
+
 use crate::table::Table;
 
 /// A refusal. It depends on the state and the request alone, so it is the same on every member. etcd's clients compare
@@ -172,10 +173,7 @@ pub enum KvError {
         what: &'static str,
     },
     /// The file has another format.
-    #[error(
-        "the state file has format {found}, this program reads {supported}; use the version that wrote it. To change \
-         to this version, remove the member from its cluster, empty its data directory and add it again"
-    )]
+    #[error("{}", format_text(*found, *supported))]
     Format {
         /// The format of the file.
         found: u32,
@@ -213,11 +211,6 @@ pub enum Failure {
     /// The state file could not be read.
     #[error(transparent)]
     Storage(#[from] KvError),
-}
-
-/// True if the disk was full.
-pub(crate) fn is_full(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 impl KvError {
@@ -269,17 +262,6 @@ impl KvError {
     }
 }
 
-fn block_text(damage: &BlockDamage) -> String {
-    if damage.is_damage() {
-        format!("the state file is damaged: {damage}; the member must get its state from another one")
-    } else {
-        format!(
-            "reading the state file failed: {damage}; the data may still be intact: check the disk, then restart this \
-             member, which reads the file again"
-        )
-    }
-}
-
 /// Errors by which redb reports damage: no file that redb itself has written causes them.
 fn says_damage(error: &redb::Error) -> bool {
     matches!(
@@ -297,7 +279,7 @@ fn says_damage(error: &redb::Error) -> bool {
 
 fn wrap(error: redb::Error, other: impl FnOnce(Box<redb::Error>) -> KvError) -> KvError {
     match &error {
-        redb::Error::Io(source) => match damage::of(source) {
+        redb::Error::Io(source) => match damage_in(source) {
             Some(damage) => KvError::Block(damage),
             None => other(Box::new(error)),
         },

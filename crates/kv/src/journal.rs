@@ -1,9 +1,10 @@
 //! Follows the changes of users, roles and leases.
 
+use kontiki_sealed::lock::read;
+
 use crate::apply::journal::JournalEntry;
 use crate::apply::lease;
 use crate::error::KvError;
-use crate::lock::read;
 use crate::reader::Reader;
 use crate::transfer::Accounts;
 

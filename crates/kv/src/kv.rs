@@ -3,6 +3,7 @@
 use std::sync::{Arc, RwLock, RwLockWriteGuard};
 
 use bytes::Bytes;
+use kontiki_sealed::lock::{read, write};
 use redb::StorageBackend;
 
 use crate::apply::auth::Proposer;
@@ -12,7 +13,6 @@ use crate::file::base::{Base, File, Mark};
 use crate::file::checkpoint::{Checkpoint, CheckpointDone, Retired};
 use crate::file::in_log::Parts;
 use crate::file::value_log::KeptSegments;
-use crate::lock::{read, write};
 use crate::reader::Reader;
 use crate::request::{Command, Outcome};
 use crate::whole::scrub::Scrub;

@@ -53,12 +53,10 @@
 //! state file is described in `docs/internals/formats/state.md`.
 
 mod apply;
-mod damage;
 mod error;
 mod file;
 mod journal;
 mod kv;
-mod lock;
 mod memory;
 pub mod planted;
 mod read;
@@ -77,12 +75,12 @@ pub use apply::journal::JournalEntry;
 pub use apply::lease::LeaseRow;
 pub use apply::membership::Standing;
 pub use apply::recorder::{ANSWER_BYTES_MAX, PREVIOUS_BYTES_MAX};
-pub use damage::{BlockDamage, DamageKind};
 pub use error::{Failure, KvError, OperationError};
 pub use file::checkpoint::{Checkpoint, CheckpointDone, Retired};
 pub use file::sealed::seal_blocks;
 pub use file::value_log::{KeptSegments, LogPart, ValueLog};
 pub use journal::JournalStart;
+pub use kontiki_sealed::{BlockDamage, DamageKind};
 pub use kv::{Batch, Kv, Options};
 pub use read::events::EventPage;
 pub use reader::Reader;

@@ -9,6 +9,7 @@ mod users;
 use std::sync::{Arc, RwLock};
 
 use bytes::Bytes;
+use kontiki_sealed::lock::read;
 
 use crate::apply::lease::{self, LeaseRow};
 use crate::apply::membership::{self, Standing};
@@ -16,7 +17,6 @@ use crate::apply::recorder::ANSWER_BYTES_MAX;
 use crate::apply::state::{self, State};
 use crate::apply::txn::{Executor, Path};
 use crate::error::{Failure, KvError, OperationError};
-use crate::lock::read;
 use crate::read::budget::Budget;
 use crate::read::count::{Fences, Outline};
 use crate::read::events::{self, EventPage};

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_sealed::lock::write;
 use redb::StorageBackend;
 
 use crate::apply::auth::{self, Auth, Proposer};
@@ -15,7 +16,6 @@ use crate::apply::mvcc::RevisionWriter;
 use crate::apply::recorder::Recorder;
 use crate::error::{KvError, OperationError};
 use crate::kv::{Kv, Options};
-use crate::lock::write;
 use crate::read::changes::Changes;
 use crate::read::versions;
 use crate::reader::Reader;
@@ -264,6 +264,6 @@ impl Reader {
     /// All users and roles, in the order of their names.
     #[must_use]
     pub fn accounts(&self) -> Accounts {
-        Accounts::of(&crate::lock::read(&self.state).auth)
+        Accounts::of(&kontiki_sealed::lock::read(&self.state).auth)
     }
 }

@@ -5,10 +5,10 @@
 //! replace, refusals, leases and alarms.
 
 use bytes::Bytes;
+use kontiki_sealed::lock::read;
 
 use crate::apply::recorder::Replaced;
 use crate::error::{KvError, OperationError};
-use crate::lock::read;
 use crate::read::versions;
 use crate::read::view::View;
 use crate::request::codec::{alarm_byte, encode_member};

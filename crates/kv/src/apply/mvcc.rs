@@ -1,12 +1,12 @@
 //! Writes a revision: new versions of keys, their leases, and the events.
 
 use bytes::Bytes;
+use kontiki_sealed::lock::write;
 
 use crate::apply::recorder::Recorder;
 use crate::apply::state::State;
 use crate::apply::txn::Executor;
 use crate::error::{Failure, KvError};
-use crate::lock::write;
 use crate::memory::memtable::InFile;
 use crate::read::key_scan::KeyScan;
 use crate::read::moment::Moment;

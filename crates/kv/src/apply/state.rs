@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_sealed::lock::write;
 
 use crate::apply::auth::Auth;
 use crate::apply::digest::Digest;
 use crate::apply::journal::Journal;
 use crate::error::KvError;
 use crate::file::base::{Base, Mark};
-use crate::lock::write;
 use crate::memory::arena::Arena;
 use crate::planted::{bug, planted};
 use crate::read::count::Fences;

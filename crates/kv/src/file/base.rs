@@ -4,6 +4,8 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
+use kontiki_sealed::lock::lock;
+use kontiki_sealed::{FORMAT, Handle, Sealed};
 use redb::{
     Database, ReadOnlyDatabase, ReadTransaction, ReadableDatabase, ReadableTable, StorageBackend, WriteTransaction,
 };
@@ -11,10 +13,9 @@ use redb::{
 use crate::error::{KvError, opening, storage};
 use crate::file::pending::{self, Merged, ReadTable};
 use crate::file::recent::RecentValues;
-use crate::file::sealed::{FORMAT, Handle, Sealed};
+use crate::file::sealed;
 use crate::file::value_log::{Held, KeptSegments};
 use crate::file::walk;
-use crate::lock::lock;
 use crate::rows::segment::SegmentUsage;
 use crate::table::Table;
 
@@ -90,7 +91,7 @@ impl File {
     /// Opens or creates the file. This takes the same time however large the file is: every commit saves what a repair
     /// would have to rebuild.
     pub(crate) fn open(backend: impl StorageBackend, cache_bytes: usize, salt: u64) -> Result<File, KvError> {
-        let sealed = Arc::new(Sealed::open(backend, salt)?);
+        let sealed = sealed::open(backend, salt)?;
         let database = redb::Builder::new()
             .set_cache_size(cache_bytes)
             .create_with_backend(Handle(Arc::clone(&sealed)))

@@ -6,6 +6,7 @@ mod memory;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_sealed::lock::read;
 use redb::WriteTransaction;
 
 use crate::error::{KvError, storage};
@@ -15,7 +16,6 @@ use crate::file::in_log::{InLog, Parts};
 use crate::file::pace::Pace;
 use crate::file::segments::SegmentChanges;
 use crate::file::value_log::LogPart;
-use crate::lock::read;
 use crate::memory::memtable::SharedMemtable;
 #[cfg(feature = "planted")]
 use crate::planted::{bug, planted};

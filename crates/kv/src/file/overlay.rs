@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Mutex, MutexGuard};
 
+use kontiki_sealed::lock::lock;
 use redb::StorageBackend;
-
-use crate::lock::lock;
 
 /// The size of the pieces in which changes are kept.
 const PAGE: u64 = 4096;

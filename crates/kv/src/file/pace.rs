@@ -1,6 +1,7 @@
 //! The pace of a checkpoint: it is written as slowly as possible, so that other threads have the processors.
 
-use crate::lock::read;
+use kontiki_sealed::lock::read;
+
 use crate::memory::memtable::{Memtable, SharedMemtable};
 
 /// How many rows are written between two checks of the pace.

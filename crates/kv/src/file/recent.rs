@@ -15,8 +15,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
+use kontiki_sealed::lock::lock;
 
-use crate::lock::lock;
 use crate::rows::large_value::SMALL_BYTES_MAX;
 use crate::rows::place::ChangePosition;
 

@@ -10,9 +10,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::{fmt, io};
 
 use bytes::Bytes;
+use kontiki_sealed::lock::lock;
 
 use crate::error::KvError;
-use crate::lock::lock;
 use crate::planted::{bug, planted};
 use crate::rows::segment::LogPointer;
 

@@ -6,10 +6,10 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use kontiki_sealed::Sealed;
 use redb::{BackendError, ConcurrencyMode, ReadOnlyDatabase, StorageBackend};
 
 use crate::error::{KvError, opening};
-use crate::file::sealed::Sealed;
 
 /// Memory for pages.
 const CACHE_BYTES: usize = 1 << 20;
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn it_is_only_read() {
-        let sealed = Arc::new(Sealed::open(Disk::default(), 0).unwrap());
+        let sealed = crate::file::sealed::open(Disk::default(), 0).unwrap();
         let walk = Walk { sealed, header: vec![7; 9], bytes: Arc::default() };
         let results = [walk.write(0, b"x"), walk.set_len(0), walk.sync_data()];
         assert!(results.into_iter().all(|result| result.unwrap_err().kind() == io::ErrorKind::PermissionDenied));

@@ -4,9 +4,9 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use kontiki_sealed::lock::read;
 
 use crate::error::KvError;
-use crate::lock::read;
 use crate::read::view::View;
 use crate::rows::change::Change;
 use crate::rows::key;

@@ -3,9 +3,10 @@
 //! Each layer returns the newest version that it has of a key, at or below the revision. A newer layer has only newer
 //! versions, so the newest layer that has the key decides.
 
+use kontiki_sealed::lock::read;
+
 use crate::error::KvError;
 use crate::file::base::Base;
-use crate::lock::read;
 use crate::memory::memtable::Memtable;
 use crate::read::versions;
 use crate::read::view::View;

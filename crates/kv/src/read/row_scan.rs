@@ -1,9 +1,9 @@
 //! All rows of a table in the order of keys, from all layers.
 
 use bytes::Bytes;
+use kontiki_sealed::lock::read;
 
 use crate::error::KvError;
-use crate::lock::read;
 use crate::read::view::View;
 use crate::table::Table;
 

@@ -9,10 +9,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_sealed::lock::read;
 
 use crate::error::KvError;
 use crate::file::base::Base;
-use crate::lock::read;
 use crate::memory::memtable::{InFile, SharedMemtable};
 use crate::read::versions;
 use crate::rows::key;

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use kontiki_sealed::lock::read;
+
 use super::Reader;
 use crate::apply::auth::{Need, Role, Subject, Token, User, permit_all, user_to_check};
 use crate::error::Failure;
-use crate::lock::read;
 use crate::request::TokenDigest;
 
 impl Reader {

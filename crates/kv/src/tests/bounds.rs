@@ -1,9 +1,10 @@
 //! Commands need a limited amount of memory, however much they change, and this does not affect what they do.
 
+use kontiki_sealed::lock::read;
+
 use super::*;
 use crate::apply::auth::Proposer;
 use crate::apply::digest::Digest;
-use crate::lock::read;
 
 /// A machine with this many keys, whose values have this many bytes in total.
 fn filled(keys: usize, bytes: usize) -> Machine {

@@ -1,7 +1,6 @@
 //! Checkpoints, crashes and snapshots.
 
 use super::*;
-use crate::file::sealed::{Handle, Sealed};
 
 /// Forty keys, some of them overwritten or deleted, and a lease.
 fn filled() -> Machine {
@@ -99,7 +98,7 @@ fn opening_after_a_crash_repairs_nothing() {
     machine.checkpoint();
     let opened = redb::Builder::new()
         .set_repair_callback(|_| panic!("a repair reads the whole file"))
-        .create_with_backend(Handle(Arc::new(Sealed::open(machine.disk.after_crash(), 0).unwrap())));
+        .create_with_backend(seal_blocks(machine.disk.after_crash(), 0).unwrap());
     assert!(opened.is_ok());
 }
 

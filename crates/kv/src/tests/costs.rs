@@ -5,7 +5,6 @@ use redb::backends::FileBackend;
 use redb::{Database, ReadableDatabase, TableDefinition};
 
 use super::*;
-use crate::file::sealed::{Handle, Sealed};
 
 const TABLE: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("rows");
 const ROWS: u64 = 200_000;
@@ -57,9 +56,9 @@ fn costs() {
     };
     for _ in 0..3 {
         measure("memory, plain ", Disk::default());
-        measure("memory, sealed", Handle(Arc::new(Sealed::open(Disk::default(), 1).unwrap())));
+        measure("memory, sealed", seal_blocks(Disk::default(), 1).unwrap());
         measure("file, plain ", file());
-        measure("file, sealed", Handle(Arc::new(Sealed::open(file(), 1).unwrap())));
+        measure("file, sealed", seal_blocks(file(), 1).unwrap());
     }
     std::fs::remove_file(&path).unwrap();
 }

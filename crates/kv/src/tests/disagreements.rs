@@ -3,7 +3,6 @@
 use redb::{ReadableTable, WriteTransaction};
 
 use super::*;
-use crate::file::sealed::{Handle, Sealed};
 use crate::rows::change::put_links;
 use crate::rows::key;
 use crate::rows::large_value::logged_key;
@@ -55,7 +54,7 @@ impl Rows<'_> {
 /// The result of the check after a change.
 fn check_after(machine: &Machine, change: impl FnOnce(&Rows<'_>)) -> Result<StateReport, KvError> {
     let disk = machine.disk.after_crash();
-    let database = redb::Builder::new().create_with_backend(Handle(Arc::new(Sealed::open(disk.clone(), 0).unwrap())));
+    let database = redb::Builder::new().create_with_backend(seal_blocks(disk.clone(), 0).unwrap());
     let database = database.unwrap();
     let mut transaction = database.begin_write().unwrap();
     transaction.set_quick_repair(true);

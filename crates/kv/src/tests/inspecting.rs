@@ -1,7 +1,6 @@
 //! Checks of a state file from outside: the scrub of a running machine, and the check of a stopped one.
 
 use super::*;
-use crate::file::sealed::{Handle, Sealed};
 use crate::rows::key;
 
 /// A machine with rows in every table, and with history that is being removed.
@@ -126,7 +125,7 @@ fn a_damaged_checksum_block_is_written_again() {
 fn tampered(change: impl FnOnce(&redb::WriteTransaction)) -> StateReport {
     let machine = furnished();
     let disk = machine.disk.after_crash();
-    let database = redb::Builder::new().create_with_backend(Handle(Arc::new(Sealed::open(disk.clone(), 0).unwrap())));
+    let database = redb::Builder::new().create_with_backend(seal_blocks(disk.clone(), 0).unwrap());
     let database = database.unwrap();
     let mut transaction = database.begin_write().unwrap();
     transaction.set_quick_repair(true);

@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn errors_distinguish_damage_from_a_broken_and_from_a_full_disk() {
     let io = |kind: io::ErrorKind| KvError::from_io("writing to", kind.into());
-    let block = |kind| KvError::Block(BlockDamage { block: 1, offset: 4_096, kind });
+    let block = |kind| KvError::from_io("reading", BlockDamage { block: 1, offset: 4_096, kind }.into());
     let full = Box::new(redb::Error::Io(io::ErrorKind::StorageFull.into()));
     let corrupted = Box::new(redb::Error::Corrupted(String::new()));
     let cases = [

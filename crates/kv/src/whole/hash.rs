@@ -2,8 +2,9 @@
 //! and the removal of old history do not change them. Each version has its own checksum, and these are added, so the
 //! order in which layers and tables are read does not matter.
 
+use kontiki_sealed::lock::read;
+
 use crate::error::{Failure, KvError};
-use crate::lock::read;
 use crate::memory::memtable::SharedMemtable;
 use crate::read::key_scan::KeyScan;
 use crate::read::moment::Moment;

@@ -8,13 +8,13 @@ use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 
+use kontiki_sealed::lock::read;
 use redb::ReadableDatabase;
 
 use crate::apply::state::State;
 use crate::error::{KvError, storage};
 use crate::file::base::Base;
 use crate::file::{pending, walk};
-use crate::lock::read;
 use crate::rows::large_value::Row;
 use crate::table::Table;
 

@@ -6,6 +6,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_sealed::FORMAT;
 use redb::{
     CursorError, Durability, ReadOnlyDatabase, ReadTransaction, ReadableDatabase, StorageBackend, WriteTransaction,
 };
@@ -13,7 +14,6 @@ use redb::{
 use crate::error::{KvError, storage};
 use crate::file::base::{Base, FORMAT_ROW, File, create_tables, holds_state, open_table, write_receiving};
 use crate::file::pending::{self, Merged, ReadTable};
-use crate::file::sealed::FORMAT;
 use crate::file::walk;
 use crate::planted::{bug, planted};
 use crate::rows::large_value::{self, Row};

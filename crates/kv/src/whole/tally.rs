@@ -1,10 +1,10 @@
 //! Checks the pieces of a snapshot and summarizes them, without writing them anywhere.
 
 use bytes::Bytes;
+use kontiki_sealed::FORMAT;
 
 use crate::error::KvError;
 use crate::file::base::{FORMAT_ROW, MARK_ROW, Mark};
-use crate::file::sealed::FORMAT;
 use crate::read::count::decode_live;
 use crate::table::Table;
 use crate::whole::piece::{Received, next_row};

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use kontiki_sealed::{Buffering, Handle, OpenError, Sealed};
 use kontiki_txn::Fault;
 use kontiki_world::{Disk, OpenMode, remedy};
 use redb::{Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTable, Table, TableDefinition};
@@ -121,12 +122,12 @@ impl File {
         let raw = disk.open(path, OpenMode::ExistingOrNew).map_err(system)?;
         disk.sync_dir(&path.parent().map(PathBuf::from).unwrap_or_default()).map_err(system)?;
         let blocks = Blocks { file: Arc::clone(&raw), unsynced: AtomicU64::new(0) };
-        let sealed = kontiki_kv::seal_blocks(blocks, salt).map_err(|error| match error {
-            kontiki_kv::KvError::Block(damage) if error.is_damage() => unusable(&damage, Failure::Damage),
+        let sealed = Sealed::open(blocks, salt, Buffering::USUAL).map_err(|error| match error {
+            OpenError::Block(damage) if damage.is_damage() => unusable(&damage, Failure::Damage),
             error => unusable(&error, Failure::Curable("check the disk")),
         })?;
         let health = Arc::new(Health { path: path.to_owned(), failure: OnceLock::new() });
-        let database = redb::Builder::new().set_cache_size(cache).create_with_backend(sealed);
+        let database = redb::Builder::new().set_cache_size(cache).create_with_backend(Handle(Arc::new(sealed)));
         let database = database.map_err(|error| health.unusable(health.fault(error)))?;
         let file = File { database, health, raw, row_bytes: AtomicU64::new(0) };
         let explain = |fault| file.health.unusable(fault);

@@ -1,25 +1,15 @@
-//! redb's handle of the file, which this crate uses at the same time.
+//! redb's handle of the file, which its owner can use at the same time.
 
 use std::io;
 use std::sync::Arc;
 
 use redb::StorageBackend;
 
-use super::Sealed;
-use crate::error::KvError;
+use crate::Sealed;
 
 /// A sealed file as redb's storage backend.
 #[derive(Clone, Debug)]
-pub(crate) struct Handle(pub(crate) Arc<Sealed>);
-
-/// Puts a checksum on every block of a file, for another database than the state of this crate. A read of a damaged block
-/// fails with an error that says where it is. `salt` distinguishes a new file from others.
-///
-/// # Errors
-/// If the file cannot be read or written, is damaged, or has another format.
-pub fn seal(file: impl StorageBackend, salt: u64) -> Result<impl StorageBackend, KvError> {
-    Ok(Handle(Arc::new(Sealed::open(file, salt)?)))
-}
+pub struct Handle(pub Arc<Sealed>);
 
 impl StorageBackend for Handle {
     fn len(&self) -> io::Result<u64> {

@@ -3,15 +3,15 @@
 
 use redb::StorageBackend;
 
-use super::layout::{BLOCK, BLOCK_LEN};
 use crate::damage::DamageKind;
+use crate::layout::{BLOCK, BLOCK_LEN};
 
 /// The first bytes of redb's first block, once it is complete.
 const USED: &[u8] = b"redb";
 /// The first bytes of a state file.
 const MAGIC: [u8; 8] = *b"KontStat";
 /// The format of the file, as described in `docs/internals/formats/state.md`.
-pub(crate) const FORMAT: u32 = 3;
+pub const FORMAT: u32 = 3;
 /// Bytes before redb's block.
 const OWN: usize = 44;
 /// The highest number of bytes of redb's first block that are stored. redb uses 320.

@@ -77,6 +77,6 @@ impl From<BlockDamage> for io::Error {
 }
 
 /// The damage that an error of redb carries, if any.
-pub(crate) fn of(error: &io::Error) -> Option<BlockDamage> {
+pub fn damage_in(error: &io::Error) -> Option<BlockDamage> {
     error.get_ref()?.downcast_ref().copied()
 }

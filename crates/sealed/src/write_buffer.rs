@@ -14,15 +14,26 @@ use std::sync::{Mutex, RwLock};
 use bytes::Bytes;
 use redb::StorageBackend;
 
-use super::layout::BLOCK;
+use crate::layout::BLOCK;
 use crate::lock::{lock, read, write};
 
-/// From this number of blocks on, they are written without waiting for the next sync.
-pub(super) const BLOCKS_MAX: usize = if cfg!(test) { 24 } else { 8_192 };
-/// The number of blocks in a portion.
-pub(super) const PORTION: usize = if cfg!(test) { 8 } else { 512 };
-/// The highest number of blocks in one write.
-pub(super) const RUN_MAX: usize = if cfg!(test) { 4 } else { 64 };
+/// How many written blocks are collected in memory.
+#[derive(Clone, Copy, Debug)]
+pub struct Buffering {
+    /// From this number of blocks on, they are written without waiting for the next sync.
+    pub(crate) blocks_max: usize,
+    /// The number of blocks in a portion.
+    pub(crate) portion: usize,
+    /// The highest number of blocks in one write.
+    pub(crate) run_max: usize,
+}
+
+impl Buffering {
+    /// For real files.
+    pub const USUAL: Buffering = Buffering { blocks_max: 8_192, portion: 512, run_max: 64 };
+    /// For tests, so that small files reach the limits.
+    pub const TINY: Buffering = Buffering { blocks_max: 24, portion: 8, run_max: 4 };
+}
 
 /// The blocks, by offset. Each has exactly the memory that it needs. With a few bytes more, the allocator would put it
 /// among the pages that redb caches, which live much longer.
@@ -30,8 +41,9 @@ type Blocks = BTreeMap<u64, Bytes>;
 
 /// A file of whole blocks. Writes reach it at the latest with the next sync, in the order of their offsets.
 #[derive(Debug)]
-pub(super) struct WriteBuffer {
+pub(crate) struct WriteBuffer {
     file: Box<dyn StorageBackend>,
+    limits: Buffering,
     /// Blocks that the file may not have yet, by offset.
     blocks: RwLock<Blocks>,
     /// The next portion begins after this offset. The lock is held while a portion is written.
@@ -39,12 +51,12 @@ pub(super) struct WriteBuffer {
 }
 
 impl WriteBuffer {
-    pub(super) fn new(file: Box<dyn StorageBackend>) -> WriteBuffer {
-        WriteBuffer { file, blocks: RwLock::default(), written_up_to: Mutex::default() }
+    pub(crate) fn new(file: Box<dyn StorageBackend>, limits: Buffering) -> WriteBuffer {
+        WriteBuffer { file, limits, blocks: RwLock::default(), written_up_to: Mutex::default() }
     }
 
     /// Reads whole blocks. No other thread writes these blocks meanwhile.
-    pub(super) fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    pub(crate) fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
         let end = offset + out.len() as u64;
         if read(&self.blocks).range(offset..end).next().is_none() {
             return self.file.read(offset, out);
@@ -57,10 +69,10 @@ impl WriteBuffer {
     }
 
     /// Writes whole blocks.
-    pub(super) fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    pub(crate) fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let mut blocks = write(&self.blocks);
         blocks.extend((offset..).step_by(BLOCK).zip(data.chunks(BLOCK).map(Bytes::copy_from_slice)));
-        let is_full = blocks.len() >= BLOCKS_MAX;
+        let is_full = blocks.len() >= self.limits.blocks_max;
         drop(blocks);
         match self.written_up_to.try_lock() {
             Ok(mut after) if is_full => self.write_portion(&mut after),
@@ -74,7 +86,7 @@ impl WriteBuffer {
         let portion = self.next_portion(*after);
         let (mut start, mut run) = (0, Vec::new());
         for (offset, block) in &portion {
-            if *offset != start + run.len() as u64 || run.len() >= RUN_MAX * BLOCK {
+            if *offset != start + run.len() as u64 || run.len() >= self.limits.run_max * BLOCK {
                 self.write_run(start, &run)?;
                 run.clear();
                 start = *offset;
@@ -90,7 +102,7 @@ impl WriteBuffer {
     fn next_portion(&self, after: Option<u64>) -> Vec<(u64, Bytes)> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let blocks = read(&self.blocks);
-        let next = blocks.range((from, Bound::Unbounded)).take(PORTION);
+        let next = blocks.range((from, Bound::Unbounded)).take(self.limits.portion);
         next.map(|(offset, block)| (*offset, block.clone())).collect()
     }
 
@@ -108,7 +120,7 @@ impl WriteBuffer {
         if run.is_empty() { Ok(()) } else { self.file.write(start, run) }
     }
 
-    pub(super) fn sync_data(&self) -> io::Result<()> {
+    pub(crate) fn sync_data(&self) -> io::Result<()> {
         let mut after = lock(&self.written_up_to);
         *after = None;
         while !read(&self.blocks).is_empty() {
@@ -117,14 +129,14 @@ impl WriteBuffer {
         self.file.sync_data()
     }
 
-    pub(super) fn set_len(&self, len: u64) -> io::Result<()> {
+    pub(crate) fn set_len(&self, len: u64) -> io::Result<()> {
         let _writing = lock(&self.written_up_to);
         write(&self.blocks).split_off(&len);
         self.file.set_len(len)
     }
 
     /// Closes the file. What was written since the last sync is not part of any state, and is lost.
-    pub(super) fn close(&self) -> io::Result<()> {
+    pub(crate) fn close(&self) -> io::Result<()> {
         self.file.close()
     }
 }

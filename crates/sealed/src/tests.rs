@@ -2,59 +2,83 @@
 
 use std::sync::{Arc, Weak};
 
+use redb::backends::InMemoryBackend;
+
 use super::*;
-use crate::tests::Disk;
 
 type OnRead = Box<dyn Fn(u64) -> io::Result<()> + Send + Sync>;
 
-/// A disk that calls a function after each read, counts its writes, and may have limited space.
+/// A file in memory that calls a function after each read, counts its writes, and may have limited space or fail.
 #[derive(Clone, Default)]
-struct Watched {
-    disk: Disk,
+struct Disk {
+    bytes: Arc<InMemoryBackend>,
     on_read: Arc<OnceLock<OnRead>>,
     room: Option<u64>,
     writes: Arc<AtomicU64>,
+    broken: Arc<AtomicBool>,
 }
 
-impl fmt::Debug for Watched {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Watched").finish_non_exhaustive()
+impl Disk {
+    fn image(&self) -> Vec<u8> {
+        let mut image = vec![0; self.bytes.len().unwrap() as usize];
+        self.bytes.read(0, &mut image).unwrap();
+        image
+    }
+
+    /// What is found if the process dies now.
+    fn after_crash(&self) -> Disk {
+        let (copy, image) = (Disk::default(), self.image());
+        copy.bytes.set_len(image.len() as u64).unwrap();
+        copy.bytes.write(0, &image).unwrap();
+        copy
+    }
+
+    fn bytes(&self) -> io::Result<&InMemoryBackend> {
+        if self.broken.load(Ordering::SeqCst) { Err(io::Error::other("broken disk")) } else { Ok(&self.bytes) }
     }
 }
 
-impl StorageBackend for Watched {
+impl fmt::Debug for Disk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Disk").finish_non_exhaustive()
+    }
+}
+
+impl StorageBackend for Disk {
     fn len(&self) -> io::Result<u64> {
-        self.disk.len()
+        self.bytes()?.len()
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.disk.read(offset, out)?;
+        self.bytes()?.read(offset, out)?;
         self.on_read.get().map_or(Ok(()), |on_read| on_read(offset))
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        match self.room {
-            Some(room) if len > room => {
-                self.disk.set_len(room)?;
-                Err(io::ErrorKind::StorageFull.into())
-            }
-            Some(_) | None => self.disk.set_len(len),
-        }
+        let fits = len.min(self.room.unwrap_or(len));
+        self.bytes()?.set_len(fits)?;
+        if fits < len { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.disk.sync_data()
+        self.bytes()?.sync_data()
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         self.writes.fetch_add(1, Ordering::Relaxed);
-        self.disk.write(offset, data)
+        self.bytes()?.write(offset, data)
     }
 }
 
+const TINY: Buffering = Buffering::TINY;
+
+fn open(raw: Disk, salt: u64) -> Result<Sealed, OpenError> {
+    Sealed::open(raw, salt, TINY)
+}
+
 /// A file in use with this many blocks, of which the first one is written.
-fn used(raw: impl StorageBackend, blocks: u64) -> Arc<Sealed> {
-    let sealed = Sealed::open(raw, 3).unwrap();
+fn used(raw: Disk, blocks: u64) -> Arc<Sealed> {
+    let sealed = open(raw, 3).unwrap();
     sealed.set_len(blocks * BLOCK_LEN).unwrap();
     sealed.write(0, b"redb").unwrap();
     sealed.sync_data().unwrap();
@@ -65,7 +89,7 @@ fn used(raw: impl StorageBackend, blocks: u64) -> Arc<Sealed> {
 
 #[test]
 fn a_checkpoint_between_reading_and_comparing_is_not_damage() {
-    let raw = Watched::default();
+    let raw = Disk::default();
     let sealed = used(raw.clone(), 5);
     assert_eq!(sealed.check_sums().unwrap(), 0);
     let (weak, reads): (Weak<Sealed>, _) = (Arc::downgrade(&sealed), Arc::new(AtomicU64::new(0)));
@@ -114,11 +138,11 @@ fn a_file_that_stopped_growing_half_way_can_be_used() {
     let grown = layout::file_len(PER_GROUP + 5);
     for room in (layout::file_len(5)..grown).step_by(BLOCK / 2 + 1).chain([grown - 1]) {
         let disk = disk.after_crash();
-        let sealed = Sealed::open(Watched { disk: disk.clone(), room: Some(room), ..Watched::default() }, 3).unwrap();
+        let sealed = open(Disk { room: Some(room), ..disk.clone() }, 3).unwrap();
         sealed.set_len((PER_GROUP + 5) * BLOCK_LEN).unwrap_err();
         assert_eq!((sealed.blocks(), disk.len().unwrap()), (5, room));
         drop(sealed);
-        let sealed = Sealed::open(disk.clone(), 3).unwrap();
+        let sealed = open(disk.clone(), 3).unwrap();
         assert!((5..PER_GROUP + 5).contains(&sealed.blocks()), "{room}");
         let mut out = [0; BLOCK];
         sealed.read(BLOCK_LEN, &mut out).unwrap();
@@ -127,7 +151,7 @@ fn a_file_that_stopped_growing_half_way_can_be_used() {
         sealed.set_len(last + BLOCK_LEN).unwrap();
         sealed.write(last, &[7; BLOCK]).unwrap();
         sealed.sync_data().unwrap();
-        let sealed = Sealed::open(disk, 3).unwrap();
+        let sealed = open(disk, 3).unwrap();
         assert_eq!(sealed.blocks(), PER_GROUP + 5);
         sealed.read(last, &mut out).unwrap();
         assert_eq!(out, [7; BLOCK]);
@@ -135,8 +159,8 @@ fn a_file_that_stopped_growing_half_way_can_be_used() {
 }
 
 /// A disk that cannot read some blocks of the underlying file.
-fn unreadable(disk: &Disk, blocks: &'static [u64]) -> Watched {
-    let raw = Watched { disk: disk.clone(), ..Watched::default() };
+fn unreadable(disk: &Disk, blocks: &'static [u64]) -> Disk {
+    let raw = Disk { on_read: Arc::default(), ..disk.clone() };
     let on_read = move |offset| {
         if blocks.contains(&(offset / BLOCK_LEN)) { Err(io::Error::other("a disk that fails")) } else { Ok(()) }
     };
@@ -148,18 +172,17 @@ fn unreadable(disk: &Disk, blocks: &'static [u64]) -> Watched {
 fn an_unreadable_header_is_not_damage_and_not_replaced() {
     let disk = Disk::default();
     let fresh = disk.after_crash();
-    drop(Sealed::open(fresh.clone(), 3).unwrap());
+    drop(open(fresh.clone(), 3).unwrap());
     drop(used(disk.clone(), 5));
     for (disk, blocks) in [(&disk, &[0, 1][..]), (&fresh, &[0, 1]), (&fresh, &[0]), (&fresh, &[1])] {
         let before = disk.image();
-        let error = Sealed::open(unreadable(disk, blocks), 4).unwrap_err();
-        assert!(!error.is_damage(), "{error}");
-        assert!(matches!(error, KvError::Block(BlockDamage { kind: DamageKind::Unreadable, .. })), "{error}");
+        let error = open(unreadable(disk, blocks), 4).unwrap_err();
+        assert!(matches!(error, OpenError::Block(BlockDamage { kind: DamageKind::Unreadable, .. })), "{error}");
         assert!(disk.image() == before);
-        Sealed::open(disk.after_crash(), 3).unwrap();
+        open(disk.after_crash(), 3).unwrap();
     }
     for blocks in [&[0][..], &[1]] {
-        assert_eq!(Sealed::open(unreadable(&disk, blocks), 4).unwrap().content(), b"redb");
+        assert_eq!(open(unreadable(&disk, blocks), 4).unwrap().content(), b"redb");
     }
 }
 
@@ -170,14 +193,14 @@ fn unreadable_blocks_are_disk_errors() {
     let mut out = [0; BLOCK];
     // First the checksum block, then the block itself.
     for blocks in [&[2][..], &[3]] {
-        let sealed = Sealed::open(unreadable(&disk, blocks), 3).unwrap();
-        let error = KvError::from_io("reading", sealed.read(BLOCK_LEN, &mut out).unwrap_err());
-        assert!(!error.is_damage() && error.to_string().contains("restart"), "{error}");
+        let sealed = open(unreadable(&disk, blocks), 3).unwrap();
+        let error = damage_in(&sealed.read(BLOCK_LEN, &mut out).unwrap_err()).unwrap();
+        assert!(!error.is_damage() && block_text(&error).contains("restart"), "{error}");
         assert!(sealed.damage().is_some_and(|damage| !damage.is_damage()));
         // Damage is more serious, so it is reported from then on.
-        let missing = KvError::from_io("reading", sealed.read(5 * BLOCK_LEN, &mut out).unwrap_err());
+        let missing = damage_in(&sealed.read(5 * BLOCK_LEN, &mut out).unwrap_err()).unwrap();
         assert!(missing.is_damage() && sealed.damage().is_some_and(|damage| damage.is_damage()));
-        Sealed::open(disk.clone(), 3).unwrap().read(BLOCK_LEN, &mut out).unwrap();
+        open(disk.clone(), 3).unwrap().read(BLOCK_LEN, &mut out).unwrap();
         assert_eq!(out, [1; BLOCK]);
     }
 }
@@ -199,17 +222,17 @@ fn write_blocks(sealed: &Sealed, blocks: impl IntoIterator<Item = u64>) {
 
 #[test]
 fn neighbouring_blocks_are_written_together_by_the_next_sync() {
-    let raw = Watched::default();
+    let raw = Disk::default();
     let sealed = used(raw.clone(), 20);
-    let (before, image) = (raw.writes.load(Ordering::Relaxed), raw.disk.image());
+    let (before, image) = (raw.writes.load(Ordering::Relaxed), raw.image());
     write_blocks(&sealed, [7, 3, 12, 2, 7, 4, 5]);
-    assert!(raw.disk.image() == image, "the file has none of them yet");
+    assert!(raw.image() == image, "the file has none of them yet");
     let mut out = [0; 5 * BLOCK];
     sealed.read(BLOCK_LEN, &mut out).unwrap();
     assert_eq!([0, 1, 2, 3, 4].map(|n| out[n * BLOCK]), [1, 2, 3, 4, 5], "one out of the file, others from memory");
     sealed.sync_data().unwrap();
     assert_eq!(raw.writes.load(Ordering::Relaxed) - before, 4, "the checksums; 2 to 5, 7, and 12");
-    let reopened = Sealed::open(raw.disk.after_crash(), 3).unwrap();
+    let reopened = open(raw.after_crash(), 3).unwrap();
     for block in [2, 3, 4, 5, 7, 12] {
         reopened.read(block * BLOCK_LEN, &mut out[..BLOCK]).unwrap();
         assert_eq!(out[..BLOCK], [block as u8; BLOCK]);
@@ -218,27 +241,27 @@ fn neighbouring_blocks_are_written_together_by_the_next_sync() {
 
 #[test]
 fn the_number_of_buffered_blocks_is_limited() {
-    let raw = Watched::default();
+    let raw = Disk::default();
     let sealed = used(raw.clone(), 200);
     let before = raw.writes.load(Ordering::Relaxed);
     write_blocks(&sealed, (1..=100).rev());
     let written = raw.writes.load(Ordering::Relaxed) - before;
-    assert!((80 / write_buffer::RUN_MAX as u64..50).contains(&written), "{written} writes for some 80 blocks");
-    raw.disk.break_down();
+    assert!((80 / TINY.run_max as u64..50).contains(&written), "{written} writes for some 80 blocks");
+    raw.broken.store(true, Ordering::SeqCst);
     let mut out = [0; BLOCK];
     let held =
         (1..=100).filter(|block| sealed.read(block * BLOCK_LEN, &mut out).is_ok() && out == [*block as u8; BLOCK]);
     let held = held.count();
-    assert!((write_buffer::BLOCKS_MAX - write_buffer::PORTION..write_buffer::BLOCKS_MAX).contains(&held), "{held}");
+    assert!((TINY.blocks_max - TINY.portion..TINY.blocks_max).contains(&held), "{held}");
 }
 
 /// redb ignores some errors of a write.
 #[test]
 fn after_a_failed_write_no_checkpoint_succeeds() {
-    let raw = Watched::default();
+    let raw = Disk::default();
     let sealed = used(raw.clone(), 200);
-    raw.disk.break_down();
+    raw.broken.store(true, Ordering::SeqCst);
     let failed = (1..=100).position(|block| sealed.write(block * BLOCK_LEN, &[7; BLOCK]).is_err());
-    assert_eq!(failed, Some(write_buffer::BLOCKS_MAX - 1));
+    assert_eq!(failed, Some(TINY.blocks_max - 1));
     assert!(sealed.accepts_writes().is_err() && sealed.sync_data().is_err());
 }

@@ -5,7 +5,7 @@
 //! it, so no wrong data is returned. And if a power failure tears a write of a checksum block, only entries that were
 //! being changed are affected, and no durable state refers to their blocks.
 
-use super::layout::{BLOCK, PER_GROUP};
+use crate::layout::{BLOCK, PER_GROUP};
 
 /// The entry of a block that was never written.
 pub(crate) const UNWRITTEN: u32 = 0;
