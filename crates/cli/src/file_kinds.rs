@@ -4,14 +4,15 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
 
+pub use kontiki_world::data_dir::is_store_dir;
+use kontiki_world::data_dir::{SNAPSHOT_MAGIC, STORE_IDENTITY};
+
 use crate::Failure;
 
 /// What to do with the data directory of a sharded store.
 pub const STORE_COMMANDS: &str =
     "`kontiki store` runs it. Then `kontiki ranges` shows its health, and `kontiki ranges backup` saves its data.";
 
-/// The first bytes of a snapshot of the etcd store.
-const SNAPSHOT_MAGIC: &[u8; 16] = b"kontiki-snapshot";
 /// The first bytes of a backup of the sharded store.
 pub const RANGES_MAGIC: &[u8; 16] = b"kontiki-ranges\n\0";
 
@@ -36,15 +37,10 @@ pub fn is_ranges_backup(path: &Path) -> bool {
 pub fn is_live_data(path: &Path) -> bool {
     let Ok(path) = path.canonicalize() else { return false };
     let is_data_dir = |dir: &Path| {
-        dir.join("LOCK").exists() && ["identity", "store-identity"].iter().any(|name| dir.join(name).exists())
+        dir.join("LOCK").exists() && ["identity", STORE_IDENTITY].iter().any(|name| dir.join(name).exists())
     };
     let is_written = path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0);
     is_written && path.ancestors().skip(1).take(2).any(is_data_dir) && !is_snapshot(&path) && !is_ranges_backup(&path)
-}
-
-/// True for the data directory of a sharded store.
-pub fn is_store_dir(dir: &Path) -> bool {
-    dir.join("store-identity").is_file()
 }
 
 /// Refuses the data directory of a sharded store, for a command of the etcd store.

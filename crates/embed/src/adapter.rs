@@ -13,12 +13,12 @@ use kontiki_engine::{
     StateMachine as EngineMachine,
 };
 use kontiki_raft::{Configuration, Exclusion, GroupId, Leadership, LogPosition, ReadId, SnapshotMeta};
+use kontiki_world::data_dir::give_name;
 
 use crate::adapter::common::Common;
 use crate::adapter::family::Family;
 use crate::adapter::reading::{LoadError, Loaded, Parts, Saved, check_part, load};
 use crate::adapter::receiving::Receiving;
-use crate::checked::give_name;
 use crate::conflict::Conflict;
 use crate::entry::{self, Command};
 use crate::error::{Error, StartError};

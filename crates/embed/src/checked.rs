@@ -11,6 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
+use kontiki_world::data_dir::give_name;
 use kontiki_world::{Disk, File, OpenMode};
 
 #[cfg(test)]
@@ -330,10 +331,4 @@ pub fn replace(disk: &dyn Disk, path: &Path, write: impl FnOnce(&mut Writer) -> 
     let bytes = writer.finish()?;
     give_name(disk, &new, path)?;
     Ok(bytes)
-}
-
-/// Gives a durable file its name, in place of the old file, and makes that durable.
-pub fn give_name(disk: &dyn Disk, new: &Path, path: &Path) -> io::Result<()> {
-    disk.rename(new, path)?;
-    disk.sync_dir(path.parent().unwrap_or(Path::new(".")))
 }

@@ -20,6 +20,7 @@ use kontiki_etcd_client::settings::Settings;
 use kontiki_etcd_files::{Database, Error as FileError};
 use kontiki_kv::{Kv, KvError, Options, SnapshotSink};
 use kontiki_store::{SnapshotError, SnapshotFile, SnapshotOrigin, offline_snapshot};
+use kontiki_world::data_dir::directory_of;
 
 use crate::etcd::{Error, backend, save, temporary_file};
 
@@ -51,7 +52,7 @@ pub fn run(args: ExportArgs) -> ExitCode {
 }
 
 fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -> Result<(), Failure> {
-    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let dir = directory_of(&path);
     let is_source = |source: &PathBuf| {
         source.canonicalize().is_ok_and(|source| path.canonicalize().is_ok_and(|path| path == source))
     };

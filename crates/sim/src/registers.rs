@@ -15,7 +15,8 @@ use kontiki_engine::{
     SnapshotSource, StateMachine, decode_configuration, encode_configuration,
 };
 use kontiki_raft::{Configuration, Exclusion, GroupId, Index, Leadership, LogPosition, ReadId, SnapshotMeta, Term};
-use kontiki_world::{Disk, OpenMode};
+use kontiki_world::Disk;
+use kontiki_world::data_dir::{read_file, replace_file};
 
 use self::desk::{Outcome, SharedDesk, at};
 use self::steps::Steps;
@@ -141,13 +142,7 @@ fn damaged(group: GroupId) -> MachineError {
 }
 
 fn save(disk: &dyn Disk, path: &Path, state: &State) -> std::io::Result<()> {
-    let new = path.with_extension("new");
-    let file = disk.open(&new, OpenMode::ExistingOrNew)?;
-    file.set_len(0)?;
-    file.write_all_at(&state.encode(), 0)?;
-    file.sync_data()?;
-    disk.rename(&new, path)?;
-    disk.sync_dir(Path::new(DIR))
+    replace_file(disk, path, &state.encode())
 }
 
 fn load(group: GroupId, disk: &dyn Disk, path: &Path) -> Result<State, MachineError> {
@@ -155,9 +150,7 @@ fn load(group: GroupId, disk: &dyn Disk, path: &Path) -> Result<State, MachineEr
     if !disk.exists(path).map_err(&failed)? {
         return Ok(State::default());
     }
-    let file = disk.open(path, OpenMode::Existing).map_err(&failed)?;
-    let mut bytes = vec![0; file.len().map_err(&failed)? as usize];
-    file.read_exact_at(&mut bytes, 0).map_err(&failed)?;
+    let bytes = read_file(disk, path, u64::MAX).map_err(&failed)?;
     State::decode(&bytes).ok_or_else(|| damaged(group))
 }
 

@@ -46,6 +46,8 @@
 mod clock;
 #[cfg(unix)]
 mod content;
+#[doc(hidden)]
+pub mod data_dir;
 #[cfg(unix)]
 mod direct;
 mod disk;

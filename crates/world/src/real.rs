@@ -10,6 +10,7 @@ use std::time::Duration;
 use rustix::fs::{FallocateFlags, FlockOperation, OFlags, fallocate, flock, fstatvfs};
 use rustix::io::Errno;
 
+use crate::data_dir::directory_of;
 use crate::direct::Direct;
 use crate::disk::{Disk, File, OpenMode, is_full};
 use crate::lock::{DirectoryLock, LOCK_NAME};
@@ -41,10 +42,7 @@ impl Disk for RealDisk {
         if path.is_dir() {
             return Ok(());
         }
-        let parent = match path.parent() {
-            Some(parent) if !parent.as_os_str().is_empty() => parent,
-            _ => Path::new("."),
-        };
+        let parent = directory_of(path);
         self.create_dir_all(parent)?;
         match DirBuilder::new().mode(DIRECTORY_MODE).create(path) {
             Ok(()) => self.sync_dir(parent), // or a crash could lose the directory and everything in it

@@ -8,6 +8,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use kontiki_world::data_dir::directory_of;
 use serde::Deserialize;
 
 use super::timestamp::timestamp;
@@ -140,7 +141,7 @@ impl RotatedFile {
     }
 
     fn put_aside(&self) -> io::Result<Vec<PathBuf>> {
-        let folder = self.path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let folder = directory_of(&self.path);
         let (start, end) = (format!("{}-", self.stem()), self.end());
         let mut found = Vec::new();
         for entry in fs::read_dir(folder)? {

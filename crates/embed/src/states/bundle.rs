@@ -10,9 +10,10 @@ use std::path::Path;
 
 use bytes::{BufMut, Bytes};
 use kontiki_raft::GroupId;
+use kontiki_world::data_dir::give_name;
 use kontiki_world::{Disk, OpenMode};
 
-use crate::checked::{Problem, give_name};
+use crate::checked::Problem;
 
 const LABEL_BYTES: usize = 12;
 

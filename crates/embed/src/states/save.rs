@@ -10,8 +10,9 @@ use bytes::Bytes;
 use kontiki_engine::MachineError;
 use kontiki_raft::GroupId;
 use kontiki_world::Disk;
+use kontiki_world::data_dir::give_name;
 
-use crate::checked::{Writer, give_name, image};
+use crate::checked::{Writer, image};
 use crate::machine::Snapshot;
 use crate::states::head::Head;
 use crate::states::{BUCKETS, States, Unusable, bundle, disk_failure};

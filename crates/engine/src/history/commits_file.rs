@@ -7,13 +7,13 @@
 //! ignored. It has room for the groups that were active last; the others rely on checkpoints and seals.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut};
 use kontiki_raft::{GroupId, Index, LogPosition, Node, Term};
+use kontiki_world::data_dir::read_file;
 use kontiki_world::{Disk, File, OpenMode};
 
 const NAME: &str = "commits";
@@ -62,12 +62,7 @@ impl CommitsJob {
 impl CommitsFile {
     pub fn open(disk: Arc<dyn Disk>, dir: &Path) -> CommitsFile {
         let path = dir.join(NAME);
-        let read = || -> io::Result<Vec<u8>> {
-            let file = disk.open(&path, OpenMode::Existing)?;
-            let mut bytes = vec![0; file.len()?.min(4096) as usize];
-            file.read_exact_at(&mut bytes, 0).map(|()| bytes)
-        };
-        let found = read().ok().and_then(|bytes| decode(&bytes)).unwrap_or_default();
+        let found = read_file(&*disk, &path, 4096).ok().and_then(|bytes| decode(&bytes)).unwrap_or_default();
         let target = Arc::new(Target { disk, path, file: OnceLock::new() });
         CommitsFile { target, positions: found.clone(), found, has_news: false, next_write: Duration::ZERO }
     }

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kontiki_raft::{GroupId, Index, NodeId};
+use kontiki_world::data_dir::read_file;
 use kontiki_world::{Disk, OpenMode};
 
 const NAME: &str = "forks";
@@ -26,12 +27,8 @@ pub(crate) struct ForksFile {
 
 impl ForksFile {
     pub fn open(disk: Arc<dyn Disk>, dir: &Path) -> io::Result<(ForksFile, Forks)> {
-        let (path, mut bytes) = (dir.join(NAME), Vec::new());
-        if disk.exists(&path)? {
-            let file = disk.open(&path, OpenMode::Existing)?;
-            bytes.resize(file.len()? as usize, 0);
-            file.read_exact_at(&mut bytes, 0)?;
-        }
+        let path = dir.join(NAME);
+        let bytes = if disk.exists(&path)? { read_file(&*disk, &path, u64::MAX)? } else { Vec::new() };
         let fork = |line: &str| {
             let numbers: Vec<u64> = line.split(' ').map(|word| word.parse().ok()).collect::<Option<_>>()?;
             let [group, leader, at] = numbers[..] else { return None };

@@ -15,6 +15,7 @@ use kontiki_etcd_member::backup::save;
 use kontiki_etcd_member::backup::segment::{self, Record};
 use kontiki_etcd_member::backup::shelf::{Backup, SNAPSHOT, Shelf};
 use kontiki_store::{SnapshotFile, restore_and_replay};
+use kontiki_world::data_dir::directory_of;
 
 use super::changes::Changes;
 use super::location::Location;
@@ -158,7 +159,7 @@ fn fetch(shelf: &Shelf, backup: &Backup, data_dir: &Path) -> Result<SnapshotFile
     let file = if let Some(local) = shelf.place.local(&path) {
         open(&local)?
     } else {
-        let beside = data_dir.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let beside = directory_of(data_dir);
         let mut builder = tempfile::Builder::new();
         let builder = builder.prefix("kontiki-backup-");
         let copy = builder.tempfile_in(beside).or_else(|_| builder.tempfile());

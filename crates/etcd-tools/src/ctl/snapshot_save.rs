@@ -9,6 +9,7 @@ use kontiki_cli::Failure;
 use kontiki_cli::file_kinds::{is_live_data, is_ranges_backup, start};
 use kontiki_cli::pipes::open_stream;
 use kontiki_store::{HistoryId, SnapshotHeader};
+use kontiki_world::data_dir::directory_of;
 use sha2::{Digest, Sha256};
 
 /// Length of the hash at the end.
@@ -98,7 +99,7 @@ impl Saving {
         self.keep_other_history()?;
         fs::rename(&self.part, &self.path).map_err(|error| failed("rename", &self.part, &error))?;
         self.whole = true;
-        let parent = self.path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let parent = directory_of(&self.path);
         let synced = File::open(parent).and_then(|parent| parent.sync_all());
         synced.map_err(|error| failed("sync", parent, &error))
     }

@@ -5,13 +5,13 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kontiki_world::{DirectoryLock, DirectoryWatch, Disk, OpenMode, Place, RealDisk, Tightened, make_private};
+use kontiki_world::data_dir::{STORE_IDENTITY as IDENTITY, give_name, write_file};
+use kontiki_world::{DirectoryLock, DirectoryWatch, Disk, Place, RealDisk, Tightened, make_private};
 
 use super::error::{NodeError, REPLACE, io};
 use super::identity::{Identity, Unreadable};
 
-const IDENTITY: &str = "store-identity";
-/// The next version of that file, while it is written.
+/// The next version of the identity, while it is written.
 const NEW_IDENTITY: &str = "store-identity.new";
 /// What the store itself keeps in the directory.
 const DATA: [&str; 2] = ["log", "state"];
@@ -79,14 +79,10 @@ impl Directory {
 
 fn replace(disk: &dyn Disk, dir: &Path, bytes: &[u8]) -> io::Result<()> {
     let new = dir.join(NEW_IDENTITY);
-    let file = disk.open(&new, OpenMode::ExistingOrNew)?;
-    file.write_all_at(bytes, 0)?;
-    file.set_len(bytes.len() as u64)?;
-    file.sync_data()?;
+    write_file(disk, &new, bytes)?;
     // The identity may say that the log and the state file exist, so their names must be durable before it is.
     disk.sync_dir(dir)?;
-    disk.rename(&new, &dir.join(IDENTITY))?;
-    disk.sync_dir(dir)
+    give_name(disk, &new, &dir.join(IDENTITY))
 }
 
 /// The names in a directory, sorted, without those that file systems and desktops create everywhere.
@@ -216,9 +212,7 @@ mod tests {
             disk.lose_power_after(seed % 10);
             let saved = replace(&disk, dir, b"new").is_ok();
             disk.crash();
-            let file = disk.open(&dir.join(IDENTITY), OpenMode::Existing).unwrap();
-            let mut bytes = vec![0; file.len().unwrap() as usize];
-            file.read_exact_at(&mut bytes, 0).unwrap();
+            let bytes = kontiki_world::data_dir::read_file(&disk, &dir.join(IDENTITY), u64::MAX).unwrap();
             assert!(bytes == b"new" || (!saved && bytes == b"the old one"), "seed {seed}");
         }
     }

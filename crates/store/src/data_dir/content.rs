@@ -9,6 +9,8 @@ use std::fs::DirEntry;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use kontiki_world::data_dir::is_store_dir;
+
 use super::places::Places;
 use crate::error::StartError;
 
@@ -70,7 +72,7 @@ fn left(places: &Places) -> Result<Option<Left>, StartError> {
 
 /// Refuses the directory of a sharded store, and the directory `member` itself: its parent must be given.
 fn check_level(data_dir: &Path) -> Result<(), StartError> {
-    if data_dir.join("store-identity").is_file() {
+    if is_store_dir(data_dir) {
         return Err(StartError::Configuration(format!(
             "data directory {} belongs to a store of a sharded cluster: start `kontiki store` on it, or name another \
              --data-dir",

@@ -81,7 +81,7 @@ impl HistoryFile {
     pub fn write(&self, disk: &dyn Disk, places: &Places) -> io::Result<()> {
         let (id, index) = self.name.map_or((0, 0), |name| (name.id.get(), name.index));
         let body = format!("{FORMAT}\norigin {:x}\nid {id:016x}\nindex {index:x}", self.origin);
-        replace_text(disk, &places.member, &places.history, &body)
+        replace_text(disk, &places.history, &body)
     }
 }
 

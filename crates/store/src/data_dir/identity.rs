@@ -12,7 +12,8 @@ use std::path::Path;
 
 use kontiki_log::Identity as LogIdentity;
 use kontiki_raft::{Configuration, Incarnation, NodeId};
-use kontiki_world::{Disk, OpenMode};
+use kontiki_world::Disk;
+use kontiki_world::data_dir::{read_file, replace_file};
 use sha1::{Digest, Sha1};
 
 use crate::error::StartError;
@@ -264,7 +265,7 @@ impl Identity {
     ///
     /// # Errors
     /// If the operating system reports one.
-    pub fn write(&self, disk: &dyn Disk, dir: &Path, path: &Path) -> Result<(), StartError> {
+    pub fn write(&self, disk: &dyn Disk, path: &Path) -> Result<(), StartError> {
         let mut body = format!(
             "{FORMAT}\ncluster {:x}\nmember {:x}\nincarnation {}\nname {}\ntoken {}",
             self.cluster_id, self.member_id, self.incarnation, self.name, self.token
@@ -276,27 +277,18 @@ impl Identity {
             body += &format!("\nfirst {:x} {} {}", member.id, member.peer_urls.join(","), member.name);
         }
         let failed = |source| StartError::Io { action: "write", path: path.to_owned(), source };
-        replace_text(disk, dir, path, &body).map_err(failed)
+        replace_text(disk, path, &body).map_err(failed)
     }
 }
 
 /// Reads a small file. `None` if it is no text.
 pub fn read_text(disk: &dyn Disk, path: &Path) -> std::io::Result<Option<String>> {
-    let file = disk.open(path, OpenMode::Existing)?;
-    let mut bytes = vec![0; usize::try_from(file.len()?.min(1 << 20)).unwrap_or(0)];
-    file.read_exact_at(&mut bytes, 0)?;
-    Ok(String::from_utf8(bytes).ok())
+    Ok(String::from_utf8(read_file(disk, path, 1 << 20)?).ok())
 }
 
-/// Replaces a file in `dir` with these lines and their checksum, atomically and durably.
-pub fn replace_text(disk: &dyn Disk, dir: &Path, path: &Path, body: &str) -> std::io::Result<()> {
-    let new = path.with_extension("new");
-    let file = disk.open(&new, OpenMode::ExistingOrNew)?;
-    file.set_len(0)?;
-    file.write_all_at(format!("{body}\n{}\n", checksum(body)).as_bytes(), 0)?;
-    file.sync_data()?;
-    disk.rename(&new, path)?;
-    disk.sync_dir(dir)
+/// Replaces a file with these lines and their checksum, atomically and durably.
+pub fn replace_text(disk: &dyn Disk, path: &Path, body: &str) -> std::io::Result<()> {
+    replace_file(disk, path, format!("{body}\n{}\n", checksum(body)).as_bytes())
 }
 
 pub(super) fn checksum(body: &str) -> String {

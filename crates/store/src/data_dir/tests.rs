@@ -197,7 +197,7 @@ fn an_identity_is_read_back_as_it_was_written() {
     assert_eq!(Identity::read(&disk, path).unwrap(), None);
     for joined in [false, true] {
         let written = Identity { joined, ..identity() };
-        written.write(&disk, dir, path).unwrap();
+        written.write(&disk, path).unwrap();
         disk.crash();
         assert_eq!(Identity::read(&disk, path).unwrap(), Some(written.clone()));
         assert_eq!(written.configuration().voters.len(), if joined { 0 } else { 2 });

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kontiki_kv::{Inspection, KeptSegments};
+use kontiki_world::data_dir::is_store_dir;
 use kontiki_world::{DirectoryLock, Disk, File, OpenMode, ReadOnlyDisk};
 
 use crate::data_dir::{Identity, KeptFiles, Places, etcds_file};
@@ -24,7 +25,7 @@ pub use record::{DumpRecord, DumpValue};
 
 /// What to do with a directory that holds no member.
 fn instead_of_a_member(dir: &Path) -> &'static str {
-    if dir.join("store-identity").is_file() {
+    if is_store_dir(dir) {
         "it has the data of a sharded store, which `kontiki store` runs. Then `kontiki ranges` shows its health, and \
          `kontiki ranges backup` saves its data"
     } else {

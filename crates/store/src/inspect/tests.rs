@@ -30,7 +30,7 @@ impl Made {
         disk.create_dir_all(&places.log).unwrap();
         let member = InitialMember { name: "m0".into(), peer_urls: vec!["http://127.0.0.1:1".into()] };
         let identity = Identity::founded("m0", &[member], "t", Incarnation(5)).unwrap();
-        identity.write(&*disk, &places.member, &places.identity).unwrap();
+        identity.write(&*disk, &places.identity).unwrap();
         std::fs::write(&places.started, "").unwrap();
         if state > 0 {
             let lock = Arc::new(DirectoryLock::acquire(&places.member).unwrap());
@@ -122,7 +122,7 @@ fn an_identity_that_is_gone_or_of_another_member_is_told() {
     let member = InitialMember { name: "x".into(), peer_urls: vec!["http://127.0.0.1:9".into()] };
     let stranger = Identity::founded("x", &[member], "t", Incarnation(5)).unwrap();
     let places = Places::at(other.dir().join("member"), None);
-    stranger.write(&RealDisk, &places.member, &places.identity).unwrap();
+    stranger.write(&RealDisk, &places.identity).unwrap();
     let report = other.check();
     assert!(report.findings[0].what.contains("the identity says member"), "{:?}", report.findings);
 }

@@ -1,12 +1,12 @@
 //! The header of a snapshot file.
 
+use kontiki_world::data_dir::SNAPSHOT_MAGIC;
+
 use super::error::HeaderProblem;
 use crate::data_dir::HistoryId;
 
 /// Length of the header.
 pub const HEADER_BYTES: usize = 128;
-/// The first bytes of every snapshot file.
-const MAGIC: &[u8; 16] = b"kontiki-snapshot";
 /// The format of the file, in `docs/internals/formats/snapshot.md`.
 pub const FORMAT: u32 = 1;
 /// The position of the ID of the history.
@@ -61,7 +61,7 @@ impl SnapshotHeader {
         };
         let words = [self.cluster_id, self.member_id, self.index, self.term, self.revision as u64, self.taken_ms];
         let mut out = Vec::with_capacity(HEADER_BYTES);
-        out.extend_from_slice(MAGIC);
+        out.extend_from_slice(SNAPSHOT_MAGIC);
         out.extend_from_slice(&FORMAT.to_be_bytes());
         out.extend_from_slice(&(HEADER_BYTES as u32).to_be_bytes());
         out.extend(words.iter().flat_map(|word| word.to_be_bytes()));
@@ -77,7 +77,7 @@ impl SnapshotHeader {
     pub(crate) fn decode(bytes: &[u8; HEADER_BYTES]) -> Result<SnapshotHeader, HeaderProblem> {
         let number = |at: usize| u32::from_be_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
         let word = |at: usize| u64::from_be_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
-        if &bytes[..16] != MAGIC {
+        if &bytes[..16] != SNAPSHOT_MAGIC {
             let etcds = bytes[BBOLT.0..BBOLT.0 + 4] == BBOLT.1;
             return Err(if etcds { HeaderProblem::Etcds } else { HeaderProblem::Foreign });
         }

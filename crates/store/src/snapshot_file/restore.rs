@@ -214,7 +214,7 @@ pub(super) fn write_member(
     let Founded { applied: (index, term), revision } = founded;
     write_log(&disk, places, identity, LogPosition { term: Term(term), index: Index(index) })?;
     disk.open(&places.started, OpenMode::New).map_err(io("make", &places.started))?;
-    identity.write(&*disk, &places.member, &places.identity)?;
+    identity.write(&*disk, &places.identity)?;
     Ok((revision, lock))
 }
 

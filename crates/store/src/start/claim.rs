@@ -71,14 +71,14 @@ pub(crate) fn identify(
         );
     }
     let identity = first(disk, options, joined, entropy)?;
-    identity.write(&**disk, &places.member, &places.identity)?;
+    identity.write(&**disk, &places.identity)?;
     Ok(identity)
 }
 
 /// Stores a new name, so that a later start without `--name` uses it. An error does no harm, because the cluster knows
 /// the name as well.
 pub(crate) fn rename(disk: &Arc<dyn Disk>, places: &Places, identity: &Identity) {
-    if let Err(error) = identity.write(&**disk, &places.member, &places.identity) {
+    if let Err(error) = identity.write(&**disk, &places.identity) {
         tracing::warn!(%error, "could not store the new name of this member");
     }
 }

@@ -62,7 +62,7 @@ pub(super) fn begin_history(
     let failed = |source| StartError::Io { action: "write", path: places.history.clone(), source };
     history.write(disk, places).map_err(failed)?;
     identity.incarnation = Incarnation(surroundings.entropy.draw().max(1));
-    identity.write(disk, &places.member, &places.identity)
+    identity.write(disk, &places.identity)
 }
 
 /// The error if `--force-new-cluster` finds no data.

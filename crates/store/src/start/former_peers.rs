@@ -30,7 +30,7 @@ pub(super) fn record(disk: &dyn Disk, places: &Places, identity: &Identity, link
     let urls: BTreeSet<String> =
         listed.others(identity.member_id).into_iter().chain(logged).flat_map(|(_, urls)| urls).collect();
     let text = urls.iter().fold(FORMAT.to_owned(), |text, url| format!("{text}\npeer {url}"));
-    replace_text(disk, &places.member, &places.former_peers, &text)
+    replace_text(disk, &places.former_peers, &text)
 }
 
 /// The URLs in that file, if it exists.

@@ -12,6 +12,7 @@ use kontiki_cli::file_kinds::{is_live_data, is_snapshot};
 use kontiki_cli::progress::Progress;
 use kontiki_shards::{Closure, Placement, Request, Response, Span};
 use kontiki_txn::Timestamp;
+use kontiki_world::data_dir::directory_of;
 use tempfile::NamedTempFile;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -23,7 +24,7 @@ use crate::ranges::cluster::{Cluster, failed, unexpected};
 
 pub async fn save(cluster: &Cluster, path: &Path) -> Result<Answer, Failure> {
     let failed = |error: io::Error| Failure::io(format!("cannot write {}: {error}", name(path)));
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let directory = directory_of(path);
     let interrupted = interruption().map_err(|error| Failure::error(format!("cannot handle signals: {error}")))?;
     tokio::pin!(interrupted);
     let part = temporary(path, directory).map_err(failed)?;
