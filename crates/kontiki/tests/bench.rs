@@ -3,9 +3,10 @@
 use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::support::{Cluster, PATIENCE, kontiki, run};
+use crate::support::{Cluster, PATIENCE, Process, kontiki, run};
 
 /// Runs `kontiki bench` against all members of a cluster.
 fn bench(cluster: &Cluster, line: &str) -> (ExitStatus, String, String) {
@@ -113,24 +114,13 @@ async fn a_run_that_is_interrupted_tells_what_there_is_and_cleans_up() {
     let endpoint = format!("--endpoints={}", cluster.client_url(0));
     let mut command = kontiki();
     command.args(["bench", "put", &endpoint, "--seconds=600", "--warmup=0", "--clients=2", "--cleanup", "-w=json"]);
-    let mut process = command.stdin(Stdio::null()).stdout(std::fs::File::create(&out).unwrap()).spawn().unwrap();
+    let mut process = Process::start(command.stdin(Stdio::null()).stdout(std::fs::File::create(&out).unwrap()));
     let deadline = Instant::now() + PATIENCE;
     while keys(&cluster).await < 20 {
-        assert!(Instant::now() < deadline && process.try_wait().unwrap().is_none(), "the load does not begin");
+        assert!(Instant::now() < deadline && process.exited().is_none(), "the load does not begin");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    rustix::process::kill_process(rustix::process::Pid::from_child(&process), rustix::process::Signal::INT).unwrap();
-    let status = loop {
-        if let Some(status) = process.try_wait().unwrap() {
-            break status;
-        }
-        if Instant::now() > deadline {
-            process.kill().unwrap();
-            panic!("an interrupted run does not end");
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    };
-    assert!(status.success());
+    assert!(process.end(Signal::INT).success());
     let report: Value = serde_json::from_str(&std::fs::read_to_string(&out).unwrap()).unwrap();
     assert_eq!(report["interrupted"], true);
     assert!(number(&report, "/result/operations") >= 20);

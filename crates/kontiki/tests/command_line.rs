@@ -128,21 +128,12 @@ fn an_initial_cluster_that_does_not_fit_is_explained() {
     assert!(refused(&["--name=a", "--initial-cluster=b=http://127.0.0.1:2380"]).contains("does not name this member"));
 }
 
-/// Waits until the log of the first member contains a text. A member may be healthy shortly before it logs that.
-async fn logged(cluster: &Cluster, text: &str) {
-    let deadline = Instant::now() + support::PATIENCE;
-    while !cluster.log(0).contains(text) {
-        assert!(Instant::now() < deadline, "{text}: {}", cluster.log(0));
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_says_that_it_is_ready_and_stops_when_asked() {
     let mut cluster = Cluster::start(1, &[]).await;
     let port = cluster.client_url(0).rsplit(':').next().unwrap().parse().unwrap();
     assert!(http_get(port, "/version").await.unwrap().contains("etcdserver"));
-    logged(&cluster, "\"msg\":\"ready to serve client requests\"").await;
+    cluster.wait_logged(0, "\"msg\":\"ready to serve client requests\"").await;
     let (_, version, _) = run(tempfile::tempdir().unwrap().path(), &["--version"]);
     let commit = version.lines().find_map(|line| line.strip_prefix("Git SHA: ")).unwrap();
     assert!(cluster.log(0).contains(&format!("\"git-sha\":\"{commit}\"")), "{commit}: {}", cluster.log(0));

@@ -2,13 +2,13 @@
 //! existing must respond, and the others must not.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::{Code, Request};
 use tonic_prost::ProstCodec;
 
-use crate::support::{self, Cluster, http_get};
+use crate::support::{Cluster, http_get};
 
 /// A row: its name, and true if it exists.
 struct Row {
@@ -113,14 +113,5 @@ async fn a_member_runs_from_a_file_as_etcd_reads_it() {
     cluster.set_flags(0, vec!["server".into(), "--config-file".into(), path.display().to_string()]);
     cluster.spawn(0);
     cluster.wait_ready(0).await;
-    logged(&cluster, "ready to serve client requests").await;
-}
-
-/// Waits until the log of the first member contains a text. A member may be healthy shortly before it logs that.
-async fn logged(cluster: &Cluster, text: &str) {
-    let deadline = Instant::now() + support::PATIENCE;
-    while !cluster.log(0).contains(text) {
-        assert!(Instant::now() < deadline, "{text}: {}", cluster.log(0));
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    cluster.wait_logged(0, "ready to serve client requests").await;
 }

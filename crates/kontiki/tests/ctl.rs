@@ -1,12 +1,13 @@
 //! Runs `kontiki ctl` against real members, for everything that unit tests cannot check.
 
-use std::process::{Child, ExitStatus, Stdio};
+use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 use kontiki_api::rpc::LeaseKeepAliveResponse;
 use prost::Message as _;
+use rustix::process::Signal;
 
-use crate::support::{Cluster, PATIENCE, kontiki, run};
+use crate::support::{Cluster, Process, kontiki, run, until};
 
 /// Runs `kontiki ctl` against all members of a cluster.
 fn ctl(cluster: &Cluster, words: &[&str]) -> (ExitStatus, String, String) {
@@ -33,34 +34,9 @@ fn with_variables(variables: &[(&str, &str)], words: &[&str]) -> (i32, String, S
 }
 
 /// Starts `kontiki` and leaves it running, with its output in a file.
-fn started(words: &[&str], out: &std::path::Path) -> Child {
+fn started(words: &[&str], out: &std::path::Path) -> Process {
     let file = std::fs::File::create(out).unwrap();
-    kontiki().args(words).stdin(Stdio::null()).stdout(file).stderr(Stdio::inherit()).spawn().unwrap()
-}
-
-/// Sends SIGINT and returns the exit status.
-fn interrupted(mut process: Child) -> ExitStatus {
-    rustix::process::kill_process(rustix::process::Pid::from_child(&process), rustix::process::Signal::INT).unwrap();
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        if let Some(status) = process.try_wait().unwrap() {
-            return status;
-        }
-        if Instant::now() > deadline {
-            process.kill().unwrap();
-            panic!("an interrupted command does not end");
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
-}
-
-/// Waits until a condition is true.
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "{what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    Process::start(kontiki().args(words).stdin(Stdio::null()).stdout(file))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -81,13 +57,13 @@ async fn an_election_is_won_watched_and_given_up() {
     let directory = tempfile::tempdir().unwrap();
     let endpoint = format!("--endpoints={}", cluster.client_url(0));
     let (won, seen) = (directory.path().join("won"), directory.path().join("seen"));
-    let leader = started(&["ctl", &endpoint, "elect", "captain", "ahab"], &won);
-    let listener = started(&["ctl", &endpoint, "elect", "-l", "captain"], &seen);
+    let mut leader = started(&["ctl", &endpoint, "elect", "captain", "ahab"], &won);
+    let mut listener = started(&["ctl", &endpoint, "elect", "-l", "captain"], &seen);
     for path in [&won, &seen] {
         until("the election is won and seen", || std::fs::read_to_string(path).unwrap().ends_with("\nahab\n"));
     }
-    assert!(interrupted(leader).success());
-    assert!(interrupted(listener).success());
+    assert!(leader.end(Signal::INT).success());
+    assert!(listener.end(Signal::INT).success());
     assert_eq!(said(&cluster, &["get", "captain", "--prefix"]), "");
 }
 
@@ -117,12 +93,12 @@ async fn a_mirror_has_what_was_there_and_what_comes() {
     let directory = tempfile::tempdir().unwrap();
     let (endpoint, target) = (format!("--endpoints={}", source.client_url(0)), copy.client_url(0));
     let words = ["ctl", &endpoint, "make-mirror", &target, "--prefix=a/", "--dest-prefix=c/"];
-    let mirror = started(&words, &directory.path().join("out"));
+    let mut mirror = started(&words, &directory.path().join("out"));
     until("what was there is copied", || said(&copy, &["get", "", "--prefix"]) == "c/1\nx\nc/2\nx\n");
     said(&source, &["put", "a/3", "y"]);
     said(&source, &["del", "a/1"]);
     until("what comes is copied", || said(&copy, &["get", "", "--prefix"]) == "c/2\nx\nc/3\ny\n");
-    assert!(interrupted(mirror).success());
+    assert!(mirror.end(Signal::INT).success());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -131,13 +107,13 @@ async fn a_watch_goes_on_and_a_lease_is_kept_when_a_member_goes_away() {
     let directory = tempfile::tempdir().unwrap();
     let endpoints = format!("--endpoints={}", cluster.endpoints().join(","));
     let out = directory.path().join("out");
-    let held = started(&["ctl", &endpoints, "lock", "door", "--ttl=3"], &out);
+    let mut held = started(&["ctl", &endpoints, "lock", "door", "--ttl=3"], &out);
     until("the lock is held", || std::fs::read_to_string(&out).unwrap().starts_with("door/"));
     let follower = (cluster.wait_leader().await + 1) % 3;
     cluster.kill(follower);
     std::thread::sleep(Duration::from_secs(5)); // longer than the lease's time to live
     assert!(said(&cluster, &["get", "door", "--prefix", "--keys-only"]).starts_with("door/"), "the lock was lost");
-    assert!(interrupted(held).success());
+    assert!(held.end(Signal::INT).success());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -281,9 +257,9 @@ async fn a_mirror_from_a_revision_on_copies_only_what_came_since() {
     }
     let directory = tempfile::tempdir().unwrap();
     let (endpoint, target) = (format!("--endpoints={}", source.client_url(0)), copy.client_url(0));
-    let mirror = started(&["ctl", &endpoint, "make-mirror", &target, "--rev=3"], &directory.path().join("out"));
+    let mut mirror = started(&["ctl", &endpoint, "make-mirror", &target, "--rev=3"], &directory.path().join("out"));
     until("the later ones are copied", || said(&copy, &["get", "", "--prefix"]) == "b\nx\nc\nx\n");
-    assert!(interrupted(mirror).success());
+    assert!(mirror.end(Signal::INT).success());
 }
 
 #[test]

@@ -1,22 +1,16 @@
 //! Tests of `kontiki demo`: its ports, the commands that it suggests, and how it ends.
 
-use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{Receiver, channel};
-use std::time::{Duration, Instant};
+use std::process::Stdio;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
-use crate::support::{free_ports, kontiki, run};
-
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::support::{Process, demo, free_ports, run, try_out};
 
 /// A demo whose output is read line by line.
 struct Demo {
-    process: Child,
-    lines: Receiver<String>,
+    process: Process,
     /// Everything that was printed until the demo was ready.
     introduction: String,
     directory: tempfile::TempDir,
@@ -26,28 +20,8 @@ impl Demo {
     /// Starts a demo of one member and waits until it is ready.
     fn start(arguments: &[&str]) -> Demo {
         let directory = tempfile::tempdir().unwrap();
-        let mut command = kontiki();
-        command.args(["demo", "--members=1"]).args(arguments).current_dir(directory.path());
-        // Cargo runs this test, but the demo should behave as if it was started without cargo.
-        command.env_remove("CARGO_MANIFEST_DIR").env("TMPDIR", directory.path());
-        let mut process = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn().unwrap();
-        let output = BufReader::new(process.stdout.take().unwrap());
-        let (sender, lines) = channel();
-        std::thread::spawn(move || {
-            // The pipe is closed when no more lines are read.
-            for line in output.lines().map_while(Result::ok) {
-                if sender.send(line).is_err() {
-                    return;
-                }
-            }
-        });
-        let mut demo = Demo { process, lines, introduction: String::new(), directory };
-        while !demo.introduction.contains("Ctrl-C ends") {
-            let line = demo.lines.recv_timeout(PATIENCE).unwrap();
-            demo.introduction.push_str(&line);
-            demo.introduction.push('\n');
-        }
-        demo
+        let process = Process::start(demo(directory.path()).arg("--members=1").args(arguments).stdin(Stdio::null()));
+        Demo { introduction: process.read_until("Ctrl-C ends"), process, directory }
     }
 
     /// The rest of the first line that begins like this.
@@ -62,29 +36,11 @@ impl Demo {
         self.line("Data: ").split_once(" (temporary").unwrap().0.into()
     }
 
-    fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.process), signal).unwrap();
-    }
-
     /// Waits until the demo has ended without an error, and has deleted its data.
     fn has_ended(&mut self, data: &Path) {
-        let deadline = Instant::now() + PATIENCE;
-        let status = loop {
-            if let Some(status) = self.process.try_wait().unwrap() {
-                break status;
-            }
-            assert!(Instant::now() < deadline, "the demo does not end");
-            std::thread::sleep(Duration::from_millis(20));
-        };
+        let status = self.process.ended();
         assert!(status.success(), "{status}");
         assert!(!data.exists());
-    }
-}
-
-impl Drop for Demo {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
@@ -95,14 +51,10 @@ fn the_suggested_commands_work_where_the_demo_was_started() {
     let commands = demo.introduction.lines().filter(|line| line.contains(" ctl ")).collect::<Vec<_>>();
     let expected = format!(" ctl --endpoints http://127.0.0.1:{port} put greeting hello");
     assert!(commands[0].ends_with(&expected), "{}", demo.introduction);
-    let outputs = commands.iter().map(|command| {
-        let output = Command::new("sh").args(["-c", command]).current_dir(demo.directory.path()).output().unwrap();
-        String::from_utf8(output.stdout).unwrap()
-    });
-    assert_eq!(outputs.collect::<Vec<_>>(), ["OK\n", "greeting\nhello\n"]);
+    assert_eq!(try_out(&demo.introduction, " ctl ", demo.directory.path()), ["OK\n", "greeting\nhello\n"]);
     let data = demo.data();
     assert!(data.exists());
-    demo.signal(Signal::INT);
+    demo.process.signal(Signal::INT);
     demo.has_ended(&data);
 }
 
@@ -121,8 +73,8 @@ fn a_demo_ends_with_its_terminal_its_reader_or_a_signal() {
         let mut demo = Demo::start(&["--port=0", "--no-tty"]);
         let data = demo.data();
         match signal {
-            Some(signal) => demo.signal(signal),
-            None => demo.lines = channel().1, // the thread that reads ends, and closes the pipe
+            Some(signal) => demo.process.signal(signal),
+            None => demo.process.stop_reading(),
         }
         demo.has_ended(&data);
     }
@@ -144,10 +96,9 @@ fn members_end_with_a_demo_that_is_killed_and_a_new_one_continues() {
     let data = tempfile::tempdir().unwrap();
     let place = format!("--data-dir={}", data.path().display());
     let mut demo = Demo::start(&["--port=0", &place]);
-    let members = children(demo.process.id());
+    let members = children(demo.process.id().as_raw_pid().unsigned_abs());
     assert_eq!(members.len(), 1);
-    demo.signal(Signal::KILL);
-    demo.process.wait().unwrap();
+    demo.process.end(Signal::KILL);
     let again = Demo::start(&[&place]);
     assert_eq!(again.line("Data: "), demo.line("Data: "));
     let url =

@@ -237,11 +237,7 @@ async fn rustsec_2024_0376_a_connection_that_cannot_be_accepted_is_accepted_late
     cluster.limit_open_files(0, 3); // fewer than are open already
     let port = cluster.client_url(0).rsplit(':').next().unwrap().parse().unwrap();
     let waiting = tokio::spawn(support::http_get(port, "/version"));
-    let deadline = Instant::now() + PATIENCE;
-    while !cluster.log(0).contains("cannot accept a connection") {
-        assert!(Instant::now() < deadline, "the limit has no effect:\n{}", cluster.log(0));
-        sleep(Duration::from_millis(5)).await;
-    }
+    cluster.wait_logged(0, "cannot accept a connection").await;
     cluster.limit_open_files(0, 1024);
     let answer = timeout(PATIENCE, waiting).await.unwrap().unwrap().unwrap();
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");

@@ -1,12 +1,12 @@
 //! Tests of `kontiki import` between two running servers. The source is also Kontiki, because it has etcd's API.
 
-use std::process::{Child, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{ExitStatus, Stdio};
 
 use kontiki_api::rpc::request_op::Request;
 use kontiki_api::rpc::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
+use rustix::process::Signal;
 
-use crate::support::{Cluster, PATIENCE, kontiki, run};
+use crate::support::{Cluster, Process, kontiki, run, until};
 
 fn ctl(cluster: &Cluster, words: &[&str]) -> String {
     let endpoint = format!("--endpoints={}", cluster.client_url(0));
@@ -78,7 +78,7 @@ async fn changes_are_followed_until_told_to_stop() {
     let file = std::fs::File::create(&out).unwrap();
     let mut command = kontiki();
     command.args(["import", &from, &to, "--follow", "--batch=10"]).stdin(Stdio::null()).stdout(file);
-    let follower = command.stderr(Stdio::null()).spawn().unwrap();
+    let mut follower = Process::start(command.stderr(Stdio::null()));
     let holds = |words: &[&str], expected: &str| ctl(&target, words) == expected;
     until("the copy is there", || holds(&["get", "a", "--print-value-only"], "later\n"));
     ctl(&source, &["put", "a", "changed"]);
@@ -95,7 +95,7 @@ async fn changes_are_followed_until_told_to_stop() {
     until("the changes are there", || holds(&["get", "new", "--print-value-only"], "x\n"));
     ctl(&source, &["lease", "revoke", lease]);
     until("the end of a lease is there", || !ctl(&target, &["lease", "list"]).contains(lease));
-    assert!(interrupted(follower).success());
+    assert!(follower.end(Signal::INT).success());
     let report = std::fs::read_to_string(&out).unwrap();
     assert!(report.contains("Verified: both hold 3 keys"), "{report}");
     assert!(holds(&["get", "", "--prefix"], "a\nchanged\nleased\nx\nz\nagain\n"));
@@ -123,27 +123,4 @@ async fn a_data_directory_is_made_for_a_member_that_is_started_later() {
     later.spawn(0);
     later.wait_ready(0).await;
     assert!(ctl(&later, &["get", "", "--prefix", "--count-only", "-w", "fields"]).contains("\"Count\" : 2003"));
-}
-
-fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "{what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
-fn interrupted(mut process: Child) -> ExitStatus {
-    rustix::process::kill_process(rustix::process::Pid::from_child(&process), rustix::process::Signal::INT).unwrap();
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        if let Some(status) = process.try_wait().unwrap() {
-            return status;
-        }
-        if Instant::now() > deadline {
-            process.kill().unwrap();
-            panic!("the import does not end");
-        }
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }

@@ -9,7 +9,7 @@ use std::process::{Output, Stdio};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use crate::support::{Cluster, free_ports, kontiki, refused, told};
+use crate::support::{Cluster, Process, free_ports, kontiki, refused, told};
 
 /// A running member with one key, and its snapshot `s.db`.
 async fn saved() -> Cluster {
@@ -154,9 +154,9 @@ async fn only_the_same_restore_can_be_repeated() {
     let mut server = kontiki();
     server.args(["server", "--data-dir=data", "--listen-client-urls", &client, "--advertise-client-urls", &client]);
     server.args(["--listen-peer-urls", &peer]).env("KONTIKI_RESTORE_FINISHED", "true").current_dir(dir);
-    let mut server = tokio::process::Command::from(server).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
+    let server = Process::start(server.stderr(Stdio::null()));
     told(dir, &["ctl", "get", "a", "--endpoints", &client, "--dial-timeout=60s", "--command-timeout=60s"]);
-    server.kill().await.unwrap();
+    drop(server);
     assert!(refused(dir, &restore).contains("is not empty"));
 }
 

@@ -1,14 +1,13 @@
 //! Backups in a mock of S3.
 
-use std::fs::File;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::Value;
 
 use super::mock::{Mock, Paging};
 use super::{OFTEN, has, member_flags, put, start_all, state, until};
-use crate::support::{Cluster, kontiki};
+use crate::support::{Cluster, Process, kontiki};
 
 const KEY: &str = "key-of-the-test";
 const SECRET: &str = "secret-of-the-test";
@@ -37,22 +36,10 @@ fn list(mock: &Mock) -> Value {
     serde_json::from_str::<Value>(&backup(mock, "list", &["-w", "json"]).unwrap()).unwrap()["clusters"][0].clone()
 }
 
-/// A member that is killed when it is dropped.
-struct Member(Child);
-
-impl Member {
-    fn start(cluster: &Cluster, mock: &Mock) -> Member {
-        let log = File::options().create(true).append(true).open(cluster.directory().join("m0.log")).unwrap();
-        let flags = ["--backup-to", PLACE, "--backup-s3-endpoint", &mock.endpoint, "--log-level=debug", OFTEN];
-        Member(with_keys().args(cluster.arguments(0)).args(flags).stderr(log).spawn().unwrap())
-    }
-}
-
-impl Drop for Member {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+/// Starts the first member, with backups to the mock.
+fn start_member(cluster: &Cluster, mock: &Mock) -> Process {
+    let flags = ["--backup-to", PLACE, "--backup-s3-endpoint", &mock.endpoint, "--log-level=debug", OFTEN];
+    Process::with_log(with_keys().args(cluster.arguments(0)).args(flags), &cluster.directory().join("m0.log"))
 }
 
 #[tokio::test]
@@ -68,22 +55,22 @@ async fn a_backup_that_is_interrupted_never_counts_and_is_cleaned_up() {
         async |times| until("the upload stalls", async || (mock.bucket().stalled.len() >= times).then_some(())).await;
 
     // A place that does not respond delays neither clients nor a stop.
-    let mut member = Member::start(&cluster, &mock);
+    let mut member = start_member(&cluster, &mock);
     stalls(1).await;
     put(&cluster, 0, "meanwhile", "1").await;
-    kill_process(Pid::from_child(&member.0), Signal::TERM).unwrap();
-    until("the member stops", async || member.0.try_wait().unwrap()).await;
+    member.signal(Signal::TERM);
+    until("the member stops", async || member.exited()).await;
     has(&cluster.log(0), "not waiting for the backup");
 
     let before = mock.bucket().stalled.len();
-    let member = Member::start(&cluster, &mock);
+    let member = start_member(&cluster, &mock);
     stalls(before + 1).await;
     drop(member); // kill -9
     assert_eq!((list(&mock)["backups"].as_array().unwrap().len(), mock.bucket().uploads.len()), (0, 1));
     has(&backup(&mock, "verify", &[]).unwrap_err(), "there is no complete backup");
 
     mock.bucket().stalls = false;
-    let _member = Member::start(&cluster, &mock);
+    let _member = start_member(&cluster, &mock);
     until("a backup counts", async || list(&mock)["backups"].get(0).cloned()).await;
     let revision = put(&cluster, 0, "after", "1").await;
     until("the change is saved", async || (list(&mock)["restorable"][0]["to_revision"] == revision).then_some(()))

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use super::night::{Night, field};
 use super::page::Section;
-use super::shell::eventually;
+use crate::support::eventually;
 
 const WATCHES: u64 = 300;
 

@@ -2,7 +2,7 @@
 
 use super::night::Night;
 use super::page::Section;
-use super::shell::eventually;
+use crate::support::eventually;
 
 /// Follows "Add a member" for a machine without data.
 pub fn add(night: &mut Night, machine: usize) {

@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use serde_json::Value;
 
 use super::page::Section;
-use super::shell::{Shell, eventually};
-use crate::support::Cluster;
+use super::shell::Shell;
+use crate::support::{Cluster, eventually};
 
 const READY: &str = "ready to serve client requests";
 /// The package's directories, which are below each machine's own here.

@@ -1,16 +1,14 @@
 //! Runs commands of the page in bash. They find only a few programs, so that none can change the machine of the test.
 
-use std::fs::File;
 use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::{Signal, kill_process_group};
 use tempfile::NamedTempFile;
 
-use crate::support::PATIENCE;
+use crate::support::{Process, eventually};
 
 const PROGRAMS: &[&str] =
     &["awk", "bash", "cp", "df", "du", "grep", "head", "install", "mv", "openssl", "sed", "sleep"];
@@ -42,12 +40,10 @@ impl Shell {
     /// Starts a script, which ends at the first command that fails.
     pub fn start(&self, script: &str) -> Running {
         let output = NamedTempFile::new_in(&self.home).unwrap();
-        let file = File::options().append(true).open(output.path()).unwrap();
         let mut command = Command::new(self.programs.join("bash"));
         command.args(["-e", "-o", "pipefail", "-c", script]).current_dir(&self.home).process_group(0);
         command.env_clear().env("PATH", &self.programs).envs(self.variables.iter().cloned());
-        command.stdin(Stdio::null()).stdout(file.try_clone().unwrap()).stderr(file);
-        Running { script: script.to_owned(), process: command.spawn().unwrap(), output }
+        Running { script: script.to_owned(), process: Process::with_log(&mut command, output.path()), output }
     }
 
     /// Runs a script that must succeed, and returns what it has printed.
@@ -76,7 +72,7 @@ impl Shell {
 /// A script that runs. When it is dropped, its processes are killed.
 pub struct Running {
     script: String,
-    process: Child,
+    process: Process,
     output: NamedTempFile,
 }
 
@@ -88,7 +84,7 @@ impl Running {
     /// Waits for the end. Returns true if the script has succeeded, and what it has printed.
     pub fn end(mut self) -> (bool, String) {
         let status = eventually(|| {
-            let status = self.process.try_wait().unwrap();
+            let status = self.process.exited();
             status.ok_or_else(|| format!("{}\ndoes not end:\n{}", self.script, self.output()))
         });
         (status.success(), self.output())
@@ -106,21 +102,8 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        if matches!(self.process.try_wait(), Ok(None)) {
-            let _ = kill_process_group(Pid::from_child(&self.process), Signal::KILL);
-            let _ = self.process.wait();
+        if self.process.exited().is_none() {
+            let _ = kill_process_group(self.process.id(), Signal::KILL);
         }
-    }
-}
-
-/// Repeats an attempt until it succeeds. After [`PATIENCE`], the test fails with its last error.
-pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        match attempt() {
-            Ok(result) => return result,
-            Err(why) => assert!(Instant::now() < deadline, "{why}"),
-        }
-        std::thread::sleep(Duration::from_millis(20));
     }
 }

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -10,13 +10,13 @@ use kontiki_shards::{Client, ClusterStatus, Placement, Request, Response, Span};
 use kontiki_tikv::Remote;
 use kontiki_tls::Connector;
 use kontiki_world::RealClock;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
-use crate::support::{PATIENCE, free_ports, kontiki, run};
+use crate::support::{PATIENCE, Process, eventually, free_ports, kontiki, run};
 
 /// A store with its own directory and ports. Its process is killed when this is dropped.
 pub struct Store {
-    process: Option<Child>,
+    process: Option<Process>,
     place: tempfile::TempDir,
     pub address: String,
     pub peer_address: String,
@@ -70,7 +70,7 @@ impl Store {
     pub fn start_as(&mut self, mut command: Command, extra: &[&str]) {
         let log = File::create(self.place().join("log")).unwrap();
         let command = command.args(self.words(extra)).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
-        assert!(self.process.replace(command.spawn().unwrap()).is_none());
+        assert!(self.process.replace(Process::start(command)).is_none());
     }
 
     /// Checks that the store does not start, and that its message has these words.
@@ -88,12 +88,14 @@ impl Store {
 
     #[track_caller]
     pub fn until_logged(&mut self, words: &str) {
-        let deadline = Instant::now() + PATIENCE;
-        while !self.log().contains(words) {
-            let ended = self.process.as_mut().unwrap().try_wait().unwrap();
-            assert!(ended.is_none() && Instant::now() < deadline, "no {words:?}, {ended:?}: {}", self.log());
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        eventually(|| {
+            if self.log().contains(words) {
+                return Ok(());
+            }
+            let ended = self.process.as_mut().unwrap().exited();
+            assert!(ended.is_none(), "no {words:?}, {ended:?}: {}", self.log());
+            Err(format!("no {words:?}: {}", self.log()))
+        });
     }
 
     #[track_caller]
@@ -103,17 +105,7 @@ impl Store {
 
     /// Sends a signal, and waits until the process has ended.
     pub fn end(&mut self, signal: Signal) -> ExitStatus {
-        let mut process = self.process.take().unwrap();
-        kill_process(Pid::from_child(&process), signal).unwrap();
-        process.wait().unwrap()
-    }
-}
-
-impl Drop for Store {
-    fn drop(&mut self) {
-        if self.process.as_mut().is_some_and(|process| matches!(process.try_wait(), Ok(None))) {
-            self.end(Signal::KILL);
-        }
+        self.process.take().unwrap().end(signal)
     }
 }
 

@@ -4,13 +4,12 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use kontiki_shards::Space;
 use rustix::process::Signal;
 
 use super::cluster::{Store, client, status, until_voters};
-use crate::support::{PATIENCE, run};
+use crate::support::{eventually, run};
 
 fn get(store: &Store, path: &str) -> String {
     let (mut stream, mut response) = (TcpStream::connect(&store.address).unwrap(), String::new());
@@ -22,15 +21,16 @@ fn get(store: &Store, path: &str) -> String {
 /// Waits until `kontiki ranges` reports a problem with these words.
 #[track_caller]
 fn until_reported(store: &Store, words: &str) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
+    eventually(|| {
         let (status, text, _) = run(store.place(), &["ranges", "--endpoints", &store.address, "--command-timeout=1s"]);
-        if !status.success() && text.contains(words) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "no {words:?}: {text}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+        if !status.success() && text.contains(words) { Ok(()) } else { Err(format!("no {words:?}: {text}")) }
+    });
+}
+
+/// Waits until `/health` has these words.
+#[track_caller]
+fn until_health(store: &Store, words: &str) {
+    eventually(|| if get(store, "/health").contains(words) { Ok(()) } else { Err(store.log()) });
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -57,11 +57,7 @@ async fn stores_with_one_command_found_one_cluster_when_all_of_them_answer() {
     let join = format!("--join={}", stores.each_ref().map(|store| &store.address[..]).join(","));
     stores[..2].iter_mut().for_each(|store| store.start(&[&join]));
     stores[0].until_logged("waiting for the cluster");
-    let (deadline, missing) = (Instant::now() + PATIENCE, format!("cannot reach http://{}", stores[2].address));
-    while !get(&stores[0], "/health").contains(&missing) {
-        assert!(Instant::now() < deadline, "{}", stores[0].log());
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    until_health(&stores[0], &format!("cannot reach http://{}", stores[2].address));
     assert!(get(&stores[0], "/livez").starts_with("HTTP/1.1 200"));
     assert!(get(&stores[0], "/metrics").contains("kontiki_store_waits_for_cluster 1"));
 
@@ -186,11 +182,7 @@ async fn a_copy_of_a_directory_runs_neither_beside_its_store_nor_after_it() {
     twin.refuses(&[], "is a copy of the data directory of store 1");
 
     // A store has told the others of its start before it has a timestamp.
-    let deadline = Instant::now() + PATIENCE;
-    while !get(store, "/health").contains("true") {
-        assert!(Instant::now() < deadline, "{}", store.log());
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    until_health(store, "true");
     store.end(Signal::KILL);
     std::fs::remove_dir_all(store.data_dir()).unwrap();
     copy(&twin.data_dir(), &store.data_dir());

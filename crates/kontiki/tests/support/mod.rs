@@ -2,21 +2,25 @@
 //! [`Cluster`] is dropped, its running processes are killed by their IDs.
 #![allow(clippy::unwrap_used, dead_code, reason = "each test file compiles this module and uses a part of it")]
 
+mod process;
+
 use std::fs::File;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use kontiki_api::rpc::kv_client::KvClient;
 use kontiki_api::rpc::maintenance_client::MaintenanceClient;
 use kontiki_api::rpc::{HashKvRequest, HashKvResponse, StatusRequest, StatusResponse};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
+
+pub use process::{Process, eventually, until};
 
 /// Longest time for a member to start, to find a leader, or to stop.
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -29,8 +33,9 @@ pub const RELEASED_PORTS: [u16; 6] = [25_100, 25_101, 25_102, 25_103, 25_104, 25
 
 /// Members of one cluster, in a directory that ends with the test.
 pub struct Cluster {
-    directory: TempDir,
+    /// Dropped first, so that no process writes to the directory while it is removed.
     members: Vec<Member>,
+    directory: TempDir,
 }
 
 /// A member's settings, and its process while it runs.
@@ -39,7 +44,7 @@ struct Member {
     variables: Vec<(&'static str, PathBuf)>,
     client_port: u16,
     log: PathBuf,
-    process: Option<Child>,
+    process: Option<Process>,
 }
 
 impl Cluster {
@@ -89,7 +94,7 @@ impl Cluster {
             Member { arguments, variables: Vec::new(), client_port, log, process: None }
         };
         let members = (0..members).map(member).collect();
-        Cluster { directory, members }
+        Cluster { members, directory }
     }
 
     /// A member's flags.
@@ -126,11 +131,9 @@ impl Cluster {
     pub fn spawn(&mut self, index: usize) {
         let member = &mut self.members[index];
         assert!(member.process.is_none(), "member {index} runs already");
-        let log = File::options().create(true).append(true).open(&member.log).unwrap();
         let mut command = kontiki();
-        command.envs(member.variables.iter().cloned());
-        command.args(&member.arguments).stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
-        member.process = Some(command.spawn().unwrap());
+        command.envs(member.variables.iter().cloned()).args(&member.arguments);
+        member.process = Some(Process::with_log(&mut command, &member.log));
     }
 
     /// Waits until `/health` reports that a member can accept writes, which needs a leader.
@@ -145,6 +148,15 @@ impl Cluster {
         }
     }
 
+    /// Waits until a member's log contains a text. A member may be healthy shortly before it logs that.
+    pub async fn wait_logged(&self, index: usize, text: &str) {
+        let deadline = Instant::now() + PATIENCE;
+        while !self.log(index).contains(text) {
+            assert!(Instant::now() < deadline, "member {index} does not log {text:?}:\n{}", self.log(index));
+            sleep(POLL).await;
+        }
+    }
+
     /// True if `/health` returns status 200 now.
     pub async fn is_healthy(&self, index: usize) -> bool {
         let port = self.members[index].client_port;
@@ -153,10 +165,7 @@ impl Cluster {
 
     /// Kills a member as `kill -9` does, and waits until it has ended.
     pub fn kill(&mut self, index: usize) {
-        if let Some(mut process) = self.members[index].process.take() {
-            process.kill().unwrap();
-            process.wait().unwrap();
-        }
+        self.members[index].process = None;
     }
 
     /// Asks a member to stop (SIGTERM) and waits for its end.
@@ -194,17 +203,16 @@ impl Cluster {
         use rustix::process::{Resource, Rlimit, getrlimit, prlimit};
         let process = self.members[index].process.as_ref().expect("the member runs");
         let limit = Rlimit { current: Some(most), ..getrlimit(Resource::Nofile) };
-        prlimit(Some(Pid::from_child(process)), Resource::Nofile, limit).unwrap();
+        prlimit(Some(process.id()), Resource::Nofile, limit).unwrap();
     }
 
     fn signal(&self, index: usize, signal: Signal) {
-        let process = self.members[index].process.as_ref().expect("the member runs");
-        kill_process(Pid::from_child(process), signal).unwrap();
+        self.members[index].process.as_ref().expect("the member runs").signal(signal);
     }
 
     /// The exit status of a member's process, if it has ended.
     pub fn exited(&mut self, index: usize) -> Option<ExitStatus> {
-        self.members[index].process.as_mut().and_then(|process| process.try_wait().unwrap())
+        self.members[index].process.as_mut().and_then(Process::exited)
     }
 
     /// A member's port for clients.
@@ -293,17 +301,6 @@ impl Cluster {
     }
 }
 
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for member in &mut self.members {
-            if let Some(process) = &mut member.process {
-                let _ = process.kill(); // also ends a paused process
-                let _ = process.wait();
-            }
-        }
-    }
-}
-
 /// The program under test, without settings from the environment.
 pub fn kontiki() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_kontiki"));
@@ -320,20 +317,30 @@ pub fn run(directory: &Path, arguments: &[&str]) -> (ExitStatus, String, String)
     let (out, err) = (directory.join("stdout"), directory.join("stderr"));
     let mut command = kontiki();
     command.current_dir(directory).args(arguments).stdin(Stdio::null());
-    let mut process = command.stdout(File::create(&out).unwrap()).stderr(File::create(&err).unwrap()).spawn().unwrap();
-    let deadline = std::time::Instant::now() + PATIENCE;
+    let mut process = Process::start(command.stdout(File::create(&out).unwrap()).stderr(File::create(&err).unwrap()));
     let read = |path: &Path| std::fs::read_to_string(path).unwrap();
-    loop {
-        if let Some(status) = process.try_wait().unwrap() {
-            return (status, read(&out), read(&err));
-        }
-        if std::time::Instant::now() > deadline {
-            process.kill().unwrap();
-            process.wait().unwrap();
-            panic!("kontiki {arguments:?} does not end: {}", read(&err));
-        }
-        std::thread::sleep(POLL);
-    }
+    let so_far = || String::from_utf8_lossy(&std::fs::read(&err).unwrap()).into_owned();
+    let status =
+        eventually(|| process.exited().ok_or_else(|| format!("kontiki {arguments:?} does not end: {}", so_far())));
+    (status, read(&out), read(&err))
+}
+
+/// A demo that runs in `place`, and has its temporary files there.
+pub fn demo(place: &Path) -> Command {
+    let mut command = kontiki();
+    // Cargo runs the test, but the demo should behave as if it was started without cargo.
+    command.arg("demo").env_remove("CARGO_MANIFEST_DIR").env("TMPDIR", place).current_dir(place).stdout(Stdio::piped());
+    command
+}
+
+/// Runs those of a demo's suggested commands that have these words, and returns the output of each.
+pub fn try_out(introduction: &str, words: &str, place: &Path) -> Vec<String> {
+    let outputs = introduction.lines().filter(|line| line.contains(words)).map(|command| {
+        let output = Command::new("sh").args(["-c", command]).current_dir(place).output().unwrap();
+        assert!(output.status.success(), "{command}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    });
+    outputs.collect()
 }
 
 /// Free ports. This process never returns a port twice. They are below the range that systems use for outgoing
