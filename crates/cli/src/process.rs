@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, getrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Longest time for a clean stop, in which a member completes running calls, hands over its leadership and saves its
@@ -33,16 +33,6 @@ pub fn runtime() -> Result<tokio::runtime::Runtime, SystemError> {
 pub struct SystemError {
     what: &'static str,
     source: std::io::Error,
-}
-
-/// Raises the limit of open files as far as it is allowed, because every connection needs one.
-pub fn raise_open_files_limit() {
-    let limit = getrlimit(Resource::Nofile);
-    if limit.current != limit.maximum
-        && let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })
-    {
-        tracing::warn!(%error, "cannot raise the limit of open files; every connection needs one");
-    }
 }
 
 /// Smallest file size limit for a member, because a segment of its log can be that large.

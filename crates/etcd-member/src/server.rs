@@ -3,9 +3,7 @@
 use std::process::ExitCode;
 
 use kontiki_cli::logging::LogError;
-use kontiki_cli::process::{
-    STOP_TIMEOUT, Signals, SystemError, THREADS_TIMEOUT, check_file_limit, raise_open_files_limit, runtime,
-};
+use kontiki_cli::process::{STOP_TIMEOUT, Signals, SystemError, THREADS_TIMEOUT, check_file_limit, runtime};
 use kontiki_cli::url::joined;
 use kontiki_cli::version;
 use kontiki_cli::{notify, panics};
@@ -88,7 +86,7 @@ async fn discover(config: &mut ServerConfig) -> Result<(), ServerError> {
 
 async fn serve(config: &mut ServerConfig) -> Result<(), ServerError> {
     let mut signals = Signals::listen()?;
-    raise_open_files_limit();
+    let _ = kontiki_server::raise_open_files_limit(); // a failure is logged, and the member can run with the old limit
     let ports = Ports::open(config)?;
     tokio::select! {
         found = discover(config) => found?,

@@ -3,8 +3,7 @@
 //! [`serve`] accepts clients on the sockets in [`ServerOptions`]. Each folder of the source has one job, and uses only
 //! those below it:
 //!
-//! - `connection`: accepts connections and finds out which protocol a client uses. Calls on an HTTP/2 connection are
-//!   futures of one task.
+//! - `endpoint`: what each kind of listener serves, and with which limits. `kontiki-net` has the connections themselves.
 //! - `web`: the JSON gateway, health, version, metrics and, with the feature `console`, the console.
 //! - `call`: a gRPC call from its headers to its status, and the dispatch to its service, for protobuf and JSON alike.
 //! - `services`: the calls themselves. A service checks a request, asks the store, and builds the response.
@@ -17,13 +16,10 @@
 mod access;
 mod arrival;
 mod call;
-mod connection;
-mod connection_counters;
 mod convert;
+mod endpoint;
 mod errors;
 mod grpc;
-mod gzip;
-mod listener;
 mod methods;
 mod metrics;
 mod options;
@@ -36,12 +32,11 @@ mod traces;
 mod traffic;
 mod web;
 
-pub use connection::raise_open_files_limit;
 pub use convert::{delete_range_request, put_request, txn_request};
-pub use listener::{ListenSocket, Listener};
+pub use kontiki_net::{Limits, ListenSocket, Listener, raise_open_files_limit};
 pub use methods::calls;
 pub use metrics::registry::{MetricFamily, MetricKind, metric_families};
-pub use options::{Console, Feature, Limits, ServerOptions, Versions};
+pub use options::{Console, Feature, ServerOptions, Versions};
 pub use serve::{ServeError, serve};
 pub use services::snapshot::{BACKUP_BRANCH_HEADER, HISTORY_HEADER};
 pub use traces::{Span, Traces};

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::listener::Listener;
+use kontiki_net::{Limits, Listener};
+
 use crate::traces::Traces;
 
 /// Everything that [`crate::serve`] needs in addition to the store.
@@ -22,7 +23,7 @@ pub struct ServerOptions {
     /// Largest number of concurrent requests on one HTTP/2 connection. Further requests of the client wait; they do not
     /// fail.
     pub streams_max: u32,
-    /// Limits for connections.
+    /// Limits for connections. etcd has none, and no flags for them.
     pub limits: Limits,
     /// Idle time after which the server sends a ping to check whether the client is alive.
     pub keepalive_interval: Duration,
@@ -55,37 +56,6 @@ pub struct ServerOptions {
     pub traces: Option<Arc<dyn Traces>>,
     /// How long a stopping server waits for running calls.
     pub shutdown_grace: Duration,
-}
-
-/// Limits for connections. etcd has none, and no flags for them. No legitimate client may reach them, because that
-/// would be an outage caused by the server itself (docs/internals/decisions/0024).
-#[derive(Clone, Copy, Debug)]
-pub struct Limits {
-    /// Largest number of connections, over all listeners of one kind. It is lower if the process may open only few
-    /// files, so that the member always has enough for itself.
-    pub connections_max: usize,
-    /// The same for one address. A Kubernetes API server opens a connection for each kind of resource, which can be
-    /// thousands, and several of them may share an address.
-    pub connections_per_address_max: usize,
-    /// Time limit for a TLS handshake: ten times what a slow machine needs.
-    pub tls_handshake: Duration,
-    /// Time after which a connection is closed if the client has sent nothing, including the TLS handshake.
-    pub first_words: Duration,
-    /// Time limit for the head of an HTTP/1 request, from its first byte. Between two requests a client may be idle for
-    /// hours.
-    pub head: Duration,
-}
-
-impl Default for Limits {
-    fn default() -> Limits {
-        Limits {
-            connections_max: 16 * 1024,
-            connections_per_address_max: 8 * 1024,
-            tls_handshake: Duration::from_secs(10),
-            first_words: Duration::from_secs(12),
-            head: Duration::from_secs(30),
-        }
-    }
 }
 
 /// What the console offers. It decides only which buttons there are: what a user may read and change is decided by the

@@ -1,18 +1,13 @@
 //! Starts and stops the server.
 
-use std::pin::Pin;
+use std::mem::take;
 use std::sync::Arc;
-use std::time::Duration;
 
+use kontiki_net::{ListenSocket, OpenConnections, Serving};
 use kontiki_store::Store;
-use tokio::sync::watch;
-use tokio::task::{JoinHandle, JoinSet};
-use tokio::time::{Instant, timeout_at};
 
 use crate::arrival::ListenerKind;
-use crate::connection::accept::{ServedListener, accept};
-use crate::connection::limits::OpenConnections;
-use crate::listener::{Listener, Listening, place};
+use crate::endpoint::{Endpoint, connection_settings};
 use crate::metrics::Metrics;
 use crate::options::ServerOptions;
 use crate::origins::Origins;
@@ -37,57 +32,35 @@ pub enum ServeError {
 /// # Errors
 /// If a listener cannot be used. Errors of a single connection end only that connection.
 pub async fn serve(store: Store, options: ServerOptions, shutdown: impl Future<Output = ()>) -> Result<(), ServeError> {
-    let serving = Serving::begin(store, options)?;
+    let grace = options.shutdown_grace;
+    let serving = begin(store, options)?;
     shutdown.await;
-    serving.end().await;
+    serving.end(grace).await;
     Ok(())
 }
 
-/// A running server. It has no type parameter, so that the server is compiled once with this crate, and not again in
-/// each crate that calls [`serve`].
-struct Serving {
-    /// The tasks that accept connections. Each returns the connections that are still open.
-    loops: Vec<JoinHandle<JoinSet<()>>>,
-    stop: watch::Sender<bool>,
-    grace: Duration,
-}
-
-impl Serving {
-    fn begin(store: Store, options: ServerOptions) -> Result<Serving, ServeError> {
-        let (stop, stopping) = watch::channel(false);
-        let http_apart = !options.http_listeners.is_empty();
-        let clients = if http_apart { ListenerKind::Grpc } else { ListenerKind::Clients };
-        let server =
-            Arc::new(Server::new(store, settings(&options), Metrics::new(options.extensive_metrics), stopping));
-        let mut loops = Vec::new();
-        let (for_clients, for_metrics) = (Arc::new(OpenConnections::default()), Arc::new(OpenConnections::default()));
-        for (listener_kind, listeners, open) in [
-            (clients, options.listeners, &for_clients),
-            (ListenerKind::Http, options.http_listeners, &for_clients),
-            (ListenerKind::Metrics, options.metrics_listeners, &for_metrics),
-        ] {
-            for listener in listeners {
-                let served = served(listener, listener_kind, Arc::clone(open))?;
-                loops.push(tokio::spawn(accept(served, Arc::clone(&server))));
-            }
+/// This has no type parameter, so that the server is compiled once with this crate, and not again in each crate that
+/// calls [`serve`].
+fn begin(store: Store, mut options: ServerOptions) -> Result<Serving, ServeError> {
+    let mut serving = Serving::default();
+    let metrics = Metrics::new(options.extensive_metrics, serving.counters());
+    let server = Arc::new(Server::new(store, settings(&options), metrics, serving.stopping()));
+    let clients = if options.http_listeners.is_empty() { ListenerKind::Clients } else { ListenerKind::Grpc };
+    let (for_clients, for_metrics) = (Arc::new(OpenConnections::default()), Arc::new(OpenConnections::default()));
+    for (kind, listeners, open) in [
+        (clients, take(&mut options.listeners), &for_clients),
+        (ListenerKind::Http, take(&mut options.http_listeners), &for_clients),
+        (ListenerKind::Metrics, take(&mut options.metrics_listeners), &for_metrics),
+    ] {
+        for listener in listeners {
+            let address = address_of(&listener.socket);
+            let endpoint = Box::new(Endpoint { server: Arc::clone(&server), kind });
+            serving
+                .listen(listener, connection_settings(&options, kind), Arc::clone(open), endpoint)
+                .map_err(|source| ServeError::Listen { address, source })?;
         }
-        Ok(Serving { loops, stop, grace: options.shutdown_grace })
     }
-
-    fn end(self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-        Box::pin(async move {
-            self.stop.send_replace(true);
-            let deadline = Instant::now() + self.grace;
-            for accepting in self.loops {
-                let Ok(mut connections) = accepting.await else { continue };
-                let all = async { while connections.join_next().await.is_some() {} };
-                if timeout_at(deadline, all).await.is_err() {
-                    tracing::warn!(open = connections.len(), "some connections did not end in time and were closed");
-                    connections.shutdown().await;
-                }
-            }
-        })
-    }
+    Ok(serving)
 }
 
 /// The options that matter for calls.
@@ -95,11 +68,6 @@ pub(crate) fn settings(options: &ServerOptions) -> Settings {
     Settings {
         request_bytes_max: options.request_bytes_max,
         txn_ops_max: options.txn_ops_max,
-        streams_max: options.streams_max,
-        limits: options.limits,
-        keepalive_min: options.keepalive_min,
-        keepalive_interval: options.keepalive_interval,
-        keepalive_timeout: options.keepalive_timeout,
         election_timeout: options.election_timeout,
         versions: options.versions.clone(),
         host_whitelist: options.host_whitelist.iter().filter(|host| !host.is_empty()).cloned().collect(),
@@ -113,12 +81,13 @@ pub(crate) fn settings(options: &ServerOptions) -> Settings {
     }
 }
 
-fn served(
-    listener: Listener,
-    listener_kind: ListenerKind,
-    open: Arc<OpenConnections>,
-) -> Result<ServedListener, ServeError> {
-    let address = place(&listener.socket);
-    let listening = Listening::new(listener.socket).map_err(|source| ServeError::Listen { address, source })?;
-    Ok(ServedListener { listening, tls: listener.tls, listener_kind, open })
+/// The address of a socket, for messages.
+fn address_of(socket: &ListenSocket) -> String {
+    match socket {
+        ListenSocket::Tcp(socket) => socket.local_addr().map(|address| address.to_string()),
+        ListenSocket::Unix(socket) => {
+            socket.local_addr().map(|address| format!("{:?}", address.as_pathname().unwrap_or("a socket".as_ref())))
+        }
+    }
+    .unwrap_or_else(|_| "an unknown address".to_owned())
 }

@@ -5,8 +5,8 @@
 //! other processes.
 
 mod call;
-mod connection;
 mod convert;
+mod endpoint;
 mod envelope;
 mod grpc;
 mod introduction;
@@ -15,11 +15,14 @@ mod remote;
 mod serve;
 mod services;
 mod shared;
+mod waiting;
 mod web;
 
+pub use endpoint::LIMITS;
 pub use introduction::Introduction;
+pub use kontiki_net::Limits;
 pub use remote::{Remote, client};
-pub use serve::{ServerOptions, serve, serve_waiting};
+pub use serve::{ServerOptions, serve, serve_waiting, serve_with_limits};
 
 /// Runs the example in the README as a test.
 #[cfg(doctest)]

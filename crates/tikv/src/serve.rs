@@ -5,21 +5,18 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use kontiki_net::{Limits, ListenSocket, Listener, Serving};
 use kontiki_shards::{Store, Waiting};
 use kontiki_tls::{Acceptor, Connector};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 
+use crate::endpoint::{self, LIMITS};
+use crate::remote;
 use crate::shared::Server;
-use crate::{connection, remote};
+use crate::waiting::{self, WaitingStore};
 
 /// How long a server that stops waits for open calls.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Limit for the connections of a store that waits for its cluster.
-const WAITING_CONNECTIONS_MAX: usize = 256;
-/// Pause after the system has failed to accept one of them.
-const FAILURE_PAUSE: Duration = Duration::from_millis(50);
 
 /// Where and how a store is served.
 #[derive(Debug)]
@@ -39,31 +36,34 @@ pub struct ServerOptions {
 /// # Errors
 /// If the listener cannot be used.
 pub async fn serve(store: Store, options: ServerOptions, shutdown: impl Future<Output = ()>) -> io::Result<()> {
-    let listener = connection::listen(options.listener)?;
-    let client = remote::client(store.clone(), options.connector);
-    let server = Arc::new(Server::new(store, client, options.console));
-    let mut open = JoinSet::new();
-    tokio::select! {
-        () = accept(listener, options.tls, &server, &mut open) => {}
-        () = shutdown => {}
-    }
-    server.stop();
-    let all_closed = async { while open.join_next().await.is_some() {} };
-    if tokio::time::timeout(STOP_TIMEOUT, all_closed).await.is_err() {
-        open.shutdown().await;
-    }
+    serve_with_limits(store, options, LIMITS, shutdown).await
+}
+
+/// As [`serve`], with other limits for connections than [`LIMITS`].
+///
+/// # Errors
+/// If the listener cannot be used.
+pub async fn serve_with_limits(
+    store: Store,
+    options: ServerOptions,
+    limits: Limits,
+    shutdown: impl Future<Output = ()>,
+) -> io::Result<()> {
+    let serving = begin(store, options, limits)?;
+    shutdown.await;
+    serving.end(STOP_TIMEOUT).await;
     Ok(())
 }
 
 /// A future is compiled in the crate that makes a trait object of it. Without this, that would be the crate of each caller.
 #[inline(never)]
-fn accept<'a>(
-    listener: tokio::net::TcpListener,
-    tls: Option<Arc<Acceptor>>,
-    server: &'a Arc<Server>,
-    open: &'a mut JoinSet<()>,
-) -> BoxFuture<'a, ()> {
-    Box::pin(connection::accept(listener, tls, server, open))
+fn begin(store: Store, options: ServerOptions, limits: Limits) -> io::Result<Serving> {
+    let mut serving = Serving::default();
+    let client = remote::client(store.clone(), options.connector);
+    let server = Box::new(Server::new(store, client, options.console, &serving));
+    let listener = Listener { socket: ListenSocket::Tcp(options.listener), tls: options.tls };
+    serving.listen(listener, endpoint::connection_settings(limits), Arc::default(), server)?;
+    Ok(serving)
 }
 
 /// Serves the port of a store that waits for its cluster, until the future is dropped: `/livez` succeeds, other new stores hear
@@ -73,17 +73,14 @@ fn accept<'a>(
 /// # Errors
 /// If the listener cannot be used.
 pub async fn serve_waiting(options: &ServerOptions, waiting: watch::Receiver<Waiting>) -> io::Result<Infallible> {
-    let (listener, mut open) = (connection::listen(options.listener.try_clone()?)?, JoinSet::new());
-    loop {
-        let accepted = listener.accept().await;
-        while open.try_join_next().is_some() {}
-        match accepted {
-            Ok((stream, _)) if open.len() < WAITING_CONNECTIONS_MAX => {
-                let (tls, waiting) = (options.tls.clone(), waiting.clone());
-                open.spawn(async move { connection::waiting::serve(stream, tls.as_deref(), &waiting).await });
-            }
-            Ok(_) => {}
-            Err(_) => tokio::time::sleep(FAILURE_PAUSE).await,
-        }
-    }
+    let _serving = begin_waiting(options, waiting)?;
+    std::future::pending().await
+}
+
+#[inline(never)] // as for `begin`
+fn begin_waiting(options: &ServerOptions, waiting: watch::Receiver<Waiting>) -> io::Result<Serving> {
+    let mut serving = Serving::default();
+    let listener = Listener { socket: ListenSocket::Tcp(options.listener.try_clone()?), tls: options.tls.clone() };
+    serving.listen(listener, waiting::connection_settings(), Arc::default(), Box::new(WaitingStore(waiting)))?;
+    Ok(serving)
 }

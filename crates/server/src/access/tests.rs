@@ -84,7 +84,7 @@ async fn front_with(dir: &tempfile::TempDir, token: &str) -> Arc<Server> {
     store.propose(Command::Auth(grant)).await.unwrap();
     store.propose(Command::Auth(AuthCommand::Enable)).await.unwrap();
     let (_, stopping) = watch::channel(false);
-    Arc::new(Server::new(store, settings(&ServerOptions::default()), Metrics::new(false), stopping))
+    Arc::new(Server::new(store, settings(&ServerOptions::default()), Metrics::new(false, Arc::default()), stopping))
 }
 
 async fn users(server: &Server, caller: Caller) -> Result<(), Status> {
@@ -108,10 +108,10 @@ async fn cve_2018_16886_a_certificate_is_nobody_through_the_gateway() {
     let smuggled = Caller { common_name: Some("root".into()), ..gateway_caller(None) };
     assert_eq!(users(&server, smuggled).await.unwrap_err().message(), empty);
     assert!(is_certified(request.extensions()));
-    let body = http_body_util::Full::new(Bytes::new());
+    let body = kontiki_net::Body::from(Bytes::new());
     let mut post = Request::post("/v3/auth/user/list").body(body).unwrap();
     post.extensions_mut().insert(CommonName("root".into()));
-    let response = crate::web::respond(&server, crate::arrival::ListenerKind::Clients, post).await;
+    let response = crate::web::respond(&server, crate::arrival::ListenerKind::Clients, true, post).await;
     assert_eq!(response.status(), http::StatusCode::BAD_REQUEST);
     server.store.stop().await;
 }

@@ -9,7 +9,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use h2::RecvStream;
 use h2::server::SendResponse;
-use http::{HeaderMap, Request, header};
+use http::Request;
 use tonic::{Code, Status};
 
 use self::dispatch::{Binary, UnaryResponse};
@@ -74,7 +74,7 @@ async fn handle(
     } else {
         server
     };
-    let requests = MessageReader::new(request.into_body(), server.settings.message_bytes_max(), gzip);
+    let requests = grpc::requests(request.into_body(), server.settings.message_bytes_max(), gzip);
     match info.kind {
         Kind::Unary if info.method.waits() => {
             Box::pin(unary_waiting(server, info.method, &terms, requests, respond)).await
@@ -245,11 +245,6 @@ async fn stream(
         _ => unreachable!("{method:?} is unary"),
     };
     outcome.map_err(Status::from)
-}
-
-/// True if a request is a gRPC call.
-pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
-    headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
 /// The status for an unknown path. Clients compare its text when they check whether the server has a feature.

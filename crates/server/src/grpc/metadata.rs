@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, header};
+use kontiki_net::grpc::{is_gzip, timeout};
 use kontiki_store::TokenText;
 use tonic::Status;
 
-static ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
-static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 static HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 static TOKEN: HeaderName = HeaderName::from_static("token");
 static CLIENT_VERSION: HeaderName = HeaderName::from_static("client-api-version");
@@ -32,15 +31,10 @@ impl<'h> Metadata<'h> {
     /// If the client's version is not UTF-8 (as in etcd), or if the messages are compressed in a way that etcd does not
     /// support either.
     pub(crate) fn read(headers: &'h HeaderMap) -> Result<Metadata<'h>, Status> {
-        let gzip = match headers.get(&ENCODING).map(|encoding| encoding.as_bytes()) {
-            None | Some(b"" | b"identity") => false,
-            Some(b"gzip") => true,
-            Some(other) => {
-                let name = String::from_utf8_lossy(other);
-                let text = format!("grpc: Decompressor is not installed for grpc-encoding {name:?}");
-                return Err(Status::unimplemented(text));
-            }
-        };
+        let gzip = is_gzip(headers).map_err(|name| {
+            let name = String::from_utf8_lossy(name.as_bytes());
+            Status::unimplemented(format!("grpc: Decompressor is not installed for grpc-encoding {name:?}"))
+        })?;
         let client_version = match headers.get(&CLIENT_VERSION) {
             None => None,
             Some(version) => Some(
@@ -50,7 +44,7 @@ impl<'h> Metadata<'h> {
         };
         Ok(Metadata {
             needs_leader: headers.get(&HAS_LEADER).is_some_and(|value| value == "true"),
-            timeout: headers.get(&TIMEOUT).and_then(|value| parse_timeout(value.as_bytes())),
+            timeout: timeout(headers),
             client_version,
             gzip,
         })
@@ -65,39 +59,11 @@ pub(crate) fn token(headers: &HeaderMap) -> Option<TokenText> {
     Some(TokenText::new(text))
 }
 
-/// Up to eight digits and a unit. Anything else means no limit.
-fn parse_timeout(text: &[u8]) -> Option<Duration> {
-    let (unit, digits) = text.split_last()?;
-    if digits.is_empty() || digits.len() > 8 {
-        return None;
-    }
-    let amount: u64 = std::str::from_utf8(digits).ok()?.parse().ok()?;
-    Some(match unit {
-        b'H' => Duration::from_secs(amount * 3600),
-        b'M' => Duration::from_secs(amount * 60),
-        b'S' => Duration::from_secs(amount),
-        b'm' => Duration::from_millis(amount),
-        b'u' => Duration::from_micros(amount),
-        b'n' => Duration::from_nanos(amount),
-        _ => return None,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use http::HeaderValue;
-
-    #[test]
-    fn timeouts_have_a_unit() {
-        assert_eq!(parse_timeout(b"5S"), Some(Duration::from_secs(5)));
-        assert_eq!(parse_timeout(b"1999999u"), Some(Duration::from_micros(1_999_999)));
-        assert_eq!(parse_timeout(b"2H"), Some(Duration::from_secs(7200)));
-        for strange in [b"".as_slice(), b"S", b"5", b"5x", b"-5S", b"999999999S"] {
-            assert_eq!(parse_timeout(strange), None);
-        }
-    }
 
     #[test]
     fn tokens_come_in_two_headers() {

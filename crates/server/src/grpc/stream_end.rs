@@ -1,8 +1,7 @@
 //! The reasons why a streaming call ends early.
 
+use kontiki_net::grpc::Gone;
 use tonic::Status;
-
-use super::Gone;
 
 /// Why a stream ended early.
 #[derive(Debug)]
@@ -29,7 +28,7 @@ impl From<StreamEnd> for Status {
     fn from(end: StreamEnd) -> Status {
         match end {
             StreamEnd::Refused(status) => status,
-            StreamEnd::Gone => Status::cancelled("context canceled"),
+            StreamEnd::Gone => Gone.into(),
         }
     }
 }

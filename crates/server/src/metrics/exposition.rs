@@ -5,14 +5,13 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, UNIX_EPOCH};
 
 use kontiki_kv::{KeyRange, RangeRequest};
+use kontiki_net::metrics::Process;
 use kontiki_store::{BackupFigures, HistogramSnapshot, Statistics, Status, Store};
 use tonic::Code;
 
-use super::process;
 use super::registry::HANDLING_BOUNDS;
 use super::text::Text;
 use super::{CODES, Check, Metrics};
-use crate::connection_counters::ConnectionCounters;
 use crate::methods::{METHODS, Method};
 use crate::options::{Feature, Versions};
 
@@ -20,14 +19,13 @@ use crate::options::{Feature, Versions};
 pub(crate) struct Sources<'s> {
     pub(crate) metrics: &'s Metrics,
     pub(crate) store: &'s Store,
-    pub(crate) connection_counters: &'s ConnectionCounters,
     pub(crate) versions: &'s Versions,
     pub(crate) features: &'s [Feature],
 }
 
 /// Writes all metrics.
 pub(crate) fn render(sources: &Sources<'_>) -> String {
-    let Sources { metrics, store, connection_counters, versions, features } = *sources;
+    let Sources { metrics, store, versions, features } = *sources;
     let mut text = Text::default();
     let (status, statistics) = (store.status(), store.statistics());
     role(&mut text, &status);
@@ -43,20 +41,39 @@ pub(crate) fn render(sources: &Sources<'_>) -> String {
     probes(&mut text, metrics);
     clients(&mut text, metrics);
     grpc(&mut text, metrics);
-    connections(&mut text, connection_counters);
+    connections(&mut text, metrics);
     outcomes(&mut text, metrics);
     metrics.timed.write(&mut text);
     scrapes(&mut text, metrics);
-    process::write(&mut text);
+    process(&mut text);
     text.finish()
 }
 
-fn connections(text: &mut Text, connection_counters: &ConnectionCounters) {
+fn connections(text: &mut Text, metrics: &Metrics) {
     let name = "kontiki_door_connections_total";
     text.family(name);
-    for (outcome, times) in connection_counters.all() {
+    let requests = [("host_not_served", &metrics.hosts_refused), ("origin_not_allowed", &metrics.origins_refused)];
+    let requests = requests.map(|(outcome, times)| (outcome, times.load(Relaxed)));
+    for (outcome, times) in metrics.connections.all().into_iter().chain(requests) {
         text.sample(name, &[("outcome", outcome)], times);
     }
+}
+
+fn process(text: &mut Text) {
+    let process = Process::read();
+    for (name, value) in [
+        ("process_resident_memory_bytes", process.resident_bytes),
+        ("process_virtual_memory_bytes", process.virtual_bytes),
+        ("process_virtual_memory_max_bytes", Some(u64::MAX)), // there is no limit
+        ("process_open_fds", process.descriptors),
+        ("os_fd_used", process.descriptors),
+        ("process_max_fds", process.descriptors_max),
+        ("os_fd_limit", process.descriptors_max),
+    ] {
+        value.into_iter().for_each(|value| text.value(name, value));
+    }
+    process.cpu_seconds.into_iter().for_each(|seconds| text.value("process_cpu_seconds_total", seconds));
+    process.start_seconds.into_iter().for_each(|seconds| text.value("process_start_time_seconds", seconds));
 }
 
 /// The role of this member.

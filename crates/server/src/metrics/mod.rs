@@ -2,16 +2,16 @@
 //! are known in advance, so most of these are plain counters; a general registry would look up labels in every call.
 
 pub(crate) mod exposition;
-pub(crate) mod process;
 pub(crate) mod registry;
 mod text;
 mod timed;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{PoisonError, RwLock};
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
+use kontiki_net::ConnectionCounters;
 use tonic::Code;
 
 use crate::methods::{Kind, METHOD_COUNT, Method};
@@ -36,6 +36,11 @@ pub(crate) struct Metrics {
     timed: Timed,
     /// Number of requests for `/metrics`.
     scrapes: AtomicU64,
+    connections: Arc<ConnectionCounters>,
+    /// Requests that were refused because of their host name.
+    pub(crate) hosts_refused: AtomicU64,
+    /// Requests that were refused because of the origin of their web page.
+    pub(crate) origins_refused: AtomicU64,
     extensive: bool,
 }
 
@@ -73,7 +78,7 @@ struct CheckCount {
 }
 
 impl Metrics {
-    pub(crate) fn new(extensive: bool) -> Metrics {
+    pub(crate) fn new(extensive: bool, connections: Arc<ConnectionCounters>) -> Metrics {
         Metrics {
             calls: std::array::from_fn(|_| Call::new()),
             clients: RwLock::default(),
@@ -82,6 +87,9 @@ impl Metrics {
             checks: Default::default(),
             timed: Timed::new(),
             scrapes: AtomicU64::new(0),
+            connections,
+            hosts_refused: AtomicU64::new(0),
+            origins_refused: AtomicU64::new(0),
             extensive,
         }
     }

@@ -1,14 +1,17 @@
-//! Writes Prometheus' text format.
+//! Writes the families of the registry, each of them once.
 
 use std::collections::BTreeSet;
-use std::fmt::{Display, Write};
+use std::fmt::Display;
+use std::ops::{Deref, DerefMut};
+
+use kontiki_net::metrics::Text as Writer;
 
 use super::registry::{MetricFamily, MetricKind, family, metric_families};
 
 /// A text that is being written.
 #[derive(Debug, Default)]
 pub(crate) struct Text {
-    out: String,
+    out: Writer,
     written: BTreeSet<&'static str>,
 }
 
@@ -26,7 +29,7 @@ impl Text {
                 }
             }
         }
-        self.out
+        self.out.finish()
     }
 
     /// Omits a family, instead of showing it as zero.
@@ -42,26 +45,7 @@ impl Text {
     fn head(&mut self, family: &'static MetricFamily) {
         let MetricFamily { name, help, .. } = family;
         self.written.insert(name);
-        self.line(format_args!("# HELP {name} {help}\n# TYPE {name} {}", family.kind.word()));
-    }
-
-    /// Adds a sample to the family.
-    pub(crate) fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
-        self.out.push_str(name);
-        if !labels.is_empty() {
-            self.out.push('{');
-            for (number, (label, value)) in labels.iter().enumerate() {
-                if number > 0 {
-                    self.out.push(',');
-                }
-                self.out.push_str(label);
-                self.out.push_str("=\"");
-                self.escaped(value);
-                self.out.push('"');
-            }
-            self.out.push('}');
-        }
-        self.line(format_args!(" {value}"));
+        self.out.family(name, family.kind.word(), help);
     }
 
     /// Writes a family that has one value.
@@ -69,36 +53,19 @@ impl Text {
         self.family(name);
         self.sample(name, &[], value);
     }
+}
 
-    /// Writes a histogram. `counts` has one more entry than `bounds`, for larger values.
-    pub(crate) fn histogram(&mut self, name: &str, labels: &[(&str, &str)], bounds: &[f64], counts: &[u64], sum: f64) {
-        let bucket = format!("{name}_bucket");
-        let mut total = 0;
-        for (number, count) in counts.iter().enumerate() {
-            total += count;
-            let bound = bounds.get(number).map_or_else(|| "+Inf".to_owned(), ToString::to_string);
-            let mut labels = labels.to_vec();
-            labels.push(("le", &bound));
-            self.sample(&bucket, &labels, total);
-        }
-        self.sample(&format!("{name}_sum"), labels, sum);
-        self.sample(&format!("{name}_count"), labels, total);
+impl Deref for Text {
+    type Target = Writer;
+
+    fn deref(&self) -> &Writer {
+        &self.out
     }
+}
 
-    fn line(&mut self, arguments: std::fmt::Arguments<'_>) {
-        self.out.write_fmt(arguments).expect("writing to a string does not fail");
-        self.out.push('\n');
-    }
-
-    fn escaped(&mut self, value: &str) {
-        for character in value.chars() {
-            match character {
-                '\\' => self.out.push_str("\\\\"),
-                '"' => self.out.push_str("\\\""),
-                '\n' => self.out.push_str("\\n"),
-                other => self.out.push(other),
-            }
-        }
+impl DerefMut for Text {
+    fn deref_mut(&mut self) -> &mut Writer {
+        &mut self.out
     }
 }
 

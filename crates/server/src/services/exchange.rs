@@ -15,9 +15,10 @@ pub(crate) async fn only_request<T: Message + Default>(
     grpc::decode(only_message(counters, requests).await?)
 }
 
-/// The same, without decoding it.
+/// The same, without decoding it. Reads to the end of the stream.
 pub(crate) async fn only_message(counters: &metrics::Call, requests: &mut MessageReader) -> Result<Bytes, Status> {
-    let message = requests.only().await?;
+    let message = requests.next_bytes().await?.ok_or_else(|| Status::internal("grpc: the request has no message"))?;
+    while !requests.is_end_stream() && requests.next_bytes().await?.is_some() {}
     counters.received(message.len());
     Ok(message)
 }

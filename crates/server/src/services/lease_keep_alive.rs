@@ -32,7 +32,7 @@ pub(crate) async fn serve(
             Some(response) = waiting.next(), if !waiting.is_empty() => {
                 send(counters, responses, &response?).await?;
             }
-            message = requests.next(), if open && waiting.len() < WAITING_MAX => match message? {
+            message = requests.next_bytes(), if open && waiting.len() < WAITING_MAX => match message? {
                 Some(message) => {
                     counters.received(message.len());
                     waiting.push_back(keep_alive(server, grpc::decode(message)?));

@@ -9,6 +9,7 @@ use bytes::{Bytes, BytesMut};
 use kontiki_api::kv::KeyValue;
 use kontiki_api::rpc::{self, ResponseHeader};
 use kontiki_kv::{Failure, Found, RangePages, RangeRequest};
+use kontiki_net::BrokenOff;
 use prost::Message;
 use serde::Serialize;
 use tokio::sync::mpsc;
@@ -44,11 +45,6 @@ pub(crate) enum Ranged {
     /// A response that is too large to build in memory.
     Long(Box<LongRange>),
 }
-
-/// The response is incomplete. The connection or stream must not end as if it were complete.
-#[derive(Debug, thiserror::Error)]
-#[error("the response could not be completed")]
-pub(crate) struct BrokenOff;
 
 /// A response that is sent while it is read.
 #[derive(Debug)]

@@ -22,7 +22,7 @@ pub(crate) async fn serve(
     loop {
         tokio::select! {
             biased;
-            request = requests.next(), if more_requests => match request? {
+            request = requests.next_bytes(), if more_requests => match request? {
                 Some(message) => {
                     counters.received(message.len());
                     session.request(grpc::decode(message)?).await;

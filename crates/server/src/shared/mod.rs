@@ -15,12 +15,11 @@ use tonic::{Code, Status};
 
 use self::hashes::Hashes;
 use self::turns::Turns;
-use crate::connection_counters::ConnectionCounters;
 use crate::errors;
 use crate::grpc::Metadata;
 use crate::methods::{METHODS, Method, MethodInfo};
 use crate::metrics::Metrics;
-use crate::options::{Console, Feature, Limits, Versions};
+use crate::options::{Console, Feature, Versions};
 use crate::origins::Origins;
 use crate::traces::Traces;
 use crate::traffic::Traffic;
@@ -34,7 +33,6 @@ pub(crate) struct Server {
     pub(crate) caller: Caller,
     pub(crate) settings: Arc<Settings>,
     pub(crate) metrics: Arc<Metrics>,
-    pub(crate) connection_counters: Arc<ConnectionCounters>,
     /// Number of open WebSockets.
     pub(crate) websockets: Arc<AtomicUsize>,
     /// Limits the memory that long responses use.
@@ -69,11 +67,6 @@ pub(crate) struct Terms {
 pub(crate) struct Settings {
     pub(crate) request_bytes_max: usize,
     pub(crate) txn_ops_max: usize,
-    pub(crate) streams_max: u32,
-    pub(crate) limits: Limits,
-    pub(crate) keepalive_min: Duration,
-    pub(crate) keepalive_interval: Duration,
-    pub(crate) keepalive_timeout: Duration,
     pub(crate) election_timeout: Duration,
     pub(crate) versions: Versions,
     /// In lower case. Empty allows all.
@@ -124,15 +117,13 @@ impl Server {
         let (leadership, caught_up) = (store.leadership(), store.caught_up());
         let (cluster_id, member_id) = (status.cluster_id, status.member_id);
         let (settings, metrics) = (Arc::new(settings), Arc::new(metrics));
-        let (connection_counters, websockets, turns, hashes) =
-            (Arc::default(), Arc::default(), Arc::default(), Arc::default());
+        let (websockets, turns, hashes) = (Arc::default(), Arc::default(), Arc::default());
         let (store, caller) = (store.acting_for(Proposer::Anonymous), Caller::default());
         Server {
             store,
             caller,
             settings,
             metrics,
-            connection_counters,
             websockets,
             turns,
             hashes,

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
+use kontiki_net::Body;
 use kontiki_raft::{PaceKind, PeerStatus, RoleKind};
 use serde_json::{Value, json};
 use tonic::Status;
 
-use super::body::Body;
 use super::responses::{get_expected, json as json_response, text};
 use super::{gateway_error, page};
 use crate::access::{self, NoRequest};

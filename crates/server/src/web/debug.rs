@@ -5,11 +5,11 @@ use std::fmt::Write as _;
 use std::fs;
 
 use http::{Method, Response, StatusCode};
+use kontiki_net::Body;
+use kontiki_net::metrics::{Process, cpu_seconds};
 use serde_json::json;
 
-use super::body::Body;
 use super::responses::{json as json_response, not_found, only_get, text};
-use crate::metrics::process;
 use crate::shared::Server;
 
 /// Answers a request below `/debug/`.
@@ -35,9 +35,10 @@ fn vars(server: &Server) -> Response<Body> {
         (false, true) => "StateLearner",
         (false, false) => "StateFollower",
     };
+    let process = Process::read();
     let vars = json!({
-        "file_descriptor_limit": process::descriptors_max().unwrap_or_default(),
-        "memstats": { "Sys": process::resident_bytes().unwrap_or_default() },
+        "file_descriptor_limit": process.descriptors_max.unwrap_or_default(),
+        "memstats": { "Sys": process.resident_bytes.unwrap_or_default() },
         "raft.status": {
             "id": format!("{:x}", status.member_id),
             "term": status.term,
@@ -59,7 +60,7 @@ fn threads() -> String {
         .filter_map(|stat| {
             let (name, behind) = stat.split_once('(')?.1.rsplit_once(") ")?;
             let state = behind.split(' ').next()?;
-            Some((process::cpu_seconds(&stat)?, format!("{state} {name}")))
+            Some((cpu_seconds(&stat)?, format!("{state} {name}")))
         })
         .collect();
     rows.sort_by(|a, b| b.0.total_cmp(&a.0));

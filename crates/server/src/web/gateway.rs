@@ -4,12 +4,10 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, HeaderName, HeaderValue, Method as Verb, Request, Response, StatusCode, Version};
-use http_body_util::BodyExt;
-use hyper::body::Body as HttpBody;
+use kontiki_net::Body;
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use super::body::Body;
 use super::json::{Json, json_bytes_max};
 use super::responses::{json, text};
 use super::{gateway_error, gateway_stream, websocket};
@@ -25,11 +23,7 @@ const IGNORED: &str =
 
 /// Serves a request below `/v3/` or `/v3beta/`. The body must be JSON, whatever its content type is (`curl -d` sends it
 /// as a form).
-pub(crate) async fn serve<B>(server: &Arc<Server>, request: Request<B>) -> Response<Body>
-where
-    B: HttpBody<Data = Bytes> + Send + Unpin + 'static,
-    B::Error: std::fmt::Display + Send,
-{
+pub(crate) async fn serve(server: &Arc<Server>, request: Request<Body>) -> Response<Body> {
     let path = match request.uri().path().strip_prefix("/v3beta/") {
         Some(rest) => format!("/v3/{rest}"),
         None => request.uri().path().to_owned(),
@@ -80,11 +74,7 @@ fn plain_names(headers: &HeaderMap) -> HeaderMap {
     plain.collect()
 }
 
-async fn unary<B>(server: &Arc<Server>, info: &MethodInfo, terms: Terms, body: B) -> Response<Body>
-where
-    B: HttpBody<Data = Bytes> + Send + Unpin,
-    B::Error: std::fmt::Display,
-{
+async fn unary(server: &Arc<Server>, info: &MethodInfo, terms: Terms, body: Body) -> Response<Body> {
     let counters = server.metrics.call(info.method);
     let begun = counters.begin();
     let work = async {
@@ -117,15 +107,10 @@ where
     }
 }
 
-async fn whole<B>(mut body: B, bytes_max: usize) -> Result<Bytes, Status>
-where
-    B: HttpBody<Data = Bytes> + Unpin,
-    B::Error: std::fmt::Display,
-{
+async fn whole(mut body: Body, bytes_max: usize) -> Result<Bytes, Status> {
     let mut read = BytesMut::new();
-    while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|error| Status::cancelled(format!("the request ended early: {error}")))?;
-        let Ok(data) = frame.into_data() else { continue };
+    while let Some(data) = body.next().await {
+        let data = data.map_err(|error| Status::cancelled(format!("the request ended early: {error}")))?;
         if read.len() + data.len() > bytes_max {
             return Err(Status::resource_exhausted(format!("the request has more than {bytes_max} bytes")));
         }

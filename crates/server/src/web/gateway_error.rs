@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
+use kontiki_net::Body;
 use serde::Serialize;
 use tonic::{Code, Status};
 
-use super::body::Body;
 use super::responses::json;
 
 /// etcd 3.7 sends `code` and `message`. Older versions send `error`, and their clients read it.

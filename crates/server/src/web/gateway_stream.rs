@@ -4,17 +4,15 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use http::{HeaderValue, Response, header};
-use http_body_util::BodyExt;
-use hyper::body::Body as HttpBody;
 use kontiki_api::election::LeaderRequest;
 use kontiki_api::rpc;
+use kontiki_net::Body;
 use prost::Message;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::mpsc;
 use tonic::{Code, Status};
 
-use super::body::Body;
 use super::json::{json_bytes_max, malformed};
 use super::{gateway_error, reading};
 use crate::access;
@@ -30,11 +28,7 @@ use crate::shared::{Server, Terms};
 const WAITING_LINES: usize = 16;
 
 /// Serves the stream on a separate task, because with HTTP/1 nothing else would poll it.
-pub(crate) fn serve<B>(server: &Arc<Server>, info: &'static MethodInfo, terms: Terms, body: B) -> Response<Body>
-where
-    B: HttpBody<Data = Bytes> + Send + Unpin + 'static,
-    B::Error: std::fmt::Display + Send,
-{
+pub(crate) fn serve(server: &Arc<Server>, info: &'static MethodInfo, terms: Terms, body: Body) -> Response<Body> {
     let (sender, lines) = mpsc::channel(WAITING_LINES);
     tokio::spawn(run(Arc::clone(server), info, terms, Objects::new(body, json_bytes_max(server)), sender));
     let mut response = Response::new(Body::Pieces(lines));
@@ -44,16 +38,13 @@ where
     response
 }
 
-async fn run<B>(
+async fn run(
     server: Arc<Server>,
     info: &'static MethodInfo,
     terms: Terms,
-    mut requests: Objects<B>,
+    mut requests: Objects,
     lines: mpsc::Sender<Bytes>,
-) where
-    B: HttpBody<Data = Bytes> + Send + Unpin,
-    B::Error: std::fmt::Display,
-{
+) {
     let counters = server.metrics.call(info.method);
     let begun = counters.begin();
     let work = async {
@@ -79,16 +70,12 @@ async fn run<B>(
 }
 
 /// Serves watches until the client goes away. The end of its requests does not end the watches.
-async fn watch<B>(
+async fn watch(
     server: &Server,
     counters: &metrics::Call,
-    requests: &mut Objects<B>,
+    requests: &mut Objects,
     lines: &mpsc::Sender<Bytes>,
-) -> Result<(), Status>
-where
-    B: HttpBody<Data = Bytes> + Unpin,
-    B::Error: std::fmt::Display,
-{
+) -> Result<(), Status> {
     let mut session = WatchSession::new(server);
     let mut more_requests = true;
     loop {
@@ -111,16 +98,12 @@ where
     }
 }
 
-async fn keep_alive<B>(
+async fn keep_alive(
     server: &Server,
     counters: &metrics::Call,
-    requests: &mut Objects<B>,
+    requests: &mut Objects,
     lines: &mpsc::Sender<Bytes>,
-) -> Result<(), Status>
-where
-    B: HttpBody<Data = Bytes> + Unpin,
-    B::Error: std::fmt::Display,
-{
+) -> Result<(), Status> {
     while let Some(request) = requests.next().await? {
         counters.received(0);
         send(counters, lines, &lease_keep_alive::keep_alive(server, request).await?).await?;
@@ -128,16 +111,12 @@ where
     Ok(())
 }
 
-async fn observe<B>(
+async fn observe(
     server: &Server,
     counters: &metrics::Call,
-    requests: &mut Objects<B>,
+    requests: &mut Objects,
     lines: &mpsc::Sender<Bytes>,
-) -> Result<(), Status>
-where
-    B: HttpBody<Data = Bytes> + Unpin,
-    B::Error: std::fmt::Display,
-{
+) -> Result<(), Status> {
     let request: LeaderRequest = requests.next().await?.unwrap_or_default();
     counters.received(0);
     access::admit(server, Method::Observe, &request).await?;
@@ -147,16 +126,12 @@ where
     }
 }
 
-async fn save<B>(
+async fn save(
     server: &Server,
     counters: &metrics::Call,
-    requests: &mut Objects<B>,
+    requests: &mut Objects,
     lines: &mpsc::Sender<Bytes>,
-) -> Result<(), Status>
-where
-    B: HttpBody<Data = Bytes> + Unpin,
-    B::Error: std::fmt::Display,
-{
+) -> Result<(), Status> {
     let _: rpc::SnapshotRequest = requests.next().await?.unwrap_or_default();
     counters.received(0);
     let mut blobs = Blobs::begin(server).await?;
@@ -185,19 +160,15 @@ async fn send<T: Message + Serialize>(
 
 /// Reads JSON objects from a body, one after the other. The state is kept between calls, so dropping the future of
 /// `next` loses nothing.
-struct Objects<B> {
-    body: B,
+struct Objects {
+    body: Body,
     bytes_max: usize,
     pending: BytesMut,
     ended: bool,
 }
 
-impl<B> Objects<B>
-where
-    B: HttpBody<Data = Bytes> + Unpin,
-    B::Error: std::fmt::Display,
-{
-    fn new(body: B, bytes_max: usize) -> Objects<B> {
+impl Objects {
+    fn new(body: Body, bytes_max: usize) -> Objects {
         Objects { body, bytes_max, pending: BytesMut::new(), ended: false }
     }
 
@@ -217,12 +188,8 @@ where
                 let text = format!("the request has more than {} bytes", self.bytes_max);
                 return Err(Status::resource_exhausted(text));
             }
-            match self.body.frame().await {
-                Some(Ok(frame)) => {
-                    if let Ok(data) = frame.into_data() {
-                        self.pending.extend_from_slice(&data);
-                    }
-                }
+            match self.body.next().await {
+                Some(Ok(data)) => self.pending.extend_from_slice(&data),
                 Some(Err(error)) => return Err(Status::cancelled(format!("the request ended early: {error}"))),
                 None => self.ended = true,
             }

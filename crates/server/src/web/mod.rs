@@ -1,6 +1,5 @@
 //! HTTP without gRPC: the JSON gateway, health, version, metrics and the console. HTTP/1.1 and HTTP/2 have the same routes.
 
-mod body;
 #[cfg(feature = "console")]
 mod console;
 mod debug;
@@ -8,7 +7,6 @@ mod gateway;
 mod gateway_error;
 mod gateway_stream;
 mod json;
-mod over_http2;
 #[cfg(feature = "console")]
 pub(crate) mod page;
 mod probes;
@@ -18,38 +16,36 @@ mod sample;
 mod websocket;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
-use hyper::body::Body as HttpBody;
+use kontiki_net::{Body, gzip, metrics};
 
-use crate::arrival::{Arrival, ListenerKind};
-use crate::connection_counters::count;
-use crate::gzip;
+use crate::arrival::ListenerKind;
 use crate::metrics::exposition::{self, Sources};
 #[cfg(feature = "console")]
 use crate::options::Console;
 use crate::shared::Server;
 
-use body::Body;
-pub(crate) use over_http2::over_http2;
 use responses::{json, not_found, only_get, text};
 
-/// Responds to a request, if its host name and the origin of the web page are allowed.
-pub(crate) async fn respond<B>(server: &Arc<Server>, listener_kind: ListenerKind, request: Request<B>) -> Response<Body>
-where
-    B: HttpBody<Data = Bytes> + Send + Unpin + 'static,
-    B::Error: std::fmt::Display + Send,
-{
+/// Responds to a request, if its host name and the origin of the web page are allowed. `secure` means TLS or a Unix
+/// socket.
+pub(crate) async fn respond(
+    server: &Arc<Server>,
+    listener_kind: ListenerKind,
+    secure: bool,
+    request: Request<Body>,
+) -> Response<Body> {
     let settings = &server.settings;
-    // With TLS, the certificate already excludes other names, as in etcd. Unix sockets have no host names.
-    let secure = request.extensions().get::<Arrival>().is_some_and(|arrival| arrival.secure);
     let origin = request.headers().get(header::ORIGIN).cloned();
+    // With TLS, the certificate already excludes other names, as in etcd. Unix sockets have no host names.
     let mut response = if !secure && !host_admitted(&settings.host_whitelist, request.headers(), request.uri().host()) {
-        count(&server.connection_counters.host_refused);
+        server.metrics.hosts_refused.fetch_add(1, Relaxed);
         text(StatusCode::MISDIRECTED_REQUEST, "requests for this host name are not allowed (--host-whitelist)\n")
     } else if settings.origins.is_foreign(&request) {
-        count(&server.connection_counters.origin_refused);
+        server.metrics.origins_refused.fetch_add(1, Relaxed);
         text(StatusCode::FORBIDDEN, "pages from this origin may not use this server (--cors)\n")
     } else if request.method() == Method::OPTIONS {
         Response::new(Body::from(Bytes::new())) // a browser asks before it sends JSON
@@ -60,11 +56,7 @@ where
     response
 }
 
-async fn route<B>(server: &Arc<Server>, listener_kind: ListenerKind, request: Request<B>) -> Response<Body>
-where
-    B: HttpBody<Data = Bytes> + Send + Unpin + 'static,
-    B::Error: std::fmt::Display + Send,
-{
+async fn route(server: &Arc<Server>, listener_kind: ListenerKind, request: Request<Body>) -> Response<Body> {
     let path = request.uri().path().to_owned();
     match (path.as_str(), listener_kind) {
         (_, ListenerKind::Grpc) => {
@@ -127,16 +119,16 @@ fn version(server: &Server) -> Response<Body> {
 
 /// The metrics, compressed if the client accepts that, as Prometheus does.
 fn exposition_of(server: &Server, headers: &HeaderMap) -> Response<Body> {
-    let Server { metrics, store, connection_counters, settings, .. } = server;
+    let Server { metrics, store, settings, .. } = server;
     let (versions, features) = (&settings.versions, &settings.features);
-    let text = exposition::render(&Sources { metrics, store, connection_counters, versions, features });
+    let text = exposition::render(&Sources { metrics, store, versions, features });
     let packs = gzip::is_accepted(headers);
     let body = if packs { Body::from(Bytes::from(gzip::pack(text.as_bytes(), Vec::new()))) } else { Body::from(text) };
     let mut response = Response::new(body);
     if packs {
         response.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     }
-    let kind = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+    let kind = HeaderValue::from_static(metrics::CONTENT_TYPE);
     response.headers_mut().insert(header::CONTENT_TYPE, kind);
     // The doctor compares clocks by this header. After the clock was set back, hyper would keep sending its former date.
     if let Ok(date) = HeaderValue::try_from(httpdate::fmt_http_date(std::time::SystemTime::now())) {

@@ -1,18 +1,14 @@
 //! The console's files as responses, with the headers that keep a browser from running or sending anything else.
 
 use std::fmt::Write as _;
-use std::io::Write as _;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use flate2::Compression;
-use flate2::write::GzEncoder;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Uri, header};
+use kontiki_net::gzip;
 use kontiki_pages::console::FILES;
 use kontiki_pages::{File, find};
 use sha2::{Digest, Sha256};
-
-use crate::gzip;
 
 /// A file as it is sent.
 struct Ready {
@@ -22,11 +18,7 @@ struct Ready {
 
 /// All files. They are compressed once, when a browser asks for the first one.
 static READY: LazyLock<Vec<Ready>> = LazyLock::new(|| {
-    let ready = |file: &'static File| {
-        let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
-        encoder.write_all(file.bytes).expect("memory takes all that is written");
-        Ready { file, packed: encoder.finish().expect("memory takes all that is written").into() }
-    };
+    let ready = |file: &'static File| Ready { file, packed: gzip::pack_well(file.bytes).into() };
     FILES.iter().map(ready).collect()
 });
 

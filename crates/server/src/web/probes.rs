@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use http::{Method, Response, StatusCode};
 use kontiki_kv::{Alarm, KeyRange, RangeRequest};
-
+use kontiki_net::Body;
 use tonic::Status;
 
-use super::body::Body;
 use super::responses::{get_expected, json, not_found, text};
 use crate::errors;
 use crate::metrics::Check;

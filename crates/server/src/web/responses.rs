@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Response, StatusCode, header};
-
-use super::body::Body;
+use kontiki_net::Body;
 
 pub(super) fn only_get(method: &Method, answer: impl FnOnce() -> Response<Body>) -> Response<Body> {
     if method == Method::GET { answer() } else { get_expected() }

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use http::{HeaderMap, Method, Response, StatusCode, header};
 use kontiki_api::rpc::RangeRequest;
+use kontiki_net::Body;
 use serde_json::{Value, json};
 use tonic::Status;
 
-use super::body::Body;
 use super::gateway_error;
 use super::responses::{json as json_response, text};
 use crate::shared::Server;

@@ -8,15 +8,14 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use bytes::{Bytes, BytesMut};
 use futures_util::{SinkExt, StreamExt};
 use http::{HeaderMap, HeaderValue, Method as Verb, Request, Response, StatusCode, header};
-use http_body_util::BodyExt;
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
+use kontiki_net::Body;
 use tokio::sync::mpsc;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Message, Role, WebSocketConfig};
 
-use super::body::Body;
 use super::gateway;
 use super::json::json_bytes_max;
 use super::responses::text;
@@ -40,7 +39,7 @@ pub(crate) fn is_asked_for(headers: &HeaderMap) -> bool {
 }
 
 /// Accepts the WebSocket, and serves the call on a separate task.
-pub(crate) fn serve<B>(server: &Arc<Server>, info: &'static MethodInfo, mut request: Request<B>) -> Response<Body> {
+pub(crate) fn serve(server: &Arc<Server>, info: &'static MethodInfo, mut request: Request<Body>) -> Response<Body> {
     let (Some(key), Some("13")) = (
         request.headers().get(header::SEC_WEBSOCKET_KEY).cloned(),
         request.headers().get(header::SEC_WEBSOCKET_VERSION).and_then(|version| version.to_str().ok()),
@@ -156,9 +155,8 @@ async fn write(server: &Arc<Server>, call: Request<Body>, sink: &mut futures_uti
     let mut body = Box::pin(gateway::serve(server, call)).await.into_body();
     let mut rest = BytesMut::new();
     let mut searched = 0; // avoids searching the same bytes again, because a line may arrive in many pieces
-    while let Some(frame) = body.frame().await {
-        let Ok(frame) = frame else { return }; // an incomplete object is not sent
-        let Ok(data) = frame.into_data() else { continue };
+    while let Some(data) = body.next().await {
+        let Ok(data) = data else { return }; // an incomplete object is not sent
         rest.extend_from_slice(&data);
         while let Some(behind) = rest[searched..].iter().position(|byte| *byte == b'\n') {
             let end = searched + behind;

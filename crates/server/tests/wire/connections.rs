@@ -91,6 +91,7 @@ fn mixed_port() -> (Listener, SocketAddr, Authority) {
 async fn connect_in_tls(address: SocketAddr, authority: &Authority, protocol: &[u8]) -> TlsStream<TcpStream> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(authority.path("ca.pem")).unwrap()).unwrap();
+    #[allow(deprecated, reason = "this client needs no post-quantum key exchange")]
     let ring = Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(ring).with_safe_default_protocol_versions().unwrap();
     let mut config = builder.with_root_certificates(roots).with_no_client_auth();

@@ -64,6 +64,7 @@ impl Secure {
         use rustls_pki_types::{CertificateDer, PrivateKeyDer};
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(self.authority.path("ca.pem")).unwrap()).unwrap();
+        #[allow(deprecated, reason = "this client needs no post-quantum key exchange")]
         let ring = Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
         let builder = ClientConfig::builder_with_provider(ring).with_safe_default_protocol_versions().unwrap();
         let builder = builder.with_root_certificates(roots);

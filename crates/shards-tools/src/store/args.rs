@@ -1,5 +1,6 @@
 //! The flags of `kontiki store`.
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -57,6 +58,10 @@ pub struct StoreArgs {
     /// Do not serve the console under /ui/
     #[arg(long)]
     pub no_console: bool,
+    /// Close further connections from an IP address that has so many at the port for clients. Other stores connect
+    /// there, too. All addresses together may have 16384
+    #[arg(long, default_value = "8192", value_name = "N")]
+    pub max_connections_per_address: NonZeroUsize,
     /// Refuse writes that take space while this store has more data than this, for example 100GiB [default: no limit]
     #[arg(long, value_name = "SIZE", value_parser = size::<{ 64 * KIB }, { 1024 * TIB }>)]
     pub quota_bytes: Option<u64>,
@@ -211,6 +216,7 @@ mod tests {
         };
         let words: Vec<String> = command.get_arguments().filter_map(named).collect();
         assert_eq!(words.len(), 6, "{words:?}");
+        assert_eq!(read(&words).max_connections_per_address.get(), kontiki_tikv::LIMITS.connections_per_address_max);
         let (given, usual) = (read(&words).settings().unwrap(), Settings::default());
         assert_eq!(format!("{given:?}"), format!("{usual:?}"));
     }

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Parser;
-use kontiki_cli::process::{STOP_TIMEOUT, Signals, THREADS_TIMEOUT, check_file_limit, raise_open_files_limit, runtime};
+use kontiki_cli::process::{STOP_TIMEOUT, Signals, THREADS_TIMEOUT, check_file_limit, runtime};
 use kontiki_cli::{notify, panics, version};
 use kontiki_shards::{Node, NodeError, NodeOptions, Waiting};
-use kontiki_tikv::ServerOptions;
+use kontiki_tikv::{LIMITS, Limits, ServerOptions, serve_with_limits};
 use tokio::sync::{oneshot, watch};
 
 mod args;
@@ -67,7 +67,7 @@ fn start(args: &StoreArgs) -> Result<(), Problem> {
 
 async fn serve(args: &StoreArgs) -> Result<(), Problem> {
     let mut signals = Signals::listen()?;
-    raise_open_files_limit();
+    let _ = kontiki_net::raise_open_files_limit(); // a failure is logged, and the store can run with the old limit
     check_file_limit()?;
     let (options, server, contacts) = prepare(args)?;
     let address = options.client_url.clone();
@@ -98,7 +98,9 @@ async fn serve(args: &StoreArgs) -> Result<(), Problem> {
         }
     };
     let (close, closing) = oneshot::channel::<()>();
-    let mut serving = tokio::spawn(kontiki_tikv::serve(node.store().clone(), server, async { drop(closing.await) }));
+    let limits = Limits { connections_per_address_max: args.max_connections_per_address.get(), ..LIMITS };
+    let mut serving =
+        tokio::spawn(serve_with_limits(node.store().clone(), server, limits, async { drop(closing.await) }));
     let outcome = tokio::select! {
         () = announce(&node, &address) => unreachable!("it never returns"),
         () = comparing => unreachable!("it never returns"),

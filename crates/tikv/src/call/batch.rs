@@ -11,7 +11,7 @@ use prost::Message as _;
 use tonic::Status;
 
 use crate::call::command::{self, Answered};
-use crate::grpc::{self, Frame, Incoming, Message, Outgoing};
+use crate::grpc::{self, Frame, Message, MessageReader, ResponseStream};
 use crate::services;
 use crate::shared::Server;
 
@@ -21,7 +21,11 @@ const OPEN_MAX: usize = 4096;
 const MESSAGE_BYTES: usize = 1 << 20;
 
 /// Serves the stream until the client ends it or the server stops. Requests that have begun are still answered.
-pub(super) async fn serve(server: &Server, incoming: &mut Incoming, outgoing: &mut Outgoing) -> Result<(), Status> {
+pub(super) async fn serve(
+    server: &Server,
+    incoming: &mut MessageReader,
+    outgoing: &mut ResponseStream,
+) -> Result<(), Status> {
     let mut stop = std::pin::pin!(server.stopping());
     // The rest of the last message, and the memory that it is charged for.
     let mut waiting = Vec::new().into_iter().zip(Vec::new());
@@ -39,7 +43,7 @@ pub(super) async fn serve(server: &Server, incoming: &mut Incoming, outgoing: &m
                 continue;
             }
             charge = None;
-            let Poll::Ready(message) = incoming.poll_next(context) else { break };
+            let Poll::Ready(message) = incoming.poll_message(context) else { break };
             match message.and_then(|message| message.map(unpack).transpose()) {
                 Ok(Some((batch, its_charge))) => {
                     (waiting, charge) = (batch.request_ids.into_iter().zip(batch.requests), its_charge);
@@ -53,8 +57,8 @@ pub(super) async fn serve(server: &Server, incoming: &mut Incoming, outgoing: &m
         while let Poll::Ready(Some(answered)) = running.poll_next_unpin(context) {
             ready.push_back(answered);
         }
-        while !ready.is_empty() && outgoing.poll_room(context)?.is_ready() {
-            outgoing.send(pack(server, &mut ready).finish()?);
+        while !ready.is_empty() && outgoing.poll_ready(context)?.is_ready() {
+            outgoing.send(pack(server, &mut ready).finish()?)?;
         }
         if running.is_empty()
             && ready.is_empty()

@@ -7,7 +7,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use tonic::Status;
 
-use crate::grpc::{Incoming, Outgoing};
+use crate::grpc::{MessageReader, ResponseStream};
 use crate::services::{self, placement};
 use crate::shared::{Method, Server};
 
@@ -18,8 +18,8 @@ const TOGETHER_MAX: usize = 1024;
 pub(super) async fn serve(
     server: &Server,
     method: Method,
-    incoming: &mut Incoming,
-    outgoing: &mut Outgoing,
+    incoming: &mut MessageReader,
+    outgoing: &mut ResponseStream,
 ) -> Result<(), Status> {
     let mut stop = std::pin::pin!(server.stopping());
     loop {
@@ -27,12 +27,12 @@ pub(super) async fn serve(
             if stop.as_mut().poll(context).is_ready() {
                 return Poll::Ready(Err(services::stopping()));
             }
-            ready!(outgoing.poll_room(context))?;
-            incoming.poll_next(context)
+            ready!(outgoing.poll_ready(context))?;
+            incoming.poll_message(context)
         });
         let Some(first) = next.await? else { return Ok(()) };
         if method != Method::Tso {
-            outgoing.send(services::answer(server, method, first.bytes).await?.finish()?);
+            outgoing.send(services::answer(server, method, first.bytes).await?.finish()?)?;
             continue;
         }
         let began = Instant::now();
@@ -41,19 +41,19 @@ pub(super) async fn serve(
         let frames: Result<Bytes, Status> = placement::hand_out(server, &counts).await;
         let time = began.elapsed();
         counts.iter().for_each(|_| server.calls.record(method, time, frames.is_err()));
-        outgoing.send(frames?);
+        outgoing.send(frames?)?;
     }
 }
 
 /// Adds the counts of the requests that have arrived in the meantime.
 fn add_arrived(
     server: &Server,
-    incoming: &mut Incoming,
+    incoming: &mut MessageReader,
     counts: &mut Vec<u32>,
     context: &mut Context<'_>,
 ) -> Result<(), Status> {
     while counts.len() < TOGETHER_MAX
-        && let Poll::Ready(Some(next)) = incoming.poll_next(context)?
+        && let Poll::Ready(Some(next)) = incoming.poll_message(context)?
     {
         counts.push(placement::timestamps_wanted(server, next.bytes)?);
     }

@@ -1,4 +1,8 @@
 //! A gRPC call from its headers to its status.
+//!
+//! At the client's deadline, the work of a call is dropped, as it is when its connection ends. The store allows that at any
+//! moment: a write that waits for its latches gives them up, and one that was proposed keeps them until its fate is known.
+//! So it may still take effect, and the client gets a status of gRPC, never an error of the region, which would deny that.
 
 mod batch;
 mod command;
@@ -12,9 +16,10 @@ use futures_util::FutureExt;
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::Request;
-use tonic::Status;
+use kontiki_net::grpc::{timeout, within};
+use tonic::{Code, Status};
 
-use crate::grpc::{self, Incoming, MESSAGE_BYTES_MAX, Message, Outgoing};
+use crate::grpc::{self, MESSAGE_BYTES_MAX, Message, MessageReader, ResponseStream};
 use crate::services;
 use crate::shared::{Method, Server};
 
@@ -26,26 +31,28 @@ pub(crate) async fn serve(server: &Server, request: Request<RecvStream>, respond
     let (head, body) = request.into_parts();
     let path = head.uri.path();
     let method = Method::at(path).filter(|_| head.method == http::Method::POST);
-    let Some(method) = method else { return grpc::refuse(respond, &services::unsupported(path)) };
-    let incoming = match Incoming::new(&head.headers, body, MESSAGE_BYTES_MAX, &server.budget) {
+    let Some(method) = method else { return grpc::respond(respond, Err(services::unsupported(path))) };
+    let incoming = match grpc::incoming(&head.headers, body, MESSAGE_BYTES_MAX, &server.budget) {
         Ok(incoming) => incoming,
-        Err(status) => return grpc::refuse(respond, &status),
+        Err(status) => return grpc::respond(respond, Err(status)),
     };
+    let limit = timeout(&head.headers);
     if matches!(method, Method::BatchCommands | Method::Tso | Method::QueryRegion) {
-        return Box::pin(stream(server, method, incoming, respond)).await;
+        return Box::pin(stream(server, method, limit, incoming, respond)).await;
     }
-    match single(server, method, incoming).await {
-        Ok(frame) => {
-            let Some(mut outgoing) = Outgoing::begin(respond) else { return };
-            outgoing.send(frame);
-            outgoing.finish(Ok(()));
-        }
-        Err(status) => grpc::refuse(respond, &status),
+    // Pinned here, because `within` would hold the large future twice.
+    let result = within(limit, pin!(single(server, method, incoming))).await;
+    if let (Some(limit), Err(status)) = (limit, &result)
+        && status.code() == Code::DeadlineExceeded
+    {
+        // Work that was dropped has not counted itself.
+        server.calls.record(method, limit.min(REQUEST_TIMEOUT), true);
     }
+    grpc::respond(respond, result);
 }
 
-async fn single(server: &Server, method: Method, mut incoming: Incoming) -> Result<Bytes, Status> {
-    let mut only = pin!(incoming.only());
+async fn single(server: &Server, method: Method, mut incoming: MessageReader) -> Result<Bytes, Status> {
+    let mut only = pin!(grpc::only(&mut incoming));
     // Most requests have arrived together with their headers, and need no timer.
     let Message { bytes, charge: _charge } = match only.as_mut().now_or_never() {
         Some(message) => message?,
@@ -56,12 +63,21 @@ async fn single(server: &Server, method: Method, mut incoming: Incoming) -> Resu
     services::answer(server, method, bytes).await?.finish()
 }
 
-async fn stream(server: &Server, method: Method, mut incoming: Incoming, respond: SendResponse<Bytes>) {
+async fn stream(
+    server: &Server,
+    method: Method,
+    limit: Option<Duration>,
+    mut incoming: MessageReader,
+    respond: SendResponse<Bytes>,
+) {
     // The Rust client waits for the headers before it sends its first request.
-    let Some(mut outgoing) = Outgoing::begin(respond) else { return };
-    let result = match method {
-        Method::BatchCommands => batch::serve(server, &mut incoming, &mut outgoing).await,
-        _ => in_order::serve(server, method, &mut incoming, &mut outgoing).await,
+    let Ok(mut outgoing) = ResponseStream::open(respond) else { return };
+    let work = async {
+        match method {
+            Method::BatchCommands => batch::serve(server, &mut incoming, &mut outgoing).await,
+            _ => in_order::serve(server, method, &mut incoming, &mut outgoing).await,
+        }
     };
-    outgoing.finish(result);
+    let result = within(limit, work).await;
+    outgoing.finish(result.map_err(grpc::shortened));
 }

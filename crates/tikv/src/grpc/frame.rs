@@ -1,14 +1,8 @@
 //! A message with the five bytes that precede it on a stream: whether it is compressed, and its length.
 
 use bytes::Bytes;
+use kontiki_net::grpc::{Budget, Charge, PREFIX, prefix};
 use tonic::Status;
-
-use crate::grpc::budget::{Budget, Charge};
-
-/// Length of the bytes before each message.
-pub(super) const PREFIX: usize = 5;
-/// gRPC's libraries cannot receive longer messages.
-const SENT_BYTES_MAX: usize = i32::MAX as usize;
 
 /// Longer responses are counted in the budget. Shorter ones are limited by the number of calls.
 const FREE_BYTES: usize = 64 << 10;
@@ -61,10 +55,8 @@ impl Frame {
     /// The bytes for the stream.
     pub(crate) fn finish(mut self) -> Result<Bytes, Status> {
         let length = self.message().len();
-        if length > SENT_BYTES_MAX {
-            return Err(Status::out_of_range(format!("the response has {length} bytes: ask for less at a time")));
-        }
-        self.0[1..PREFIX].copy_from_slice(&(length as u32).to_be_bytes());
+        let too_long = |_| Status::out_of_range(format!("the response has {length} bytes: ask for less at a time"));
+        self.0[..PREFIX].copy_from_slice(&prefix(length).map_err(too_long)?);
         Ok(if self.1.is_some() { Bytes::from_owner(self) } else { self.0.into() })
     }
 }

@@ -3,7 +3,7 @@
 use kontiki_shards::{ClusterStatus, Keyspace, RangeInfo, StoreStatus};
 use serde_json::{Value, json};
 
-use crate::operator::findings::{Finding, range_state, store_state};
+use crate::operator::findings::{Finding, has_majority, range_state, store_state};
 use crate::operator::keys;
 use crate::operator::locks::{Lock, Report};
 
@@ -35,6 +35,7 @@ pub fn store(store: &StoreStatus) -> Value {
         "id": store.info.id,
         "state": store_state(store),
         "up": store.is_up,
+        "draining": store.info.state == StoreState::Draining,
         "silent_ms": store.silent_ms,
         "client_url": store.info.client_url,
         "peer_url": store.info.peer_url,
@@ -62,6 +63,7 @@ pub fn range(cluster: &ClusterStatus, range: &RangeInfo) -> Value {
         "bytes": range.bytes,
         "requests_per_second": range.load,
         "state": range_state(cluster, range),
+        "has_majority": has_majority(cluster, descriptor),
     })
 }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use h2::client::{Builder, ResponseFuture, SendRequest};
 use h2::{Ping, PingPong, Reason};
 use http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
+use kontiki_net::grpc::{CONNECTION_WINDOW, CONTENT_TYPE};
 use kontiki_shards::{Error, Response};
 use kontiki_tls::{Connector, ConnectorFiles};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -15,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
 use crate::envelope;
-use crate::grpc::{Budget, CONNECTION_WINDOW, CONTENT_TYPE, Incoming, STREAM_WINDOW};
+use crate::grpc::{self, Budget, STREAM_WINDOW};
 use crate::remote::address::Address;
 
 /// Time limit for opening a connection.
@@ -127,12 +128,12 @@ async fn receive(response: ResponseFuture) -> Result<Result<Response, Error>, Lo
         return Err(Lost::Perhaps(format!("the response has the HTTP status {}", head.status)));
     }
     let broken = |status: Status| Lost::Perhaps(status.message().to_owned());
-    let mut incoming = Incoming::new(&head.headers, body, usize::MAX, &Budget::new(usize::MAX)).map_err(broken)?;
-    let Some(message) = incoming.next().await.map_err(broken)? else {
+    let mut incoming = grpc::incoming(&head.headers, body, usize::MAX, &Budget::new(usize::MAX)).map_err(broken)?;
+    let Some(message) = incoming.message().await.map_err(broken)? else {
         return refusal(&incoming.trailers().await.unwrap_or(head.headers));
     };
     // Without this the stream would be reset. The response counts however the stream ends.
-    drop(incoming.next().await);
+    drop(incoming.message().await);
     Ok(envelope::unpack_response(&message.bytes))
 }
 

@@ -39,14 +39,12 @@ pub(crate) struct MethodCalls {
     pub(crate) service: &'static str,
     /// The method, such as `RawGet`.
     pub(crate) method: &'static str,
-    /// Number of calls.
-    pub(crate) count: u64,
-    /// Those of them that have ended with an error of gRPC or of a region. A conflict of transactions is no failure.
+    /// Calls that have ended with an error of gRPC or of a region. A conflict of transactions is no failure.
     pub(crate) failed: u64,
-    /// The time of all of them together.
+    /// The time of all calls together.
     pub(crate) time: Duration,
-    /// For each of [`BUCKETS`], the number of calls that took at most that long.
-    pub(crate) buckets: [u64; BUCKETS.len()],
+    /// For each of [`BUCKETS`], the number of calls that fit into it and no earlier one. The last are the longer calls.
+    pub(crate) buckets: [u64; BUCKETS.len() + 1],
 }
 
 impl Default for Calls {
@@ -69,22 +67,16 @@ impl Calls {
     /// The methods that have been called, always in the same order.
     pub(crate) fn snapshot(&self) -> Vec<MethodCalls> {
         let all = Method::ALL.iter().zip(&self.0).map(|(method, counters)| {
-            let mut count = 0;
-            let buckets = std::array::from_fn(|index| {
-                count += counters.buckets[index].load(Relaxed);
-                count
-            });
             let (service, method) = method.names();
             MethodCalls {
                 service,
                 method,
-                count: count + counters.buckets[BUCKETS.len()].load(Relaxed),
                 failed: counters.failed.load(Relaxed),
                 time: Duration::from_micros(counters.micros.load(Relaxed)),
-                buckets,
+                buckets: counters.buckets.each_ref().map(|count| count.load(Relaxed)),
             }
         });
-        all.filter(|calls| calls.count > 0).collect()
+        all.filter(|calls| calls.buckets.iter().any(|count| *count > 0)).collect()
     }
 }
 
@@ -93,13 +85,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_is_in_every_bucket_that_is_long_enough() {
+    fn a_call_is_in_the_first_bucket_that_is_long_enough() {
         let calls = Calls::default();
         calls.record(Method::RawGet, Duration::from_micros(250), false);
         calls.record(Method::RawGet, Duration::from_secs(6), true);
         let [get] = &calls.snapshot()[..] else { panic!("one method was called") };
-        assert_eq!((get.service, get.method, get.count, get.failed), ("tikvpb.Tikv", "RawGet", 2, 1));
+        assert_eq!((get.service, get.method, get.failed), ("tikvpb.Tikv", "RawGet", 1));
         assert_eq!(get.time, Duration::from_micros(6_000_250));
-        assert_eq!(get.buckets, [0, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1]);
+        assert_eq!(get.buckets, [0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
     }
 }

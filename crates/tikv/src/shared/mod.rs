@@ -3,6 +3,9 @@
 mod calls;
 mod method;
 
+use std::sync::Arc;
+
+use kontiki_net::{ConnectionCounters, Serving};
 use kontiki_shards::{Client, Store};
 use tokio::sync::watch;
 
@@ -26,23 +29,20 @@ pub(crate) struct Server {
     pub(crate) calls: Calls,
     /// Memory for large requests and responses.
     pub(crate) budget: Budget,
-    stop: watch::Sender<bool>,
+    /// Counts the connections.
+    pub(crate) connections: Arc<ConnectionCounters>,
+    stopping: watch::Receiver<bool>,
 }
 
 impl Server {
-    pub(crate) fn new(store: Store, client: Client, console: bool) -> Server {
+    pub(crate) fn new(store: Store, client: Client, console: bool, serving: &Serving) -> Server {
         let (calls, budget) = (Calls::default(), Budget::new(LARGE_REQUESTS_BYTES));
-        Server { store, client, console, calls, budget, stop: watch::Sender::new(false) }
+        Server { store, client, console, calls, budget, connections: serving.counters(), stopping: serving.stopping() }
     }
 
-    /// Makes connections and streams end when their open requests are answered.
-    pub(crate) fn stop(&self) {
-        self.stop.send_replace(true);
-    }
-
-    /// Returns when [`Server::stop`] has been called.
+    /// Returns when the server stops. Streams then end as soon as their open requests are answered.
     pub(crate) async fn stopping(&self) {
-        // The sender lives as long as `self`, so this cannot fail.
-        drop(self.stop.subscribe().wait_for(|stop| *stop).await);
+        // An error means that the sender was dropped, so the server has stopped as well.
+        drop(self.stopping.clone().wait_for(|stopping| *stopping).await);
     }
 }

@@ -1,17 +1,13 @@
 //! `/metrics`, in the text format of Prometheus. No metric has a label for each range, however many there are.
 
-use std::fmt::{Display, Write as _};
-use std::fs;
+use std::fmt::Display;
 
+use kontiki_net::ConnectionCounters;
+use kontiki_net::metrics::{Process, Text};
 use kontiki_shards::{ClusterStatus, Counters, Request, Response, Store, StoreState, StoreStatus, Warning};
 
 use crate::shared::{BUCKETS, Calls, Server};
 use crate::web::responses;
-
-pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
-
-/// Clock ticks per second in `/proc`. It is the same on all relevant Linux systems.
-const TICKS_PER_SECOND: f64 = 100.0;
 
 /// All metrics. What cannot be read at the moment is left out.
 pub(super) async fn text(server: &Server) -> String {
@@ -25,8 +21,9 @@ pub(super) async fn text(server: &Server) -> String {
         cluster(&mut text, &status);
     }
     calls(&mut text, &server.calls);
+    connections(&mut text, &server.connections);
     process(&mut text);
-    text.0
+    text.finish()
 }
 
 /// The metrics of a store that has no cluster yet.
@@ -34,27 +31,13 @@ pub(super) fn while_waiting() -> String {
     let mut text = Text::default();
     waiting(&mut text, true);
     process(&mut text);
-    text.0
+    text.finish()
 }
 
-#[derive(Default)]
-struct Text(String);
-
-impl Text {
-    fn family(&mut self, name: &str, kind: &str, help: &str) {
-        let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
-    }
-
-    /// The labels are our own names and numbers, so they need no escapes.
-    fn sample(&mut self, name: &str, labels: &str, value: impl Display) {
-        let _ = writeln!(self.0, "{name}{{{labels}}} {value}");
-    }
-
-    /// A family without labels. It is a counter if its name says so.
-    fn single(&mut self, name: &str, help: &str, value: impl Display) {
-        self.family(name, if name.ends_with("_total") { "counter" } else { "gauge" }, help);
-        let _ = writeln!(self.0, "{name} {value}");
-    }
+/// A family without labels. It is a counter if its name says so.
+fn single(text: &mut Text, name: &str, help: &str, value: impl Display) {
+    text.family(name, if name.ends_with("_total") { "counter" } else { "gauge" }, help);
+    text.sample(name, &[], value);
 }
 
 fn store(text: &mut Text, counters: &Counters) {
@@ -73,12 +56,12 @@ fn store(text: &mut Text, counters: &Counters) {
         ("deadlocks_total", "Deadlocks that this store has reported.", counters.deadlocks),
         ("collected_rows_total", "Expired and old rows that this store has removed as a leader.", counters.collected),
     ] {
-        text.single(&format!("kontiki_store_{name}"), help, value);
+        single(text, &format!("kontiki_store_{name}"), help, value);
     }
 }
 
 fn waiting(text: &mut Text, waits: bool) {
-    text.single("kontiki_store_waits_for_cluster", "1 if this store has no cluster yet.", u8::from(waits));
+    single(text, "kontiki_store_waits_for_cluster", "1 if this store has no cluster yet.", u8::from(waits));
 }
 
 fn warnings(text: &mut Text, store: &Store) {
@@ -104,7 +87,7 @@ fn warnings(text: &mut Text, store: &Store) {
             any(&|warning| matches!(warning, Warning::FilesGone { .. })),
         ),
     ] {
-        text.single(&format!("kontiki_store_{name}"), help, value);
+        single(text, &format!("kontiki_store_{name}"), help, value);
     }
 }
 
@@ -124,14 +107,14 @@ fn cluster(text: &mut Text, cluster: &ClusterStatus) {
         ("placement_has_leader", "1 if this store knows a leader of placement.", leader.is_some().into()),
         ("placement_is_leader", "1 if this store leads placement.", (leader == Some(cluster.store)).into()),
     ] {
-        text.single(&format!("kontiki_cluster_{name}"), help, value);
+        single(text, &format!("kontiki_cluster_{name}"), help, value);
     }
     let mut each = |name: &str, help: &str, value: fn(&StoreStatus) -> Option<u64>| {
         let name = format!("kontiki_cluster_store_{name}");
         text.family(&name, "gauge", help);
         for store in cluster.stores.iter().filter(|store| store.info.state != StoreState::Removed) {
             if let Some(value) = value(store) {
-                text.sample(&name, &format!("store=\"{}\"", store.info.id), value);
+                text.sample(&name, &[("store", &store.info.id.to_string())], value);
             }
         }
     };
@@ -147,41 +130,37 @@ fn calls(text: &mut Text, calls: &Calls) {
     const TIME: &str = "kontiki_store_call_duration_seconds";
     const FAILED: &str = "kontiki_store_calls_failed_total";
     let all = calls.snapshot();
-    let labels = all.iter().map(|calls| format!("service=\"{}\",method=\"{}\"", calls.service, calls.method));
-    let labels: Vec<String> = labels.collect();
+    let bounds = BUCKETS.map(|bound| bound.as_secs_f64());
     text.family(TIME, "histogram", "Time of the calls of clients. Each request in a stream counts as one.");
-    for (calls, labels) in all.iter().zip(&labels) {
-        let bounds = BUCKETS.iter().map(|bound| bound.as_secs_f64().to_string()).chain(["+Inf".to_owned()]);
-        for (bound, count) in bounds.zip(calls.buckets.into_iter().chain([calls.count])) {
-            text.sample(&format!("{TIME}_bucket"), &format!("{labels},le=\"{bound}\""), count);
-        }
-        text.sample(&format!("{TIME}_sum"), labels, calls.time.as_secs_f64());
-        text.sample(&format!("{TIME}_count"), labels, calls.count);
+    for calls in &all {
+        let labels = [("service", calls.service), ("method", calls.method)];
+        text.histogram(TIME, &labels, &bounds, &calls.buckets, calls.time.as_secs_f64());
     }
     text.family(FAILED, "counter", "Calls that have ended with an error of gRPC or of a range.");
-    for (calls, labels) in all.iter().zip(&labels) {
-        text.sample(FAILED, labels, calls.failed);
+    for calls in &all {
+        text.sample(FAILED, &[("service", calls.service), ("method", calls.method)], calls.failed);
+    }
+}
+
+fn connections(text: &mut Text, counters: &ConnectionCounters) {
+    const NAME: &str = "kontiki_store_connections_total";
+    text.family(NAME, "counter", "Connections of clients that were accepted, refused or closed.");
+    for (outcome, times) in counters.all() {
+        text.sample(NAME, &[("outcome", outcome)], times);
     }
 }
 
 fn process(text: &mut Text) {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next());
-    if let Some(kilobytes) = resident.and_then(|number| number.parse::<u64>().ok()) {
-        text.single("process_resident_memory_bytes", "Resident memory size in bytes.", kilobytes * 1024);
+    let process = Process::read();
+    if let Some(bytes) = process.resident_bytes {
+        single(text, "process_resident_memory_bytes", "Resident memory size in bytes.", bytes);
     }
-    if let Some(seconds) = cpu_seconds(&fs::read_to_string("/proc/self/stat").unwrap_or_default()) {
-        text.single("process_cpu_seconds_total", "Total user and system CPU time spent in seconds.", seconds);
+    if let Some(seconds) = process.cpu_seconds {
+        single(text, "process_cpu_seconds_total", "Total user and system CPU time spent in seconds.", seconds);
     }
-    if let Ok(entries) = fs::read_dir("/proc/self/fd") {
-        text.single("process_open_fds", "Number of open file descriptors.", entries.count());
+    if let Some(open) = process.descriptors {
+        single(text, "process_open_fds", "Number of open file descriptors.", open);
     }
-}
-
-/// Fields 14 and 15 of `/proc/self/stat`. The second field, the name, may contain any character.
-fn cpu_seconds(stat: &str) -> Option<f64> {
-    let mut fields = stat.rsplit_once(") ")?.1.split(' ').skip(11).map(|field| field.parse::<u64>().ok());
-    Some((fields.next()?? + fields.next()??) as f64 / TICKS_PER_SECOND)
 }
 
 #[cfg(test)]
@@ -197,6 +176,7 @@ mod tests {
         recorded.record(Method::RawGet, Duration::from_millis(1), false);
         recorded.record(Method::RawGet, Duration::from_secs(9), true);
         calls(&mut text, &recorded);
+        let text = text.finish();
         let labels = r#"service="tikvpb.Tikv",method="RawGet""#;
         for line in [
             format!("kontiki_store_call_duration_seconds_bucket{{{labels},le=\"0.0005\"}} 0"),
@@ -205,13 +185,7 @@ mod tests {
             format!("kontiki_store_call_duration_seconds_sum{{{labels}}} 9.001"),
             format!("kontiki_store_calls_failed_total{{{labels}}} 1"),
         ] {
-            assert!(text.0.lines().any(|found| found == line), "{line} is not in {}", text.0);
+            assert!(text.lines().any(|found| found == line), "{line} is not in {text}");
         }
-    }
-
-    #[test]
-    fn processor_time_is_found_after_any_name() {
-        assert_eq!(cpu_seconds("7 (a) b) S 1 2 3 4 5 6 7 8 9 10 250 50 13"), Some(3.0));
-        assert_eq!(cpu_seconds(""), None);
     }
 }

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
+use kontiki_net::metrics::CONTENT_TYPE as METRICS_TYPE;
 use kontiki_shards::{Placement, Request as StoreRequest};
 use serde_json::json;
 
@@ -57,7 +58,7 @@ async fn route(server: &Server, request: &Request<Bytes>) -> Result<Response<Byt
         "/livez" | "/status" => get().map(|()| responses::typed(StatusCode::OK, "text/plain; charset=utf-8", "ok\n")),
         "/metrics" => {
             get()?;
-            Ok(responses::typed(StatusCode::OK, metrics::CONTENT_TYPE, metrics::text(server).await))
+            Ok(responses::typed(StatusCode::OK, METRICS_TYPE, metrics::text(server).await))
         }
         "/config" => get().map(|()| pd::config()),
         "/pd/api/v1/regions" => {
@@ -76,7 +77,7 @@ async fn route(server: &Server, request: &Request<Bytes>) -> Result<Response<Byt
 pub(crate) fn while_waiting(path: &str, reason: &str) -> Response<Bytes> {
     match path {
         "/livez" | "/status" => responses::typed(StatusCode::OK, "text/plain; charset=utf-8", "ok\n"),
-        "/metrics" => responses::typed(StatusCode::OK, metrics::CONTENT_TYPE, metrics::while_waiting()),
+        "/metrics" => responses::typed(StatusCode::OK, METRICS_TYPE, metrics::while_waiting()),
         "/health" => responses::json(StatusCode::SERVICE_UNAVAILABLE, &json!({ "health": "false", "reason": reason })),
         _ => Refusal::new(StatusCode::SERVICE_UNAVAILABLE, reason).into_response(),
     }

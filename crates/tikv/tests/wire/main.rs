@@ -3,6 +3,7 @@
 
 mod batches;
 mod connections;
+mod deadlines;
 mod extensions;
 mod malformed;
 mod placement;

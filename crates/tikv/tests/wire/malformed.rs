@@ -3,7 +3,8 @@
 use std::io::Write;
 
 use bytes::Bytes;
-use h2::client::SendRequest;
+use h2::SendStream;
+use h2::client::{ResponseFuture, SendRequest};
 use kontiki_shards::{Error, Response};
 use kontiki_tikv_api::kvrpcpb::RawGetResponse;
 use prost::Message;
@@ -21,7 +22,7 @@ pub async fn connect(address: &str) -> SendRequest<Bytes> {
     sender
 }
 
-fn frame(compressed: u8, message: &[u8]) -> Vec<u8> {
+pub fn frame(compressed: u8, message: &[u8]) -> Vec<u8> {
     [&[compressed][..], &(message.len() as u32).to_be_bytes(), message].concat()
 }
 
@@ -33,10 +34,19 @@ fn gzip(message: &[u8]) -> Vec<u8> {
 
 /// Sends these bytes as the whole stream, and returns the status and the bytes of the response.
 async fn send(sender: &mut SendRequest<Bytes>, path: &str, encoding: &str, bytes: Vec<u8>) -> (Status, Vec<u8>) {
-    let request = http::Request::post(format!("http://store{path}")).header("content-type", "application/grpc");
-    let request = request.header("grpc-encoding", encoding).body(()).unwrap();
-    let (response, mut body) = sender.send_request(request, false).unwrap();
+    let (response, mut body) = begin(sender, path, ("grpc-encoding", encoding));
     body.send_data(bytes.into(), true).unwrap();
+    outcome(response).await
+}
+
+/// Begins a call with one further header.
+pub fn begin(sender: &mut SendRequest<Bytes>, path: &str, header: (&str, &str)) -> (ResponseFuture, SendStream<Bytes>) {
+    let request = http::Request::post(format!("http://store{path}")).header("content-type", "application/grpc");
+    sender.send_request(request.header(header.0, header.1).body(()).unwrap(), false).unwrap()
+}
+
+/// The status and the bytes of a response.
+pub async fn outcome(response: ResponseFuture) -> (Status, Vec<u8>) {
     let (head, mut body) = response.await.unwrap().into_parts();
     if let Some(status) = Status::from_header_map(&head.headers) {
         return (status, Vec::new());

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_shards::{LocalCluster, Settings, StoreId};
-use kontiki_tikv::{ServerOptions, serve};
+use kontiki_tikv::{Limits, ServerOptions, serve, serve_with_limits};
 use kontiki_tikv_api::kvrpcpb::{Context, SplitRegionRequest, SplitRegionResponse};
 use kontiki_tikv_api::metapb::Region;
 use kontiki_tikv_api::pdpb::{GetMinTsRequest, GetMinTsResponse, GetRegionRequest, GetRegionResponse};
@@ -61,6 +61,14 @@ impl Served {
         let (stop, stopped) = oneshot::channel();
         let options = ServerOptions { listener, tls, connector: None, console: false };
         Running(stop, tokio::spawn(serve(self.cluster.store(store), options, async { drop(stopped.await) })))
+    }
+
+    /// Serves the first store on a further port, and returns its address.
+    pub fn limited(&self, limits: Limits) -> (Running, String) {
+        let ((listener, address), (stop, stopped)) = (port(), oneshot::channel());
+        let options = ServerOptions { listener, tls: None, connector: None, console: false };
+        let serving = serve_with_limits(self.cluster.store(FIRST), options, limits, async { drop(stopped.await) });
+        (Running(stop, tokio::spawn(serving)), address)
     }
 
     /// The host and port of the first store.

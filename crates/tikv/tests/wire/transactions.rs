@@ -17,7 +17,7 @@ async fn context(wire: &Wire, key: &str) -> Option<Context> {
 }
 
 /// Sets each key to its capitals. The first one is the primary key.
-async fn prewrite(wire: &Wire, keys: &[&'static str], start_version: u64) -> PrewriteRequest {
+pub async fn prewrite(wire: &Wire, keys: &[&'static str], start_version: u64) -> PrewriteRequest {
     let put =
         |key: &&'static str| Mutation { key: (*key).into(), value: key.to_uppercase().into(), op: 0, assertion: 0 };
     let (context, mutations) = (context(wire, keys[0]).await, keys.iter().map(put).collect());

@@ -1,0 +1,172 @@
+//! Accepts connections, finds out which protocol they use, and ends them all when the server stops.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_tls::{Acceptor, HandshakeError, PlainSocket};
+use tokio::io::AsyncWriteExt;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
+
+use crate::connection::limits::{LimitReached, OpenConnections};
+use crate::connection::port::Port;
+use crate::connection::socket::{Socket, first_byte};
+use crate::connection::{http1, http2};
+use crate::counters::count;
+use crate::listener::Listening;
+use crate::service::Arrival;
+
+/// Pause after the system failed to accept a connection, usually for lack of file descriptors. It doubles up to the
+/// maximum below, as in Go.
+const REFUSED_PAUSE: Duration = Duration::from_millis(5);
+const REFUSED_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Such failures are logged at most once in this time, and so are connections beyond a limit.
+const REFUSED_LOG_INTERVAL: Duration = Duration::from_secs(10);
+/// The first byte of every TLS connection: the type of a handshake record.
+const TLS_HANDSHAKE: u8 = 0x16;
+
+/// Accepts connections until the server stops. Returns the tasks of those that are still open, so that the caller can
+/// wait for them.
+pub(crate) async fn accept(listening: Listening, open: Arc<OpenConnections>, port: Arc<Port>) -> JoinSet<()> {
+    let (limits, counters) = (&port.settings.limits, &port.counters);
+    let mut pause = REFUSED_PAUSE;
+    let (mut failures, mut refusals) = (Throttle::default(), Throttle::default());
+    let mut tasks = JoinSet::new();
+    loop {
+        let accepted = tokio::select! {
+            accepted = listening.accept() => accepted,
+            () = port.stopped() => return tasks,
+        };
+        while tasks.try_join_next().is_some() {} // removes the finished ones
+        let (raw, client) = match accepted {
+            Ok(accepted) => accepted,
+            // This is not fatal: the next connection may succeed.
+            Err(error) => {
+                if failures.is_due() {
+                    tracing::warn!(%error, "cannot accept a connection of a client; trying again");
+                }
+                tokio::time::sleep(pause).await;
+                pause = (pause * 2).min(REFUSED_PAUSE_MAX);
+                continue;
+            }
+        };
+        match open.enter(client.map(|client| client.ip()), limits) {
+            Ok(permit) => {
+                pause = REFUSED_PAUSE;
+                count(&counters.accepted);
+                let port = Arc::clone(&port);
+                tasks.spawn(async move {
+                    serve(raw, &port).await;
+                    drop(permit);
+                });
+            }
+            Err(full) => {
+                let (counter, most) = match full {
+                    LimitReached::Total => (&counters.over_total, limits.connections_max),
+                    LimitReached::Address => (&counters.over_address, limits.connections_per_address_max),
+                };
+                count(counter);
+                if refusals.is_due() {
+                    tracing::warn!(?client, most, bound = ?full, "too many connections: a new one was closed");
+                }
+            }
+        }
+    }
+}
+
+/// Keeps clients that connect again and again from filling the log.
+#[derive(Default)]
+struct Throttle {
+    logged_at: Option<Instant>,
+}
+
+impl Throttle {
+    /// True if a line may be logged now.
+    fn is_due(&mut self) -> bool {
+        let is_due = self.logged_at.is_none_or(|logged_at| logged_at.elapsed() >= REFUSED_LOG_INTERVAL);
+        if is_due {
+            self.logged_at = Some(Instant::now());
+        }
+        is_due
+    }
+}
+
+/// A connection that is ready to be served.
+struct Entered {
+    socket: Socket,
+    http2: bool,
+    arrival: Arrival,
+}
+
+async fn serve(raw: PlainSocket, port: &Port) {
+    let entered = tokio::select! {
+        entered = enter(raw, port) => entered,
+        () = port.stopped() => return,
+    };
+    let Some(Entered { socket, http2, arrival }) = entered else { return };
+    match http2 {
+        true if port.settings.http2 => http2::serve(socket, port, &arrival).await,
+        false if port.settings.http1 => http1::serve(socket, port, &arrival).await,
+        true | false => {}
+    }
+}
+
+/// Prepares a new connection: TLS, then the choice of the protocol by the first bytes. All of it has one time limit.
+async fn enter(raw: PlainSocket, port: &Port) -> Option<Entered> {
+    let limits = &port.settings.limits;
+    let deadline = Instant::now() + limits.first_words;
+    let first = match port.tls {
+        Some(_) => first_byte(&raw, limits.tls_handshake.min(limits.first_words)).await,
+        None => None,
+    };
+    let (mut socket, common_name) = match &port.tls {
+        Some(acceptor) if !acceptor.allows_plaintext() || first == Some(TLS_HANDSHAKE) => {
+            // Both versions of HTTP begin with a capital letter.
+            if first.is_some_and(|byte| byte.is_ascii_uppercase()) {
+                drop(timeout_at(deadline, ask_for_tls(raw, port)).await);
+                return None;
+            }
+            handshake(raw, acceptor, deadline, port).await?
+        }
+        Some(_) | None => (Socket::from(raw), None),
+    };
+    let arrival = Arrival { secure: socket.is_tls() || socket.is_path(), common_name };
+    let Ok(http2) = timeout_at(deadline, socket.speaks_http2()).await else {
+        count(&port.counters.silent);
+        return None;
+    };
+    Some(Entered { http2: http2.ok()?, socket, arrival })
+}
+
+/// Tells a client that this port needs TLS. It fails only if the client has gone.
+async fn ask_for_tls(mut raw: PlainSocket, port: &Port) -> std::io::Result<()> {
+    count(&port.counters.plain_on_tls);
+    tracing::debug!("a client uses HTTP without TLS on a TLS port");
+    raw.write_all(format!("HTTP/1.0 400 Bad Request\r\n\r\n{}\n", port.settings.tls_wanted).as_bytes()).await?;
+    raw.shutdown().await?;
+    kontiki_tls::linger(Socket::from(raw)).await;
+    Ok(())
+}
+
+/// Returns the connection, and the common name in the client's certificate.
+async fn handshake(
+    raw: PlainSocket,
+    acceptor: &Acceptor,
+    deadline: Instant,
+    port: &Port,
+) -> Option<(Socket, Option<Arc<str>>)> {
+    let limits = &port.settings.limits;
+    let accepted = timeout_at(deadline, acceptor.accept(raw, limits.tls_handshake)).await;
+    match accepted.unwrap_or(Err(HandshakeError::Timeout(limits.first_words))) {
+        Ok(accepted) => Some((Socket::from(accepted.stream), accepted.common_name.map(Arc::from))),
+        Err(error) => {
+            count(match error {
+                HandshakeError::Timeout(_) => &port.counters.tls_late,
+                HandshakeError::NotTls => &port.counters.plain_on_tls,
+                _ => &port.counters.tls_failed,
+            });
+            tracing::info!(%error, "the TLS handshake with a client failed");
+            None
+        }
+    }
+}

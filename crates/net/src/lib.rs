@@ -1,0 +1,26 @@
+//! What the servers of both stores share: ports, limits for connections, HTTP/1 and HTTP/2, gRPC's framing, and the
+//! text of metrics.
+//!
+//! A server implements [`Service`], and gives it to [`Serving`] together with a [`Listener`]. The interface has
+//! concrete types and trait objects, so that the generic code of h2, hyper and rustls is compiled once, here.
+
+mod body;
+mod connection;
+mod counters;
+pub mod grpc;
+pub mod gzip;
+mod listener;
+pub mod metrics;
+mod open_files;
+mod service;
+mod serving;
+mod settings;
+
+pub use body::{Body, BodyError, BrokenOff};
+pub use connection::limits::OpenConnections;
+pub use counters::ConnectionCounters;
+pub use listener::{ListenSocket, Listener};
+pub use open_files::{open_files_limit, raise_open_files_limit};
+pub use service::{Arrival, Calls, Service, calls};
+pub use serving::Serving;
+pub use settings::{Limits, Settings};

@@ -1,0 +1,7 @@
+//! What both stores need for `/metrics`.
+
+mod process;
+mod text;
+
+pub use process::{Process, cpu_seconds};
+pub use text::{CONTENT_TYPE, Text};

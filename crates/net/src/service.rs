@@ -1,0 +1,77 @@
+//! What a server does with the requests of a connection.
+
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use h2::RecvStream;
+use h2::server::SendResponse;
+use http::{Request, Response};
+
+use crate::body::Body;
+
+/// How a client has reached the server.
+#[derive(Debug)]
+pub struct Arrival {
+    /// True if the connection uses TLS or a Unix socket.
+    pub secure: bool,
+    /// The common name in the client's verified certificate.
+    pub common_name: Option<Arc<str>>,
+}
+
+/// Answers the requests of a listener.
+pub trait Service: Send + Sync {
+    /// An HTTP/2 client receives nothing until this returns. False closes its connection.
+    fn until_ready(&self) -> BoxFuture<'_, bool> {
+        Box::pin(std::future::ready(true))
+    }
+
+    /// Serves the gRPC calls of a new connection. [`calls`] makes the result.
+    fn calls<'a>(&'a self, arrival: &'a Arrival) -> Box<dyn Calls + 'a>;
+
+    /// Answers a request that is not gRPC, in either version of HTTP.
+    fn respond<'a>(&'a self, arrival: &'a Arrival, request: Request<Body>) -> BoxFuture<'a, Response<Body>>;
+}
+
+/// The running calls of one connection. The trait object is the whole set, so that a call needs no box of its own.
+pub trait Calls: Send {
+    /// Adds a call.
+    fn begin(&mut self, request: Request<RecvStream>, respond: SendResponse<Bytes>);
+
+    /// Continues the calls that were woken, and returns how many of them have ended.
+    fn advance(&mut self, context: &mut Context<'_>) -> usize;
+}
+
+/// An empty set of calls, each of which is served by `serve`.
+pub fn calls<'a, F>(serve: impl Fn(Request<RecvStream>, SendResponse<Bytes>) -> F + Send + 'a) -> Box<dyn Calls + 'a>
+where
+    F: Future<Output = ()> + Send + 'a,
+{
+    Box::new(Running { serve, futures: FuturesUnordered::new() })
+}
+
+struct Running<S, F> {
+    serve: S,
+    futures: FuturesUnordered<F>,
+}
+
+impl<S, F> Calls for Running<S, F>
+where
+    S: Fn(Request<RecvStream>, SendResponse<Bytes>) -> F + Send,
+    F: Future<Output = ()> + Send,
+{
+    fn begin(&mut self, request: Request<RecvStream>, respond: SendResponse<Bytes>) {
+        self.futures.push((self.serve)(request, respond));
+    }
+
+    fn advance(&mut self, context: &mut Context<'_>) -> usize {
+        let mut ended = 0;
+        // Polling an empty set would store a waker for nothing.
+        while !self.futures.is_empty() && self.futures.poll_next_unpin(context) == Poll::Ready(Some(())) {
+            ended += 1;
+        }
+        ended
+    }
+}

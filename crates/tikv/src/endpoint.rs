@@ -1,0 +1,97 @@
+//! What the port for clients serves, and with which limits.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use http::{HeaderValue, Request, Response, StatusCode, header};
+use kontiki_net::{Arrival, Body, Calls, Limits, Service, Settings, calls, open_files_limit};
+
+use crate::grpc::STREAM_WINDOW;
+use crate::shared::Server;
+use crate::{call, web};
+
+/// Limit for the body of a request that is not gRPC.
+const BODY_BYTES_MAX: usize = 1 << 20;
+/// Time limit for each of a handshake, the head of an HTTP request, and its body.
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(10);
+const STREAMS_MAX: u32 = 1024;
+
+/// The limits with which [`serve`](crate::serve()) runs. Another store needs one connection, and a client a few, so one
+/// address has room for thousands of them, and still leaves half of the connections to others.
+pub const LIMITS: Limits = Limits {
+    connections_max: 16 * 1024,
+    connections_per_address_max: 8 * 1024,
+    tls_handshake: READ_TIMEOUT,
+    first_words: READ_TIMEOUT,
+    head: READ_TIMEOUT,
+};
+
+/// The settings for the connections of clients and of other stores.
+pub(crate) fn connection_settings(limits: Limits) -> Settings {
+    // The log and the connections to other stores need files, too.
+    let connections_max = limits.connections_max.min(open_files_limit() / 4 * 3);
+    Settings {
+        limits: Limits { connections_max, ..limits },
+        http1: true,
+        http2: true,
+        tls_wanted: "This port uses TLS: connect with https.",
+        tcp_keepalive: Duration::from_secs(15),
+        http1_idle: limits.head,
+        streams_max: STREAMS_MAX,
+        stream_window: STREAM_WINDOW,
+        // A client may give up all its calls at once.
+        reset_streams_max: STREAMS_MAX as usize,
+        // The defaults of gRPC.
+        keepalive_interval: Duration::from_secs(2 * 60 * 60),
+        keepalive_timeout: Duration::from_secs(20),
+        // Other stores and TiKV's clients ping every few seconds, also while they have no call.
+        ping_interval_min: None,
+        tls_ping_interval_min: None,
+    }
+}
+
+impl Service for Server {
+    fn calls<'a>(&'a self, _: &'a Arrival) -> Box<dyn Calls + 'a> {
+        // The runtime's limit for one turn of a task would make it poll all other calls in vain. Their work is limited
+        // anyway, by what the connection has read.
+        calls(|request, respond| tokio::task::unconstrained(call::serve(self, request, respond)))
+    }
+
+    fn respond<'a>(&'a self, _: &'a Arrival, request: Request<Body>) -> BoxFuture<'a, Response<Body>> {
+        Box::pin(async move {
+            let (mut head, body) = request.into_parts();
+            // HTTP/2 has the host in the URI.
+            if let Some(Ok(host)) = head.uri.authority().map(|host| HeaderValue::from_str(host.as_str())) {
+                head.headers.insert(header::HOST, host);
+            }
+            let response = match tokio::time::timeout(READ_TIMEOUT, read_body(body)).await {
+                Ok(Ok(body)) => web::respond(self, Request::from_parts(head, body)).await,
+                Ok(Err(status)) => bad_body(status),
+                Err(_) => bad_body(StatusCode::REQUEST_TIMEOUT),
+            };
+            response.map(Body::from)
+        })
+    }
+}
+
+async fn read_body(mut body: Body) -> Result<Bytes, StatusCode> {
+    let mut read = Vec::new();
+    while let Some(piece) = body.next().await {
+        read.extend_from_slice(&piece.map_err(|_| StatusCode::BAD_REQUEST)?);
+        if read.len() > BODY_BYTES_MAX {
+            return Err(StatusCode::PAYLOAD_TOO_LARGE);
+        }
+    }
+    Ok(read.into())
+}
+
+/// The response to a request whose body is too long, has broken off, or takes too long.
+fn bad_body(status: StatusCode) -> Response<Bytes> {
+    let text =
+        format!("the body of a request must have at most {BODY_BYTES_MAX} bytes, and arrive in {READ_TIMEOUT:?}\n");
+    let mut response = Response::new(text.into());
+    *response.status_mut() = status;
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+    response
+}
