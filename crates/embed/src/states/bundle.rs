@@ -10,7 +10,7 @@ use std::path::Path;
 
 use bytes::{BufMut, Bytes};
 use kontiki_raft::GroupId;
-use kontiki_world::data_dir::give_name;
+use kontiki_world::data_dir::replace_file;
 use kontiki_world::{Disk, OpenMode};
 
 use crate::checked::Problem;
@@ -70,12 +70,7 @@ fn encode(images: &Images) -> Vec<u8> {
 
 /// Replaces a bundle, atomically and durably.
 pub fn write(disk: &dyn Disk, path: &Path, images: &Images) -> io::Result<()> {
-    let new = path.with_extension("new");
-    let file = disk.open(&new, OpenMode::ExistingOrNew)?;
-    file.set_len(0)?;
-    file.write_all_at(&encode(images), 0)?;
-    file.sync_data()?;
-    give_name(disk, &new, path)
+    replace_file(disk, path, &encode(images))
 }
 
 #[cfg(test)]

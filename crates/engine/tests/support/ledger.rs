@@ -12,7 +12,8 @@ use kontiki_engine::{
     ScrubStateJob, ScrubbedState, SnapshotSource, StateMachine, decode_configuration, encode_configuration,
 };
 use kontiki_raft::{Configuration, Exclusion, Index, Leadership, LogPosition, ReadId, SnapshotMeta, Status, Term};
-use kontiki_world::{Disk, OpenMode};
+use kontiki_world::Disk;
+use kontiki_world::data_dir::{read_file, replace_file};
 
 /// Commands shorter than this count as commands that free space.
 pub const FREES_SPACE_BYTES: usize = 30;
@@ -103,13 +104,7 @@ fn checksum(bytes: &[u8]) -> u64 {
 }
 
 fn replace(disk: &dyn Disk, path: &Path, bytes: &[u8]) {
-    let new = path.with_extension("new");
-    let file = disk.open(&new, OpenMode::ExistingOrNew).unwrap();
-    file.set_len(0).unwrap();
-    file.write_all_at(&[&checksum(bytes).to_le_bytes(), bytes].concat(), 0).unwrap();
-    file.sync_data().unwrap();
-    disk.rename(&new, path).unwrap();
-    disk.sync_dir(path.parent().unwrap()).unwrap();
+    replace_file(disk, path, &[&checksum(bytes).to_le_bytes(), bytes].concat()).unwrap();
 }
 
 /// Reads the checkpoint. Returns an error if it is damaged, and an empty one if there is none.
@@ -117,10 +112,7 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<Content, MachineError> {
     if !disk.exists(path).unwrap() {
         return Ok(Content::default());
     }
-    let file = disk.open(path, OpenMode::Existing).unwrap();
-    let mut bytes = vec![0; file.len().unwrap() as usize];
-    file.read_exact_at(&mut bytes, 0).unwrap();
-    let mut bytes = Bytes::from(bytes);
+    let mut bytes = Bytes::from(read_file(disk, path, u64::MAX).unwrap());
     if bytes.len() >= 8 && bytes.get_u64_le() == checksum(&bytes) {
         return Ok(Content::decode(bytes));
     }
