@@ -94,8 +94,7 @@ async fn a_whole_directory_is_whole_and_nothing_in_it_is_changed() {
     let scratch = TempDir::new().unwrap();
     assert!(run(scratch.path(), &["snapshot", "save", "--data-dir", dir.to_str().unwrap(), "s.db"]).0.success());
     assert!(contents(&dir) == before, "looking changed something");
-    cluster.spawn(0);
-    cluster.wait_ready(0).await;
+    cluster.start_member(0).await;
     assert!(cluster.terminate(0).await.success());
     assert_eq!(check(&dir).0, 0);
 }

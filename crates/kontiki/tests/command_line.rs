@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use kontiki_api::rpc::{PutRequest, RangeRequest};
 
-use crate::support::{self, Cluster, http_get, run};
+use crate::support::{self, Cluster, eventually, http_get, run};
 
 /// Starts the server with invalid flags, and returns its error message.
 fn refused(arguments: &[&str]) -> String {
@@ -175,8 +175,7 @@ async fn a_leader_that_is_asked_to_stop_hands_over_and_nothing_is_lost() {
         assert_eq!(answer.kvs[0].value.as_ref(), b"Fram");
     }
 
-    cluster.spawn(leader);
-    cluster.wait_ready(leader).await;
+    cluster.start_member(leader).await;
     let revision = answer_revision(&cluster, successor).await;
     let mut hashes = Vec::new();
     for index in 0..3 {
@@ -215,8 +214,7 @@ async fn a_member_with_data_starts_with_bare_flags() {
     cluster.set_flags(0, flags);
     let port = support::free_ports(1)[0];
     cluster.add_flag(0, format!("--listen-peer-urls=http://127.0.0.1:{port}"));
-    cluster.spawn(0);
-    cluster.wait_ready(0).await;
+    cluster.start_member(0).await;
     let get = RangeRequest { key: "boat".into(), ..RangeRequest::default() };
     assert_eq!(cluster.kv(0).range(get).await.unwrap().into_inner().kvs[0].value.as_ref(), b"Fram");
 }
@@ -297,14 +295,10 @@ async fn members_that_disagree_on_their_cluster_say_so_and_can_be_corrected() {
         cluster.add_flag(1, flag);
         (0..2).for_each(|index| cluster.spawn(index));
         // The member that is refused first ends. The other one then has nobody that could refuse it.
-        let deadline = Instant::now() + support::PATIENCE;
-        let first = loop {
-            if let Some(index) = (0..2).find(|index| cluster.exited(*index).is_some()) {
-                break index;
-            }
-            assert!(Instant::now() < deadline, "nobody is refused: {}{}", cluster.log(0), cluster.log(1));
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        };
+        let first = eventually(|| {
+            let ended = (0..2).find(|index| cluster.exited(*index).is_some());
+            ended.ok_or_else(|| format!("nobody is refused: {}{}", cluster.log(0), cluster.log(1)))
+        });
         let text = refusal(&mut cluster, first).await;
         assert!(text.contains("the members do not agree on their cluster"), "{text}");
         assert!(text.contains("cluster id mismatch"), "{text}");
@@ -388,6 +382,5 @@ async fn members_find_each_other_in_a_registry() {
 
     drop(registry); // it is needed only for the first start
     found.terminate(1).await;
-    found.spawn(1);
-    found.wait_ready(1).await;
+    found.start_member(1).await;
 }

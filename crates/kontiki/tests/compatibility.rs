@@ -111,7 +111,6 @@ async fn a_member_runs_from_a_file_as_etcd_reads_it() {
     let path = cluster.data_dir(0).with_extension("yml");
     std::fs::write(&path, yaml).unwrap();
     cluster.set_flags(0, vec!["server".into(), "--config-file".into(), path.display().to_string()]);
-    cluster.spawn(0);
-    cluster.wait_ready(0).await;
+    cluster.start_member(0).await;
     cluster.wait_logged(0, "ready to serve client requests").await;
 }

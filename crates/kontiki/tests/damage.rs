@@ -106,8 +106,7 @@ async fn repaired(hurts: &[(usize, Hurt, Tells)]) {
     for (index, _, _) in hurts {
         cluster.kill(*index);
         let before = cluster.log(*index).len();
-        cluster.spawn(*index);
-        cluster.wait_ready(*index).await;
+        cluster.start_member(*index).await;
         let said = cluster.log(*index)[before..].to_owned();
         let needed = |line: &&str| line.contains("lost entries") && !line.contains("(no longer needed)");
         assert!(!said.lines().any(|line| needed(&line)), "damage comes back:\n{said}");
@@ -160,14 +159,12 @@ async fn a_segment_from_an_older_copy_is_filled_again() {
     cluster.kill(0);
     let segment = files(&cluster, 0, "wal", ".log").pop().unwrap();
     let older = std::fs::read(&segment).unwrap();
-    cluster.spawn(0);
-    cluster.wait_ready(0).await;
+    cluster.start_member(0).await;
     progress(&cluster, &load, WRITES, "the first stop").await;
     cluster.kill(0);
     std::fs::write(&segment, older).unwrap();
     let before = cluster.log(0).len();
-    cluster.spawn(0);
-    cluster.wait_ready(0).await;
+    cluster.start_member(0).await;
     says(&cluster, 0, before, FOUND).await;
     says(&cluster, 0, before, REPAIRED).await;
     progress(&cluster, &load, 50, "the repair").await;
@@ -221,8 +218,7 @@ async fn a_single_member_stops_at_what_it_has_lost() {
     assert!(std::fs::read(&path).unwrap() == damaged, "a member that refuses changes nothing");
     // Nothing else was removed: after the bit is restored, all data is there.
     flip(&path, at);
-    cluster.spawn(0);
-    cluster.wait_ready(0).await;
+    cluster.start_member(0).await;
     whole(&cluster, &first).await;
     whole(&cluster, &second).await;
 }

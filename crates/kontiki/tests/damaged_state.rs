@@ -103,8 +103,7 @@ async fn a_state_that_is_gone_cut_or_from_an_older_copy_comes_from_a_peer() {
     fill(&cluster, "one/").await;
     cluster.kill(1);
     let older = std::fs::read(state_file(&cluster, 1)).unwrap();
-    cluster.spawn(1);
-    cluster.wait_ready(1).await;
+    cluster.start_member(1).await;
     fill(&cluster, "two/").await;
 
     cluster.kill(1);

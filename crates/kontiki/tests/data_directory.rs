@@ -54,8 +54,7 @@ async fn a_directory_that_others_can_read_is_closed_to_them() {
     let dir = cluster.data_dir(0);
     fs::create_dir(&dir).unwrap();
     set_mode(&dir, 0o755); // as mkdir makes it
-    cluster.spawn(0);
-    cluster.wait_ready(0).await;
+    cluster.start_member(0).await;
     assert_eq!(mode(&dir), 0o700);
     assert!(cluster.log(0).contains("others could read this") && cluster.log(0).contains("0755"), "{}", cluster.log(0));
 }
@@ -63,8 +62,7 @@ async fn a_directory_that_others_can_read_is_closed_to_them() {
 /// Starts a member with data, and returns what it has logged since then.
 async fn started(cluster: &mut Cluster) -> String {
     let before = cluster.log(0).len();
-    cluster.spawn(0);
-    cluster.wait_ready(0).await;
+    cluster.start_member(0).await;
     let log = cluster.log(0).split_off(before);
     assert!(cluster.terminate(0).await.success());
     log
@@ -189,8 +187,7 @@ async fn a_restored_snapshot_starts_with_the_flags_that_the_member_had() {
     // As in the guide for Kubernetes, only the directory is given.
     run(&["ctl", "snapshot", "restore", "s.db", "--data-dir=restored"]);
     cluster.add_flag(0, format!("--data-dir={}", dir.join("restored").display()));
-    cluster.spawn(0);
-    cluster.wait_ready(0).await;
+    cluster.start_member(0).await;
     run(&["ctl", &endpoint, "get", "a"]);
     let log = cluster.log(0);
     let warnings = log.lines().filter(|line| line.contains("flags of a first start are ignored")).count();

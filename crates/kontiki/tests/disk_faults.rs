@@ -257,8 +257,7 @@ mod without_room {
             assert!((acknowledged as i64..=acknowledged as i64 + 1).contains(&found), "{found} of {acknowledged}");
             if round == 1 {
                 cluster.kill(0);
-                cluster.spawn(0);
-                cluster.wait_ready(0).await;
+                cluster.start_member(0).await;
                 assert_eq!(count(&cluster, &name).await, found, "what was acknowledged on a full disk survives");
             }
         }
@@ -274,8 +273,7 @@ mod without_room {
         let status = cluster.terminate(0).await;
         assert!(status.success() && begin.elapsed() < Duration::from_secs(5), "{status} after {:?}", begin.elapsed());
         assert!(cluster.log(0).contains("stopped"), "{}", cluster.log(0));
-        cluster.spawn(0);
-        cluster.wait_ready(0).await;
+        cluster.start_member(0).await;
         assert!(count(&cluster, "full").await >= acknowledged as i64);
     }
 }

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 
 use crate::support::{self, Cluster, PATIENCE};
+use crate::whole::agree;
 
 /// Longest time that a writer waits for a response before it tries another member.
 const ANSWER: Duration = Duration::from_millis(700);
@@ -101,23 +102,6 @@ async fn progress(cluster: &Cluster, done: &AtomicU64, what: &str) {
     }
 }
 
-/// Checks that all members have the same data at the same revision.
-async fn agree(cluster: &Cluster) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let revision = cluster.status(0).await.and_then(|status| status.header).map_or(0, |header| header.revision);
-        let mut hashes = Vec::new();
-        for index in 0..cluster.size() {
-            hashes.push(cluster.hash_kv(index, revision).await.map(|answer| answer.hash));
-        }
-        if hashes.iter().all(|hash| hash.is_some() && *hash == hashes[0]) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "members differ at revision {revision}: {hashes:?}");
-        sleep(Duration::from_millis(50)).await;
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_acknowledged_write_is_lost_by_kills_and_halts() {
     let mut cluster = Cluster::start(3, &[]).await;
@@ -130,8 +114,7 @@ async fn no_acknowledged_write_is_lost_by_kills_and_halts() {
         let leader = cluster.wait_leader().await;
         cluster.kill(leader);
         progress(&cluster, &done, &format!("kill {round} of the leader")).await;
-        cluster.spawn(leader);
-        cluster.wait_ready(leader).await;
+        cluster.start_member(leader).await;
     }
     for round in 0..3 {
         (0..3).for_each(|index| cluster.kill(index));

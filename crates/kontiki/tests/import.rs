@@ -120,7 +120,6 @@ async fn a_data_directory_is_made_for_a_member_that_is_started_later() {
     ];
     let (status, out, err) = program(&words.iter().map(String::as_str).collect::<Vec<_>>());
     assert!(status.success() && out.contains("Verified"), "{out}{err}");
-    later.spawn(0);
-    later.wait_ready(0).await;
+    later.start_member(0).await;
     assert!(ctl(&later, &["get", "", "--prefix", "--count-only", "-w", "fields"]).contains("\"Count\" : 2003"));
 }

@@ -95,8 +95,7 @@ async fn the_last_member_goes_on_alone_by_order_only() {
 
 /// Starts the only member again, and checks that it has its data.
 async fn restart(cluster: &mut Cluster, key: &str) {
-    cluster.spawn(0);
-    cluster.wait_ready(0).await;
+    cluster.start_member(0).await;
     assert!(holds(cluster, 0, key).await, "{key} is lost");
     assert!(cluster.terminate(0).await.success());
 }

@@ -2,9 +2,8 @@
 
 use kontiki_api::rpc::cluster_client::ClusterClient;
 use kontiki_api::rpc::{MemberAddRequest, MemberListRequest, MemberUpdateRequest, PutRequest};
-use tokio::time::{Instant, sleep};
 
-use crate::support::{Cluster, PATIENCE};
+use crate::support::{Cluster, wait_for};
 
 /// Gives a member an `https` URL, first in the cluster's list of members and then in its flags, and starts it again.
 async fn move_to_https(cluster: &mut Cluster, at: usize) {
@@ -20,18 +19,14 @@ async fn move_to_https(cluster: &mut Cluster, at: usize) {
     };
     let flags = cluster.flags(at).into_iter().map(secure).collect();
     cluster.set_flags(at, flags);
-    cluster.spawn(at);
-    cluster.wait_ready(at).await;
+    cluster.start_member(at).await;
 }
 
 /// Waits until a member accepts a write.
 async fn put(cluster: &Cluster, at: usize, value: &str) {
-    let deadline = Instant::now() + PATIENCE;
     let request = PutRequest { key: "a".into(), value: value.to_owned().into(), ..PutRequest::default() };
-    while cluster.kv(at).put(request.clone()).await.is_err() {
-        assert!(Instant::now() < deadline, "no write at m{at}:\n{}", cluster.log(at));
-        sleep(std::time::Duration::from_millis(50)).await;
-    }
+    let failed = |_| format!("no write at m{at}:\n{}", cluster.log(at));
+    wait_for(async || cluster.kv(at).put(request.clone()).await.map_err(failed)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -43,8 +38,7 @@ async fn members_change_to_https_one_after_another_and_the_cluster_stays_usable(
         let (away, left) = ((at + 1) % 3, (at + 2) % 3);
         assert!(cluster.terminate(away).await.success(), "{}", cluster.log(away));
         put(&cluster, left, &at.to_string()).await;
-        cluster.spawn(away);
-        cluster.wait_ready(away).await;
+        cluster.start_member(away).await;
     }
 }
 
@@ -65,15 +59,11 @@ async fn members_on_one_machine_may_talk_over_unix_sockets() {
     for (scheme, flags) in [("unix", &[][..]), ("unixs", &["--peer-auto-tls"])] {
         let mut cluster = Cluster::prepare(3, flags);
         move_to_paths(&mut cluster, scheme);
-        (0..3).for_each(|at| cluster.spawn(at));
-        for at in 0..3 {
-            cluster.wait_ready(at).await;
-        }
+        cluster.start_all().await;
         // Two of three members need each other, and the socket of the member that returns still exists.
         cluster.kill(0);
         put(&cluster, 1, "1").await;
-        cluster.spawn(0);
-        cluster.wait_ready(0).await;
+        cluster.start_member(0).await;
         assert!(cluster.terminate(1).await.success());
         put(&cluster, 0, "2").await;
     }
@@ -84,8 +74,7 @@ async fn only_a_member_that_is_alone_runs_without_its_socket() {
     let mut cluster = Cluster::prepare(1, &[]);
     move_to_paths(&mut cluster, "unix");
     cluster.add_flag(0, format!("--listen-peer-urls=unix://{}/missing/peer", cluster.directory().display()));
-    cluster.spawn(0);
-    cluster.wait_ready(0).await;
+    cluster.start_member(0).await;
     assert!(cluster.log(0).contains("without its socket"), "{}", cluster.log(0));
 
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

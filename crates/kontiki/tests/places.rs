@@ -100,8 +100,7 @@ async fn the_snapshot_of_a_cluster_that_came_back_empty_does_not_destroy_the_las
     let good = fs::read(dir.join("s.db")).unwrap();
     cluster.kill(0);
     fs::remove_dir_all(dir.join("m0")).unwrap();
-    cluster.spawn(0);
-    cluster.wait_ready(0).await;
+    cluster.start_member(0).await;
     (0..5).for_each(|_| drop(told(&dir, &["ctl", "put", "passes", "the former revision", &endpoint])));
     let kept = format!("s.db.history-{}", kontiki_store::SnapshotHeader::history_at_start_of(&good).unwrap());
     for warns in [true, false] {
@@ -128,8 +127,7 @@ async fn the_snapshot_of_a_cluster_that_came_back_empty_does_not_destroy_the_las
         let checksum = crc32c::crc32c(&former[..124]);
         former[124..128].copy_from_slice(&checksum.to_be_bytes());
         fs::write(dir.join("s.db"), former).unwrap();
-        cluster.spawn(0);
-        cluster.wait_ready(0).await;
+        cluster.start_member(0).await;
         let (status, _, error) = crate::support::run(&dir, &["snapshot", "save", "s.db", &endpoint]);
         assert!(status.success() && error.contains(&format!("is kept as {kept}")), "{error}");
     }

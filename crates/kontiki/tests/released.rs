@@ -6,10 +6,10 @@ use std::io::Read as _;
 use std::path::Path;
 
 use flate2::read::GzDecoder;
+use kontiki_api::rpc::RangeRequest;
 use serde_json::Value;
-use tokio::time::{Instant, sleep};
 
-use crate::support::{Cluster, PATIENCE, RELEASED_PORTS, run};
+use crate::support::{Cluster, RELEASED_PORTS, run, wait_for};
 
 /// The revision at which the members were killed, and etcd's hash of everything up to it.
 const REVISION: i64 = 196;
@@ -34,10 +34,7 @@ async fn members_of_the_first_release_go_on_with_their_data() {
     let mut cluster = Cluster::prepare_at(&RELEASED_PORTS, "released");
     let archive = GzDecoder::new(&include_bytes!("released/6782a7c.tar.gz")[..]);
     tar::Archive::new(archive).unpack(cluster.directory()).unwrap();
-    (0..3).for_each(|index| cluster.spawn(index));
-    for index in 0..3 {
-        cluster.wait_ready(index).await;
-    }
+    cluster.start_all().await;
 
     for endpoint in cluster.endpoints() {
         let ask = |words: &[&str]| ask(work.path(), &endpoint, words);
@@ -65,10 +62,7 @@ async fn members_of_the_first_release_go_on_with_their_data() {
     let first = &cluster.endpoints()[0];
     ask(work.path(), first, &["put", "new", "value"]);
     (0..3).for_each(|index| cluster.kill(index));
-    (0..3).for_each(|index| cluster.spawn(index));
-    for index in 0..3 {
-        cluster.wait_ready(index).await;
-    }
+    cluster.start_all().await;
     assert_eq!(ask(work.path(), first, &["get", "", "--prefix", "--keys-only"])["count"].as_u64(), Some(KEYS + 1));
 }
 
@@ -86,23 +80,8 @@ async fn snapshots_of_the_first_release_are_restored() {
     let words = ["snapshot", "restore", "released.db", &name, &peers, &own, "--initial-cluster-token=test", &data];
     let (status, out, err) = run(work.path(), &words);
     assert!(status.success() && out.contains("added member m0 (http://127.0.0.1:"), "{out}{err}");
-    cluster.spawn(0);
-    cluster.wait_ready(0).await;
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let request = kontiki_api::rpc::RangeRequest {
-            key: "app/".into(),
-            range_end: "app0".into(),
-            count_only: true,
-            ..Default::default()
-        };
-        match cluster.kv(0).range(request).await {
-            Ok(answer) => {
-                assert_eq!(answer.into_inner().count, 40);
-                return;
-            }
-            Err(error) => assert!(Instant::now() < deadline, "{error}"),
-        }
-        sleep(std::time::Duration::from_millis(50)).await;
-    }
+    cluster.start_member(0).await;
+    let request = RangeRequest { key: "app/".into(), range_end: "app0".into(), count_only: true, ..Default::default() };
+    let answer = wait_for(async || cluster.kv(0).range(request.clone()).await.map_err(|error| error.to_string())).await;
+    assert_eq!(answer.into_inner().count, 40);
 }

@@ -12,14 +12,7 @@ use kontiki_api::rpc::{
 };
 use tempfile::TempDir;
 
-use crate::support::{self, Cluster, run};
-
-/// Runs the program, which must succeed, and returns its output.
-fn told(directory: &Path, arguments: &[&str]) -> String {
-    let (status, out, error) = run(directory, arguments);
-    assert!(status.success(), "{arguments:?}: {error}");
-    out
-}
+use crate::support::{Cluster, run, told, wait_for};
 
 /// Runs the program, which must fail, and returns its error message.
 fn refused(directory: &Path, arguments: &[&str]) -> String {
@@ -55,10 +48,7 @@ async fn restore(cluster: &mut Cluster, directory: &Path, path: &Path, extra: &[
         let out = told(directory, &["check", cluster.data_dir(index).to_str().unwrap()]);
         assert!(out.ends_with("is whole\n"), "{out}");
     }
-    (0..cluster.size()).for_each(|index| cluster.spawn(index));
-    for index in 0..cluster.size() {
-        cluster.wait_ready(index).await;
-    }
+    cluster.start_all().await;
 }
 
 fn put(key: &str, value: &str) -> PutRequest {
@@ -260,13 +250,9 @@ async fn a_client_that_takes_nothing_holds_up_nobody_and_no_more_than_a_few_are_
     assert!(refusal.message().contains("too many requests"), "{refusal}");
     cluster.kv(0).put(put("still", "served")).await.unwrap();
     drop(held);
-    let deadline = tokio::time::Instant::now() + support::PATIENCE;
-    loop {
+    wait_for(async || {
         let answer = fifth.snapshot(SnapshotRequest {}).await.unwrap().into_inner().message().await;
-        if answer.is_ok() {
-            break;
-        }
-        assert!(tokio::time::Instant::now() < deadline, "streams that were dropped are still counted");
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
+        answer.map_err(|error| format!("streams that were dropped are still counted: {error}"))
+    })
+    .await;
 }

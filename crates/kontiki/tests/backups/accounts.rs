@@ -1,6 +1,6 @@
 //! Users, roles and leases at the moments that are restored.
 
-use super::{Folder, OFTEN, ctl, has, start_all, until};
+use super::{Folder, OFTEN, ctl, has, until};
 use crate::support::Cluster;
 
 const ROOT: &str = "--user=root:pw";
@@ -15,7 +15,7 @@ fn close(cluster: &Cluster) {
 async fn restored(folder: &Folder, words: &[&str]) -> (Cluster, String) {
     let mut cluster = Cluster::prepare(1, &[]);
     let told = folder.restore(&cluster, 0, words).unwrap();
-    start_all(&mut cluster).await;
+    cluster.start_all().await;
     (cluster, told)
 }
 
@@ -61,7 +61,7 @@ async fn every_moment_has_its_own_users_roles_and_leases() {
     let told = folder.restore(&pair, 0, &[]).unwrap();
     let same: Vec<&str> = told.lines().last().unwrap().split_once("use: ").unwrap().1.split(' ').collect();
     folder.restore(&pair, 1, &same).unwrap();
-    start_all(&mut pair).await;
+    pair.start_all().await;
     assert_eq!(users_and_leases(&pair), ("bob root".into(), 1));
 }
 

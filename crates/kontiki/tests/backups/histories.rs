@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 
-use super::{Folder, OFTEN, files_in, has, put, start_all, state, until};
+use super::{Folder, OFTEN, files_in, has, put, state, until};
 use crate::support::Cluster;
 
 /// With these flags, a backup expires within seconds.
@@ -42,7 +42,7 @@ impl Folder {
     async fn keys_of(&self, id: &str) -> Vec<String> {
         let mut restored = Cluster::prepare(1, &[]);
         self.restore(&restored, 0, &["--cluster", id]).unwrap();
-        start_all(&mut restored).await;
+        restored.start_all().await;
         state(&restored, 0).await.0
     }
 
@@ -65,7 +65,7 @@ impl Folder {
 
 /// A member that has saved one backup, and then these keys.
 async fn with_keys(folder: &Folder, mut cluster: Cluster, keys: &[&str], others: &[&str]) -> (Cluster, String) {
-    start_all(&mut cluster).await;
+    cluster.start_all().await;
     let id = folder.history_at(1, others).await;
     for key in keys {
         put(&cluster, 0, key, "v").await;
@@ -85,7 +85,7 @@ async fn a_start_with_an_empty_disk_neither_hides_nor_removes_the_backups_before
     let files = folder.files("backups");
     std::fs::remove_dir_all(cluster.data_dir(0)).unwrap();
     HASTY.iter().for_each(|flag| cluster.add_flag(0, (*flag).to_owned()));
-    start_all(&mut cluster).await;
+    cluster.start_all().await;
     let empty = folder.history_at(1, &[&full]).await;
     folder.now(&cluster, &["--keep=1"]);
     folder.expires(&empty).await;
@@ -110,7 +110,7 @@ async fn a_directory_that_is_put_back_begins_a_branch() {
     cluster.kill(0);
     let aside = cluster.directory().join("aside");
     copy(&cluster.data_dir(0), &aside);
-    start_all(&mut cluster).await;
+    cluster.start_all().await;
     folder.history_at(put(&cluster, 0, "first", "v").await, &[]).await;
     let first_keys = state(&cluster, 0).await.0;
     cluster.kill(0);
@@ -119,18 +119,18 @@ async fn a_directory_that_is_put_back_begins_a_branch() {
     std::fs::remove_dir_all(cluster.data_dir(0)).unwrap();
     std::fs::rename(aside, cluster.data_dir(0)).unwrap();
     cluster.add_flag(0, "--backup-to=".to_owned());
-    start_all(&mut cluster).await;
+    cluster.start_all().await;
     put(&cluster, 0, "second", "1").await;
     let revision = put(&cluster, 0, "second", "2").await;
     cluster.kill(0);
     cluster.add_flag(0, folder.flag());
-    start_all(&mut cluster).await;
+    cluster.start_all().await;
     let second = folder.history_at(revision, &[&first]).await;
     assert_eq!(second, format!("{first}-2"));
     has(&cluster.log(0), "copied or put back");
 
     cluster.kill(0);
-    start_all(&mut cluster).await;
+    cluster.start_all().await;
     assert_eq!(folder.history_at(put(&cluster, 0, "second", "3").await, &[]).await, second);
     has(&folder.now(&cluster, &[]), &second);
     has(&folder.command("restore", &[]).unwrap_err(), "several");
@@ -146,8 +146,8 @@ async fn a_copy_that_runs_beside_its_original_moves_to_another_folder() {
     original.kill(0);
     let mut clone = twin(&original, &[&folder.flag(), OFTEN]);
     copy(&original.data_dir(0), &clone.data_dir(0));
-    start_all(&mut original).await;
-    start_all(&mut clone).await;
+    original.start_all().await;
+    clone.start_all().await;
     let second = folder.history_at(2, &[&first]).await;
     put(&original, 0, "whose", "original").await;
     put(&clone, 0, "whose", "clone").await;
@@ -176,7 +176,7 @@ async fn a_cluster_inherits_its_own_backups_of_an_earlier_version_and_no_others(
     [&old_id, "keys at the end: 3", "keys at the end: 1"].iter().for_each(|part| has(&question, part));
 
     // The changes go on without a gap, from the old folder into the new one.
-    start_all(&mut cluster).await;
+    cluster.start_all().await;
     assert_eq!(folder.history_at(put(&cluster, 0, "b", "v").await, &[]).await, id);
     let from_first = ["--cluster", &id, "--backup=1", "--revision=3", "--data-dir=from-first"];
     has(
@@ -185,7 +185,7 @@ async fn a_cluster_inherits_its_own_backups_of_an_earlier_version_and_no_others(
     );
     cluster.kill(0);
     HASTY.iter().for_each(|flag| cluster.add_flag(0, (*flag).to_owned()));
-    start_all(&mut cluster).await;
+    cluster.start_all().await;
     until("the old backup expires", async || (!own[0].exists()).then_some(())).await;
     cluster.kill(0);
     assert!(foreign.iter().chain(&own[2..]).all(|file| file.exists()), "nothing shows whose a manual backup is");
@@ -200,7 +200,7 @@ async fn what_an_earlier_version_saves_after_the_upgrade_has_begun_is_not_hidden
     let (mut cluster, id) = with_keys(&folder, cluster, &["a"], &[]).await;
     cluster.kill(0);
     let old = folder.make_old(&id)[0].parent().unwrap().with_file_name("changes");
-    start_all(&mut cluster).await;
+    cluster.start_all().await;
     let revision = put(&cluster, 0, "b", "v").await;
     until("the history has its folder", async || folder.path.join(&id).join("changes").exists().then_some(())).await;
     assert_eq!(folder.history_at(revision, &[]).await, id);
@@ -217,7 +217,7 @@ async fn what_an_earlier_version_saves_after_the_upgrade_has_begun_is_not_hidden
         }
     }
     has(&folder.command("restore", &[]).unwrap_err(), "revisions 1 to 4, keys at the end: 3");
-    start_all(&mut cluster).await;
+    cluster.start_all().await;
     until("it is inherited", async || (folder.histories().len() == 1).then_some(())).await;
     has(&folder.command("restore", &[]).unwrap(), "at revision 4 ");
 }

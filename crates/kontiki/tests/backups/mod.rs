@@ -66,13 +66,6 @@ fn member_flags(cluster: &Cluster, index: usize) -> Vec<String> {
     cluster.flags(index).into_iter().filter(wanted).collect()
 }
 
-async fn start_all(cluster: &mut Cluster) {
-    (0..cluster.size()).for_each(|index| cluster.spawn(index));
-    for index in 0..cluster.size() {
-        cluster.wait_ready(index).await;
-    }
-}
-
 /// A folder for backups.
 struct Folder {
     directory: tempfile::TempDir,

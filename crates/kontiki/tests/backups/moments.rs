@@ -9,7 +9,7 @@ use kontiki_api::rpc::{
     PutRequest, RequestOp, TxnRequest,
 };
 
-use super::{Folder, OFTEN, ctl, has, put, start_all, state, until};
+use super::{Folder, OFTEN, ctl, has, put, state, until};
 use crate::support::{Cluster, run};
 
 fn delete(from: &str, to: &str) -> DeleteRangeRequest {
@@ -50,7 +50,7 @@ async fn the_moment_before_an_accidental_deletion_is_restored_on_every_member() 
     folder.restore(&new, 2, &["--revision", &before.1.to_string()]).unwrap();
     let (status, out, _) = run(new.directory(), &["check", new.data_dir(0).to_str().unwrap()]);
     assert!(status.success(), "{out}");
-    start_all(&mut new).await;
+    new.start_all().await;
     let hash = new.hash_kv(0, before.1).await.unwrap().hash;
     for index in 0..3 {
         assert_eq!(state(&new, index).await, before);
@@ -81,13 +81,13 @@ async fn a_wiped_disk_is_restored_with_everything_up_to_a_clean_stop() {
     put(&cluster, 0, "a", "1").await;
     // What a killed member has not saved, it finds in its history after its start.
     cluster.kill(0);
-    start_all(&mut cluster).await;
+    cluster.start_all().await;
     folder.reaches(2).await;
     put(&cluster, 0, "a", "2").await;
     let before = state(&cluster, 0).await;
     assert!(cluster.terminate(0).await.success());
     if cluster.log(0).contains("not waiting for the backup") {
-        start_all(&mut cluster).await; // the disk was too slow for the stop
+        cluster.start_all().await; // the disk was too slow for the stop
         folder.reaches(before.1).await;
         cluster.kill(0);
     }
@@ -98,7 +98,7 @@ async fn a_wiped_disk_is_restored_with_everything_up_to_a_clean_stop() {
         &folder.restore(&cluster, 0, &["--bump-revision=1000", "--mark-compacted"]).unwrap(),
         "The saved changes end here",
     );
-    start_all(&mut cluster).await;
+    cluster.start_all().await;
     assert_eq!(state(&cluster, 0).await, (before.0, before.1 + 1000));
     let refusal =
         async || folder.command("restore", &["--revision=999999"]).err().filter(|error| error.contains("several"));
@@ -119,12 +119,12 @@ async fn gaps_and_damage_are_reported() {
     // The cluster runs without backups for a while, and compacts.
     cluster.kill(0);
     cluster.add_flag(0, "--backup-to=".to_owned());
-    start_all(&mut cluster).await;
+    cluster.start_all().await;
     put(&cluster, 0, "k", "v").await;
     compact(&cluster, put(&cluster, 0, "k", "v").await).await;
     cluster.kill(0);
     cluster.add_flag(0, folder.flag());
-    start_all(&mut cluster).await;
+    cluster.start_all().await;
     assert_eq!(folder.reaches(6).await["from_revision"], 6);
     has(&cluster.log(0), "there is a gap in the saved changes");
     cluster.kill(0);
@@ -170,7 +170,7 @@ async fn a_cluster_that_went_back_in_time_does_not_continue_its_former_changes()
     let (file, flags) = (folder.files("backups").remove(0), super::member_flags(&cluster, 0));
     let words = ["snapshot", "restore", file.to_str().unwrap()].into_iter().chain(flags.iter().map(String::as_str));
     has(&run(cluster.directory(), &words.collect::<Vec<_>>()).1, "has the same ID");
-    start_all(&mut cluster).await;
+    cluster.start_all().await;
     put(&cluster, 0, "new", "1").await;
     let revision = put(&cluster, 0, "new", "2").await;
     let has_it = |history: &serde_json::Value| history["restorable"][0]["to_revision"] == revision;
@@ -179,7 +179,7 @@ async fn a_cluster_that_went_back_in_time_does_not_continue_its_former_changes()
 
     let mut restored = Cluster::prepare(1, &[]);
     folder.restore(&restored, 0, &["--cluster", new["id"].as_str().unwrap()]).unwrap();
-    start_all(&mut restored).await;
+    restored.start_all().await;
     assert_eq!(state(&restored, 0).await, state(&cluster, 0).await);
 }
 
@@ -205,7 +205,7 @@ async fn users_and_an_alarm_in_the_backup_do_not_keep_its_changes_out() {
 
     let mut new = Cluster::prepare(1, &[]);
     folder.restore(&new, 0, &[]).unwrap();
-    start_all(&mut new).await;
+    new.start_all().await;
     assert_eq!(ctl(&new, "--user=root:pw get k"), "k\nv\n");
     assert_eq!(ctl(&new, "--user=root:pw user list"), "late\nroot\n");
 }

@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use super::mock::{Mock, Paging};
-use super::{OFTEN, has, member_flags, put, start_all, state, until};
+use super::{OFTEN, has, member_flags, put, state, until};
 use crate::support::{Cluster, Process, kontiki};
 
 const KEY: &str = "key-of-the-test";
@@ -80,7 +80,7 @@ async fn a_backup_that_is_interrupted_never_counts_and_is_cleaned_up() {
 
     let mut restored = Cluster::prepare(1, &[]);
     backup(&mock, "restore", &member_flags(&restored, 0).iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
-    start_all(&mut restored).await;
+    restored.start_all().await;
     let hash = async |cluster: &Cluster| cluster.hash_kv(0, revision).await.unwrap().hash;
     assert_eq!(hash(&restored).await, hash(&cluster).await);
 }

@@ -1,6 +1,6 @@
 //! When backups are made and removed.
 
-use super::{Folder, OFTEN, files_in, has, metric, put, start_all, state, until};
+use super::{Folder, OFTEN, files_in, has, metric, put, state, until};
 use crate::support::{Cluster, run};
 
 #[tokio::test]
@@ -16,15 +16,14 @@ async fn another_leader_continues_the_changes_without_another_backup() {
     let last = put(&cluster, other, "k", "last").await;
     folder.reaches(last).await;
     assert_eq!(folder.numbers(), numbers);
-    cluster.spawn(leader);
-    cluster.wait_ready(leader).await;
+    cluster.start_member(leader).await;
     let sees_it = async || (metric(&cluster, leader, "last_success_timestamp_seconds").await > 1e9).then_some(());
     until("a follower reports the backup", sees_it).await;
     assert_eq!(metric(&cluster, leader, "interval_seconds").await, 3600.0);
 
     let mut restored = Cluster::prepare(1, &[]);
     folder.restore(&restored, 0, &["--revision", &last.to_string()]).unwrap();
-    start_all(&mut restored).await;
+    restored.start_all().await;
     assert_eq!(state(&restored, 0).await.0, state(&cluster, other).await.0);
 }
 
@@ -49,7 +48,7 @@ async fn every_member_can_have_a_folder_of_its_own() {
     let folders = [Folder::new(), Folder::new()];
     let mut cluster = Cluster::prepare(2, &["--backup-by=all", OFTEN]);
     (0..2).for_each(|index| cluster.add_flag(index, folders[index].flag()));
-    start_all(&mut cluster).await;
+    cluster.start_all().await;
     let revision = put(&cluster, 0, "k", "v").await;
     for folder in &folders {
         folder.reaches(revision).await;
@@ -62,7 +61,7 @@ async fn in_a_shared_folder_each_member_removes_only_its_own_backups() {
     let folder = Folder::new();
     let mut cluster = Cluster::prepare(2, &["--backup-by=all", OFTEN, &folder.flag()]);
     ["--backup-interval=1s", "--backup-retention=1s"].iter().for_each(|flag| cluster.add_flag(1, (*flag).to_owned()));
-    start_all(&mut cluster).await;
+    cluster.start_all().await;
     let members = || {
         let backups = folder.list()["backups"].as_array().cloned().unwrap_or_default();
         backups
@@ -100,7 +99,7 @@ async fn only_expired_files_of_this_cluster_are_removed() {
         [first.with_extension("db.copy"), changes.with_file_name("notes"), other.join(first.file_name().unwrap())];
     foreign.iter().for_each(|path| std::fs::write(path, "not ours").unwrap());
     ["--backup-interval=1s", "--backup-retention=1s"].iter().for_each(|flag| cluster.add_flag(0, (*flag).to_owned()));
-    start_all(&mut cluster).await;
+    cluster.start_all().await;
     until("the first backup expires", async || (!first.exists() && !changes.exists()).then_some(())).await;
     cluster.kill(0);
     let numbers = folder.numbers();
@@ -177,7 +176,7 @@ async fn a_snapshot_that_has_lost_its_receipt_stays_until_there_is_a_newer_backu
     cluster.kill(0);
     let files = folder.files("backups");
     std::fs::remove_file(&files[1]).unwrap();
-    start_all(&mut cluster).await;
+    cluster.start_all().await;
     until("the snapshot is removed", async || (!files[0].exists()).then_some(())).await;
     assert_eq!(folder.numbers(), [2], "a backup with the number 1 was made after the snapshot was removed");
 }
@@ -203,7 +202,7 @@ async fn the_commands_read_the_settings_file_of_a_member() {
     cluster.kill(0);
     std::fs::remove_dir_all(cluster.data_dir(0)).unwrap();
     has(&backup(&["restore"]), "Restored member m0 ");
-    start_all(&mut cluster).await;
+    cluster.start_all().await;
     assert_eq!(state(&cluster, 0).await, before);
     std::fs::write(directory.join("found.yaml"), "discovery-srv: example.invalid").unwrap();
     let found = format!("--config-file={}", directory.join("found.yaml").display());

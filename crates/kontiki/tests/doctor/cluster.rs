@@ -55,8 +55,7 @@ async fn a_learner_and_then_an_even_number_of_voters() {
     let peers = [0, 1].map(|index| flag(index, "--listen-peer-urls="));
     cluster.add_flag(0, format!("--initial-cluster=m0={}", peers[0]));
     cluster.add_flag(1, "--initial-cluster-state=existing".to_owned());
-    cluster.spawn(0);
-    cluster.wait_ready(0).await;
+    cluster.start_member(0).await;
     let first = format!("--endpoints={}", cluster.client_url(0));
     ctl(&first, &["member", "add", "m1", "--learner", "--peer-urls", &peers[1]]).await;
     finds(&[&first], &[("member-never-started", &peers[1])]).await;

@@ -43,8 +43,7 @@ async fn certificates_that_members_present() {
     }
     flags.push(format!("--peer-trusted-ca-file={}", path("peer.crt")));
     cluster.set_flags(0, flags);
-    cluster.spawn(0);
-    cluster.wait_ready(0).await;
+    cluster.start_member(0).await;
 
     let arguments = [&format!("--endpoints={url}"), "--insecure-skip-tls-verify"];
     let soon = format!("\"CN=member\" at {url} expires in 3 days");
@@ -170,8 +169,7 @@ async fn a_member_that_requires_certificates_is_not_reported_as_down() {
     settings.iter().for_each(|(flag, value)| cluster.add_flag(0, format!("--{flag}={value}")));
     cluster.add_flag(0, format!("--listen-client-urls={},{url}", cluster.client_url(0)));
     cluster.add_flag(0, "--client-cert-auth".to_owned());
-    cluster.spawn(0);
-    cluster.wait_ready(0).await;
+    cluster.start_member(0).await;
 
     let file = place.join("m0.yaml");
     std::fs::write(&file, settings.map(|(flag, value)| format!("{flag}: {value}\n")).concat()).unwrap();

@@ -26,10 +26,7 @@ async fn behind_proxy(members: usize, lies: Lies) -> (Cluster, String, JoinSet<(
     let url = format!("http://{}", listener.local_addr().unwrap());
     let mut cluster = Cluster::prepare(members, &[]);
     cluster.add_flag(0, format!("--advertise-client-urls={url}"));
-    (0..members).for_each(|index| cluster.spawn(index));
-    for index in 0..members {
-        cluster.wait_ready(index).await;
-    }
+    cluster.start_all().await;
     let (port, mut proxy) = (cluster.client_port(0), JoinSet::new());
     proxy.spawn(async move {
         while let Ok((client, _)) = listener.accept().await {

@@ -44,8 +44,7 @@ fn ctl(cluster: &Cluster, user: &str, words: &[&str]) -> Result<String, String> 
 /// Starts the member on a directory, and compares it with what etcd served, except for lines with these words.
 async fn serves(cluster: &mut Cluster, data_dir: &str, version: &str, except: &[&str]) {
     cluster.add_flag(0, format!("--data-dir={}", cluster.directory().join(data_dir).display()));
-    cluster.spawn(0);
-    cluster.wait_ready(0).await;
+    cluster.start_member(0).await;
     let root = |words: &[&str]| ctl(cluster, "root:secret", words);
     let lines = |text: String| -> Vec<String> {
         text.lines().filter(|line| !except.iter().any(|word| line.contains(word))).map(str::to_owned).collect()

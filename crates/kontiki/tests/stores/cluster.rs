@@ -4,7 +4,6 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use kontiki_shards::{Client, ClusterStatus, Placement, Request, Response, Span};
 use kontiki_tikv::Remote;
@@ -12,7 +11,7 @@ use kontiki_tls::Connector;
 use kontiki_world::RealClock;
 use rustix::process::Signal;
 
-use crate::support::{PATIENCE, Process, eventually, free_ports, kontiki, run};
+use crate::support::{PATIENCE, Process, eventually, free_ports, kontiki, run, wait_for};
 
 /// A store with its own directory and ports. Its process is killed when this is dropped.
 pub struct Store {
@@ -124,14 +123,11 @@ pub async fn status(client: &Client) -> ClusterStatus {
 
 /// Waits until placement and all ranges have exactly these voters.
 pub async fn until_voters(client: &Client, voters: &[u64]) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
+    wait_for(async || {
         let mut ranges = client.ranges(Span::default()).await.unwrap();
         ranges.push(status(client).await.placement);
-        if ranges.iter().all(|range| range.descriptor.voters.iter().map(|store| &store.0).eq(voters)) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{ranges:?}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        let has_them = ranges.iter().all(|range| range.descriptor.voters.iter().map(|store| &store.0).eq(voters));
+        if has_them { Ok(()) } else { Err(format!("{ranges:?}")) }
+    })
+    .await;
 }

@@ -17,10 +17,10 @@ use kontiki_api::rpc::{HashKvRequest, HashKvResponse, StatusRequest, StatusRespo
 use rustix::process::Signal;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 
-pub use process::{Process, eventually, until};
+pub use process::{Process, eventually, until, wait_for};
 
 /// Longest time for a member to start, to find a leader, or to stop.
 pub const PATIENCE: Duration = Duration::from_secs(60);
@@ -51,12 +51,7 @@ impl Cluster {
     /// Starts members on free ports and waits until each is healthy. `extra` are further flags for all of them.
     pub async fn start(members: usize, extra: &[&str]) -> Cluster {
         let mut cluster = Cluster::prepare(members, extra);
-        for index in 0..members {
-            cluster.spawn(index);
-        }
-        for index in 0..members {
-            cluster.wait_ready(index).await;
-        }
+        cluster.start_all().await;
         cluster
     }
 
@@ -136,25 +131,37 @@ impl Cluster {
         member.process = Some(Process::with_log(&mut command, &member.log));
     }
 
+    /// Starts a member and waits until it is healthy.
+    pub async fn start_member(&mut self, index: usize) {
+        self.spawn(index);
+        self.wait_ready(index).await;
+    }
+
+    /// Starts all members, and then waits until each is healthy.
+    pub async fn start_all(&mut self) {
+        (0..self.size()).for_each(|index| self.spawn(index));
+        for index in 0..self.size() {
+            self.wait_ready(index).await;
+        }
+    }
+
     /// Waits until `/health` reports that a member can accept writes, which needs a leader.
     pub async fn wait_ready(&mut self, index: usize) {
-        let deadline = Instant::now() + PATIENCE;
-        while !self.is_healthy(index).await {
-            if let Some(status) = self.exited(index) {
-                panic!("member {index} ended with {status}:\n{}", self.log(index));
+        wait_for(async || {
+            if self.is_healthy(index).await {
+                return Ok(());
             }
-            assert!(Instant::now() < deadline, "member {index} did not become healthy:\n{}", self.log(index));
-            sleep(POLL).await;
-        }
+            let ended = self.exited(index);
+            assert!(ended.is_none(), "member {index} ended with {ended:?}:\n{}", self.log(index));
+            Err(format!("member {index} did not become healthy:\n{}", self.log(index)))
+        })
+        .await;
     }
 
     /// Waits until a member's log contains a text. A member may be healthy shortly before it logs that.
     pub async fn wait_logged(&self, index: usize, text: &str) {
-        let deadline = Instant::now() + PATIENCE;
-        while !self.log(index).contains(text) {
-            assert!(Instant::now() < deadline, "member {index} does not log {text:?}:\n{}", self.log(index));
-            sleep(POLL).await;
-        }
+        let missing = || format!("member {index} does not log {text:?}:\n{}", self.log(index));
+        wait_for(async || self.log(index).contains(text).then_some(()).ok_or_else(missing)).await;
     }
 
     /// True if `/health` returns status 200 now.
@@ -176,15 +183,11 @@ impl Cluster {
 
     /// Waits until a member ends.
     pub async fn ended(&mut self, index: usize) -> ExitStatus {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            if let Some(status) = self.exited(index) {
-                self.members[index].process = None;
-                return status;
-            }
-            assert!(Instant::now() < deadline, "member {index} does not end:\n{}", self.log(index));
-            sleep(POLL).await;
-        }
+        let ended =
+            async || self.exited(index).ok_or_else(|| format!("member {index} does not end:\n{}", self.log(index)));
+        let status = wait_for(ended).await;
+        self.members[index].process = None;
+        status
     }
 
     /// Pauses a member's process.
@@ -290,14 +293,7 @@ impl Cluster {
 
     /// Waits until there is a leader.
     pub async fn wait_leader(&self) -> usize {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            if let Some(leader) = self.leader().await {
-                return leader;
-            }
-            assert!(Instant::now() < deadline, "nobody leads:\n{}", self.log(0));
-            sleep(POLL).await;
-        }
+        wait_for(async || self.leader().await.ok_or_else(|| format!("nobody leads:\n{}", self.log(0)))).await
     }
 }
 
