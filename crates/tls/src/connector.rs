@@ -14,7 +14,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::reload::Reloading;
 use crate::rules::{Rules, Servers, Trust, with_reason};
-use crate::{HandshakeError, Role, TlsError, TlsFiles, ciphers, files};
+use crate::{CertificateProblem, HandshakeError, HandshakeFailure, Role, TlsError, TlsFiles, ciphers, files};
 
 /// A TLS connection that was opened with a [`Connector`].
 pub type ClientStream<IO> = tokio_rustls::client::TlsStream<IO>;
@@ -112,6 +112,22 @@ impl Connector {
     where
         IO: AsyncRead + AsyncWrite + Unpin,
     {
+        self.connect_in_detail(host, io, limit).await.map_err(|failure| failure.error)
+    }
+
+    /// The same, with more about a failure.
+    ///
+    /// # Errors
+    /// Why the handshake failed, and whether a certificate was the reason.
+    pub async fn connect_in_detail<IO>(
+        &self,
+        host: &str,
+        io: IO,
+        limit: Duration,
+    ) -> Result<ClientStream<IO>, HandshakeFailure>
+    where
+        IO: AsyncRead + AsyncWrite + Unpin,
+    {
         let name = match &self.server_name {
             Some(name) => name.clone(),
             None => ServerName::try_from(host.to_owned()).map_err(|_| HandshakeError::Name(host.to_owned()))?,
@@ -119,7 +135,13 @@ impl Connector {
         let handshake = timeout(limit, TlsConnector::from(self.config.get()).connect(name, io));
         let (result, reason) = with_reason(handshake).await;
         let result = result.map_err(|_| HandshakeError::Timeout(limit))?;
-        result.map_err(|error| HandshakeError::of(error, reason, self.shown.as_deref()))
+        result.map_err(|error| {
+            let certificate = match &reason {
+                Some(refusal) => refusal.is_self_signed.then_some(CertificateProblem::SelfSigned),
+                None => CertificateProblem::reported_in(&error),
+            };
+            HandshakeFailure { error: HandshakeError::of(error, reason, self.shown.as_deref()), certificate }
+        })
     }
 }
 

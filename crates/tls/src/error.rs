@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use rustls::AlertDescription;
 
+use crate::x509::Refusal;
+
 /// Settings that cannot be used: the flag, the file, the problem, and how to solve it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("--{flag}: {problem}")]
@@ -83,15 +85,56 @@ impl From<io::Error> for HandshakeError {
 impl HandshakeError {
     /// Converts the error of a handshake. `reason` is the reason that this side found, `shown` the certificate that it
     /// sent.
-    pub(crate) fn of(error: io::Error, reason: Option<String>, shown: Option<&str>) -> HandshakeError {
-        let alert = error.get_ref().and_then(|inner| match inner.downcast_ref::<rustls::Error>() {
-            Some(rustls::Error::AlertReceived(alert)) => Some(*alert),
-            _ => None,
-        });
-        match (reason, alert) {
-            (Some(reason), _) => HandshakeError::Failed(reason),
+    pub(crate) fn of(error: io::Error, reason: Option<Refusal>, shown: Option<&str>) -> HandshakeError {
+        match (reason, alert(&error)) {
+            (Some(reason), _) => HandshakeError::Failed(reason.text),
             (None, Some(alert)) => HandshakeError::Failed(told(alert, shown)),
             (None, None) => error.into(),
+        }
+    }
+}
+
+/// Why a connection could not be opened, for callers that give advice of their own.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct HandshakeFailure {
+    /// The error.
+    pub error: HandshakeError,
+    /// The problem with a certificate, if it is one of these.
+    pub certificate: Option<CertificateProblem>,
+}
+
+impl From<HandshakeError> for HandshakeFailure {
+    fn from(error: HandshakeError) -> HandshakeFailure {
+        HandshakeFailure { error, certificate: None }
+    }
+}
+
+/// A problem with a certificate that has ended a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CertificateProblem {
+    /// The other side's certificate is signed by itself, and is not trusted here.
+    SelfSigned,
+    /// The other side wants a certificate, and none was shown.
+    Wanted,
+    /// The other side does not accept this side's certificate. Some servers also say this if none was shown.
+    Refused,
+}
+
+impl CertificateProblem {
+    /// The problem that the other side has reported with an alert.
+    pub(crate) fn reported_in(error: &io::Error) -> Option<CertificateProblem> {
+        match alert(error)? {
+            AlertDescription::CertificateRequired => Some(CertificateProblem::Wanted),
+            AlertDescription::UnknownCA
+            | AlertDescription::CertificateExpired
+            | AlertDescription::CertificateRevoked
+            | AlertDescription::UnsupportedCertificate
+            | AlertDescription::AccessDenied
+            | AlertDescription::BadCertificate
+            | AlertDescription::CertificateUnknown => Some(CertificateProblem::Refused),
+            _ => None,
         }
     }
 }
@@ -102,13 +145,18 @@ impl HandshakeError {
 /// writes.
 #[must_use]
 pub fn explain(error: &(dyn std::error::Error + 'static)) -> Option<String> {
+    alert(error).map(|alert| told(alert, None))
+}
+
+/// The alert from the other side that has caused an error.
+fn alert(error: &(dyn std::error::Error + 'static)) -> Option<AlertDescription> {
     let mut next = Some(error);
     while let Some(error) = next {
         // `source()` of an io::Error skips the error that it contains.
         let inner = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
         let tls = inner.and_then(|inner| inner.downcast_ref()).or_else(|| error.downcast_ref::<rustls::Error>());
         if let Some(rustls::Error::AlertReceived(alert)) = tls {
-            return Some(told(*alert, None));
+            return Some(*alert);
         }
         next = match inner {
             Some(inner) => Some(inner),
@@ -118,7 +166,7 @@ pub fn explain(error: &(dyn std::error::Error + 'static)) -> Option<String> {
     None
 }
 
-/// Begins what [`explain`] says about a refused certificate. HTTP/2 libraries pass on only the text of an error.
+/// Begins what [`explain`] says about a refused certificate. Programs get [`CertificateProblem`] instead.
 pub const CERTIFICATE_REFUSED: &str = "the other side does not accept the certificate";
 
 /// Begins what it says about a missing one.

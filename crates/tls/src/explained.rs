@@ -2,12 +2,13 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::client::TlsStream;
 
-use crate::explain;
+use crate::{CertificateProblem, explain};
 
 /// A TLS connection whose errors report why a certificate was refused.
 ///
@@ -18,18 +19,31 @@ pub struct Explained<IO> {
     stream: TlsStream<IO>,
     /// True after the first bytes from the other side, which prove that it accepted the certificate.
     is_accepted: bool,
+    problem: Option<Arc<OnceLock<CertificateProblem>>>,
 }
 
 impl<IO> From<TlsStream<IO>> for Explained<IO> {
     fn from(stream: TlsStream<IO>) -> Explained<IO> {
-        Explained { stream, is_accepted: false }
+        Explained { stream, is_accepted: false, problem: None }
     }
 }
 
-fn with_reason(error: io::Error) -> io::Error {
-    match explain(&error) {
-        Some(reason) => io::Error::new(error.kind(), reason),
-        None => error,
+impl<IO> Explained<IO> {
+    /// Also notes in `problem` if the other side refuses the certificate or wants one. HTTP/2 libraries take over the
+    /// connection and pass on only the text of its errors, so the type needs another way to the caller.
+    #[must_use]
+    pub fn noting(self, problem: Arc<OnceLock<CertificateProblem>>) -> Explained<IO> {
+        Explained { problem: Some(problem), ..self }
+    }
+
+    fn with_reason(&self, error: io::Error) -> io::Error {
+        if let (Some(noted), Some(problem)) = (&self.problem, CertificateProblem::reported_in(&error)) {
+            noted.get_or_init(|| problem);
+        }
+        match explain(&error) {
+            Some(reason) => io::Error::new(error.kind(), reason),
+            None => error,
+        }
     }
 }
 
@@ -41,7 +55,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Explained<IO> {
         }
         let mut space = [0; 1];
         match Pin::new(&mut self.stream).poll_read(context, &mut ReadBuf::new(&mut space)) {
-            Poll::Ready(Err(found)) if explain(&found).is_some() => with_reason(found),
+            Poll::Ready(Err(found)) if explain(&found).is_some() => self.with_reason(found),
             _ => error,
         }
     }
@@ -50,7 +64,7 @@ impl<IO: AsyncRead + AsyncWrite + Unpin> Explained<IO> {
 impl<IO: AsyncRead + AsyncWrite + Unpin> AsyncRead for Explained<IO> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        ready!(Pin::new(&mut self.stream).poll_read(cx, buffer)).map_err(with_reason)?;
+        ready!(Pin::new(&mut self.stream).poll_read(cx, buffer)).map_err(|error| self.with_reason(error))?;
         self.is_accepted |= buffer.filled().len() > before;
         Poll::Ready(Ok(()))
     }

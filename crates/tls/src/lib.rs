@@ -30,7 +30,9 @@ use std::path::PathBuf;
 
 pub use acceptor::{Accepted, Acceptor};
 pub use connector::{ClientStream, Connector, ConnectorFiles};
-pub use error::{CERTIFICATE_REFUSED, CERTIFICATE_WANTED, HandshakeError, TlsError, explain};
+pub use error::{
+    CERTIFICATE_REFUSED, CERTIFICATE_WANTED, CertificateProblem, HandshakeError, HandshakeFailure, TlsError, explain,
+};
 pub use explained::Explained;
 pub use keys::TokenKey;
 pub use linger::linger;

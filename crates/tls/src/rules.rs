@@ -11,17 +11,17 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
-use crate::x509::der::{Der, SEQUENCE};
+use crate::x509::der::{Der, Tag};
 use crate::x509::{Authorities, Certificate, Purpose, Refusal, RevocationLists};
 use crate::{Role, TlsError, TlsFiles, files, keys};
 
 tokio::task_local! {
-    /// Why the certificate in this task's handshake was refused, as text. The error type of rustls has no field for it.
-    static REASON: RefCell<Option<String>>;
+    /// Why the certificate in this task's handshake was refused. The error type of rustls has no field for it.
+    static REASON: RefCell<Option<Refusal>>;
 }
 
 /// Runs a handshake. If it fails because of a certificate, the reason is returned as well.
-pub(crate) async fn with_reason<T>(handshake: impl Future<Output = T>) -> (T, Option<String>) {
+pub(crate) async fn with_reason<T>(handshake: impl Future<Output = T>) -> (T, Option<Refusal>) {
     let whole = async {
         let result = handshake.await;
         (result, REASON.with(RefCell::take))
@@ -30,9 +30,10 @@ pub(crate) async fn with_reason<T>(handshake: impl Future<Output = T>) -> (T, Op
 }
 
 fn refuse(refusal: Refusal) -> Error {
+    let kind = refusal.kind.clone();
     // Outside of `with_reason`, nobody needs the reason.
-    let _ = REASON.try_with(|reason| reason.replace(Some(refusal.text)));
-    Error::InvalidCertificate(refusal.kind)
+    let _ = REASON.try_with(|reason| reason.replace(Some(refusal)));
+    Error::InvalidCertificate(kind)
 }
 
 /// The allowed names. An empty list allows all names of its kind.
@@ -119,7 +120,7 @@ pub(crate) struct Clients {
 
 impl Clients {
     pub(crate) fn new(trust: Trust, rules: Rules) -> Clients {
-        let hint = |subject| Der::new(subject).expect(SEQUENCE).map(DistinguishedName::in_sequence);
+        let hint = |subject| Der::new(subject).expect(Tag::Sequence).map(DistinguishedName::in_sequence);
         let hints = trust.authorities.subjects().filter_map(hint).collect();
         Clients { trust, rules, hints }
     }

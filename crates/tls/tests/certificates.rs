@@ -3,9 +3,12 @@
 #![allow(clippy::unwrap_used)]
 
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use kontiki_tls::{Acceptor, Connector, ConnectorFiles, Explained, Role, TlsFiles, TlsVersion, TokenKey, explain};
+use kontiki_tls::{
+    Acceptor, CertificateProblem, Connector, ConnectorFiles, Explained, Role, TlsFiles, TlsVersion, TokenKey, explain,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -257,4 +260,37 @@ fn tokens_are_signed_as_openssl_signs() {
     let signing = TokenKey::new("RS384", None, Some(&private)).unwrap();
     // These signatures are deterministic.
     assert_eq!(signing.sign(b"header.claims").unwrap().unwrap(), file(&shop.path("signature")));
+}
+
+#[tokio::test]
+async fn problems_with_certificates_are_also_told_as_types() {
+    let problem = async |acceptor: Acceptor, connector: Connector| {
+        let (near, far) = tokio::io::duplex(1 << 16);
+        let (_, connected) =
+            tokio::join!(acceptor.accept(near, LIMIT), connector.connect_in_detail("127.0.0.1", far, LIMIT));
+        let noted = Arc::new(OnceLock::new());
+        match connected {
+            Ok(stream) => Explained::from(stream).noting(noted.clone()).read_u8().await.unwrap_err(),
+            Err(failure) => return failure.certificate,
+        };
+        noted.get().copied()
+    };
+    let shop = Workshop::new();
+    let (cert, key) = kontiki_tls::self_signed(Role::Client, &shop.path("auto"), &["127.0.0.1".to_owned()], 1).unwrap();
+    std::fs::copy(cert, shop.path("own.crt")).unwrap();
+    std::fs::copy(key, shop.path("own.key")).unwrap();
+    // The server's certificate, the client's, the client's authorities, and the problem.
+    let cases = [
+        ("pkcs1", None, "ca.crt", Some(CertificateProblem::Wanted)),
+        ("pkcs1", Some("own"), "ca.crt", Some(CertificateProblem::Refused)),
+        ("own", Some("pkcs1"), "ca.crt", Some(CertificateProblem::SelfSigned)),
+        ("pkcs1", Some("pkcs1"), "own.crt", None),
+        ("pkcs1", Some("pkcs1"), "ca.crt", None),
+    ];
+    for version in [TlsVersion::Tls12, TlsVersion::Tls13] {
+        for (server, client, ca, expected) in cases {
+            let found = problem(shop.acceptor_for(server, "ca.crt", version), shop.connector(client, ca)).await;
+            assert_eq!(found, expected, "{version:?} {server} {client:?} {ca}");
+        }
+    }
 }

@@ -1,20 +1,28 @@
-//! The supported signatures, and private keys in all common forms.
+//! The supported signatures and key exchanges, and private keys in all common forms.
 
 mod p521;
+#[cfg(feature = "post-quantum")]
+mod post_quantum;
 mod private;
 mod token;
 
 use std::sync::LazyLock;
 
 use rustls::SignatureScheme;
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, ring};
+use rustls::crypto::{CryptoProvider, SupportedKxGroup, WebPkiSupportedAlgorithms, ring};
 
 pub(crate) use private::{PrivateKey, is_private_key};
 pub use token::TokenKey;
 
+/// The key exchanges that ring lacks.
+const POST_QUANTUM: &[&dyn SupportedKxGroup] = &[
+    #[cfg(feature = "post-quantum")]
+    &post_quantum::X25519MlKem768,
+];
+
 /// The algorithms of rustls, and those for keys on the curve P-521, which etcd's `--auto-tls` creates.
 static VERIFIED: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
-    let usual = ring::default_provider().signature_verification_algorithms;
+    let usual = ring_provider().signature_verification_algorithms;
     // The lists are created once and live as long as the program.
     let all: &'static [_] = Vec::leak([usual.all, &p521::ALL].concat());
     let mut mapping = usual.mapping.to_vec();
@@ -41,7 +49,15 @@ pub(crate) fn algorithms() -> WebPkiSupportedAlgorithms {
 
 /// The complete cryptography for TLS.
 pub(crate) fn provider() -> CryptoProvider {
-    CryptoProvider { signature_verification_algorithms: algorithms(), ..ring::default_provider() }
+    let usual = ring_provider();
+    // The list is in order of preference.
+    let kx_groups = [POST_QUANTUM, &usual.kx_groups].concat();
+    CryptoProvider { kx_groups, signature_verification_algorithms: algorithms(), ..usual }
+}
+
+#[allow(deprecated, reason = "only for its lack of post-quantum algorithms, and `provider` adds the key exchange")]
+fn ring_provider() -> CryptoProvider {
+    ring::default_provider()
 }
 
 #[cfg(test)]

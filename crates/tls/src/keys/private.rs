@@ -10,7 +10,7 @@ use rustls_pki_types::{PrivateKeyDer, alg_id};
 use super::p521;
 use crate::pem::Block;
 use crate::x509::PublicKey;
-use crate::x509::der::{self, BIT_STRING, Der, INTEGER, OBJECT_ID, OCTETS, SEQUENCE};
+use crate::x509::der::{self, Der, Tag};
 
 /// `1.3.101.112`.
 const ED25519: &[u8] = &[0x2b, 0x65, 0x70];
@@ -74,33 +74,33 @@ pub(crate) fn is_private_key(block: &Block) -> bool {
 }
 
 fn parts(der: &[u8]) -> Option<Parts<'_>> {
-    let mut fields = Der::new(der).enter(SEQUENCE)?;
-    fields.expect(INTEGER)?;
+    let mut fields = Der::new(der).enter(Tag::Sequence)?;
+    fields.expect(Tag::Integer)?;
     let next = fields.next()?;
     match next.tag {
-        INTEGER => Some(Parts::Rsa(der)),
-        OCTETS => {
-            let curve = fields.enter(der::field(0)).and_then(|mut curve| curve.expect(OBJECT_ID));
+        Tag::Integer => Some(Parts::Rsa(der)),
+        Tag::OctetString => {
+            let curve = fields.enter(der::field(0)).and_then(|mut curve| curve.expect(Tag::ObjectIdentifier));
             Some(curve.map_or_else(unnamed_curve, |curve| {
                 sec1(der).map_or(Parts::Other("of an elliptic curve that is malformed".to_owned()), |key| {
                     Parts::Curve(curve, key)
                 })
             }))
         }
-        SEQUENCE => {
+        Tag::Sequence => {
             let mut algorithm = Der::new(next.content);
-            let kind = algorithm.expect(OBJECT_ID)?;
-            let key = fields.expect(OCTETS)?;
+            let kind = algorithm.expect(Tag::ObjectIdentifier)?;
+            let key = fields.expect(Tag::OctetString)?;
             if kind == ED25519 {
                 return Some(Parts::Ed25519(der));
             }
             let mut known = Der::new(&alg_id::RSA_ENCRYPTION);
-            if known.expect(OBJECT_ID) == Some(kind) {
+            if known.expect(Tag::ObjectIdentifier) == Some(kind) {
                 return Some(Parts::Rsa(key));
             }
             let mut known = Der::new(&alg_id::ECDSA_P256);
-            if known.expect(OBJECT_ID) == Some(kind) {
-                let Some(curve) = algorithm.optional(OBJECT_ID) else { return Some(unnamed_curve()) };
+            if known.expect(Tag::ObjectIdentifier) == Some(kind) {
+                let Some(curve) = algorithm.optional(Tag::ObjectIdentifier) else { return Some(unnamed_curve()) };
                 return sec1(key).map(|key| Parts::Curve(curve, key));
             }
             Some(Parts::Other(der::dotted(kind)))
@@ -114,9 +114,9 @@ fn unnamed_curve<'a>() -> Parts<'a> {
 }
 
 fn sec1(der: &[u8]) -> Option<Curve<'_>> {
-    let mut fields = Der::new(der).enter(SEQUENCE)?;
-    fields.expect(INTEGER)?;
-    let private = fields.expect(OCTETS)?;
+    let mut fields = Der::new(der).enter(Tag::Sequence)?;
+    fields.expect(Tag::Integer)?;
+    let private = fields.expect(Tag::OctetString)?;
     fields.optional(der::field(0));
     let public = fields.enter(der::field(1)).and_then(|mut public| public.bits());
     Some(Curve { private, public })
@@ -128,9 +128,9 @@ fn load(key: PrivateKeyDer<'_>) -> Result<PrivateKey, String> {
 }
 
 fn rsa(key: &[u8]) -> Result<PrivateKey, String> {
-    let mut fields = Der::new(key).enter(SEQUENCE).ok_or("has a malformed RSA key")?;
-    fields.expect(INTEGER);
-    let modulus = der::without_zeros(fields.expect(INTEGER).unwrap_or_default());
+    let mut fields = Der::new(key).enter(Tag::Sequence).ok_or("has a malformed RSA key")?;
+    fields.expect(Tag::Integer);
+    let modulus = der::without_zeros(fields.expect(Tag::Integer).unwrap_or_default());
     let bits = modulus.len() * 8 - modulus.first().map_or(0, |first| first.leading_zeros() as usize);
     if !RSA_BITS.contains(&bits) {
         return Err(format!(
@@ -145,8 +145,8 @@ fn rsa(key: &[u8]) -> Result<PrivateKey, String> {
 fn on_curve(curve: &[u8], key: &Curve<'_>, elsewhere: Option<PublicKey<'_>>) -> Result<PrivateKey, String> {
     let named = |algorithm: &[u8]| {
         let mut algorithm = Der::new(algorithm);
-        algorithm.expect(OBJECT_ID);
-        algorithm.expect(OBJECT_ID) == Some(curve)
+        algorithm.expect(Tag::ObjectIdentifier);
+        algorithm.expect(Tag::ObjectIdentifier) == Some(curve)
     };
     let length = match () {
         () if named(&alg_id::ECDSA_P256) => 32,
@@ -168,7 +168,12 @@ fn on_curve(curve: &[u8], key: &Curve<'_>, elsewhere: Option<PublicKey<'_>>) -> 
     let public = key.public.or(elsewhere.map(|public| public.bits)).ok_or(
         "has a private key without its public part, which is needed here: add it with `openssl pkey -in FILE -out NEW`",
     )?;
-    let public = der::write(der::field(1), &[&der::write(BIT_STRING, &[&[0], public])]);
-    let whole = der::write(SEQUENCE, &[&[INTEGER, 1, 1], &der::write(OCTETS, &[&private]), &public]);
+    let whole = write_sec1(&private, public).ok_or("has a private key whose parts do not fit together")?;
     load(PrivateKeyDer::Sec1(whole.into()))
+}
+
+fn write_sec1(private: &[u8], public: &[u8]) -> Option<Vec<u8>> {
+    let version = der::write(Tag::Integer, &[&[1]])?;
+    let public = der::write(der::field(1), &[&der::write(Tag::BitString, &[&[0], public])?])?;
+    der::write(Tag::Sequence, &[&version, &der::write(Tag::OctetString, &[private])?, &public])
 }

@@ -10,7 +10,7 @@ use rustls_pki_types::{SignatureVerificationAlgorithm, alg_id};
 
 use super::{PrivateKey, algorithms, is_private_key};
 use crate::pem::{self, Block};
-use crate::x509::der::{self, Der, INTEGER, SEQUENCE};
+use crate::x509::der::{self, Der, Tag};
 use crate::x509::{Certificate, PublicKey};
 
 /// Methods with a public and a private key: the name, the TLS scheme with the same signature, and for elliptic curves
@@ -153,10 +153,10 @@ fn unknown_method(method: &str) -> String {
 
 /// Tokens contain the two numbers of an ECDSA signature one after the other. Everything else uses DER.
 fn to_numbers(signature: &[u8], width: usize) -> Option<Vec<u8>> {
-    let mut numbers = Der::new(signature).enter(SEQUENCE)?;
+    let mut numbers = Der::new(signature).enter(Tag::Sequence)?;
     let mut out = Vec::with_capacity(2 * width);
     for _ in 0..2 {
-        let digits = der::without_zeros(numbers.expect(INTEGER)?);
+        let digits = der::without_zeros(numbers.expect(Tag::Integer)?);
         out.resize(out.len() + width.checked_sub(digits.len())?, 0);
         out.extend_from_slice(digits);
     }
@@ -168,10 +168,10 @@ fn to_der(signature: &[u8], width: usize) -> Option<Vec<u8>> {
         let digits = der::without_zeros(digits);
         // Otherwise the highest bit would make the number negative.
         let zero: &[u8] = if digits.first().is_none_or(|first| *first >= 0x80) { &[0] } else { &[] };
-        der::write(INTEGER, &[zero, digits])
+        der::write(Tag::Integer, &[zero, digits])
     };
     let (first, second) = signature.split_at_checked(width).filter(|(_, second)| second.len() == width)?;
-    Some(der::write(SEQUENCE, &[&number(first), &number(second)]))
+    der::write(Tag::Sequence, &[&number(first)?, &number(second)?])
 }
 
 fn read_public(file: &[u8]) -> Result<Vec<u8>, String> {

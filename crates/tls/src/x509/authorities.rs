@@ -4,7 +4,7 @@ use rustls::CertificateError;
 use rustls_pki_types::{CertificateDer, SignatureVerificationAlgorithm};
 
 use super::certificate::{Certificate, PublicKey, Signed};
-use super::der::{self, Der, INTEGER, SEQUENCE};
+use super::der::{self, Der, Tag};
 use super::extensions::{FOR_ANYTHING, FOR_CLIENTS, FOR_SERVERS};
 use super::refusal::Refusal;
 
@@ -112,7 +112,8 @@ impl Authorities {
             let next = others.iter().find(|other| other.subject == last.issuer && other.subject != last.subject);
             last = next.unwrap_or(last);
         }
-        let text = if certificate.issuer == certificate.subject {
+        let is_self_signed = certificate.issuer == certificate.subject;
+        let text = if is_self_signed {
             format!("the certificate {name} is signed by itself, and is not in {place}: add it there to trust it")
         } else {
             let issuer = super::subject::show(last.issuer);
@@ -121,7 +122,7 @@ impl Authorities {
                  authority's certificate there, or use a certificate that an authority in it has issued"
             )
         };
-        Refusal::new(CertificateError::UnknownIssuer, text)
+        Refusal { is_self_signed, ..Refusal::new(CertificateError::UnknownIssuer, text) }
     }
 }
 
@@ -264,7 +265,7 @@ pub(super) fn verify(signed: &Signed<'_>, key: &PublicKey<'_>, algorithms: Algor
 /// The length of an RSA key in bits.
 pub(crate) fn rsa_bits(key: &PublicKey<'_>) -> Option<usize> {
     let is_rsa = key.algorithm == rustls_pki_types::alg_id::RSA_ENCRYPTION.as_ref();
-    let modulus = Der::new(key.bits).enter(SEQUENCE).filter(|_| is_rsa)?.expect(INTEGER)?;
+    let modulus = Der::new(key.bits).enter(Tag::Sequence).filter(|_| is_rsa)?.expect(Tag::Integer)?;
     let digits = der::without_zeros(modulus);
     Some(digits.len() * 8 - digits.first().map_or(0, |first| first.leading_zeros() as usize))
 }

@@ -1,6 +1,9 @@
 //! Reads certificates with the rules of Go's `crypto/x509`: versions 1 to 3, and serial numbers of any length.
+//!
+//! The fields are walked here, because no library for X.509 fits: `x509-cert` refuses times that Go accepts, and
+//! `x509-parser` adds ten processor seconds to a build even without optimisation.
 
-use super::der::{self, Der, INTEGER, SEQUENCE};
+use super::der::{self, Der, Tag};
 use super::extensions::Extensions;
 use super::{subject, time};
 
@@ -49,9 +52,9 @@ impl<'a> Signed<'a> {
     /// Splits a signed structure. The signed part names the algorithm again, and it must be the same.
     pub(super) fn read(whole: &'a [u8]) -> Option<Signed<'a>> {
         let mut outer = Der::new(whole);
-        let mut parts = outer.enter(SEQUENCE)?;
-        let message = parts.next().filter(|value| value.tag == SEQUENCE)?.whole;
-        let algorithm = parts.expect(SEQUENCE)?;
+        let mut parts = outer.enter(Tag::Sequence)?;
+        let message = parts.next().filter(|value| value.tag == Tag::Sequence)?.whole;
+        let algorithm = parts.expect(Tag::Sequence)?;
         let signature = parts.bits()?;
         (outer.is_empty() && parts.is_empty()).then_some(Signed { message, algorithm, signature })
     }
@@ -60,8 +63,8 @@ impl<'a> Signed<'a> {
 impl<'a> PublicKey<'a> {
     /// Reads a `SubjectPublicKeyInfo`.
     pub(crate) fn read(info: &'a [u8]) -> Option<PublicKey<'a>> {
-        let mut parts = Der::new(info).enter(SEQUENCE)?;
-        let (algorithm, bits) = (parts.expect(SEQUENCE)?, parts.bits()?);
+        let mut parts = Der::new(info).enter(Tag::Sequence)?;
+        let (algorithm, bits) = (parts.expect(Tag::Sequence)?, parts.bits()?);
         parts.is_empty().then_some(PublicKey { info, algorithm, bits })
     }
 }
@@ -73,27 +76,27 @@ impl<'a> Certificate<'a> {
     /// Which part cannot be read.
     pub(crate) fn read(whole: &'a [u8]) -> Result<Certificate<'a>, &'static str> {
         let signed = Signed::read(whole).ok_or("its outer parts")?;
-        let mut fields = Der::new(signed.message).enter(SEQUENCE).ok_or("its outer parts")?;
+        let mut fields = Der::new(signed.message).enter(Tag::Sequence).ok_or("its outer parts")?;
         let version = match fields.optional(der::field(0)) {
             None => 1,
-            Some(number) => 1 + Der::new(number).expect(INTEGER).and_then(der::small).ok_or("its version")?,
+            Some(number) => 1 + u64::from(Der::new(number).decode::<u8>().ok_or("its version")?),
         };
         if !(1..=3).contains(&version) {
             return Err("its version");
         }
-        let serial = fields.expect(INTEGER).ok_or("its serial number")?;
+        let serial = fields.expect(Tag::Integer).ok_or("its serial number")?;
         // As in Go, negative numbers are refused.
         if serial.first().is_none_or(|first| *first >= 0x80) {
             return Err("its serial number");
         }
-        if fields.expect(SEQUENCE) != Some(signed.algorithm) {
+        if fields.expect(Tag::Sequence) != Some(signed.algorithm) {
             return Err("its signature's algorithm");
         }
-        let issuer = fields.next().filter(|value| value.tag == SEQUENCE).ok_or("its issuer")?.whole;
-        let mut validity = fields.enter(SEQUENCE).ok_or("its time of validity")?;
+        let issuer = fields.next().filter(|value| value.tag == Tag::Sequence).ok_or("its issuer")?.whole;
+        let mut validity = fields.enter(Tag::Sequence).ok_or("its time of validity")?;
         let times = (time::read(&mut validity), time::read(&mut validity));
         let (Some(not_before), Some(not_after)) = times else { return Err("its time of validity") };
-        let subject = fields.next().filter(|value| value.tag == SEQUENCE).ok_or("its subject")?.whole;
+        let subject = fields.next().filter(|value| value.tag == Tag::Sequence).ok_or("its subject")?.whole;
         let key = fields.next().and_then(|value| PublicKey::read(value.whole)).ok_or("its public key")?;
         if version > 1 {
             for unique_id in [1, 2] {

@@ -1,12 +1,12 @@
 //! Name constraints: the names that an authority may issue certificates for.
 
-use super::der::{Der, SEQUENCE, field, plain_field};
+use super::der::{Der, Tag, field, plain_field};
 use super::names::Names;
 
-const EMAIL: u8 = plain_field(1);
-const DNS_NAME: u8 = plain_field(2);
-const URI: u8 = plain_field(6);
-const ADDRESS: u8 = plain_field(7);
+const EMAIL: Tag = plain_field(1);
+const DNS_NAME: Tag = plain_field(2);
+const URI: Tag = plain_field(6);
+const ADDRESS: Tag = plain_field(7);
 
 /// The permitted and the excluded names.
 #[derive(Clone, Debug)]
@@ -39,7 +39,7 @@ enum Name<'a> {
 
 impl<'a> Constraints<'a> {
     pub(super) fn read(mut value: Der<'a>) -> Option<Constraints<'a>> {
-        let mut parts = value.enter(SEQUENCE)?;
+        let mut parts = value.enter(Tag::Sequence)?;
         let (permitted, excluded) = (parts.optional(field(0)), parts.optional(field(1)));
         if !parts.is_empty() || permitted.unwrap_or_default().len() + excluded.unwrap_or_default().len() == 0 {
             return None;
@@ -86,7 +86,7 @@ fn subtrees<'a>(bytes: &'a [u8], understood: &mut bool) -> Option<Vec<Subtree<'a
     let mut list = Der::new(bytes);
     let mut found = Vec::new();
     while !list.is_empty() {
-        let base = list.enter(SEQUENCE)?.next()?;
+        let base = list.enter(Tag::Sequence)?.next()?;
         found.push(match base.tag {
             DNS_NAME => Subtree::Host(domain(base.content)?),
             URI => Subtree::Uri(domain(base.content)?),

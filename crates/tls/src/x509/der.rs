@@ -1,26 +1,20 @@
-//! Reads DER, the encoding of certificates, keys and revocation lists.
+//! Walks through DER, the encoding of certificates, keys and revocation lists. The crate `der` decodes and encodes.
 //!
-//! Nothing here panics, whatever the input is. As DER demands, lengths must have their shortest form, so that each
-//! certificate can be read in only one way.
+//! Signatures are checked over the original bytes, and names are compared by them, so each value keeps its bytes. The
+//! library accepts only the shortest form of a length, so that each certificate can be read in only one way.
 
-pub(crate) const BOOLEAN: u8 = 0x01;
-pub(crate) const INTEGER: u8 = 0x02;
-pub(crate) const BIT_STRING: u8 = 0x03;
-pub(crate) const OCTETS: u8 = 0x04;
-pub(crate) const OBJECT_ID: u8 = 0x06;
-pub(crate) const UTC_TIME: u8 = 0x17;
-pub(crate) const GENERALIZED_TIME: u8 = 0x18;
-pub(crate) const SEQUENCE: u8 = 0x30;
-pub(crate) const SET: u8 = 0x31;
+pub(crate) use der::Tag;
+use der::asn1::{AnyRef, BitStringRef};
+use der::{Decode, Encode, Header, Reader, SliceReader, TagNumber};
 
 /// The tag of a field `[number]` that contains other values.
-pub(crate) const fn field(number: u8) -> u8 {
-    0xa0 | number
+pub(crate) const fn field(number: u8) -> Tag {
+    Tag::ContextSpecific { constructed: true, number: TagNumber::new(number) }
 }
 
 /// The tag of a field `[number]` that contains bytes.
-pub(crate) const fn plain_field(number: u8) -> u8 {
-    0x80 | number
+pub(crate) const fn plain_field(number: u8) -> Tag {
+    Tag::ContextSpecific { constructed: false, number: TagNumber::new(number) }
 }
 
 /// A sequence of values.
@@ -30,7 +24,7 @@ pub(crate) struct Der<'a>(&'a [u8]);
 /// One value.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Value<'a> {
-    pub(crate) tag: u8,
+    pub(crate) tag: Tag,
     pub(crate) content: &'a [u8],
     /// Including its tag and length.
     pub(crate) whole: &'a [u8],
@@ -45,47 +39,40 @@ impl<'a> Der<'a> {
         self.0.is_empty()
     }
 
+    /// The next value as a `T`. If `T` is an `Option`, a value of another type is not consumed.
+    pub(crate) fn decode<T: Decode<'a>>(&mut self) -> Option<T> {
+        let mut reader = SliceReader::new(self.0).ok()?;
+        let value = T::decode(&mut reader).ok()?;
+        self.0 = reader.read_slice(reader.remaining_len()).ok()?;
+        Some(value)
+    }
+
     /// The next value. None at the end, and if the bytes are invalid; [`Der::is_empty`] distinguishes these cases.
     pub(crate) fn next(&mut self) -> Option<Value<'a>> {
-        let (&tag, rest) = self.0.split_first()?;
-        let (&first, rest) = rest.split_first()?;
-        let (length, rest) = match first {
-            0..=0x7f => (usize::from(first), rest),
-            0x81..=0x84 => {
-                let (digits, rest) = rest.split_at_checked(usize::from(first - 0x80))?;
-                let length = digits.iter().fold(0, |length, digit| length << 8 | usize::from(*digit));
-                if length < 0x80 || digits.first() == Some(&0) {
-                    return None;
-                }
-                (length, rest)
-            }
-            _ => return None,
-        };
-        let (content, rest) = rest.split_at_checked(length)?;
-        let whole = &self.0[..self.0.len() - rest.len()];
-        self.0 = rest;
-        Some(Value { tag, content, whole })
+        let before = self.0;
+        let value: AnyRef<'a> = self.decode()?;
+        let whole = &before[..before.len() - self.0.len()];
+        Some(Value { tag: der::Tagged::tag(&value), content: value.value(), whole })
     }
 
     /// The content of the next value, which must have this tag.
-    pub(crate) fn expect(&mut self, wanted: u8) -> Option<&'a [u8]> {
+    pub(crate) fn expect(&mut self, wanted: Tag) -> Option<&'a [u8]> {
         self.next().filter(|value| value.tag == wanted).map(|value| value.content)
     }
 
     /// The content of the next value if it has this tag. Otherwise the value is not consumed.
-    pub(crate) fn optional(&mut self, wanted: u8) -> Option<&'a [u8]> {
-        if self.0.first() == Some(&wanted) { self.next().map(|value| value.content) } else { None }
+    pub(crate) fn optional(&mut self, wanted: Tag) -> Option<&'a [u8]> {
+        if self.0.first() == Some(&wanted.octet()) { self.expect(wanted) } else { None }
     }
 
     /// The values inside the next value, which must have this tag.
-    pub(crate) fn enter(&mut self, wanted: u8) -> Option<Der<'a>> {
+    pub(crate) fn enter(&mut self, wanted: Tag) -> Option<Der<'a>> {
         self.expect(wanted).map(Der)
     }
 
     /// The content of the next value, which must be a bit string of complete bytes.
     pub(crate) fn bits(&mut self) -> Option<&'a [u8]> {
-        let (&unused, bytes) = self.expect(BIT_STRING)?.split_first()?;
-        (unused == 0).then_some(bytes)
+        self.decode::<BitStringRef<'a>>()?.as_bytes()
     }
 }
 
@@ -95,32 +82,20 @@ pub(crate) fn without_zeros(integer: &[u8]) -> &[u8] {
     &integer[first..]
 }
 
-/// A small integer, which must not be negative.
-pub(crate) fn small(integer: &[u8]) -> Option<u64> {
-    let digits = without_zeros(integer);
-    let negative = integer.first().is_none_or(|first| *first >= 0x80);
-    (!negative && digits.len() <= 7).then(|| digits.iter().fold(0, |number, digit| number << 8 | u64::from(*digit)))
+/// Encodes a value. None if it is too long.
+pub(crate) fn write(tag: Tag, parts: &[&[u8]]) -> Option<Vec<u8>> {
+    let content = parts.concat();
+    let header = Header::new(tag, content.len()).ok()?;
+    Some([header.encode_to_slice(&mut [0; 8]).ok()?, &content].concat())
 }
 
-/// Encodes a value.
-pub(crate) fn write(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
-    let length: usize = parts.iter().map(|part| part.len()).sum();
-    let digits = length.to_be_bytes();
-    let digits = without_zeros(&digits);
-    let mut out = Vec::with_capacity(length + 6);
-    out.push(tag);
-    match u8::try_from(length) {
-        Ok(short @ 0..=0x7f) => out.push(short),
-        _ => {
-            out.push(0x80 | u8::try_from(digits.len()).expect("a length has at most eight bytes"));
-            out.extend_from_slice(digits);
-        }
-    }
-    parts.iter().for_each(|part| out.extend_from_slice(part));
-    out
+#[cfg(test)]
+pub(super) fn written(tag: Tag, parts: &[&[u8]]) -> Vec<u8> {
+    write(tag, parts).expect("the values of tests are short")
 }
 
-/// An object identifier in its usual notation: `1.2.840.113549.1.1.11`.
+/// An object identifier in its usual notation: `1.2.840.113549.1.1.11`. The library's own type refuses long
+/// identifiers, and messages must be able to name any.
 pub(crate) fn dotted(object_id: &[u8]) -> String {
     let mut numbers = Vec::new();
     let mut number = 0_u64;
@@ -148,9 +123,9 @@ mod tests {
     fn what_is_written_is_read() {
         for length in [0, 1, 127, 128, 255, 256, 70_000] {
             let content = vec![7; length];
-            let written = write(OCTETS, &[&content]);
+            let written = written(Tag::OctetString, &[&content]);
             let mut der = Der::new(&written);
-            assert_eq!(der.expect(OCTETS), Some(&content[..]), "{length}");
+            assert_eq!(der.expect(Tag::OctetString), Some(&content[..]), "{length}");
             assert!(der.is_empty());
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use super::constraints::Constraints;
-use super::der::{self, BIT_STRING, BOOLEAN, Der, INTEGER, OBJECT_ID, OCTETS, SEQUENCE};
+use super::der::{self, Der, Tag};
 use super::names::Names;
 
 /// `1.3.6.1.5.5.7.3.1`, `1.3.6.1.5.5.7.3.2` and `2.5.29.37.0`.
@@ -36,18 +36,14 @@ pub(crate) struct Extensions<'a> {
 impl<'a> Extensions<'a> {
     pub(super) fn read(all: &'a [u8]) -> Result<Extensions<'a>, &'static str> {
         let malformed = "its extensions";
-        let mut list = Der::new(all).enter(SEQUENCE).ok_or(malformed)?;
+        let mut list = Der::new(all).enter(Tag::Sequence).ok_or(malformed)?;
         let mut extensions = Extensions::default();
         let mut seen = HashSet::new();
         while !list.is_empty() {
-            let mut extension = list.enter(SEQUENCE).ok_or(malformed)?;
-            let kind = extension.expect(OBJECT_ID).ok_or(malformed)?;
-            let critical = match extension.optional(BOOLEAN) {
-                None | Some([0]) => false,
-                Some([0xff]) => true,
-                Some(_) => return Err(malformed),
-            };
-            let value = extension.expect(OCTETS).ok_or(malformed)?;
+            let mut extension = list.enter(Tag::Sequence).ok_or(malformed)?;
+            let kind = extension.expect(Tag::ObjectIdentifier).ok_or(malformed)?;
+            let critical = extension.decode::<Option<bool>>().ok_or(malformed)?.unwrap_or(false);
+            let value = extension.expect(Tag::OctetString).ok_or(malformed)?;
             if !seen.insert(kind) || !extension.is_empty() {
                 return Err(malformed);
             }
@@ -64,7 +60,7 @@ impl<'a> Extensions<'a> {
         let [0x55, 0x1d, number] = kind else { return Ok(false) };
         match number {
             15 => {
-                let bits = value.expect(BIT_STRING).and_then(|bits| bits.get(1..)).ok_or("its key usage")?;
+                let bits = value.expect(Tag::BitString).and_then(|bits| bits.get(1..)).ok_or("its key usage")?;
                 // If no bit is set, there is no limit.
                 let limited = bits.iter().any(|byte| *byte != 0);
                 self.signs = limited.then(|| bits.first().is_some_and(|first| first & SIGNS_CERTIFICATES != 0));
@@ -77,14 +73,9 @@ impl<'a> Extensions<'a> {
             }
             19 => {
                 let malformed = "its basic constraints";
-                let mut constraints = value.enter(SEQUENCE).ok_or(malformed)?;
-                self.authority = match constraints.optional(BOOLEAN) {
-                    None | Some([0]) => Some(false),
-                    Some([0xff]) => Some(true),
-                    Some(_) => return Err(malformed),
-                };
-                let length = constraints.optional(INTEGER).map(|length| der::small(length).ok_or(malformed));
-                self.path_length = length.transpose()?;
+                let mut constraints = value.enter(Tag::Sequence).ok_or(malformed)?;
+                self.authority = Some(constraints.decode::<Option<bool>>().ok_or(malformed)?.unwrap_or(false));
+                self.path_length = constraints.decode::<Option<u64>>().ok_or(malformed)?;
             }
             30 => {
                 let constraints = Constraints::read(value).ok_or("its name constraints")?;
@@ -93,9 +84,9 @@ impl<'a> Extensions<'a> {
                 return Ok(understood);
             }
             37 => {
-                let mut usages = value.enter(SEQUENCE).ok_or("its extended key usage")?;
+                let mut usages = value.enter(Tag::Sequence).ok_or("its extended key usage")?;
                 while !usages.is_empty() {
-                    self.usages.push(usages.expect(OBJECT_ID).ok_or("its extended key usage")?);
+                    self.usages.push(usages.expect(Tag::ObjectIdentifier).ok_or("its extended key usage")?);
                 }
             }
             // Key identifiers. They must not be critical.

@@ -2,12 +2,12 @@
 
 use std::net::IpAddr;
 
-use super::der::{Der, SEQUENCE, plain_field};
+use super::der::{Der, Tag, plain_field};
 
-const EMAIL: u8 = plain_field(1);
-const DNS_NAME: u8 = plain_field(2);
-const URI: u8 = plain_field(6);
-const ADDRESS: u8 = plain_field(7);
+const EMAIL: Tag = plain_field(1);
+const DNS_NAME: Tag = plain_field(2);
+const URI: Tag = plain_field(6);
+const ADDRESS: Tag = plain_field(7);
 
 /// The subject's alternative names.
 #[derive(Clone, Debug, Default)]
@@ -22,7 +22,7 @@ impl<'a> Names<'a> {
     pub(super) fn read(mut value: Der<'a>) -> Option<Names<'a>> {
         let text = |bytes| std::str::from_utf8(bytes).ok().filter(|text| text.is_ascii());
         let mut names = Names::default();
-        let mut list = value.enter(SEQUENCE)?;
+        let mut list = value.enter(Tag::Sequence)?;
         while !list.is_empty() {
             let name = list.next()?;
             match name.tag {

@@ -12,11 +12,13 @@ pub(crate) struct Refusal {
     pub(crate) kind: CertificateError,
     /// The reason for this side's messages: the certificate, the problem, and how to solve it.
     pub(crate) text: String,
+    /// True if the certificate is not trusted, and has no authority but itself.
+    pub(crate) is_self_signed: bool,
 }
 
 impl Refusal {
     pub(crate) fn new(kind: CertificateError, text: impl Into<String>) -> Refusal {
-        Refusal { kind, text: text.into() }
+        Refusal { kind, text: text.into(), is_self_signed: false }
     }
 
     pub(crate) fn unreadable(part: &str) -> Refusal {
@@ -69,7 +71,8 @@ impl Refusal {
 
     /// The signature's algorithm is not supported.
     pub(super) fn algorithm(certificate: &Certificate<'_>, issuer: &Certificate<'_>) -> Refusal {
-        let algorithm = der::Der::new(certificate.signed.algorithm).expect(der::OBJECT_ID).unwrap_or_default();
+        let algorithm =
+            der::Der::new(certificate.signed.algorithm).expect(der::Tag::ObjectIdentifier).unwrap_or_default();
         let method = match der::dotted(algorithm).as_str() {
             "1.2.840.113549.1.1.4" => "with MD5, which is no longer secure".to_owned(),
             "1.2.840.113549.1.1.5" | "1.2.840.10045.4.1" => "with SHA-1, which is no longer secure".to_owned(),

@@ -10,7 +10,7 @@ use rustls::CertificateError;
 
 use super::authorities::{Authorities, Verified, verify};
 use super::certificate::{Certificate, Signed};
-use super::der::{self, Der, INTEGER, SEQUENCE};
+use super::der::{self, Der, Tag};
 use super::refusal::Refusal;
 use super::{subject, time};
 
@@ -102,12 +102,12 @@ fn is_signed(signed: &Signed<'_>, list: &List, authorities: &Authorities) -> Res
 
 fn read(whole: &[u8]) -> Option<(Signed<'_>, List)> {
     let signed = Signed::read(whole)?;
-    let mut fields = Der::new(signed.message).enter(SEQUENCE)?;
-    fields.optional(INTEGER); // the version, which version 1 omits
-    if fields.expect(SEQUENCE)? != signed.algorithm {
+    let mut fields = Der::new(signed.message).enter(Tag::Sequence)?;
+    fields.optional(Tag::Integer); // the version, which version 1 omits
+    if fields.expect(Tag::Sequence)? != signed.algorithm {
         return None;
     }
-    let issuer = fields.next().filter(|value| value.tag == SEQUENCE)?.whole.to_vec();
+    let issuer = fields.next().filter(|value| value.tag == Tag::Sequence)?.whole.to_vec();
     time::read(&mut fields)?;
     let mut after = fields;
     let next_update = time::read(&mut after);
@@ -115,9 +115,9 @@ fn read(whole: &[u8]) -> Option<(Signed<'_>, List)> {
         fields = after;
     }
     let mut serials = HashSet::new();
-    let mut entries = Der::new(fields.optional(SEQUENCE).unwrap_or_default());
+    let mut entries = Der::new(fields.optional(Tag::Sequence).unwrap_or_default());
     while !entries.is_empty() {
-        serials.insert(der::without_zeros(entries.enter(SEQUENCE)?.expect(INTEGER)?).to_vec());
+        serials.insert(der::without_zeros(entries.enter(Tag::Sequence)?.expect(Tag::Integer)?).to_vec());
     }
     fields.optional(der::field(0)); // extensions
     fields.is_empty().then_some((signed, List { issuer, is_known: false, serials, next_update }))

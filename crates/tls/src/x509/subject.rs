@@ -1,6 +1,6 @@
 //! The names of subjects and issuers.
 
-use super::der::{Der, OBJECT_ID, SEQUENCE, SET, dotted};
+use super::der::{Der, Tag, dotted};
 
 /// `2.5.4.3`.
 const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
@@ -9,19 +9,13 @@ const COMMON_NAME: &[u8] = &[0x55, 0x04, 0x03];
 const ABBREVIATIONS: [(u8, &str); 8] =
     [(3, "CN"), (5, "serialNumber"), (6, "C"), (7, "L"), (8, "ST"), (9, "street"), (10, "O"), (11, "OU")];
 
-const UTF8: u8 = 0x0c;
-const PRINTABLE: u8 = 0x13;
-const TELETEX: u8 = 0x14;
-const IA5: u8 = 0x16;
-const UTF16: u8 = 0x1e;
-
 /// The attributes of a name that can be read.
 fn attributes(name: &[u8]) -> Vec<(&[u8], String)> {
     let mut found = Vec::new();
-    let mut sets = Der::new(name).enter(SEQUENCE).unwrap_or(Der::new(&[]));
-    while let Some(mut set) = sets.enter(SET) {
-        while let Some(mut attribute) = set.enter(SEQUENCE) {
-            if let (Some(kind), Some(value)) = (attribute.expect(OBJECT_ID), attribute.next()) {
+    let mut sets = Der::new(name).enter(Tag::Sequence).unwrap_or(Der::new(&[]));
+    while let Some(mut set) = sets.enter(Tag::Set) {
+        while let Some(mut attribute) = set.enter(Tag::Sequence) {
+            if let (Some(kind), Some(value)) = (attribute.expect(Tag::ObjectIdentifier), attribute.next()) {
                 found.extend(text(value.tag, value.content).map(|text| (kind, text)));
             }
         }
@@ -29,11 +23,11 @@ fn attributes(name: &[u8]) -> Vec<(&[u8], String)> {
     found
 }
 
-fn text(tag: u8, content: &[u8]) -> Option<String> {
+fn text(tag: Tag, content: &[u8]) -> Option<String> {
     match tag {
-        UTF8 | PRINTABLE | IA5 => String::from_utf8(content.to_vec()).ok(),
-        TELETEX => Some(content.iter().map(|byte| char::from(*byte)).collect()),
-        UTF16 if content.len().is_multiple_of(2) => {
+        Tag::Utf8String | Tag::PrintableString | Tag::Ia5String => String::from_utf8(content.to_vec()).ok(),
+        Tag::TeletexString => Some(content.iter().map(|byte| char::from(*byte)).collect()),
+        Tag::BmpString if content.len().is_multiple_of(2) => {
             let units = content.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]]));
             char::decode_utf16(units).collect::<Result<String, _>>().ok()
         }
@@ -61,20 +55,27 @@ pub(super) fn show(name: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use super::super::der::write;
+    use super::super::der::written;
     use super::*;
 
-    fn name(parts: &[(u8, u8, &[u8])]) -> Vec<u8> {
-        let set = |(kind, tag, value): &(u8, u8, &[u8])| {
-            let attribute = write(SEQUENCE, &[&write(OBJECT_ID, &[&[0x55, 0x04, *kind]]), &write(*tag, &[value])]);
-            write(SET, &[&attribute])
+    fn name(parts: &[(u8, Tag, &[u8])]) -> Vec<u8> {
+        let set = |(kind, tag, value): &(u8, Tag, &[u8])| {
+            let attribute = written(
+                Tag::Sequence,
+                &[&written(Tag::ObjectIdentifier, &[&[0x55, 0x04, *kind]]), &written(*tag, &[value])],
+            );
+            written(Tag::Set, &[&attribute])
         };
-        write(SEQUENCE, &parts.iter().map(set).collect::<Vec<_>>().iter().map(Vec::as_slice).collect::<Vec<_>>())
+        written(Tag::Sequence, &parts.iter().map(set).collect::<Vec<_>>().iter().map(Vec::as_slice).collect::<Vec<_>>())
     }
 
     #[test]
     fn names_are_shown_and_the_last_common_name_counts() {
-        let bytes = name(&[(10, PRINTABLE, b"kubeadm"), (3, UTF8, b"first"), (3, UTF8, "zoë".as_bytes())]);
+        let bytes = name(&[
+            (10, Tag::PrintableString, b"kubeadm"),
+            (3, Tag::Utf8String, b"first"),
+            (3, Tag::Utf8String, "zoë".as_bytes()),
+        ]);
         assert_eq!(show(&bytes), "O=kubeadm, CN=first, CN=zoë");
         assert_eq!(common_name(&bytes).as_deref(), Some("zoë"));
         assert_eq!((show(&name(&[])).as_str(), common_name(&name(&[]))), ("", None));
@@ -82,9 +83,9 @@ mod tests {
 
     #[test]
     fn older_kinds_of_text_are_read() {
-        assert_eq!(common_name(&name(&[(3, UTF16, &[0, b'a', 0x20, 0xac])])).as_deref(), Some("a€"));
-        assert_eq!(common_name(&name(&[(3, TELETEX, &[b'z', b'o', 0xeb])])).as_deref(), Some("zoë"));
-        assert_eq!(common_name(&name(&[(3, UTF16, &[0xd8, 0])])), None);
-        assert_eq!(common_name(&name(&[(3, UTF8, &[0xff])])), None);
+        assert_eq!(common_name(&name(&[(3, Tag::BmpString, &[0, b'a', 0x20, 0xac])])).as_deref(), Some("a€"));
+        assert_eq!(common_name(&name(&[(3, Tag::TeletexString, &[b'z', b'o', 0xeb])])).as_deref(), Some("zoë"));
+        assert_eq!(common_name(&name(&[(3, Tag::BmpString, &[0xd8, 0])])), None);
+        assert_eq!(common_name(&name(&[(3, Tag::Utf8String, &[0xff])])), None);
     }
 }

@@ -11,7 +11,7 @@ use rcgen::{
 use rustls::CertificateError;
 use rustls_pki_types::CertificateDer;
 
-use super::der::{self, INTEGER, SEQUENCE};
+use super::der::{self, Tag};
 use super::*;
 use crate::keys;
 
@@ -236,17 +236,17 @@ fn extensions_are_understood_or_need_not_be() {
 fn version_1(issuer: &Made, serial: &[u8]) -> Vec<u8> {
     let model = issuer.issue(parameters("old style"));
     let model = Certificate::read(&model.der).unwrap();
-    let algorithm = der::write(SEQUENCE, &[model.signed.algorithm]);
-    let mut fields = der::Der::new(model.signed.message).enter(SEQUENCE).unwrap();
+    let algorithm = der::written(Tag::Sequence, &[model.signed.algorithm]);
+    let mut fields = der::Der::new(model.signed.message).enter(Tag::Sequence).unwrap();
     let mut parts: Vec<&[u8]> = Vec::new();
     while let Some(field) = fields.next().filter(|field| field.tag != der::field(3)) {
         parts.push(field.whole);
     }
-    let serial = der::write(INTEGER, &[serial]);
+    let serial = der::written(Tag::Integer, &[serial]);
     (parts[0], parts[1]) = (&[], &serial);
-    let message = der::write(SEQUENCE, &parts);
+    let message = der::written(Tag::Sequence, &parts);
     let signature = issuer.key.sign(&message).unwrap();
-    der::write(SEQUENCE, &[&message, &algorithm, &der::write(der::BIT_STRING, &[&[0], &signature])])
+    der::written(Tag::Sequence, &[&message, &algorithm, &der::written(Tag::BitString, &[&[0], &signature])])
 }
 
 #[test]
