@@ -459,8 +459,7 @@ impl Opened {
                     // The cluster has never had a leader, and a peer refuses this member, so they were started with
                     // different flags. As in etcd, that ends the process. In a running cluster it is only logged.
                     Received::Refused { address, reason, .. } if fresh && link.leadership.borrow().term == 0 => {
-                        let reason = format!("{reason}; {ADDED}");
-                        link.fail(StopReason::Disagreement { address: address.to_string(), reason });
+                        link.fail(StopReason::refused_by(address.to_string(), &format!("{reason}; {ADDED}")));
                     }
                     _ => {}
                 }
