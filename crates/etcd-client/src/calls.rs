@@ -8,11 +8,8 @@ use kontiki_api::rpc::{
 use tonic::{Code, Status};
 
 use crate::connection::Connection;
+use crate::messages::Refusal;
 
-/// The error of a server whose user root does not have the role root.
-const NO_ROOT_ROLE: &str = "etcdserver: root user does not have root role";
-/// The error for a role that already exists.
-const ROLE_EXISTS: &str = "etcdserver: role name already exists";
 /// The name of the user and of the role with all permissions.
 const ROOT: &str = "root";
 
@@ -36,11 +33,11 @@ pub async fn confirmed_read(member: &Connection) -> Result<(), Status> {
 pub async fn enable_auth(to: &Connection) -> Result<(), Status> {
     let mut client = to.auth();
     match client.auth_enable(AuthEnableRequest {}).await {
-        Err(status) if status.message() == NO_ROOT_ROLE => {}
+        Err(status) if Refusal::of(&status) == Some(Refusal::NoRootRole) => {}
         other => return other.map(|_| ()),
     }
     match client.role_add(AuthRoleAddRequest { name: ROOT.into() }).await {
-        Err(status) if status.message() != ROLE_EXISTS => return Err(status),
+        Err(status) if Refusal::of(&status) != Some(Refusal::RoleExists) => return Err(status),
         _ => {}
     }
     client.user_grant_role(AuthUserGrantRoleRequest { user: ROOT.into(), role: ROOT.into() }).await?;

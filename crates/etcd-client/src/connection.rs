@@ -19,6 +19,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
+use super::messages::Refusal;
 use super::names::Names;
 use super::trouble::describe;
 use super::trouble::{advice, is_broken};
@@ -44,7 +45,7 @@ pub enum Server {
 /// True if a call was refused because its token has expired, or is older than the last change of users and roles. Such
 /// a call has had no effect.
 pub fn stale(status: &Status) -> bool {
-    ["etcdserver: invalid auth token", "etcdserver: revision of auth store is old"].contains(&status.message())
+    matches!(Refusal::of(status), Some(Refusal::InvalidToken | Refusal::OldToken))
 }
 
 /// A channel that adds the user's token to each call.
@@ -111,7 +112,8 @@ impl Connection {
 
     /// Turns the error of a call into the error of the command.
     pub fn failure(&self, status: &Status) -> Failure {
-        Failure::error(describe(status, &self.endpoint)).advising(advice(status.message(), self.names))
+        Failure::error(describe(status, &self.endpoint))
+            .advising(Refusal::of(status).and_then(|refusal| advice(refusal, self.names)))
     }
 
     /// Makes a first call without an effect, because only a response shows that the server accepts clients. Returns an
@@ -123,7 +125,7 @@ impl Connection {
         };
         match check(SHARDED_SERVICE).await {
             Err(_) => Ok(Server::Silent),
-            Ok(Err(status)) if is_broken(&status) || is_foreign(&status) => Err(status),
+            Ok(Err(status)) if is_broken(&status) || Refusal::of(&status) == Some(Refusal::NotGrpc) => Err(status),
             // A proxy may call every service healthy.
             Ok(Ok(_)) if matches!(check("no.Service").await, Ok(Err(_))) => Ok(Server::ShardedStore),
             Ok(_) => Ok(Server::Member),
@@ -147,21 +149,16 @@ impl Connection {
     }
 
     /// Logs in. It is not an error if authentication is disabled in the cluster.
-    pub async fn authenticate(&self, name: &str, password: &str) -> Result<(), Failure> {
+    pub async fn authenticate(&self, name: &str, password: &str) -> Result<(), (Failure, Option<Refusal>)> {
         let request = AuthenticateRequest { name: name.into(), password: password.into() };
         self.token.clear();
         match self.auth().authenticate(request).await {
-            Ok(answer) => self.token.set(&answer.into_inner().token),
-            Err(status) if status.message() == "etcdserver: authentication is not enabled" => Ok(()),
+            Ok(answer) => self.token.set(&answer.into_inner().token).map_err(|failure| (failure, None)),
+            Err(status) if Refusal::of(&status) == Some(Refusal::AuthNotEnabled) => Ok(()),
             // As in etcdctl, a failed login counts as a failed connection.
-            Err(status) => Err(self.failure(&status).blaming_connection()),
+            Err(status) => Err((self.failure(&status).blaming_connection(), Refusal::of(&status))),
         }
     }
-}
-
-/// True if the server uses HTTP/2 but has no gRPC services.
-pub fn is_foreign(status: &Status) -> bool {
-    status.message().starts_with("grpc-status header missing")
 }
 
 /// The token from the login, or none without a login. Copies share it.

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use kontiki_cli::Failure;
+use kontiki_tls::CertificateProblem;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::transport::Endpoint;
 use tonic::{Code, Status};
@@ -18,10 +19,11 @@ use tonic::{Code, Status};
 use super::connection::{Connection, Limits, Server, stale};
 use super::dial::{Address, Connector};
 use super::http::{Request, Response};
+use super::messages::Refusal;
 use super::names::Names;
 use super::password;
 use super::probe;
-use super::secure::TlsChoice;
+use super::secure::{ClientTls, TlsChoice};
 use super::settings::Settings;
 use super::trouble::describe;
 use super::trouble::{Cause, Trouble, advice, is_broken, mismatch};
@@ -200,8 +202,10 @@ impl Context {
             answer.map_err(|_| Trouble::away(format!("no response within {:?}", self.settings.command_timeout)))?;
         answer.map_err(|status| {
             let text = describe(&status, endpoint);
-            let is_login = advice(status.message(), self.settings.names).is_some();
-            if is_login { Trouble::refused(text) } else { Trouble::away(text) }
+            match Refusal::of(&status).filter(|refusal| advice(*refusal, self.settings.names).is_some()) {
+                Some(refusal) => Trouble::refused(text, refusal),
+                None => Trouble::away(text),
+            }
         })
     }
 
@@ -227,8 +231,7 @@ impl Context {
         let names = self.settings.names;
         let address = Address::parse(endpoint).map_err(|problem| Trouble::settings(names.translate(&problem)))?;
         let tls = self.tls.for_address(&address).map_err(Trouble::settings)?;
-        let speaks_tls = tls.is_some();
-        let channel = Endpoint::from_shared(address.uri(speaks_tls))
+        let channel = Endpoint::from_shared(address.uri(tls.is_some()))
             .map_err(|error| Trouble::settings(Trouble::of(&error).text))?
             .http2_keep_alive_interval(self.settings.keepalive_time.max(KEEPALIVE_TIME_MIN))
             .keep_alive_timeout(self.settings.keepalive_timeout);
@@ -239,7 +242,7 @@ impl Context {
             .map_err(|_| Trouble::away(format!("no connection within {limit:?}{}", names.limit("dial-timeout"))))?;
         let channel = match channel {
             Ok(channel) => channel,
-            Err(error) => return Err(self.explain(Trouble::of(&error), &address, speaks_tls).await),
+            Err(error) => return Err(self.explain(Trouble::of(&error), &address, tls.as_ref()).await),
         };
         let limits =
             Limits { send: at_most(self.settings.max_request_bytes), receive: at_most(self.settings.max_recv_bytes) };
@@ -252,14 +255,16 @@ impl Context {
             }
             Err(status) => {
                 let trouble = refused_at_first(&status, names);
-                Err(self.explain(trouble, &address, speaks_tls).await)
+                Err(self.explain(trouble, &address, tls.as_ref()).await)
             }
         }
     }
 
     /// Finds a better explanation for a failed connection: checks which protocol the port uses.
-    async fn explain(&self, trouble: Trouble, address: &Address, tls: bool) -> Trouble {
-        if tls && !self.tls.has_certificate() && wants_certificate(&trouble.text) {
+    async fn explain(&self, trouble: Trouble, address: &Address, tls: Option<&ClientTls>) -> Trouble {
+        let is_refused =
+            matches!(tls.and_then(ClientTls::problem), Some(CertificateProblem::Wanted | CertificateProblem::Refused));
+        if is_refused && !self.tls.has_certificate() {
             let names = self.settings.names;
             return Trouble::settings(format!(
                 "the member requires a client certificate: set it with {}, and its private key with {}",
@@ -267,19 +272,19 @@ impl Context {
                 names.flag("key")
             ));
         }
-        if tls && trouble.text.contains(kontiki_tls::CERTIFICATE_REFUSED) {
+        if is_refused {
             return Trouble::settings(trouble.text); // the member runs, and trying again does not help
         }
         if trouble.is_lasting() || trouble.cause == Cause::Name {
             return trouble;
         }
         let spoken = probe::look(address).await;
-        spoken.and_then(|spoken| mismatch(spoken, address, tls, self.settings.names)).unwrap_or(trouble)
+        spoken.and_then(|spoken| mismatch(spoken, address, tls.is_some(), self.settings.names)).unwrap_or(trouble)
     }
 
     /// Logs in and gives the connection the user's token, if there is a user.
     async fn log_in(&self, connection: Connection) -> Result<Connection, (Failure, Cause)> {
-        let refused = |failure| (failure, Cause::Refused);
+        let refused = |failure| (failure, Cause::Refused(None));
         if let Some(token) = self.settings.login.auth_jwt_token.as_deref().filter(|token| !token.is_empty()) {
             connection.use_token(token.trim()).map_err(refused)?;
             return Ok(connection);
@@ -287,7 +292,8 @@ impl Context {
         if let Some((name, password)) = self.user().map_err(refused)? {
             let asked = timeout(self.settings.command_timeout, connection.authenticate(name, password)).await;
             let late = || Failure::error(format!("{} did not respond to the login", connection.endpoint));
-            asked.map_err(|_| (late(), Cause::LoginTimeout))?.map_err(refused)?;
+            let answer = asked.map_err(|_| (late(), Cause::LoginTimeout))?;
+            answer.map_err(|(failure, refusal)| (failure, Cause::Refused(refusal)))?;
         }
         Ok(connection)
     }
@@ -316,12 +322,6 @@ impl Context {
             }
         }
     }
-}
-
-/// True if an error is the TLS alert for a missing client certificate. The HTTP/2 library passes on only the text of
-/// the alert or its explanation, not its type.
-fn wants_certificate(error: &str) -> bool {
-    ["CertificateRequired", "BadCertificate", kontiki_tls::CERTIFICATE_WANTED].iter().any(|alert| error.contains(alert))
 }
 
 /// Explains why the first call on a new connection failed.

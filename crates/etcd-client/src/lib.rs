@@ -3,6 +3,7 @@
 //!
 //! - [`Context`] tries the endpoints in turn and makes calls over a [`Connection`], which [`dial`] and [`secure`] open;
 //! - [`trouble`] explains why an endpoint cannot be used, after a [`probe`] of its port;
+//! - [`messages`] turns the fixed texts of servers into types;
 //! - [`settings`] has the flags, which are also read from [`variables`]; commands call them by different [`names`];
 //! - [`keys`] are ranges of keys, [`changes`] are watches that survive a lost member, a [`session`] keeps a lease alive.
 //!
@@ -19,6 +20,7 @@ pub mod endpoints;
 mod format;
 pub mod http;
 pub mod keys;
+pub mod messages;
 pub mod names;
 pub mod password;
 pub mod probe;

@@ -1,15 +1,12 @@
 //! Looks at a port after a first call has failed, to explain the failure.
 
 use kontiki_cli::probe::{Spoken, TIMEOUT};
-use kontiki_store::HISTORY_CONFLICT;
 use kontiki_tls::ConnectorFiles;
 
 use super::dial::Address;
 use super::http::Request;
+use super::messages::NoLeader;
 use super::trouble::Trouble;
-
-/// How etcd begins the reason for bad health if it knows no leader.
-const NO_LEADER: &str = "RAFT NO LEADER";
 
 /// Finds out which protocol is used at an address. Returns none if nothing listens there any more.
 pub async fn look(address: &Address) -> Option<Spoken> {
@@ -21,6 +18,8 @@ pub async fn look(address: &Address) -> Option<Spoken> {
 pub async fn why_alone(address: &Address, tls: Option<&ConnectorFiles>) -> Option<Trouble> {
     let response = Request::get("/health", 2 * TIMEOUT).send(address, tls).await.ok()?;
     let health: serde_json::Value = serde_json::from_str(&response.body).ok()?;
-    let detail = health["reason"].as_str()?.strip_prefix(NO_LEADER)?.trim_start_matches(": ");
-    Some(if detail.starts_with(HISTORY_CONFLICT) { Trouble::other_history(detail) } else { Trouble::alone() })
+    Some(match NoLeader::read(health["reason"].as_str()?)? {
+        NoLeader::Alone => Trouble::alone(),
+        NoLeader::OtherHistory(text) => Trouble::other_history(text),
+    })
 }

@@ -5,7 +5,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kontiki_cli::Failure;
-use kontiki_tls::{Connector, ConnectorFiles, Explained, HandshakeError, TlsError};
+use kontiki_tls::{
+    CertificateProblem, Connector, ConnectorFiles, Explained, HandshakeError, HandshakeFailure, TlsError,
+};
 
 use super::dial::{Address, Wire};
 use super::names::Names;
@@ -31,14 +33,16 @@ pub struct TlsChoice {
     asked: bool,
     files: ConnectorFiles,
     names: Names,
-    connector: OnceLock<ClientTls>,
+    connector: OnceLock<Arc<Connector>>,
 }
 
-/// Opens TLS connections.
+/// Opens TLS connections to one endpoint.
 #[derive(Clone, Debug)]
 pub struct ClientTls {
     connector: Arc<Connector>,
     names: Names,
+    /// The first problem with a certificate. Copies share it, because the channel opens its connections with a copy.
+    problem: Arc<OnceLock<CertificateProblem>>,
 }
 
 impl TlsChoice {
@@ -90,15 +94,19 @@ impl TlsChoice {
 
     /// The authorities of the system are read only when they are needed.
     fn connector(&self) -> Result<ClientTls, String> {
+        let tls = |connector: &Arc<Connector>| ClientTls {
+            connector: connector.clone(),
+            names: self.names,
+            problem: Arc::default(),
+        };
         if let Some(connector) = self.connector.get() {
-            return Ok(connector.clone());
+            return Ok(tls(connector));
         }
         let connector = Connector::for_command_line(self.files.clone());
         let connector = connector.map_err(|TlsError { flag, problem }| {
             format!("{}: {}", self.names.flag(flag), self.names.translate(&problem))
         })?;
-        let tls = ClientTls { connector: Arc::new(connector), names: self.names };
-        Ok(self.connector.get_or_init(|| tls).clone())
+        Ok(tls(self.connector.get_or_init(|| Arc::new(connector))))
     }
 }
 
@@ -112,17 +120,28 @@ fn path(text: &Option<String>) -> Option<PathBuf> {
 impl ClientTls {
     /// Starts TLS on a connection.
     pub async fn wrap(&self, host: &str, wire: Box<dyn Wire>) -> Result<Box<dyn Wire>, Trouble> {
-        let secure = self.connector.connect(host, wire, HANDSHAKE).await;
-        secure.map(|secure| Box::new(Explained::from(secure)) as Box<dyn Wire>).map_err(|error| self.trouble(&error))
+        let secure = self.connector.connect_in_detail(host, wire, HANDSHAKE).await;
+        let secure = secure.map_err(|failure| {
+            if let Some(problem) = failure.certificate {
+                self.problem.get_or_init(|| problem);
+            }
+            self.trouble(&failure)
+        })?;
+        Ok(Box::new(Explained::from(secure).noting(self.problem.clone())))
     }
 
-    fn trouble(&self, error: &HandshakeError) -> Trouble {
-        let text = self.names.translate(&error.to_string());
-        match error {
+    /// The problem with a certificate that has ended a connection, during its handshake or after it.
+    pub fn problem(&self) -> Option<CertificateProblem> {
+        self.problem.get().copied()
+    }
+
+    fn trouble(&self, failure: &HandshakeFailure) -> Trouble {
+        let text = self.names.translate(&failure.error.to_string());
+        match failure.error {
             // Perhaps the server does not use TLS. The caller checks that.
             HandshakeError::Timeout(_) | HandshakeError::NotTls | HandshakeError::Closed => Trouble::away(text),
             // Members with --auto-tls have such a certificate, and there is no authority for it.
-            HandshakeError::Failed(reason) if reason.contains("signed by itself") => {
+            _ if failure.certificate == Some(CertificateProblem::SelfSigned) => {
                 let flag = self.names.known("insecure-skip-tls-verify");
                 let way_out = flag.map(|flag| format!(". For tests, {flag} does without this check"));
                 Trouble::settings(text + &way_out.unwrap_or_default())

@@ -7,6 +7,7 @@ use kontiki_cli::probe::Spoken;
 use tonic::Status;
 
 use super::dial::Address;
+use super::messages::Refusal;
 use super::names::Names;
 
 /// Why an endpoint cannot be used.
@@ -33,7 +34,7 @@ pub enum Cause {
     /// The settings do not fit the server, so trying again does not help.
     Settings,
     /// The member requires a login, or does not permit the request.
-    Refused,
+    Refused(Option<Refusal>),
     /// The member does not respond to the login, for which it needs a quorum.
     LoginTimeout,
     /// It is not a member, but a store of a sharded cluster.
@@ -76,8 +77,8 @@ impl Trouble {
     }
 
     /// The member refuses the request.
-    pub fn refused(text: impl Into<String>) -> Trouble {
-        Trouble { text: text.into(), cause: Cause::Refused }
+    pub fn refused(text: impl Into<String>, refusal: Refusal) -> Trouble {
+        Trouble { text: text.into(), cause: Cause::Refused(Some(refusal)) }
     }
 
     /// Finds the trouble that caused an error of the connection.
@@ -103,7 +104,7 @@ impl Trouble {
     /// True if trying again cannot help.
     pub fn is_lasting(&self) -> bool {
         match self.cause {
-            Cause::Settings | Cause::Refused | Cause::LoginTimeout | Cause::ShardedStore => true,
+            Cause::Settings | Cause::Refused(_) | Cause::LoginTimeout | Cause::ShardedStore => true,
             Cause::Away | Cause::Alone | Cause::OtherHistory | Cause::Name => false,
         }
     }
@@ -111,7 +112,7 @@ impl Trouble {
     /// True if the reason is on the client's side and says nothing about the member.
     pub fn is_on_this_side(&self) -> bool {
         match self.cause {
-            Cause::Settings | Cause::Name | Cause::Refused | Cause::LoginTimeout | Cause::ShardedStore => true,
+            Cause::Settings | Cause::Name | Cause::Refused(_) | Cause::LoginTimeout | Cause::ShardedStore => true,
             Cause::Away | Cause::Alone | Cause::OtherHistory => false,
         }
     }
@@ -167,23 +168,23 @@ pub fn mismatch(spoken: Spoken, address: &Address, tls: bool, names: Names) -> O
 }
 
 /// What to do after a refusal, if the server's own text does not say it.
-pub fn advice(refusal: &str, names: Names) -> Option<String> {
+pub fn advice(refusal: Refusal, names: Names) -> Option<String> {
     let user = names.flag("user");
     match refusal {
-        "etcdserver: user name is empty" => {
+        Refusal::UserEmpty => {
             Some(format!("Authentication is enabled in this cluster: log in with {user}, as NAME:PASSWORD."))
         }
-        "etcdserver: authentication failed, invalid user ID or password" => {
+        Refusal::WrongPassword => {
             Some(format!("Check {user} and {}.", names.flag("password")))
         }
-        "etcdserver: invalid auth token" => {
+        Refusal::InvalidToken => {
             let token = names.known("auth-jwt-token").map(|token| format!(", or give a new {token}"));
             Some(format!("The token is unknown or has expired: log in with {user}{}.", token.unwrap_or_default()))
         }
-        "etcdserver: permission denied" => {
+        Refusal::PermissionDenied => {
             Some(format!("Log in as a user whose roles allow this ({user}); `user get NAME --detail` lists them."))
         }
-        "etcdserver: unhealthy cluster" => Some(
+        Refusal::UnhealthyCluster => Some(
             "Nothing was changed, because the members that are up might not be a majority afterwards. `kontiki ctl status` \
              shows which are down: start or remove those first. A member counts five seconds after its start."
                 .to_owned(),

@@ -20,7 +20,7 @@ mod new_member;
 /// The part of the program's command line that tests need.
 #[cfg(test)]
 #[derive(clap::Parser)]
-#[allow(dead_code)]
+#[allow(dead_code, reason = "the tests ask only whether a line is accepted, and never read the result")]
 enum Arguments {
     Check(check::CheckArgs),
     Ctl(Box<ctl::CtlArgs>),

@@ -170,6 +170,7 @@ mod tests {
 
     use super::*;
     use crate::flags::{Request, read};
+    use kontiki_etcd_client::messages::Refusal;
     use kontiki_etcd_client::trouble::advice;
 
     fn registry(words: &[&str]) -> Registry {
@@ -186,7 +187,7 @@ mod tests {
         let names = connection.names;
         let failure = Context::new(connection).unwrap().connect(0).await.err().unwrap().in_one_line();
         assert!(failure.ends_with("log in with --discovery-user"), "{failure}");
-        let advice = advice("etcdserver: authentication failed, invalid user ID or password", names).unwrap();
+        let advice = advice(Refusal::WrongPassword, names).unwrap();
         assert_eq!(advice, "Check --discovery-user and --discovery-password.");
         let connection = registry(&["--discovery-endpoints=h:1", "--discovery-cacert=/no/such"]).connection;
         let failure = Context::new(connection).err().unwrap().to_string();

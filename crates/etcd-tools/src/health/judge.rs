@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kontiki_api::rpc::{AlarmMember, AlarmType, Member, StatusResponse};
 use kontiki_cli::output::gotext;
+use kontiki_etcd_client::messages::MemberError;
 use kontiki_etcd_client::names::Names;
 use kontiki_etcd_client::trouble::{Cause, Trouble, advice};
 use kontiki_store::HISTORY_CONFLICT;
@@ -138,7 +139,7 @@ fn not_asked(answer: &Answer) -> Option<Finding> {
             format!("{} is a store of a sharded cluster, and this command is for the etcd store", answer.endpoint),
             way_out(trouble),
         ),
-        Cause::Name | Cause::Settings | Cause::Refused | Cause::LoginTimeout => {
+        Cause::Name | Cause::Settings | Cause::Refused(_) | Cause::LoginTimeout => {
             Finding::unknown(Subject::Status, what, way_out(trouble))
         }
     })
@@ -153,7 +154,9 @@ fn two_histories(member: &str, text: &str) -> Finding {
 /// What to do about a problem that is not the member's.
 fn way_out(trouble: &Trouble) -> String {
     match trouble.cause {
-        Cause::Refused => advice(&trouble.text, Names::Ctl).unwrap_or_else(|| "log in with --user".to_string()),
+        Cause::Refused(refusal) => {
+            refusal.and_then(|refusal| advice(refusal, Names::Ctl)).unwrap_or_else(|| "log in with --user".to_string())
+        }
         Cause::LoginTimeout => "a login needs a quorum: make sure that most members run, then try again".to_string(),
         Cause::ShardedStore => {
             "`kontiki ranges` with the same --endpoints shows the health of a sharded cluster".to_string()
@@ -331,7 +334,7 @@ fn unreachable(
 }
 
 fn is_in_conflict(status: &&StatusResponse) -> bool {
-    status.errors.iter().any(|error| error.starts_with(HISTORY_CONFLICT))
+    status.errors.iter().any(|error| matches!(MemberError::read(error), MemberError::HistoryConflict(_)))
 }
 
 fn one_cluster(facts: &Facts, findings: &mut Vec<Finding>) {
@@ -398,19 +401,18 @@ fn lagging(rows: &[Row], leader: u64, findings: &mut Vec<Finding>) {
 fn own_words(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<Finding>) {
     for row in rows {
         let Some(status) = answered.get(&row.id) else { continue };
-        // There are separate and more detailed findings for alarms and for a missing leader.
-        let (conflicts, others): (Vec<_>, Vec<_>) =
-            status.errors.iter().partition(|error| error.starts_with(HISTORY_CONFLICT));
-        findings.extend(conflicts.into_iter().map(|text| two_histories(&row.name, text).about(row.id)));
-        for error in others.into_iter().filter(|error| !error.contains("no leader") && !error.contains("alarm")) {
-            findings.push(
-                Finding::problem(
+        for error in &status.errors {
+            let finding = match MemberError::read(error) {
+                // There are separate and more detailed findings for these.
+                MemberError::NoLeader | MemberError::Alarm => continue,
+                MemberError::HistoryConflict(text) => two_histories(&row.name, text),
+                MemberError::Other(text) => Finding::problem(
                     "member-error",
-                    format!("{} reports: {error}", row.name),
+                    format!("{} reports: {text}", row.name),
                     "see its log for details. If the disk fails, replace the member and its disk",
-                )
-                .about(row.id),
-            );
+                ),
+            };
+            findings.push(finding.about(row.id));
         }
     }
 }

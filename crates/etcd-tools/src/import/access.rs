@@ -12,6 +12,7 @@ use kontiki_api::rpc::{
 };
 use kontiki_cli::Failure;
 use kontiki_etcd_client::calls;
+use kontiki_etcd_client::messages::Refusal;
 use kontiki_etcd_client::{Connection, Context};
 use tonic::{Code, Status};
 
@@ -105,7 +106,7 @@ pub async fn enable(target: &Context) -> Result<(), Failure> {
 /// Ignores the error that something exists already.
 fn exists(outcome: Result<(), Status>) -> Result<(), Status> {
     match outcome {
-        Err(status) if status.message().ends_with("name already exists") => Ok(()),
+        Err(status) if matches!(Refusal::of(&status), Some(Refusal::UserExists | Refusal::RoleExists)) => Ok(()),
         outcome => outcome,
     }
 }

@@ -10,11 +10,10 @@ use kontiki_api::rpc::{
     LeaseTimeToLiveResponse,
 };
 use kontiki_cli::Failure;
+use kontiki_etcd_client::messages::Refusal;
 use kontiki_etcd_client::{Connection, Context};
 use tokio::time::{Instant, sleep};
 
-/// The error for a lease ID that already exists.
-const LEASE_EXISTS: &str = "etcdserver: lease already exists";
 /// Time between two requests for the leases of the source.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
@@ -65,7 +64,7 @@ impl<'a> Leases<'a> {
         }
         let request = LeaseGrantRequest { ttl: life.granted_ttl, id };
         let grant = async |to: &Connection| match to.lease().lease_grant(request).await {
-            Err(status) if status.message() == LEASE_EXISTS => Ok(()),
+            Err(status) if Refusal::of(&status) == Some(Refusal::LeaseExists) => Ok(()),
             other => other.map(|_| ()),
         };
         self.target.read(grant).await?; // may be repeated if a member is unavailable, because the ID is the same
@@ -102,7 +101,7 @@ impl<'a> Leases<'a> {
         let request = LeaseRevokeRequest { id };
         self.granted.borrow_mut().remove(&id);
         let revoke = async |to: &Connection| match to.lease().lease_revoke(request).await {
-            Err(status) if status.message() == "etcdserver: requested lease not found" => Ok(()),
+            Err(status) if Refusal::of(&status) == Some(Refusal::LeaseNotFound) => Ok(()),
             other => other.map(|_| ()),
         };
         self.target.read(revoke).await

@@ -100,7 +100,7 @@ fn running(facts: &Facts) -> Vec<&Answer> {
         let is_new = match &answer.status {
             Ok(_) => running.iter().all(|known| id(known) != id(answer)),
             Err(trouble) => {
-                matches!(trouble.cause, Cause::Alone | Cause::OtherHistory | Cause::Refused | Cause::LoginTimeout)
+                matches!(trouble.cause, Cause::Alone | Cause::OtherHistory | Cause::Refused(_) | Cause::LoginTimeout)
             }
         };
         if is_new {

@@ -4,6 +4,8 @@ use kontiki_api::rpc::{AlarmMember, ResponseHeader};
 use super::super::facts::Answer;
 use super::super::report::Weight;
 use super::super::screen;
+use kontiki_etcd_client::messages::Refusal;
+
 use super::*;
 
 fn member(id: u64) -> Member {
@@ -144,7 +146,7 @@ fn a_proxy_lists_itself() {
 #[test]
 fn a_login_is_missing() {
     let mut facts = well();
-    facts.alarms = Err(Trouble::refused("etcdserver: user name is empty"));
+    facts.alarms = Err(Trouble::refused("etcdserver: user name is empty", Refusal::UserEmpty));
     let report = judge(&facts);
     assert!(problems(&report).is_empty() && !report.healthy());
     assert!(report.findings[0].advice.contains("ETCDCTL_USER"), "{:?}", report.findings);
