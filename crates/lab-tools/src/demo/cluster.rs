@@ -17,7 +17,7 @@ use crate::processes::links::{Door, Links};
 use crate::processes::plan::{MemberPorts, Plan, free_port};
 use crate::processes::process::Process;
 
-/// How often members are started again if a port is taken at the last moment.
+/// How often members are started again if they end before the cluster is ready.
 const STARTS_MAX: u32 = 5;
 /// Longest time for a member to report its state.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(300);
@@ -178,10 +178,11 @@ impl Cluster {
                 _ = &mut all_ready => break Ok(()),
                 ended = self.ended() => ended,
             };
-            // A free port that was chosen may be the end of another connection a moment later.
+            // A free port that was chosen may be the end of another connection a moment later. The process gives its reason only
+            // as text, so it is started again for any reason: a lasting one comes back at once, and is then reported.
             attempts -= 1;
             let again = self.seats.iter().position(|seat| seat.seat.name == name);
-            let Some(index) = again.filter(|_| attempts > 0 && problem.contains("in use")) else {
+            let Some(index) = again.filter(|_| attempts > 0) else {
                 break Err(DemoError::Member { name, problem });
             };
             if let Err(problem) = self.begin(index).await {
