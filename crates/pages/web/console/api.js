@@ -1,4 +1,5 @@
 import { fromBase64 } from "./bytes.js";
+import { refusalOf } from "./messages.js";
 
 /**
  * Requests to members: the JSON gateway, with the token of whoever has logged in. So the cluster itself decides what
@@ -17,10 +18,12 @@ export class ApiError extends Error {
   /**
    * @param {"away" | "slept" | "login" | "denied" | "refused"} kind
    * @param {string} message
+   * @param {import("./messages.js").Refusal | null} [refusal] what the member has said, if it is known
    */
-  constructor(kind, message) {
+  constructor(kind, message, refusal = null) {
     super(message);
     this.kind = kind;
+    this.refusal = refusal;
   }
 }
 
@@ -121,13 +124,14 @@ export async function call(address, path, body = {}, patience) {
  * @param {string} message
  */
 function failure(status, message) {
-  const wantsLogin = status === 401 || /user name is empty|invalid auth token|revision of auth store is old/.test(message);
+  const refusal = refusalOf(message);
+  const wantsLogin = status === 401 || refusal === "no-user" || refusal === "invalid-token" || refusal === "old-token";
   if (wantsLogin) {
-    if (!message.includes("auth store is old")) onLogin();
+    if (refusal !== "old-token") onLogin();
     return new ApiError("login", "log in first");
   }
   const text = message.replace(/^etcdserver: /, "");
-  return new ApiError(status === 403 ? "denied" : status === 503 ? "away" : "refused", text);
+  return new ApiError(status === 403 ? "denied" : status === 503 ? "away" : "refused", text, refusal);
 }
 
 /**
@@ -202,7 +206,7 @@ function news({ result, error }) {
   if (result.canceled) {
     const compacted = Number(result.compact_revision ?? 0);
     const reason = compacted ? "the history is compacted" : (result.cancel_reason ?? "the watch was refused").replace(/^.*desc = /, "");
-    throw Object.assign(failure(/permission/.test(reason) ? 403 : 400, reason), { compacted });
+    throw Object.assign(failure(refusalOf(reason) === "denied" ? 403 : 400, reason), { compacted });
   }
   return { changes: (result.events ?? []).map(change), created: !!result.created, revision: Number(result.header?.revision ?? 0) };
 }

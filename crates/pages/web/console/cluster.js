@@ -1,6 +1,7 @@
 import { ApiError, call, raft, read, user } from "./api.js";
 import { figures } from "./figures.js";
 import { judge } from "./judge.js";
+import { memberError } from "./messages.js";
 
 /**
  * Asks all members again and again, and keeps what they say.
@@ -23,7 +24,7 @@ import { judge } from "./judge.js";
  * @property {number} inUse
  * @property {number} quota
  * @property {string} version
- * @property {string[]} errors
+ * @property {import("./messages.js").MemberError[]} errors
  *
  * @typedef {object} Member
  * @property {string} id
@@ -242,6 +243,6 @@ function status(answer) {
     inUse: Number(answer.dbSizeInUse ?? 0),
     quota: Number(answer.dbSizeQuota ?? 0),
     version: answer.version ?? "",
-    errors: answer.errors ?? [],
+    errors: (answer.errors ?? []).map(memberError),
   };
 }

@@ -53,8 +53,8 @@ export function createHistory(cluster) {
       const name = member.name || "A new member";
       now.set(member.id, member.status ? { text: `${name} responds`, usual: true } : { text: `${name} does not respond`, bad: true });
       for (const error of member.status?.errors ?? []) {
-        const alarm = /alarm:(\w+)/.exec(error);
-        if (alarm) now.set(error, { text: `Alarm ${alarm[1]} is raised`, bad: true, ended: `Alarm ${alarm[1]} is over` });
+        if (error.kind !== "alarm") continue;
+        now.set(error.text, { text: `Alarm ${error.name} is raised`, bad: true, ended: `Alarm ${error.name} is over` });
       }
     }
     const isFirst = before.size === 0;

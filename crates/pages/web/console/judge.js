@@ -159,8 +159,7 @@ export function isHidden(member, there) {
 function raised(there) {
   const found = new Map();
   for (const error of there.flatMap((member) => member.status?.errors ?? [])) {
-    const [, member, name] = /memberID:(\d+) alarm:(\w+)/.exec(error) ?? [];
-    if (member) found.set(error, { member, name });
+    if (error.kind === "alarm") found.set(error.text, { member: error.member, name: error.name });
   }
   return [...found.values()];
 }
@@ -202,16 +201,13 @@ function lagging(there, leader) {
   }));
 }
 
-/** Begins a member's error about members of another history. */
-const HISTORY_CONFLICT = "HISTORY CONFLICT";
-
 /** @param {Member} member @returns {Finding[]} */
 function ownWords({ name, status }) {
-  const own = (status?.errors ?? []).filter((error) => !error.includes("no leader") && !error.includes("alarm"));
+  const own = (status?.errors ?? []).filter((error) => error.kind !== "no-leader" && error.kind !== "alarm");
   return own.map((error) => ({
     weight: "problem",
-    what: `${name} reports: ${error.replace(`${HISTORY_CONFLICT}: `, "")}`,
-    advice: error.startsWith(HISTORY_CONFLICT)
+    what: `${name} reports: ${error.text}`,
+    advice: error.kind === "history-conflict"
       ? "delete nothing, and decide which history is to go on. `kontiki dump` shows what is in the data directory of a stopped member"
       : "see its log for details. If the disk fails, replace the member and its disk",
   }));

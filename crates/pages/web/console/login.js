@@ -29,7 +29,7 @@ export function createLogin(cluster, ondone) {
       await logIn(cluster.addresses()[0], name.value, password.value);
       ondone();
     } catch (error) {
-      const isWrong = error instanceof ApiError && error.message.startsWith("authentication failed");
+      const isWrong = error instanceof ApiError && error.refusal === "wrong-password";
       say(problem, isWrong ? "The user or the password is wrong." : `${/** @type {Error} */ (error).message}.`);
       password.select();
     }

@@ -86,7 +86,8 @@ export function content(member, cluster, seat) {
   const part = (/** @type {number} */ index) => Math.max(0, index - start);
   const leads = status.leader === status.id;
   const lost = status.leader === "0" ? "Knows no leader" : "";
-  const warning = seat?.cut ? "Cut off from the others" : lost || status.errors.find((error) => error.startsWith("kontiki: "))?.slice(9);
+  const own = status.errors.map((error) => error.kind === "other" && error.warning).find(Boolean) || undefined;
+  const warning = seat?.cut ? "Cut off from the others" : lost || own;
   return {
     name,
     role: leads ? "leader" : member.learner ? "learner" : /candidate/.test(member.raft?.role ?? "") ? /** @type {"candidate"} */ (member.raft?.role) : "follower",

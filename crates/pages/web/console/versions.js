@@ -1,5 +1,5 @@
 import { fromBase64, toBase64 } from "./bytes.js";
-import { watch } from "./api.js";
+import { ApiError, watch } from "./api.js";
 
 /**
  * Reads a key, and its history as far as that is not compacted.
@@ -56,7 +56,7 @@ export async function earlier(cluster, key, newest, most) {
       versions.push(before);
       last = before;
     } catch (error) {
-      if (/compacted/.test(/** @type {Error} */ (error).message)) return { versions, compacted: true };
+      if (error instanceof ApiError && error.refusal === "compacted") return { versions, compacted: true };
       throw error;
     }
   }

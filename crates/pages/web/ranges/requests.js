@@ -7,6 +7,7 @@
  * @property {number} id
  * @property {"up" | "down" | "draining" | "drained" | "down, draining" | "removed"} state
  * @property {boolean} up
+ * @property {boolean} draining also when it has no replicas left
  * @property {string} client_url
  * @property {number} replicas
  * @property {number} leaders
@@ -23,7 +24,8 @@
  * @property {number[]} learners
  * @property {number} bytes
  * @property {number} requests_per_second
- * @property {string} state empty if nothing is special
+ * @property {string} state for people; empty if nothing is special
+ * @property {boolean} has_majority
  *
  * @typedef {object} State
  * @property {boolean} healthy

@@ -46,7 +46,7 @@ function createCard(page, id) {
 
   /** @param {State} state @param {Store} store */
   function update(state, store) {
-    draining = store.state.includes("drain");
+    draining = store.draining;
     set(element, "data-down", !store.up);
     say(word, store.state);
     say(address, store.client_url.replace("http://", ""));

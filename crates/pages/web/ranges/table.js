@@ -19,7 +19,7 @@ function cells(range) {
     (key ? el("code", { title: key.text }, key.text) : el("span", { class: "muted" }, nothing));
   return [
     [String(range.id)],
-    [bound(range.start, "the start"), el("span", { class: `small ${range.state === "no majority" ? "problem" : "muted"}` }, range.state)],
+    [bound(range.start, "the start"), el("span", { class: `small ${range.has_majority ? "muted" : "problem"}` }, range.state)],
     [bound(range.end, "the end")],
     [range.leader ? badge(range.leader) : "–"],
     [[...range.voters, ...range.learners.map((id) => `${id} (filling)`)].join(", ")],

@@ -1,6 +1,6 @@
 //! The cluster as JSON. Timestamps and the ID of the cluster are strings, because many readers round such large numbers.
 
-use kontiki_shards::{ClusterStatus, Keyspace, RangeInfo, StoreStatus};
+use kontiki_shards::{ClusterStatus, Keyspace, RangeInfo, StoreState, StoreStatus};
 use serde_json::{Value, json};
 
 use crate::operator::findings::{Finding, has_majority, range_state, store_state};
