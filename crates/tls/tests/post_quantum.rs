@@ -1,4 +1,5 @@
 //! Handshakes with Go's TLS, which etcd and its clients use. This needs Go 1.24 or later.
+#![cfg(feature = "post-quantum")]
 #![allow(clippy::unwrap_used)]
 
 use std::process::Stdio;
