@@ -160,8 +160,7 @@ async fn send_long(
     let Ok(mut responses) = ResponseStream::open(respond) else { return Code::Cancelled };
     let (asked, timeout) = (Arc::clone(server), terms.timeout.map(|timeout| timeout.saturating_sub(began.elapsed())));
     let sending = tokio::spawn(async move {
-        let work = async { answer.send(&asked, &mut responses).await.map_err(Status::from) };
-        let result = within(timeout, work).await;
+        let result = within(timeout, answer.send(&asked, &mut responses)).await;
         responses.finish(result.as_ref().map(|_| ()).map_err(Status::clone));
         result
     });
@@ -235,7 +234,7 @@ async fn stream(
     responses: &mut ResponseStream,
 ) -> Result<(), Status> {
     access::enter(server, method).await?;
-    let outcome = match method {
+    match method {
         Method::Watch => watch::serve(server, counters, requests, responses).await,
         Method::LeaseKeepAlive => lease_keep_alive::serve(server, counters, requests, responses).await,
         Method::RangeStream => range_stream::serve(server, counters, requests, responses).await,
@@ -243,8 +242,7 @@ async fn stream(
         Method::Snapshot => snapshot::serve(server, counters, requests, responses).await,
         Method::Observe => election::observe(server, counters, requests, responses).await,
         _ => unreachable!("{method:?} is unary"),
-    };
-    outcome.map_err(Status::from)
+    }
 }
 
 /// The status for an unknown path. Clients compare its text when they check whether the server has a feature.

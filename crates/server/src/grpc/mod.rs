@@ -2,9 +2,7 @@
 
 mod message;
 mod metadata;
-mod stream_end;
 
 pub(crate) use kontiki_net::grpc::{MessageReader, PREFIX, ResponseStream, pack, refuse, respond_unary, within};
 pub(crate) use message::{decode, encode, requests, write_prefix};
 pub(crate) use metadata::{Metadata, token};
-pub(crate) use stream_end::StreamEnd;

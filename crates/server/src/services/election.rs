@@ -12,7 +12,7 @@ use kontiki_store::{WatchCreate, WatchKind, WatchStream};
 use tonic::Status;
 
 use crate::access;
-use crate::grpc::{MessageReader, ResponseStream, StreamEnd};
+use crate::grpc::{MessageReader, ResponseStream};
 use crate::methods::Method;
 use crate::services::exchange::{only_request, send};
 use crate::services::queue::{self, QueueEntry};
@@ -75,7 +75,7 @@ pub(crate) async fn observe(
     counters: &metrics::Call,
     requests: &mut MessageReader,
     responses: &mut ResponseStream,
-) -> Result<(), StreamEnd> {
+) -> Result<(), Status> {
     let request: LeaderRequest = only_request(counters, requests).await?;
     access::admit(server, Method::Observe, &request).await?;
     let mut observer = Observer::new(server, &request.name);

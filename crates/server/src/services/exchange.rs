@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message;
 use tonic::Status;
 
-use crate::grpc::{self, MessageReader, ResponseStream, StreamEnd};
+use crate::grpc::{self, MessageReader, ResponseStream};
 use crate::metrics;
 
 /// Reads the request of a call that has exactly one.
@@ -28,7 +28,7 @@ pub(crate) async fn send(
     counters: &metrics::Call,
     responses: &mut ResponseStream,
     response: &impl Message,
-) -> Result<(), StreamEnd> {
+) -> Result<(), Status> {
     let message = grpc::encode(response)?;
     counters.sent(1, message.len());
     responses.ready().await?;

@@ -4,7 +4,7 @@ use kontiki_api::health::health_check_response::ServingStatus;
 use kontiki_api::health::{HealthCheckRequest, HealthCheckResponse};
 use tonic::Status;
 
-use crate::grpc::{self, MessageReader, ResponseStream, StreamEnd};
+use crate::grpc::{self, MessageReader, ResponseStream};
 use crate::metrics;
 use crate::services::exchange::only_request;
 
@@ -22,7 +22,7 @@ pub(crate) async fn serve(
     counters: &metrics::Call,
     requests: &mut MessageReader,
     responses: &mut ResponseStream,
-) -> Result<(), StreamEnd> {
+) -> Result<(), Status> {
     let request: HealthCheckRequest = only_request(counters, requests).await?;
     let status = check(request).map_or(ServingStatus::ServiceUnknown as i32, |response| response.status);
     let message = grpc::encode(&HealthCheckResponse { status })?;

@@ -8,7 +8,7 @@ use tonic::Status;
 
 use crate::access;
 use crate::errors;
-use crate::grpc::{self, MessageReader, ResponseStream, StreamEnd};
+use crate::grpc::{self, MessageReader, ResponseStream};
 use crate::methods::Method;
 use crate::metrics;
 use crate::services::exchange::send;
@@ -23,7 +23,7 @@ pub(crate) async fn serve(
     counters: &metrics::Call,
     requests: &mut MessageReader,
     responses: &mut ResponseStream,
-) -> Result<(), StreamEnd> {
+) -> Result<(), Status> {
     let mut waiting = FuturesOrdered::new();
     let mut open = true;
     while open || !waiting.is_empty() {

@@ -15,7 +15,7 @@ use serde::Serialize;
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use crate::grpc::{self, ResponseStream, StreamEnd};
+use crate::grpc::{self, ResponseStream};
 use crate::services::pair_wire::{Pair, field_len, open};
 use crate::shared::Server;
 use crate::shared::turns::Turn;
@@ -93,8 +93,8 @@ fn key_value(found: Found<'_>) -> KeyValue {
 
 impl LongRange {
     /// Sends the response as one gRPC message. Returns the number of bytes sent.
-    pub(crate) async fn send(mut self, server: &Server, responses: &mut ResponseStream) -> Result<usize, StreamEnd> {
-        let failed = |failure: Failure| StreamEnd::from(server.read_failed(failure));
+    pub(crate) async fn send(mut self, server: &Server, responses: &mut ResponseStream) -> Result<usize, Status> {
+        let failed = |failure: Failure| server.read_failed(failure);
         let tail = self.measure().await.map_err(failed)?;
         let total = tail.header_len + tail.kvs_len + tail.rest.encoded_len() as u64;
         let mut buffer = BytesMut::with_capacity(WHOLE_BYTES + AHEAD_BYTES + ROOM_BYTES);

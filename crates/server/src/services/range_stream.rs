@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 use crate::access;
-use crate::grpc::{self, MessageReader, ResponseStream, StreamEnd};
+use crate::grpc::{self, MessageReader, ResponseStream};
 use crate::methods::Method;
 use crate::services::exchange::only_request;
 use crate::services::pair_wire::{Pair, open};
@@ -40,7 +40,7 @@ pub(crate) async fn serve(
     counters: &metrics::Call,
     requests: &mut MessageReader,
     responses: &mut ResponseStream,
-) -> Result<(), StreamEnd> {
+) -> Result<(), Status> {
     let request: rpc::RangeRequest = only_request(counters, requests).await?;
     refuse_unsupported(&request)?;
     let pass = access::admit(server, Method::RangeStream, &request).await?;

@@ -12,7 +12,7 @@ use kontiki_store::{SnapshotBlob, SnapshotStream, StoreError};
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use crate::grpc::{MessageReader, ResponseStream, StreamEnd};
+use crate::grpc::{MessageReader, ResponseStream};
 use crate::services::exchange::{only_request, send};
 use crate::shared::Server;
 use crate::{errors, metrics};
@@ -41,7 +41,7 @@ pub(crate) async fn serve(
     counters: &metrics::Call,
     requests: &mut MessageReader,
     responses: &mut ResponseStream,
-) -> Result<(), StreamEnd> {
+) -> Result<(), Status> {
     let _: rpc::SnapshotRequest = only_request(counters, requests).await?;
     let mut blobs = Blobs::begin(server).await?;
     while let Some(response) = blobs.next().await? {

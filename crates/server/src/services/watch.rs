@@ -3,7 +3,7 @@
 use kontiki_store::WatchResponse;
 use tonic::Status;
 
-use crate::grpc::{self, MessageReader, ResponseStream, StreamEnd};
+use crate::grpc::{self, MessageReader, ResponseStream};
 use crate::metrics;
 use crate::services::watch_session::WatchSession;
 use crate::services::watch_wire::{Assembly, parts};
@@ -15,7 +15,7 @@ pub(crate) async fn serve(
     counters: &metrics::Call,
     requests: &mut MessageReader,
     responses: &mut ResponseStream,
-) -> Result<(), StreamEnd> {
+) -> Result<(), Status> {
     let mut session = WatchSession::new(server);
     let mut out = Assembly::default();
     let mut more_requests = true;

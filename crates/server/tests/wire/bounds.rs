@@ -98,9 +98,7 @@ async fn a_head_that_comes_drop_by_drop_is_not_waited_for() {
 /// Connections without any bytes are closed after some time, and do not disturb others.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn five_thousand_idle_connections_are_closed_in_time() {
-    let most = rustix::process::getrlimit(rustix::process::Resource::Nofile);
-    let raised = rustix::process::Rlimit { current: most.maximum, maximum: most.maximum };
-    rustix::process::setrlimit(rustix::process::Resource::Nofile, raised).unwrap();
+    kontiki_server::raise_open_files_limit().unwrap();
     let member = Member::start_with(|options| options.limits.first_words = Duration::from_secs(3)).await;
     let mut idle = Vec::new();
     for _ in 0..5000 {
