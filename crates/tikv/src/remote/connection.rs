@@ -41,7 +41,7 @@ impl Connection {
             let plain = TcpStream::connect(address.socket()).await.map_err(|error| error.to_string())?;
             plain.set_nodelay(true).map_err(|error| error.to_string())?;
             if !address.tls {
-                return handshake(plain, "if it uses TLS, connect with https:// and --cacert").await;
+                return handshake(Box::new(plain), "if it uses TLS, connect with https:// and --cacert").await;
             }
             let system;
             let connector = match tls {
@@ -53,7 +53,7 @@ impl Connection {
             };
             let secure = connector.connect(address.socket().0, plain, OPEN_TIMEOUT).await;
             let hint = "if it asks for a certificate, give one that it trusts with --cert and --key";
-            handshake(secure.map_err(|error| error.to_string())?, hint).await
+            handshake(Box::new(secure.map_err(|error| error.to_string())?), hint).await
         };
         let sender = timeout(OPEN_TIMEOUT, opened).await.map_err(|_| format!("no response in {OPEN_TIMEOUT:?}"))??;
         Ok(Connection { sender, uri })
@@ -89,10 +89,12 @@ pub(super) enum Lost {
     Perhaps(String),
 }
 
-async fn handshake<S>(stream: S, hint: &str) -> Result<SendRequest<Bytes>, String>
-where
-    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-{
+/// A connection with or without TLS. With one type for both, the HTTP/2 client is compiled once.
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+async fn handshake(stream: Box<dyn Stream>, hint: &str) -> Result<SendRequest<Bytes>, String> {
     let failed = |error: h2::Error| format!("it does not respond in HTTP/2 ({error}); {hint}");
     let mut builder = Builder::new();
     builder.initial_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);

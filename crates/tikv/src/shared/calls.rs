@@ -3,10 +3,12 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use kontiki_net::metrics::Text;
+
 use crate::shared::method::Method;
 
 /// The upper bounds of the buckets for the time of a call.
-pub(crate) const BUCKETS: [Duration; 12] = [
+const BUCKETS: [Duration; 12] = [
     Duration::from_micros(100),
     Duration::from_micros(250),
     Duration::from_micros(500),
@@ -28,23 +30,9 @@ pub(crate) struct Calls(Vec<Counters>);
 struct Counters {
     /// The last bucket has no upper bound.
     buckets: [AtomicU64; BUCKETS.len() + 1],
+    /// Calls that have ended with an error of gRPC or of a region. A conflict of transactions is no failure.
     failed: AtomicU64,
     micros: AtomicU64,
-}
-
-/// The finished calls of one method.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct MethodCalls {
-    /// The gRPC service, such as `tikvpb.Tikv`.
-    pub(crate) service: &'static str,
-    /// The method, such as `RawGet`.
-    pub(crate) method: &'static str,
-    /// Calls that have ended with an error of gRPC or of a region. A conflict of transactions is no failure.
-    pub(crate) failed: u64,
-    /// The time of all calls together.
-    pub(crate) time: Duration,
-    /// For each of [`BUCKETS`], the number of calls that fit into it and no earlier one. The last are the longer calls.
-    pub(crate) buckets: [u64; BUCKETS.len() + 1],
 }
 
 impl Default for Calls {
@@ -64,19 +52,24 @@ impl Calls {
         }
     }
 
-    /// The methods that have been called, always in the same order.
-    pub(crate) fn snapshot(&self) -> Vec<MethodCalls> {
-        let all = Method::ALL.iter().zip(&self.0).map(|(method, counters)| {
-            let (service, method) = method.names();
-            MethodCalls {
-                service,
-                method,
-                failed: counters.failed.load(Relaxed),
-                time: Duration::from_micros(counters.micros.load(Relaxed)),
-                buckets: counters.buckets.each_ref().map(|count| count.load(Relaxed)),
-            }
-        });
-        all.filter(|calls| calls.buckets.iter().any(|count| *count > 0)).collect()
+    /// Writes the metrics of the methods that have been called.
+    pub(crate) fn write(&self, text: &mut Text) {
+        const TIME: &str = "kontiki_store_call_duration_seconds";
+        const FAILED: &str = "kontiki_store_calls_failed_total";
+        let all = Method::ALL.iter().map(|method| method.names()).zip(&self.0);
+        let called = all.filter(|(_, counters)| counters.buckets.iter().any(|count| count.load(Relaxed) > 0));
+        let called: Vec<_> =
+            called.map(|(names, counters)| ([("service", names.0), ("method", names.1)], counters)).collect();
+        let bounds = BUCKETS.map(|bound| bound.as_secs_f64());
+        text.family(TIME, "histogram", "Time of the calls of clients. Each request in a stream counts as one.");
+        for (labels, counters) in &called {
+            let counts = counters.buckets.each_ref().map(|count| count.load(Relaxed));
+            text.histogram(TIME, labels, &bounds, &counts, counters.micros.load(Relaxed) as f64 / 1e6);
+        }
+        text.family(FAILED, "counter", "Calls that have ended with an error of gRPC or of a range.");
+        for (labels, counters) in &called {
+            text.sample(FAILED, labels, counters.failed.load(Relaxed));
+        }
     }
 }
 
@@ -85,13 +78,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_is_in_the_first_bucket_that_is_long_enough() {
-        let calls = Calls::default();
-        calls.record(Method::RawGet, Duration::from_micros(250), false);
-        calls.record(Method::RawGet, Duration::from_secs(6), true);
-        let [get] = &calls.snapshot()[..] else { panic!("one method was called") };
-        assert_eq!((get.service, get.method, get.failed), ("tikvpb.Tikv", "RawGet", 1));
-        assert_eq!(get.time, Duration::from_micros(6_000_250));
-        assert_eq!(get.buckets, [0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
+    fn calls_are_a_histogram_for_each_method() {
+        let (mut text, recorded) = (Text::default(), Calls::default());
+        recorded.record(Method::RawGet, Duration::from_millis(1), false);
+        recorded.record(Method::RawGet, Duration::from_secs(9), true);
+        recorded.write(&mut text);
+        let text = text.finish();
+        let labels = r#"service="tikvpb.Tikv",method="RawGet""#;
+        for line in [
+            format!("kontiki_store_call_duration_seconds_bucket{{{labels},le=\"0.0005\"}} 0"),
+            format!("kontiki_store_call_duration_seconds_bucket{{{labels},le=\"0.001\"}} 1"),
+            format!("kontiki_store_call_duration_seconds_bucket{{{labels},le=\"5\"}} 1"),
+            format!("kontiki_store_call_duration_seconds_bucket{{{labels},le=\"+Inf\"}} 2"),
+            format!("kontiki_store_call_duration_seconds_sum{{{labels}}} 9.001"),
+            format!("kontiki_store_calls_failed_total{{{labels}}} 1"),
+        ] {
+            assert!(text.lines().any(|found| found == line), "{line} is not in {text}");
+        }
     }
 }

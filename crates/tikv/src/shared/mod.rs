@@ -9,7 +9,7 @@ use kontiki_net::{ConnectionCounters, Serving};
 use kontiki_shards::{Client, Store};
 use tokio::sync::watch;
 
-pub(crate) use calls::{BUCKETS, Calls};
+pub(crate) use calls::Calls;
 pub(crate) use method::Method;
 
 use crate::grpc::Budget;

@@ -6,7 +6,7 @@ use kontiki_net::ConnectionCounters;
 use kontiki_net::metrics::{Process, Text};
 use kontiki_shards::{ClusterStatus, Counters, Request, Response, Store, StoreState, StoreStatus, Warning};
 
-use crate::shared::{BUCKETS, Calls, Server};
+use crate::shared::Server;
 use crate::web::responses;
 
 /// All metrics. What cannot be read at the moment is left out.
@@ -20,7 +20,7 @@ pub(super) async fn text(server: &Server) -> String {
     if let Ok(status) = responses::cluster(&server.store).await {
         cluster(&mut text, &status);
     }
-    calls(&mut text, &server.calls);
+    server.calls.write(&mut text);
     connections(&mut text, &server.connections);
     process(&mut text);
     text.finish()
@@ -126,22 +126,6 @@ fn cluster(text: &mut Text, cluster: &ClusterStatus) {
     each("quota_bytes", "The limit for the data of a store, if it has one.", |store| store.load.quota);
 }
 
-fn calls(text: &mut Text, calls: &Calls) {
-    const TIME: &str = "kontiki_store_call_duration_seconds";
-    const FAILED: &str = "kontiki_store_calls_failed_total";
-    let all = calls.snapshot();
-    let bounds = BUCKETS.map(|bound| bound.as_secs_f64());
-    text.family(TIME, "histogram", "Time of the calls of clients. Each request in a stream counts as one.");
-    for calls in &all {
-        let labels = [("service", calls.service), ("method", calls.method)];
-        text.histogram(TIME, &labels, &bounds, &calls.buckets, calls.time.as_secs_f64());
-    }
-    text.family(FAILED, "counter", "Calls that have ended with an error of gRPC or of a range.");
-    for calls in &all {
-        text.sample(FAILED, &[("service", calls.service), ("method", calls.method)], calls.failed);
-    }
-}
-
 fn connections(text: &mut Text, counters: &ConnectionCounters) {
     const NAME: &str = "kontiki_store_connections_total";
     text.family(NAME, "counter", "Connections of clients that were accepted, refused or closed.");
@@ -160,32 +144,5 @@ fn process(text: &mut Text) {
     }
     if let Some(open) = process.descriptors {
         single(text, "process_open_fds", "Number of open file descriptors.", open);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-    use crate::shared::Method;
-
-    #[test]
-    fn calls_are_a_histogram_for_each_method() {
-        let (mut text, recorded) = (Text::default(), Calls::default());
-        recorded.record(Method::RawGet, Duration::from_millis(1), false);
-        recorded.record(Method::RawGet, Duration::from_secs(9), true);
-        calls(&mut text, &recorded);
-        let text = text.finish();
-        let labels = r#"service="tikvpb.Tikv",method="RawGet""#;
-        for line in [
-            format!("kontiki_store_call_duration_seconds_bucket{{{labels},le=\"0.0005\"}} 0"),
-            format!("kontiki_store_call_duration_seconds_bucket{{{labels},le=\"5\"}} 1"),
-            format!("kontiki_store_call_duration_seconds_bucket{{{labels},le=\"+Inf\"}} 2"),
-            format!("kontiki_store_call_duration_seconds_sum{{{labels}}} 9.001"),
-            format!("kontiki_store_calls_failed_total{{{labels}}} 1"),
-        ] {
-            assert!(text.lines().any(|found| found == line), "{line} is not in {text}");
-        }
     }
 }

@@ -58,7 +58,7 @@ async fn writes_that_are_given_up_leave_their_keys_usable() {
     let codes = futures_util::future::join_all(requests.iter().map(write)).await;
     assert!(codes.iter().all(|code| matches!(code, Code::Ok | Code::DeadlineExceeded)), "{codes:?}");
     for PrewriteRequest { context, start_version, .. } in requests {
-        let rollback = BatchRollbackRequest { context, start_version, keys: vec!["a".into()], ..Default::default() };
+        let rollback = BatchRollbackRequest { context, start_version, keys: vec!["a".into()] };
         assert_eq!(wire.kv::<BatchRollbackResponse>("KvBatchRollback", rollback).await, Default::default());
     }
     assert!(locks(wire).await.is_empty());
