@@ -120,11 +120,11 @@ pub enum StopReason {
         dir: PathBuf,
     },
     /// The members were started with different flags, or etcd runs at the address of one of them.
-    #[error("{reason}")]
+    #[error("{}", no_cluster(address, reason))]
     Disagreement {
         /// The peer.
         address: String,
-        /// The whole message: the peer's reason or what was found there, and what to do.
+        /// The peer's reason, or what was found there and what to do.
         reason: String,
     },
     /// The disk or the log has failed.
@@ -135,26 +135,17 @@ pub enum StopReason {
 /// The message if etcd runs at a peer URL. Advice follows it.
 pub(crate) const ETCD_RUNS: &str = "etcd runs there, and cannot be in one cluster with Kontiki.";
 
-// One variant stands for both cases, because a released enum cannot grow. So their texts are made here, where the case is known.
-impl StopReason {
-    /// No cluster was founded, because this peer has refused this member with these words.
-    pub(crate) fn refused_by(address: String, refusal: &str) -> StopReason {
-        let reason = format!(
-            "the members do not agree on their cluster, so none was formed: peer {address} refused this member \
-             ({refusal}). One of the lists in --initial-cluster, or one --initial-cluster-token, is wrong: make them the \
-             same on every member and start again"
-        );
-        StopReason::Disagreement { address, reason }
+/// Why the cluster was not founded. The released variant has no field for the case, and cannot get one, so our own mark in
+/// `reason` chooses the wording. Nothing else depends on it.
+fn no_cluster(address: &str, reason: &str) -> String {
+    if reason.starts_with(ETCD_RUNS) {
+        return format!("no cluster was formed because of the peer URL {address}: {reason}");
     }
-
-    /// No cluster was founded, because etcd runs at this peer URL.
-    pub(crate) fn etcd_runs_at(address: String) -> StopReason {
-        let reason = format!(
-            "no cluster was formed because of the peer URL {address}: {ETCD_RUNS} Keep etcd running, start all members of \
-             Kontiki at other addresses and with empty data directories, and copy the data with `kontiki import`"
-        );
-        StopReason::Disagreement { address, reason }
-    }
+    format!(
+        "the members do not agree on their cluster, so none was formed: peer {address} refused this member \
+         ({reason}). One of the lists in --initial-cluster, or one --initial-cluster-token, is wrong: make them the \
+         same on every member and start again"
+    )
 }
 
 /// Why a request has failed. The texts are etcd's.

@@ -459,7 +459,8 @@ impl Opened {
                     // The cluster has never had a leader, and a peer refuses this member, so they were started with
                     // different flags. As in etcd, that ends the process. In a running cluster it is only logged.
                     Received::Refused { address, reason, .. } if fresh && link.leadership.borrow().term == 0 => {
-                        link.fail(StopReason::refused_by(address.to_string(), &format!("{reason}; {ADDED}")));
+                        let reason = format!("{reason}; {ADDED}");
+                        link.fail(StopReason::Disagreement { address: address.to_string(), reason });
                     }
                     _ => {}
                 }

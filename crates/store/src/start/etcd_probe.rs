@@ -11,7 +11,7 @@ use kontiki_transport::{AskError, AskFailure, Dialer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-use crate::error::StopReason;
+use crate::error::{ETCD_RUNS, StopReason};
 use crate::store::Store;
 use crate::surroundings::Dialing;
 
@@ -29,7 +29,11 @@ pub(crate) async fn yield_to_etcd(store: Store, urls: Vec<String>, dialing: Dial
         if !is_etcd(&url, dialing.dialer(), &failure).await {
             continue;
         }
-        store.0.link.fail(StopReason::etcd_runs_at(url));
+        let reason = format!(
+            "{ETCD_RUNS} Keep etcd running, start all members of Kontiki at other addresses and with empty data \
+             directories, and copy the data with `kontiki import`"
+        );
+        store.0.link.fail(StopReason::Disagreement { address: url, reason });
         return;
     }
 }
