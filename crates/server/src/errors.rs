@@ -1,12 +1,22 @@
 //! Converts errors to what etcd's clients expect: the gRPC code, and the text that they compare.
 
+use std::error::Error;
+use std::sync::Arc;
+
 use kontiki_kv::{Failure, KvError, OperationError};
 use kontiki_store::{StoreError, VERIFY_ONLY};
 use tonic::{Code, Status};
 
 /// A request that the state machine refused.
 pub(crate) fn operation(error: OperationError) -> Status {
-    Status::new(operation_code(error), error.to_string())
+    let mut status = Status::new(operation_code(error), error.to_string());
+    status.set_source(Arc::new(error));
+    status
+}
+
+/// The refusal from which [`operation`] has made a status.
+pub(crate) fn cause(status: &Status) -> Option<OperationError> {
+    status.source()?.downcast_ref().copied()
 }
 
 fn operation_code(error: OperationError) -> Code {

@@ -76,7 +76,7 @@ impl Pass {
     pub(crate) fn refusal(&self, server: &Server, status: Status) -> Status {
         let late = matches!(self, Pass::Open)
             && server.store.auth_enabled()
-            && status.message() == OperationError::UserEmpty.to_string();
+            && errors::cause(&status) == Some(OperationError::UserEmpty);
         if late { errors::operation(OperationError::AuthOldRevision) } else { status }
     }
 }
@@ -132,14 +132,12 @@ pub(crate) async fn enter(server: &Server, method: Method) -> Result<(), Status>
 
 /// Decides about a new watch. The error is the text that etcd's clients expect, in the form of Go's gRPC library.
 pub(crate) async fn watch<R: NeedsPermission>(server: &Server, creation: &R) -> Result<(), String> {
-    admit(server, Method::Watch, creation).await.map(|_| ()).map_err(|status| {
-        let known = [OperationError::InvalidAuthToken, OperationError::AuthOldRevision, OperationError::UserEmpty];
-        let told = known.into_iter().find(|known| known.to_string() == status.message());
-        match told {
-            Some(OperationError::InvalidAuthToken) => go_text(Code::Unauthenticated, status.message()),
-            Some(_) => go_text(Code::InvalidArgument, status.message()),
-            None => go_text(Code::PermissionDenied, &OperationError::PermissionDenied.to_string()),
+    admit(server, Method::Watch, creation).await.map(|_| ()).map_err(|status| match errors::cause(&status) {
+        Some(OperationError::InvalidAuthToken) => go_text(Code::Unauthenticated, status.message()),
+        Some(OperationError::AuthOldRevision | OperationError::UserEmpty) => {
+            go_text(Code::InvalidArgument, status.message())
         }
+        Some(_) | None => go_text(Code::PermissionDenied, &OperationError::PermissionDenied.to_string()),
     })
 }
 
