@@ -203,6 +203,7 @@ async fn stores_whose_directories_are_swapped_go_on_at_their_new_addresses() {
     second.start(&[&join, &format!("--data-dir={}", third.data_dir().display())]);
     third.start(&[&join, &format!("--data-dir={}", second.data_dir().display())]);
     stores.iter_mut().for_each(Store::until_ready);
+    until_voters(&client(&stores, None), &[1, 2, 3]).await;
     stores[0].end(Signal::KILL);
     assert_eq!(raw.get("key").await.unwrap().unwrap(), "value");
 }

@@ -24,7 +24,7 @@ use super::reception::Claim;
 use crate::api::{StoreId, StoreInfo, StoreState};
 use crate::{Machine, Store};
 
-/// Pause before a store that has not caught up asks for addresses.
+/// Pause before a store that may be cut off asks for addresses.
 const ASK_AGAIN: Duration = Duration::from_millis(500);
 
 /// The port for other stores.
@@ -98,7 +98,10 @@ impl Peers {
             let recorded = stores.borrow_and_update().clone();
             self.transport.set_removed(learn(&mut self.identity, &recorded, is_current));
             let mut others: Vec<_> = recorded.into_iter().map(|known| (known.id, known.peer_url)).collect();
-            others.extend(heard.iter().filter(|_| !is_current).cloned());
+            // Having caught up once is not enough. Until this store's own address is recorded, the leader of placement can
+            // become one that has moved too, and then neither can dial the other.
+            let may_be_cut_off = !is_current || !store.is_recorded();
+            others.extend(heard.iter().filter(|_| may_be_cut_off).cloned());
             self.transport.set_peers(addresses(&self.identity.peers, &others));
             if saved != self.identity {
                 match save(&directory, self.identity.clone()).await {
@@ -113,7 +116,7 @@ impl Peers {
             tokio::select! {
                 Ok(()) = stores.changed() => {}
                 () = &mut catching_up, if !is_current => is_current = true,
-                addresses = self.ask_around(), if !is_current => heard = addresses,
+                addresses = self.ask_around(), if may_be_cut_off => heard = addresses,
                 () = self.expelled.notified() => self.identity.removed = true,
             }
         }
