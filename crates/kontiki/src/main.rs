@@ -7,9 +7,10 @@ use std::process::ExitCode;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use kontiki_etcd_member::version;
 use kontiki_etcd_tools::{backup_commands, check, ctl, doctor, dump, export, import};
+use kontiki_lab_bench as bench;
 #[cfg(feature = "playground")]
 use kontiki_lab_tools::playground;
-use kontiki_lab_tools::{bench, demo, sim};
+use kontiki_lab_tools::{demo, sim};
 use kontiki_shards_tools::{ranges, store};
 
 #[cfg(test)]

@@ -9,8 +9,10 @@ use std::path::{Path, PathBuf};
 
 /// Every crate's floor. A crate may use crates of lower floors only; rooms on a floor do not know each other.
 const FLOORS: &[(&str, u8)] = &[
-    ("kontiki", 8),
-    ("lab-tools", 7),
+    ("kontiki", 9),
+    ("lab-tools", 8),
+    ("lab-bench", 8),
+    ("lab-processes", 7),
     ("etcd-tools", 7),
     ("etcd-member", 6),
     ("shards-tools", 6),

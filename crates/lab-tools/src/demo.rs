@@ -12,9 +12,9 @@ use kontiki_cli::process::runtime;
 use kontiki_shards_tools::store::RangeArgs;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-use crate::processes::error::{DemoError, ELECTION_TIMEOUT};
-use crate::processes::plan::Plan;
-use crate::processes::process;
+use kontiki_lab_processes::error::{DemoError, ELECTION_TIMEOUT};
+use kontiki_lab_processes::plan::Plan;
+use kontiki_lab_processes::process;
 
 mod cluster;
 mod command;

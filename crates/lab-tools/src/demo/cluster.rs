@@ -12,10 +12,10 @@ use kontiki_api::rpc::{RangeRequest, StatusRequest, StatusResponse};
 use tokio::time::{sleep, timeout};
 use tonic::transport::{Channel, Endpoint};
 
-use crate::processes::error::DemoError;
-use crate::processes::links::{Door, Links};
-use crate::processes::plan::{MemberPorts, Plan, free_port};
-use crate::processes::process::Process;
+use kontiki_lab_processes::error::DemoError;
+use kontiki_lab_processes::links::{Door, Links};
+use kontiki_lab_processes::plan::{MemberPorts, Plan, free_port};
+use kontiki_lab_processes::process::Process;
 
 /// How often members are started again if they end before the cluster is ready.
 const STARTS_MAX: u32 = 5;

@@ -12,9 +12,9 @@ use super::command::{self, Command};
 use super::endings::Endings;
 use super::program;
 use super::screen::Screen;
-use crate::processes::error::DemoError;
-use crate::processes::plan::Plan;
-use crate::processes::stores::Stores;
+use kontiki_lab_processes::error::DemoError;
+use kontiki_lab_processes::plan::Plan;
+use kontiki_lab_processes::stores::Stores;
 
 const HELP: &str = "\
 kill N        kill store N

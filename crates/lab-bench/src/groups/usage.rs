@@ -1,6 +1,6 @@
 //! Processor time and memory of this process, where the system reports them.
 
-use crate::bench::process;
+use crate::process;
 
 /// The state of this process at one moment.
 pub struct Sample(Option<Vec<process::Sample>>);

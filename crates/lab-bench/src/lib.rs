@@ -9,6 +9,9 @@
 //!    `kontiki bench groups` is a program of its own ([`groups`]), and so are [`shards`] and [`shard_faults`].
 //! 4. [`tally`] counts the results, [`process`] measures the server processes, and [`report`], [`text`] and [`hgrm`]
 //!    write the output.
+//!
+//! This crate is internal to the program `kontiki`: its items can change in any version.
+#![allow(missing_docs, rustdoc::private_intra_doc_links)]
 
 mod args;
 mod arrivals;

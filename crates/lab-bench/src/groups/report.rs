@@ -12,8 +12,8 @@ use super::quiet::Quiet;
 use super::reach::Reached;
 use super::splits::Splits;
 use super::transfers::Transfers;
-use crate::bench::args::Fault;
-use crate::bench::environment::Environment;
+use crate::args::Fault;
+use crate::environment::Environment;
 
 /// Is increased when a name in the report gets another meaning.
 pub const FORMAT: u32 = 1;

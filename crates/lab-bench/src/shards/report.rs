@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use serde::Serialize;
 
-use crate::bench::environment::Environment;
+use crate::environment::Environment;
 
 /// All results.
 #[derive(Debug, Serialize)]

@@ -21,11 +21,11 @@ use tempfile::TempDir;
 use super::args::BenchArgs;
 use super::environment::Environment;
 use super::{plan, process};
-use crate::processes::stores::Stores;
 use kontiki_cli::Failure;
 use kontiki_cli::output::print;
 use kontiki_etcd_client::Context;
 use kontiki_etcd_client::session::asked_to_end;
+use kontiki_lab_processes::stores::Stores;
 use report::Report;
 
 /// Bounds in one request, where a request has many.

@@ -183,7 +183,7 @@ impl Report {
 
 #[cfg(test)]
 mod tests {
-    use crate::bench::report::tests::sample;
+    use crate::report::tests::sample;
 
     #[test]
     fn a_report_can_be_read() {

@@ -219,12 +219,12 @@ pub mod tests {
     use std::time::{Duration, Instant};
 
     use super::*;
-    use crate::bench::pace::Turn;
-    use crate::bench::tally::{Finished, Kind};
+    use crate::pace::Turn;
+    use crate::tally::{Finished, Kind};
 
     /// The report of a run with operations that took 1 to 100 ms, each due 2 ms before it was sent, and three errors.
     pub fn sample(line: &str) -> Report {
-        let plan = Plan::settle(&crate::bench::command::parse(line).unwrap()).unwrap();
+        let plan = Plan::settle(&crate::command::parse(line).unwrap()).unwrap();
         let mut tally = Tally::new(false);
         let base = Instant::now();
         for number in 1..=100 {

@@ -13,7 +13,7 @@ use super::counter::Counter;
 use super::quiet::{self, Quiet};
 use super::reach::{self, Reached};
 use super::transfers::gather;
-use crate::bench::args::Fault;
+use crate::args::Fault;
 
 /// The time in which a member had failed, and what came before and after it. All times are in seconds.
 #[derive(Debug, Serialize)]

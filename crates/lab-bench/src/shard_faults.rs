@@ -20,11 +20,11 @@ use serde::Serialize;
 
 use super::args::BenchArgs;
 use super::plan;
-use crate::processes::stores::Stores;
 use kontiki_cli::Failure;
 use kontiki_cli::output::print;
 use kontiki_etcd_client::Context;
 use kontiki_etcd_client::session::asked_to_end;
+use kontiki_lab_processes::stores::Stores;
 use outcome::Tally;
 
 const STORES: usize = 5;

@@ -31,7 +31,7 @@ pub fn write(latencies: &Latencies, mut to: impl Write) -> io::Result<()> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::bench::tally::latencies;
+    use crate::tally::latencies;
 
     #[test]
     fn the_last_row_has_everything() {

@@ -2,6 +2,9 @@
 //!
 //! A [`plan`] gives each [`process`] its directory and ports. Their traffic can pass through [`links`], which can be cut.
 //! [`stores`] is a whole sharded cluster of them.
+//!
+//! This crate is internal to the program `kontiki`: its items can change in any version.
+#![allow(missing_docs)]
 
 pub mod error;
 pub mod links;

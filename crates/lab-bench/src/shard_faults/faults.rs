@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use kontiki_world::Random;
 use serde::Serialize;
 
-use crate::processes::stores::Stores;
+use kontiki_lab_processes::stores::Stores;
 
 const TICK: Duration = Duration::from_millis(50);
 

@@ -247,7 +247,7 @@ fn check_operation(args: &BenchArgs) -> Result<(), BadInput> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::bench::command::parse;
+    use crate::command::parse;
 
     fn settle(line: &str) -> Result<Plan, BadInput> {
         Plan::settle(&parse(line).unwrap())

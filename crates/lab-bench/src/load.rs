@@ -79,9 +79,9 @@ pub async fn work(mut client: impl Operate, number: usize, pace: Arc<Pace>, boar
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-    use crate::bench::arrivals::{Arrivals, Spacing};
-    use crate::bench::operate::Done;
-    use crate::bench::pace::{Closed, Limits, Open, Turn};
+    use crate::arrivals::{Arrivals, Spacing};
+    use crate::operate::Done;
+    use crate::pace::{Closed, Limits, Open, Turn};
 
     /// A server that answers after a moment, but for one operation that takes long.
     struct Stalling(u32);
