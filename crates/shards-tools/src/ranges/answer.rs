@@ -1,5 +1,6 @@
 //! The result of a command, for people and for programs.
 
+use std::io::{self, Write as _};
 use std::time::{Duration, UNIX_EPOCH};
 
 use kontiki_cli::Failure;
@@ -15,16 +16,22 @@ pub struct Answer {
     text: String,
     json: Value,
     failure: Option<Failure>,
+    is_on_standard_error: bool,
 }
 
 impl Answer {
     pub fn new(text: impl Into<String>, json: Value) -> Answer {
-        Answer { text: text.into(), json, failure: None }
+        Answer { text: text.into(), json, failure: None, is_on_standard_error: false }
     }
 
     /// The same output, after which the command ends with this failure, if there is one.
     pub fn failing(self, failure: Option<Failure>) -> Answer {
         Answer { failure, ..self }
+    }
+
+    /// The same for a command whose data may go to standard output.
+    pub fn on_standard_error(self) -> Answer {
+        Answer { is_on_standard_error: true, ..self }
     }
 
     pub fn print(self, form: Form) -> Result<(), Failure> {
@@ -35,7 +42,11 @@ impl Answer {
         if !text.is_empty() && !text.ends_with('\n') {
             text.push('\n');
         }
-        output::print(text.as_bytes()).map_err(Failure::io)?;
+        if self.is_on_standard_error {
+            drop(io::stderr().write_all(text.as_bytes())); // the work is done, whether anybody hears of it or not
+        } else {
+            output::print(text.as_bytes()).map_err(Failure::io)?;
+        }
         self.failure.map_or(Ok(()), Err)
     }
 }

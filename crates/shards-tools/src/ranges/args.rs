@@ -201,7 +201,7 @@ pub(super) enum Command {
     },
     /// Save the whole store as it is at one moment
     Backup {
-        /// The file. An earlier one is replaced only when the new one is complete
+        /// The file; - is standard output. An earlier file is replaced only when the new one is complete
         file: PathBuf,
     },
     /// Fill an empty cluster from a backup. If it is interrupted, run it again

@@ -10,12 +10,14 @@ use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use kontiki_cli::Failure;
+use kontiki_cli::probe;
 use kontiki_shards::{Client, ClusterStatus, Error, Placement, RangeId, RangeInfo, Request, Response, Service as _};
 use kontiki_shards::{Setting, Span, Standing, Steer, StoreId, StoreState, StoreStatus, TxnError};
 use kontiki_tikv::operator::findings::RESTORE_MARK;
 use kontiki_tikv::operator::keys::{self, Form};
 use kontiki_tikv::{Introduction, Remote};
 use kontiki_tls::{Connector, ConnectorFiles};
+use kontiki_transport::ask;
 use kontiki_world::RealClock;
 use tokio::time::{timeout, timeout_at};
 
@@ -35,6 +37,15 @@ pub struct Cluster {
     tls: Option<Arc<Connector>>,
 }
 
+/// Says so if a store or a member takes the connections of its peers at this endpoint.
+async fn peer_port(endpoint: &str, tls: Option<&Connector>) -> Option<String> {
+    let address = endpoint.split_once("://").map_or(endpoint, |(_, address)| address);
+    let (plain, secure) = (format!("http://{address}"), format!("https://{address}"));
+    let (plain, secure) = tokio::join!(ask(&plain, None, probe::TIMEOUT), ask(&secure, tls, probe::TIMEOUT));
+    plain.or(secure).ok()?;
+    Some(format!("{endpoint} is the port for other stores or members: give the one for clients, usually 2379"))
+}
+
 impl Cluster {
     /// Asks all endpoints at the same time and once, so that neither a silent store nor a wrong address takes long.
     pub async fn open(flags: &Connection) -> Result<Cluster, Failure> {
@@ -49,7 +60,7 @@ impl Cluster {
                 (response.unwrap_or_else(|_| late()), remote, endpoint)
             });
         }
-        let mut reasons = Vec::new();
+        let mut failed = Vec::new();
         while let Some((response, remote, endpoint)) = asking.next().await {
             match response {
                 Ok(Response::Cluster(status)) => {
@@ -72,10 +83,14 @@ impl Cluster {
                     return Ok(Cluster { client, status: *status, time_limit, tls });
                 }
                 Ok(_) => return Err(unexpected()),
-                Err(Error::Unknown(reason)) => reasons.push(printable(&reason)),
-                Err(error) => reasons.push(printable(&error.to_string())),
+                Err(Error::Unknown(reason)) => failed.push((endpoint, reason)),
+                Err(error) => failed.push((endpoint, error.to_string())),
             }
         }
+        let explained = failed
+            .into_iter()
+            .map(async |(endpoint, reason)| printable(&peer_port(endpoint, tls.as_deref()).await.unwrap_or(reason)));
+        let reasons = join_all(explained).await;
         let advice = "Give the address of a store with --endpoints or KONTIKI_ENDPOINTS. \
                       `kontiki demo --sharded` starts a cluster to try.";
         Err(Failure::connection(reasons.join("\n  ")).advising(Some(advice.to_owned())))

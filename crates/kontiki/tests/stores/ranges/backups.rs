@@ -209,3 +209,14 @@ async fn neither_store_replaces_a_backup_of_the_other() {
         sharded.terminal.text(&format!("backup {}/nightly", data.display())).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_backup_goes_to_standard_output_alone() {
+    let Operated { terminal, stores: _stores, .. } = Operated::start(1, &[]).await;
+    terminal.text("put key value").await;
+    let output = terminal.run("simple", "backup -").await;
+    assert!(output.status.success() && String::from_utf8_lossy(&output.stderr).contains("1 row"), "{output:?}");
+    assert!(!terminal.path("-").exists());
+    std::fs::write(terminal.path("piped"), &output.stdout).unwrap();
+    assert_eq!(terminal.json("check piped").await["rows"], 1);
+}

@@ -239,3 +239,9 @@ async fn a_new_leader_of_placement_does_not_make_a_dead_store_look_healthy() {
     };
     cluster.terminal.until("", is_known).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_port_for_other_stores_is_recognised() {
+    let Operated { stores, .. } = Operated::start(1, &[]).await;
+    Terminal::new(stores[0].peer_address.clone()).refuses("stores", "is the port for other stores").await;
+}

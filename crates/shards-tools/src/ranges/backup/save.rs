@@ -1,4 +1,4 @@
-//! `backup`: copies the whole store into a file, which has a temporary name until it is complete.
+//! `backup`: copies the whole store into a file, which has a temporary name until it is complete, or into a pipe.
 
 use std::ffi::OsString;
 use std::fs::{File, Permissions};
@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use futures_util::TryStreamExt as _;
 use kontiki_cli::Failure;
 use kontiki_cli::file_kinds::{is_live_data, is_snapshot};
+use kontiki_cli::pipes::open_stream;
 use kontiki_cli::progress::Progress;
 use kontiki_shards::{Closure, Placement, Request, Response, Span};
 use kontiki_txn::Timestamp;
@@ -24,9 +25,13 @@ use crate::ranges::cluster::{Cluster, failed, unexpected};
 
 pub async fn save(cluster: &Cluster, path: &Path) -> Result<Answer, Failure> {
     let failed = |error: io::Error| Failure::io(format!("cannot write {}: {error}", name(path)));
-    let directory = directory_of(path);
+    let stream = open_stream(path).map_err(failed)?;
     let interrupted = interruption().map_err(|error| Failure::error(format!("cannot handle signals: {error}")))?;
-    tokio::pin!(interrupted);
+    if let Some(stream) = stream {
+        let (head, totals) = write(cluster, &stream, failed, interrupted).await?;
+        return Ok(describe("The backup was written.", path, &head, totals).on_standard_error());
+    }
+    let directory = directory_of(path);
     let part = temporary(path, directory).map_err(failed)?;
     if is_snapshot(path) || is_live_data(path) {
         let text = format!(
@@ -36,16 +41,7 @@ pub async fn save(cluster: &Cluster, path: &Path) -> Result<Answer, Failure> {
         return Err(Failure::error(text).advising(Some("Choose another name.".to_owned())));
     }
 
-    let (captured, head) = tokio::select! {
-        begun = begin(cluster) => begun?,
-        failure = &mut interrupted => return Err(failure),
-    };
-    let copied = tokio::select! {
-        copied = copy(cluster, &captured, &head, part.as_file(), failed) => copied,
-        failure = &mut interrupted => Err(failure),
-    };
-    captured.end().await;
-    let totals = copied?;
+    let (head, totals) = write(cluster, part.as_file(), failed, interrupted).await?;
     let other = cluster_with_rows(path).filter(|other| *other != head.cluster);
     if totals.rows == 0 && other.is_some() {
         let text = format!("this cluster is empty, and {} is a backup of another one. It was not replaced", name(path));
@@ -66,6 +62,26 @@ pub async fn save(cluster: &Cluster, path: &Path) -> Result<Answer, Failure> {
     Ok(describe(&headline, path, &head, totals))
 }
 
+/// Writes a whole backup. The stores release what they have captured for it, however that ends.
+async fn write(
+    cluster: &Cluster,
+    file: &File,
+    failed: impl Fn(io::Error) -> Failure,
+    interrupted: impl Future<Output = Failure>,
+) -> Result<(Head, Totals), Failure> {
+    tokio::pin!(interrupted);
+    let (captured, head) = tokio::select! {
+        begun = begin(cluster) => begun?,
+        failure = &mut interrupted => return Err(failure),
+    };
+    let copied = tokio::select! {
+        copied = copy(cluster, &captured, &head, file, failed) => copied,
+        failure = &mut interrupted => Err(failure),
+    };
+    captured.end().await;
+    Ok((head, copied?))
+}
+
 /// The cluster of which the file is a backup, if it is one and has keys.
 fn cluster_with_rows(path: &Path) -> Option<u64> {
     let (mut reader, head) = Reader::begin(BufReader::new(File::open(path).ok()?)).ok()?;
@@ -83,7 +99,7 @@ fn interruption() -> io::Result<impl Future<Output = Failure>> {
 
 /// A file that only its owner can read, and that is removed when it is dropped.
 fn temporary(path: &Path, directory: &Path) -> io::Result<NamedTempFile> {
-    let is_other = path.is_dir() || kontiki_cli::pipes::is_stream(path) || path.to_string_lossy().ends_with('/');
+    let is_other = path.is_dir() || path.to_string_lossy().ends_with('/');
     let Some(file_name) = path.file_name().filter(|_| !is_other) else {
         return Err(io::Error::other("it is not a regular file"));
     };
