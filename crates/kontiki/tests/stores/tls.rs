@@ -56,3 +56,14 @@ async fn only_stores_with_the_right_certificates_join() {
     assert_eq!(known.len(), 3, "no store that was refused has got an ID");
     assert!(known.iter().all(|store| store.info.client_url.starts_with("https://")));
 }
+
+#[test]
+fn a_store_says_that_its_cluster_was_founded_without_tls() {
+    let first = Store::ready(&[]);
+    let mut second = Store::ready(&[&first.join()]);
+    second.end(rustix::process::Signal::TERM);
+    assert!(!second.log().contains("was founded without TLS"));
+    let [clients, peers] = certificate("member");
+    second.start(&words(&[&clients, &peers]));
+    second.until_logged("was founded without TLS");
+}

@@ -191,7 +191,7 @@ pub async fn save(directory: &Arc<Directory>, identity: Identity) -> Result<Iden
     saved.map_err(|error| io("write to", directory.path())(error.into()))?
 }
 
-fn is_secure(url: &str) -> bool {
+pub(super) fn is_secure(url: &str) -> bool {
     url.starts_with("https://")
 }
 

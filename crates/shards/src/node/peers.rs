@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 use super::directory::Directory;
 use super::greeting;
 use super::identity::Identity;
-use super::join::save;
+use super::join::{is_secure, save};
 use super::options::PeerTls;
 use super::reception::Claim;
 use crate::api::{StoreId, StoreInfo, StoreState};
@@ -61,6 +61,14 @@ impl Screening for Gate {
 impl Peers {
     /// Begins to accept connections, and dials the stores that the identity names.
     pub fn connect(port: PeerPort, identity: Identity, store: Store, inbox: &Arc<Inbox<Machine>>) -> io::Result<Peers> {
+        let (uses_tls, others) = (port.tls.is_some(), || identity.peers.values());
+        if others().len() > 0 && others().all(|url| is_secure(url) != uses_tls) {
+            let founded = if uses_tls { "without" } else { "with" };
+            tracing::error!(
+                "this cluster was founded {founded} TLS between its stores, which cannot be changed: start this store {founded} \
+                 --peer-cert-file and --peer-key-file. To change it, restore a backup into a new cluster"
+            );
+        }
         let expelled = Arc::new(Notify::new());
         let (events, told) = (Arc::clone(inbox), Arc::clone(&expelled));
         let deliver = Arc::new(move |received: Vec<Received>| {
