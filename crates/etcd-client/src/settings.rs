@@ -32,7 +32,7 @@ pub struct Settings {
     /// Longest time to wait for the response to a command
     #[arg(long, global = true, env = variable("ETCDCTL_COMMAND_TIMEOUT"), default_value = "5s", value_parser = goflags::duration)]
     pub command_timeout: Duration,
-    /// Check the connection after this time without traffic (at least 10s)
+    /// Check the connection after this time without traffic (a shorter time counts as 10s)
     #[arg(long, global = true, env = variable("ETCDCTL_KEEPALIVE_TIME"), default_value = "2s", value_parser = goflags::duration)]
     pub keepalive_time: Duration,
     /// Close the connection if that check gets no response in this time

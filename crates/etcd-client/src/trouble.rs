@@ -47,6 +47,15 @@ impl Trouble {
         Trouble { text: text.into(), cause: Cause::Away }
     }
 
+    /// The connection was accepted, and ended before the first response. Two of the reasons pass, so trying again may help.
+    fn closed() -> Trouble {
+        Trouble::away(
+            "a server listens there, but closes the connection without a response. Either the member behind it is not running \
+             yet, or it has too many connections, as its log would say, or this is the port for other members. Clients \
+             usually connect to port 2379",
+        )
+    }
+
     /// The member is waiting for the other members.
     pub fn alone() -> Trouble {
         let text = "the member is running, but has not reached a majority of its cluster since it started. Until \
@@ -88,8 +97,13 @@ impl Trouble {
             if let Some(trouble) = cause.downcast_ref::<Trouble>() {
                 return trouble.clone();
             }
+            let system = cause.downcast_ref::<io::Error>();
+            // So TLS reports a connection that was simply closed.
+            if system.is_some_and(|error| error.kind() == io::ErrorKind::UnexpectedEof) {
+                return Trouble::closed();
+            }
             // `io::Error::source` skips the error that the `io::Error` was made from.
-            let inner = cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
+            let inner = system.and_then(io::Error::get_ref);
             let deeper: Option<&(dyn Error + 'static)> = match inner {
                 Some(inner) => Some(inner),
                 None => cause.source(),
@@ -155,14 +169,8 @@ pub fn mismatch(spoken: Spoken, address: &Address, tls: bool, names: Names) -> O
              Clients usually connect to port 2379"
                 .to_string()
         }
-        // A forwarded port does the same while nothing listens behind it, so trying again may help.
-        (Spoken::Nothing, false) => {
-            return Some(Trouble::away(
-                "a server listens there, but closes the connection without a response. Either the member behind it is \
-                 not running yet, or this is the port for other members. Clients usually connect to port 2379",
-            ));
-        }
-        (Spoken::Tls, true) | (Spoken::Http2, false) | (Spoken::Nothing, true) => return None,
+        (Spoken::Nothing, _) => return Some(Trouble::closed()),
+        (Spoken::Tls, true) | (Spoken::Http2, false) => return None,
     };
     Some(Trouble::settings(text))
 }
@@ -209,6 +217,7 @@ mod tests {
         let error = io::Error::other(io::Error::from(trouble.clone()));
         assert_eq!(Trouble::of(&error), trouble);
         assert_eq!(Trouble::of(&io::Error::other("gone")), Trouble::away("gone"));
+        assert_eq!(Trouble::of(&io::Error::new(io::ErrorKind::UnexpectedEof, "no close_notify")), Trouble::closed());
     }
 
     #[test]

@@ -35,7 +35,7 @@ pub enum HandshakeError {
     #[error("no TLS handshake within {0:?}")]
     Timeout(Duration),
     /// The other side does not use TLS.
-    #[error("the other side does not use TLS; are the URLs http where they should be https?")]
+    #[error("the other side does not use TLS; are the URLs http where they should be https, or the reverse?")]
     NotTls,
     /// The other side closed the connection during the handshake, often because it does not expect TLS.
     #[error(

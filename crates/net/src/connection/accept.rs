@@ -1,5 +1,6 @@
 //! Accepts connections, finds out which protocol they use, and ends them all when the server stops.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use kontiki_tls::{Acceptor, HandshakeError, PlainSocket};
 use tokio::io::AsyncWriteExt;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
+use tracing::field::display;
 
 use crate::connection::limits::{LimitReached, OpenConnections};
 use crate::connection::port::Port;
@@ -22,6 +24,9 @@ const REFUSED_PAUSE: Duration = Duration::from_millis(5);
 const REFUSED_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Such failures are logged at most once in this time, and so are connections beyond a limit.
 const REFUSED_LOG_INTERVAL: Duration = Duration::from_secs(10);
+const TOO_MANY: &str = "look for clients that do not close their connections. A low limit of open files also lowers the limit of \
+                        connections: raise it with LimitNOFILE or ulimit -n";
+const TOO_MANY_OF_ONE: &str = "look for a client at this address that does not close its connections";
 /// The first byte of every TLS connection: the type of a handshake record.
 const TLS_HANDSHAKE: u8 = 0x16;
 
@@ -56,18 +61,21 @@ pub(crate) async fn accept(listening: Listening, open: Arc<OpenConnections>, por
                 count(&counters.accepted);
                 let port = Arc::clone(&port);
                 tasks.spawn(async move {
-                    serve(raw, &port).await;
+                    serve(raw, client, &port).await;
                     drop(permit);
                 });
             }
             Err(full) => {
-                let (counter, most) = match full {
-                    LimitReached::Total => (&counters.over_total, limits.connections_max),
-                    LimitReached::Address => (&counters.over_address, limits.connections_per_address_max),
+                let (counter, most, advice) = match full {
+                    LimitReached::Total => (&counters.over_total, limits.connections_max, TOO_MANY),
+                    LimitReached::Address => {
+                        (&counters.over_address, limits.connections_per_address_max, TOO_MANY_OF_ONE)
+                    }
                 };
                 count(counter);
                 if refusals.is_due() {
-                    tracing::warn!(?client, most, bound = ?full, "too many connections: a new one was closed");
+                    let client = client.map(display);
+                    tracing::warn!(client, most, bound = ?full, advice, "too many connections: a new one was closed");
                 }
             }
         }
@@ -98,9 +106,9 @@ struct Entered {
     arrival: Arrival,
 }
 
-async fn serve(raw: PlainSocket, port: &Port) {
+async fn serve(raw: PlainSocket, client: Option<SocketAddr>, port: &Port) {
     let entered = tokio::select! {
-        entered = enter(raw, port) => entered,
+        entered = enter(raw, client, port) => entered,
         () = port.stopped() => return,
     };
     let Some(Entered { socket, http2, arrival }) = entered else { return };
@@ -112,7 +120,7 @@ async fn serve(raw: PlainSocket, port: &Port) {
 }
 
 /// Prepares a new connection: TLS, then the choice of the protocol by the first bytes. All of it has one time limit.
-async fn enter(raw: PlainSocket, port: &Port) -> Option<Entered> {
+async fn enter(raw: PlainSocket, client: Option<SocketAddr>, port: &Port) -> Option<Entered> {
     let limits = &port.settings.limits;
     let deadline = Instant::now() + limits.first_words;
     let first = match port.tls {
@@ -126,7 +134,7 @@ async fn enter(raw: PlainSocket, port: &Port) -> Option<Entered> {
                 drop(timeout_at(deadline, ask_for_tls(raw, port)).await);
                 return None;
             }
-            handshake(raw, acceptor, deadline, port).await?
+            handshake(raw, client, acceptor, deadline, port).await?
         }
         Some(_) | None => (Socket::from(raw), None),
     };
@@ -151,6 +159,7 @@ async fn ask_for_tls(mut raw: PlainSocket, port: &Port) -> std::io::Result<()> {
 /// Returns the connection, and the common name in the client's certificate.
 async fn handshake(
     raw: PlainSocket,
+    client: Option<SocketAddr>,
     acceptor: &Acceptor,
     deadline: Instant,
     port: &Port,
@@ -165,7 +174,7 @@ async fn handshake(
                 HandshakeError::NotTls => &port.counters.plain_on_tls,
                 _ => &port.counters.tls_failed,
             });
-            tracing::info!(%error, "the TLS handshake with a client failed");
+            tracing::info!(client = client.map(display), %error, "the TLS handshake with a client failed");
             None
         }
     }

@@ -95,6 +95,7 @@ trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 async fn handshake(stream: Box<dyn Stream>, hint: &str) -> Result<SendRequest<Bytes>, String> {
+    let hint = format!("{hint}. A store that has too many connections does the same, and says so in its log");
     let failed = |error: h2::Error| format!("it does not respond in HTTP/2 ({error}); {hint}");
     let mut builder = Builder::new();
     builder.initial_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);

@@ -49,7 +49,8 @@ impl From<Error> for Refusal {
 
 /// Refuses all other methods.
 pub(super) fn expect(request: &Request<Bytes>, method: Method) -> Result<(), Refusal> {
-    if request.method() == method {
+    // The connection leaves out the body of a response to HEAD.
+    if request.method() == method || method == Method::GET && request.method() == Method::HEAD {
         return Ok(());
     }
     let text = format!("this path takes only {method}");
