@@ -179,7 +179,7 @@ def measure(target: Target, options: argparse.Namespace) -> Iterator[tuple[str, 
         yield workload.upper(), result
 
 
-def parse() -> argparse.Namespace:
+def parse(arguments: list[str] | None = None) -> argparse.Namespace:
     stores = [*SHARDED, "kontiki", "etcd"]
     fetched = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"), "clients/etcd-3.5/etcd")
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
@@ -195,7 +195,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--ycsb", help="the program go-ycsb; by default clients/tikv/build-ycsb builds it")
     parser.add_argument("--port", type=int, default=23790, help="the first port of the servers with etcd's API")
     parser.add_argument("--no-errors", action="store_true", help="end with status 1 if an operation failed")
-    options = parser.parse_args()
+    options = parser.parse_args(arguments)
     if not set(options.workloads) <= set(WORKLOADS):
         parser.error("--workloads takes letters from a to f")
     if "etcd" in options.stores and not shutil.which(shlex.split(options.etcd)[0]):
