@@ -1,7 +1,7 @@
 //! Why an endpoint cannot be used: a text that says what to do, and a cause that decides whether to try again.
 
 use std::error::Error;
-use std::io;
+use std::io::{self, ErrorKind::BrokenPipe, ErrorKind::ConnectionReset, ErrorKind::UnexpectedEof};
 
 use kontiki_cli::probe::Spoken;
 use tonic::Status;
@@ -90,7 +90,7 @@ impl Trouble {
         Trouble { text: text.into(), cause: Cause::Refused(Some(refusal)) }
     }
 
-    /// Finds the trouble that caused an error of the connection.
+    /// Finds the trouble that caused an error of a new connection.
     pub fn of(error: &(dyn Error + 'static)) -> Trouble {
         let mut cause = error;
         loop {
@@ -98,8 +98,8 @@ impl Trouble {
                 return trouble.clone();
             }
             let system = cause.downcast_ref::<io::Error>();
-            // So TLS reports a connection that was simply closed.
-            if system.is_some_and(|error| error.kind() == io::ErrorKind::UnexpectedEof) {
+            // Which of these a closed connection gives depends on TLS, and on who is faster.
+            if system.is_some_and(|error| matches!(error.kind(), UnexpectedEof | BrokenPipe | ConnectionReset)) {
                 return Trouble::closed();
             }
             // `io::Error::source` skips the error that the `io::Error` was made from.
@@ -217,7 +217,9 @@ mod tests {
         let error = io::Error::other(io::Error::from(trouble.clone()));
         assert_eq!(Trouble::of(&error), trouble);
         assert_eq!(Trouble::of(&io::Error::other("gone")), Trouble::away("gone"));
-        assert_eq!(Trouble::of(&io::Error::new(io::ErrorKind::UnexpectedEof, "no close_notify")), Trouble::closed());
+        for kind in [UnexpectedEof, BrokenPipe, ConnectionReset] {
+            assert_eq!(Trouble::of(&io::Error::new(kind, "closed")), Trouble::closed());
+        }
     }
 
     #[test]
