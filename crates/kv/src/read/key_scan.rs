@@ -87,8 +87,8 @@ impl KeyScan {
         self.values = false;
     }
 
-    /// The prefix and the version of the next key.
-    pub(crate) fn next(&mut self) -> Result<Option<(&[u8], &Version)>, KvError> {
+    /// The prefix and the version of the next key. The scan has no more use for the version, so its value may be taken.
+    pub(crate) fn next(&mut self) -> Result<Option<(&[u8], &mut Version)>, KvError> {
         let chosen = loop {
             for layer in 0..self.layers.len() {
                 if self.layers[layer].is_spent() {
@@ -161,9 +161,9 @@ impl LayerPage {
     }
 
     /// The last item that was returned.
-    fn taken(&self) -> (&[u8], &Version) {
-        let item = &self.items[self.position - 1];
-        (&self.prefixes[item.start..item.end], &item.version)
+    fn taken(&mut self) -> (&[u8], &mut Version) {
+        let item = &mut self.items[self.position - 1];
+        (&self.prefixes[item.start..item.end], &mut item.version)
     }
 
     fn clear(&mut self) {
@@ -177,8 +177,13 @@ impl LayerPage {
         self.items.len() == page.keys || self.bytes >= PAGE_BYTES_MAX
     }
 
-    fn push(&mut self, prefix: &[u8], version: Version) {
+    fn push(&mut self, page: &PageRequest<'_>, prefix: &[u8], version: Version) {
         let start = self.prefixes.len();
+        if self.items.capacity() == 0 {
+            // Neighbouring keys have similar lengths. Growing step by step would copy the page several times.
+            self.items.reserve(page.keys);
+            self.prefixes.reserve((page.keys * prefix.len()).min(PAGE_BYTES_MAX));
+        }
         self.prefixes.extend_from_slice(prefix);
         self.bytes += prefix.len() + version.value.len();
         self.items.push(Item { start, end: self.prefixes.len(), version });
@@ -190,7 +195,7 @@ impl LayerPage {
                 self.next = Some(prefix.to_vec());
                 break;
             }
-            self.push(prefix, versions::open(base, version, page.values)?);
+            self.push(page, prefix, versions::open(base, version, page.values)?);
         }
         Ok(())
     }
@@ -205,7 +210,7 @@ impl LayerPage {
             }
             let head = Head::decode(head.value())?;
             if let Some(version) = versions::from_head(base, head, (page.at, u32::MAX), page.values)? {
-                self.push(prefix, version);
+                self.push(page, prefix, version);
             }
         }
         Ok(())

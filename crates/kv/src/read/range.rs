@@ -42,7 +42,7 @@ fn read(
     match span(&request.range) {
         Span::One(one) => {
             let found = moment.view.live(one, at)?;
-            let kvs: Vec<KeyValue> = found.iter().map(|version| version.key_value(request.range.key.clone())).collect();
+            let kvs = Vec::from_iter(found.map(|mut version| version.take_key_value(request.range.key.clone())));
             let count = kvs.len() as i64;
             Ok(arrange(request, kvs, count))
         }
@@ -204,7 +204,7 @@ fn read_keys(
     while let Some((prefix, version)) = scan.next()? {
         walked += 1;
         if passes(request, version.create_revision, version.main) {
-            let kv = version.key_value(Bytes::from(key::user_key(prefix)));
+            let kv = version.take_key_value(Bytes::from(key::user_key(prefix)));
             held += kv.held_bytes();
             kvs.push(kv);
         }

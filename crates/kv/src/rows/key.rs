@@ -28,7 +28,8 @@ pub(crate) fn prefix(key: &[u8]) -> Vec<u8> {
 
 /// The user key of a prefix.
 pub(crate) fn user_key(prefix: &[u8]) -> Vec<u8> {
-    let mut key = Vec::with_capacity(prefix.len());
+    // Exact unless the key has a zero. `Bytes::from` allocates again for a vector with spare capacity.
+    let mut key = Vec::with_capacity(prefix.len().saturating_sub(2));
     put_user_key(&mut key, prefix);
     key
 }

@@ -62,12 +62,22 @@ impl Version {
 
     /// The version as clients see it.
     pub(crate) fn key_value(&self, key: Bytes) -> KeyValue {
+        self.with(key, self.value.clone())
+    }
+
+    /// The same, but the value moves. Sharing a value that was just read from the file would allocate a counter for it.
+    pub(crate) fn take_key_value(&mut self, key: Bytes) -> KeyValue {
+        let value = std::mem::take(&mut self.value);
+        self.with(key, value)
+    }
+
+    fn with(&self, key: Bytes, value: Bytes) -> KeyValue {
         KeyValue {
             key,
             create_revision: self.create_revision,
             mod_revision: self.main,
             version: self.version,
-            value: self.value.clone(),
+            value,
             lease: self.lease,
         }
     }
