@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use kontiki_cli::Failure;
+use kontiki_cli::probe::Spoken;
 use kontiki_tls::CertificateProblem;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::transport::Endpoint;
@@ -279,6 +280,9 @@ impl Context {
             return trouble;
         }
         let spoken = probe::look(address).await;
+        if matches!(spoken, Some(Spoken::Nothing | Spoken::Tls)) && probe::is_peer_port(address, tls).await {
+            return Trouble::settings("this is the port for other members: clients usually connect to port 2379");
+        }
         spoken.and_then(|spoken| mismatch(spoken, address, tls.is_some(), self.settings.names)).unwrap_or(trouble)
     }
 

@@ -118,6 +118,11 @@ fn path(text: &Option<String>) -> Option<PathBuf> {
 }
 
 impl ClientTls {
+    /// What makes the connections.
+    pub fn connector(&self) -> &Connector {
+        &self.connector
+    }
+
     /// Starts TLS on a connection.
     pub async fn wrap(&self, host: &str, wire: Box<dyn Wire>) -> Result<Box<dyn Wire>, Trouble> {
         let secure = self.connector.connect_in_detail(host, wire, HANDSHAKE).await;

@@ -162,7 +162,7 @@ async fn an_endpoint_of_no_use_is_explained_at_once() {
     let refused = "http://127.0.0.1:1".to_string();
     for (endpoint, reason) in [
         (url.replace("http", "https"), format!("does not use TLS: write {url}")),
-        (peer.unwrap(), "clients usually connect to port 2379".to_string()),
+        (peer.unwrap(), "port for other members: clients usually connect to port 2379".to_string()),
         (refused, "nothing listens on port 1".to_string()),
         ("ftp://a:1".to_string(), "unknown scheme ftp://".to_string()),
     ] {

@@ -127,7 +127,7 @@ pub use keepalive::{Keepalive, KeepaliveStep};
 #[cfg(unix)]
 pub use listener::Listener;
 #[cfg(unix)]
-pub use member_list::{AskError, AskFailure, Tell, ask};
+pub use member_list::{AskError, AskFailure, Tell, ask, is_peer_port};
 #[cfg(unix)]
 pub use options::{Identity, Options};
 pub use received::Received;

@@ -95,6 +95,15 @@ pub async fn ask(address: &str, connector: Option<&Connector>, time_limit: Durat
     Dialer::new(connector, None).ask(address, time_limit).await
 }
 
+/// True if a member or a store takes the connections of its peers at `host:port`, without TLS or with this connector.
+/// Commands use this to explain why the port does not serve them. This is for Kontiki's own crates, and may change.
+#[doc(hidden)]
+pub async fn is_peer_port(address: &str, connector: Option<&Connector>, time_limit: Duration) -> bool {
+    let (plain, secure) = (format!("http://{address}"), format!("https://{address}"));
+    let (plain, secure) = tokio::join!(ask(&plain, None, time_limit), ask(&secure, connector, time_limit));
+    plain.is_ok() || secure.is_ok()
+}
+
 /// Sends the request on an open connection.
 pub(crate) async fn ask_on(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<Bytes, AskFailure> {
     handshake::ask(&mut stream).await?;

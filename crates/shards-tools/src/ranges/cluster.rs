@@ -17,7 +17,7 @@ use kontiki_tikv::operator::findings::RESTORE_MARK;
 use kontiki_tikv::operator::keys::{self, Form};
 use kontiki_tikv::{Introduction, Remote};
 use kontiki_tls::{Connector, ConnectorFiles};
-use kontiki_transport::ask;
+use kontiki_transport::is_peer_port;
 use kontiki_world::RealClock;
 use tokio::time::{timeout, timeout_at};
 
@@ -40,10 +40,8 @@ pub struct Cluster {
 /// Says so if a store or a member takes the connections of its peers at this endpoint.
 async fn peer_port(endpoint: &str, tls: Option<&Connector>) -> Option<String> {
     let address = endpoint.split_once("://").map_or(endpoint, |(_, address)| address);
-    let (plain, secure) = (format!("http://{address}"), format!("https://{address}"));
-    let (plain, secure) = tokio::join!(ask(&plain, None, probe::TIMEOUT), ask(&secure, tls, probe::TIMEOUT));
-    plain.or(secure).ok()?;
-    Some(format!("{endpoint} is the port for other stores or members: give the one for clients, usually 2379"))
+    let text = format!("{endpoint} is the port for other stores or members: give the one for clients, usually 2379");
+    is_peer_port(address, tls, probe::TIMEOUT).await.then_some(text)
 }
 
 impl Cluster {
