@@ -11,7 +11,7 @@ use redb::{
 };
 
 use crate::error::{KvError, opening, storage};
-use crate::file::pending::{self, Merged, ReadTable};
+use crate::file::pending::{self, Merged, ReadRange, ReadTable};
 use crate::file::recent::RecentValues;
 use crate::file::sealed;
 use crate::file::value_log::{Held, KeptSegments};
@@ -389,6 +389,39 @@ impl Base {
         from: &[u8],
         to: Option<&[u8]>,
     ) -> Result<impl Iterator<Item = Result<(Guard, Guard), KvError>> + use<>, KvError> {
+        let (rows, newer) = self.ranges(table, from, to)?;
+        let file = Arc::clone(&self.file);
+        Ok(Merged::new(rows, newer).map(move |row| row.map_err(|source| file.explain(storage("reading")(source)))))
+    }
+
+    /// Lends the same rows to `each`, until it returns false. A row's guards are large, and moving them through iterators
+    /// takes longer than reading the row.
+    pub(crate) fn visit(
+        &self,
+        table: Table,
+        from: &[u8],
+        to: Option<&[u8]>,
+        mut each: impl FnMut(&[u8], &[u8]) -> Result<bool, KvError>,
+    ) -> Result<(), KvError> {
+        let (mut plain, newer) = self.ranges(table, from, to)?;
+        let mut merged;
+        let rows: &mut dyn Iterator<Item = _> = if newer.is_some() {
+            merged = Merged::new(plain, newer);
+            &mut merged
+        } else {
+            &mut plain
+        };
+        loop {
+            match rows.next() {
+                Some(Ok((ref key, ref row))) if each(key.value(), row.value())? => {}
+                Some(Err(source)) => return Err(self.file.explain(storage("reading")(source))),
+                Some(Ok(_)) | None => return Ok(()),
+            }
+        }
+    }
+
+    /// A range of a table, and the same range of the pending heads if they belong to this table.
+    fn ranges(&self, table: Table, from: &[u8], to: Option<&[u8]>) -> Result<(ReadRange, Option<ReadRange>), KvError> {
         let range = |table: &ReadTable| {
             let rows = match to {
                 Some(to) => table.range::<&[u8]>(from..to.max(from)),
@@ -397,9 +430,7 @@ impl Base {
             rows.map_err(|source| self.file.explain(storage("reading")(source)))
         };
         let newer = self.pending.as_ref().filter(|_| table == Table::Keys).map(range).transpose()?;
-        let rows = Merged::new(range(&self.tables[table as usize])?, newer);
-        let file = Arc::clone(&self.file);
-        Ok(rows.map(move |row| row.map_err(|source| file.explain(storage("reading")(source)))))
+        Ok((range(&self.tables[table as usize])?, newer))
     }
 }
 

@@ -21,7 +21,7 @@ use crate::table::Table;
 pub(crate) type ReadTable = ReadOnlyTable<&'static [u8], &'static [u8]>;
 
 /// Some of its rows, in order.
-type ReadRange = Range<'static, &'static [u8], &'static [u8]>;
+pub(crate) type ReadRange = Range<'static, &'static [u8], &'static [u8]>;
 
 /// The small table. It exists only while it has rows.
 const PENDING: TableDefinition<'static, &'static [u8], &'static [u8]> = TableDefinition::new("pending_keys");

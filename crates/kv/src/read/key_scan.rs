@@ -201,19 +201,16 @@ impl LayerPage {
     }
 
     fn fill_from_base(&mut self, base: &Base, page: &PageRequest<'_>) -> Result<(), KvError> {
-        for row in base.range(Table::Keys, &page.from, page.to)? {
-            let (prefix, head) = row?;
-            let prefix = prefix.value();
+        base.visit(Table::Keys, &page.from, page.to, |prefix, head| {
             if self.is_full(page) {
                 self.next = Some(prefix.to_vec());
-                break;
+                return Ok(false);
             }
-            let head = Head::decode(head.value())?;
-            if let Some(version) = versions::from_head(base, head, (page.at, u32::MAX), page.values)? {
+            if let Some(version) = versions::from_head(base, Head::decode(head)?, (page.at, u32::MAX), page.values)? {
                 self.push(page, prefix, version);
             }
-        }
-        Ok(())
+            Ok(true)
+        })
     }
 }
 
