@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_api::rpc::RangeResponse;
 use kontiki_store::StoreError;
 use prost::Message;
 use serde::Serialize;
@@ -16,7 +17,7 @@ use crate::grpc;
 use crate::methods::Method;
 use crate::services::long_range::{LongRange, Ranged};
 use crate::services::{
-    auth, cluster, compact, delete_range, election, health, lease, lock, maintenance, put, range, txn,
+    auth, cluster, compact, delete_range, election, health, lease, lock, maintenance, pair_wire, put, range, txn,
 };
 use crate::shared::Server;
 
@@ -26,6 +27,10 @@ pub(crate) trait Codec {
     fn decode<T: Message + Default + DeserializeOwned>(bytes: Bytes) -> Result<T, Status>;
     /// Encodes a response.
     fn encode<T: Message + Serialize>(message: &T) -> Result<Bytes, Status>;
+    /// Encodes the response to a range. The result is that of [`Codec::encode`].
+    fn encode_range(response: RangeResponse) -> Result<Bytes, Status> {
+        Self::encode(&response)
+    }
 }
 
 /// Protobuf. Responses begin with gRPC's prefix.
@@ -38,6 +43,10 @@ impl Codec for Binary {
 
     fn encode<T: Message + Serialize>(message: &T) -> Result<Bytes, Status> {
         grpc::encode(message)
+    }
+
+    fn encode_range(response: RangeResponse) -> Result<Bytes, Status> {
+        pair_wire::encode_range(response)
     }
 }
 
@@ -102,14 +111,14 @@ async fn ranged<C: Codec>(server: &Arc<Server>, body: Bytes) -> Result<UnaryResp
     if !range::is_long(&request) {
         let response = range::range(pass.server(server), request).await?;
         pass.confirm(server)?;
-        return C::encode(&response).map(UnaryResponse::Whole);
+        return C::encode_range(response).map(UnaryResponse::Whole);
     }
     let server = Arc::clone(server);
     let task = tokio::spawn(async move {
         let ranged = range::long(pass.server(&server), request).await?;
         pass.confirm(&server)?;
         match ranged {
-            Ranged::Whole(response) => C::encode(&response).map(UnaryResponse::Whole),
+            Ranged::Whole(response) => C::encode_range(response).map(UnaryResponse::Whole),
             Ranged::Long(response) => Ok(UnaryResponse::Long(response)),
         }
     });

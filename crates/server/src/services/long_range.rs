@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use tonic::Status;
 
 use crate::grpc::{self, ResponseStream};
-use crate::services::pair_wire::{Pair, field_len, open};
+use crate::services::pair_wire::{HEADER, KVS, Pair, field_len, open};
 use crate::shared::Server;
 use crate::shared::turns::Turn;
 
@@ -34,9 +34,6 @@ const ROOM_BYTES: usize = 32 * 1024;
 const JSON_PIECE_BYTES: usize = 64 * 1024;
 /// Number of keys that are read before the task yields.
 const KEYS_PER_TURN: usize = 4096;
-
-const HEADER: u32 = 1;
-const KVS: u32 = 2;
 
 /// The result of a range.
 pub(crate) enum Ranged {
@@ -102,8 +99,7 @@ impl LongRange {
         open(HEADER, self.header.encoded_len(), &mut buffer);
         self.header.encode_raw(&mut buffer);
         for kv in std::mem::take(&mut self.begun) {
-            open(KVS, kv.encoded_len(), &mut buffer);
-            kv.encode_raw(&mut buffer);
+            Pair::from(&kv).write(KVS, &mut buffer);
         }
         responses.announce(grpc::PREFIX + total as usize);
         let (mut sent, mut ends) = (0, !tail.goes_on);

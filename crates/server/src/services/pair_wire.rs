@@ -1,9 +1,39 @@
 //! Encodes key-value pairs for the wire directly from the store's memory, without a message in between. It also
 //! computes a pair's length before its value is read, so that a response's length is known in advance.
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
+use kontiki_api::{kv as mvccpb, rpc};
 use kontiki_kv::{Found, KeyValue};
+use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
+use tonic::Status;
+
+use crate::grpc;
+
+/// Fields of the response to a range.
+pub(crate) const HEADER: u32 = 1;
+pub(crate) const KVS: u32 = 2;
+
+/// Encodes the response to a range, with gRPC's prefix. Prost would clone every key and value to write it, and the first
+/// clone of each allocates a counter.
+///
+/// # Errors
+/// If the response is longer than clients accept.
+pub(crate) fn encode_range(mut response: rpc::RangeResponse) -> Result<Bytes, Status> {
+    let length = response.encoded_len();
+    let prefix = kontiki_net::grpc::prefix(length)?;
+    let mut buffer = BytesMut::with_capacity(grpc::PREFIX + length);
+    buffer.extend_from_slice(&prefix);
+    if let Some(header) = response.header.take() {
+        prost::encoding::message::encode(HEADER, &header, &mut buffer);
+    }
+    for kv in response.kvs.drain(..) {
+        Pair::from(&kv).write(KVS, &mut buffer);
+    }
+    response.encode_raw(&mut buffer); // the fields that are left have higher numbers
+    debug_assert_eq!(buffer.len(), grpc::PREFIX + length);
+    Ok(buffer.freeze())
+}
 
 /// A borrowed key-value pair.
 #[derive(Clone, Copy, Debug)]
@@ -23,6 +53,18 @@ const LEASE: u32 = 6;
 
 impl<'a> From<&'a KeyValue> for Pair<'a> {
     fn from(kv: &'a KeyValue) -> Pair<'a> {
+        Pair {
+            key: &kv.key,
+            numbers: [(2, kv.create_revision), (3, kv.mod_revision), (4, kv.version)],
+            lease: kv.lease,
+            value: &kv.value,
+            value_len: kv.value.len(),
+        }
+    }
+}
+
+impl<'a> From<&'a mvccpb::KeyValue> for Pair<'a> {
+    fn from(kv: &'a mvccpb::KeyValue) -> Pair<'a> {
         Pair {
             key: &kv.key,
             numbers: [(2, kv.create_revision), (3, kv.mod_revision), (4, kv.version)],
@@ -98,9 +140,10 @@ fn number(tag: u32, value: i64, buffer: &mut BytesMut) {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
     use super::*;
     use crate::convert;
-    use prost::Message;
 
     #[test]
     fn bytes_are_those_of_the_message() {
@@ -119,6 +162,11 @@ mod tests {
             assert_eq!(Pair::from(&kv).encoded_len(), message.len());
             assert_eq!(buffer.len(), field_len(2, message.len()));
             assert_eq!(buffer[2..], message[..]);
+
+            let header = (number != 0).then(|| rpc::ResponseHeader { revision: number, ..Default::default() });
+            let kvs = vec![convert::key_value(kv); value.len()];
+            let response = rpc::RangeResponse { header, kvs, more: number > 0, count: number };
+            assert_eq!(encode_range(response.clone()).unwrap(), grpc::encode(&response).unwrap());
         }
     }
 }
