@@ -118,7 +118,7 @@ pub fn member(run: &Run, id: NodeId, group: GroupId, configuration: &Configurati
 /// Whether the group still counts on a disk that this member no longer has.
 pub fn has_lost_disk(run: &Run, id: NodeId, group: GroupId) -> bool {
     let is_member = || membership(run, group).is_member(id);
-    run.scenario().is_uniform() && !run.cluster().fit_members(group).contains(&id) && run.was_wiped(id) && is_member()
+    run.scenario().is_uniform() && !run.cluster().fit_members(group).contains(&id) && is_member()
 }
 
 fn stored(stored: &Stored) -> StoredView {

@@ -103,11 +103,6 @@ impl Run {
         }
     }
 
-    /// Whether a member has ever lost its disk.
-    pub(crate) fn was_wiped(&self, member: NodeId) -> bool {
-        self.cluster.subject().wiped.contains(&member)
-    }
-
     /// What the disk of a member has of a group.
     pub(crate) fn stored(&self, member: NodeId, group: GroupId) -> Option<Arc<Stored>> {
         self.disks.lock().unwrap_or_else(PoisonError::into_inner).read(&self.cluster, member, group)

@@ -22,21 +22,13 @@ pub struct Program {
     clients: SharedClients,
     story: SharedStory,
     spawner: Option<Spawner>,
-    pub(crate) wiped: BTreeSet<NodeId>,
     /// For each running member: what adds replicas to it, and the groups that it has.
     running: BTreeMap<NodeId, (Replicas, BTreeSet<GroupId>)>,
 }
 
 impl Program {
     pub(crate) fn new(scenario: &Scenario, clients: SharedClients, story: SharedStory) -> Program {
-        Program {
-            scenario: scenario.clone(),
-            clients,
-            story,
-            spawner: None,
-            wiped: BTreeSet::new(),
-            running: BTreeMap::new(),
-        }
+        Program { scenario: scenario.clone(), clients, story, spawner: None, running: BTreeMap::new() }
     }
 
     fn now(&self) -> Duration {
@@ -92,8 +84,7 @@ impl Subject for Program {
         Ok(Process { engine, inbox, tasks: Vec::new(), waits_for_space: None, log_written: None })
     }
 
-    fn ended(&mut self, member: NodeId, end: &End) {
-        self.wiped.extend((*end == End::Wiped).then_some(member));
+    fn ended(&mut self, member: NodeId, _end: &End) {
         self.running.remove(&member);
         of(&self.clients).close(self.now(), member);
     }

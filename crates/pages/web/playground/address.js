@@ -20,7 +20,7 @@ const DAMAGE = {
   changed: "This link was changed after it was shared.",
 };
 
-/** What is said about a link stays until it is read. @param {string} text */
+/** A warning about a link stays for a minute, so that it is not missed. @param {string} text */
 const warn = (text) => notify(text, { bad: true, seconds: 60 });
 
 /**

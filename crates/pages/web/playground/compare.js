@@ -17,7 +17,7 @@ import { memory, name, voters } from "./facts.js";
  * @param {View} there
  * @returns {Map<number, string>}
  */
-export function differences(here, there) {
+function differences(here, there) {
   /** @type {Map<number, string>} */
   const found = new Map();
   for (const member of here.members) {

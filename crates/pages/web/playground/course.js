@@ -13,7 +13,7 @@ import { commands, MOVES, withoutRule } from "./moves.js";
  */
 
 /** A run that has not reached its goal after this many virtual microseconds has taken another way. */
-const PATIENCE = 30e6;
+const RUN_TIMEOUT = 30e6;
 
 export class Course {
   place = 0;
@@ -176,7 +176,7 @@ export class Course {
     const since = session.view.now;
     session.breakpoint = (view) => {
       const reached = goal(view, since);
-      if (!reached && !view.violation && view.now - since < PATIENCE) return false;
+      if (!reached && !view.violation && view.now - since < RUN_TIMEOUT) return false;
       if (reached) then();
       else this.#enter("missed");
       return true;

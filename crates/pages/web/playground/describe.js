@@ -55,7 +55,7 @@ export function warningOf({ id, disk }, view) {
 }
 
 /** @param {View} view */
-export function leaders(view) {
+function leaders(view) {
   return view.members.filter((member) => member.process === "running" && member.core?.role === "leader");
 }
 

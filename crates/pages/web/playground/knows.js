@@ -1,7 +1,6 @@
 import { el, set } from "./common/dom.js";
 import { seconds } from "./common/words.js";
-import { leaders } from "./describe.js";
-import { name } from "./facts.js";
+import { leader, name } from "./facts.js";
 
 /** What the newest leader knows of the others. */
 
@@ -21,13 +20,13 @@ export function createKnowledge(session) {
   let drawn = "";
 
   function update() {
-    const leader = leaders(session.view).sort((a, b) => (b.core?.term ?? 0) - (a.core?.term ?? 0))[0];
-    const wanted = (leader?.core?.followers ?? []).map((follower) => [name(follower.id), state(follower)]);
-    const text = JSON.stringify([leader?.id, wanted]);
+    const leads = leader(session.view);
+    const wanted = (leads?.core.followers ?? []).map((follower) => [name(follower.id), state(follower)]);
+    const text = JSON.stringify([leads?.id, wanted]);
     set(element, "hidden", !wanted.length);
     if (text === drawn) return;
     drawn = text;
-    title.textContent = leader ? `What ${name(leader.id)} knows of the others` : "";
+    title.textContent = leads ? `What ${name(leads.id)} knows of the others` : "";
     items.replaceChildren(...wanted.flatMap(([who, what]) => [el("dt", {}, who), el("dd", {}, what)]));
   }
 
