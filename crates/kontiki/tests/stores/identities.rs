@@ -4,8 +4,9 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
-use kontiki_shards::Space;
+use kontiki_shards::{Request, Space, Span, Steer};
 use rustix::process::Signal;
 
 use super::cluster::{Store, client, status, until_voters};
@@ -218,4 +219,31 @@ fn the_alerts_for_stores_use_metrics_that_exist() {
     for metric in used {
         assert!(metrics.contains(&format!("# TYPE {metric} ")), "there is no {metric}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_replica_that_has_returned_stays_a_voter_although_its_store_starts_long_before_the_others() {
+    let (mut stores, _) = founded_together().await;
+    let client = client(&stores, None);
+    let range = async || client.ranges(Span::default()).await.unwrap().remove(0).descriptor;
+    client.call(Request::Steer(Steer::Replicas(1))).await.unwrap();
+    let is_empty = |store: &&Store| get(store, "/metrics").contains("kontiki_store_replicas 0");
+    eventually(|| if stores.iter().filter(is_empty).count() == 2 { Ok(()) } else { Err(stores[0].log()) });
+    let returning = stores.iter().position(|store| is_empty(&store)).unwrap();
+    client.call(Request::Steer(Steer::Replicas(3))).await.unwrap();
+    until_voters(&client, &[1, 2, 3]).await;
+    let before = range().await;
+    // No checkpoint has the entry that has accepted the replica yet.
+    stores.iter_mut().for_each(|store| _ = store.end(Signal::KILL));
+
+    stores.swap(0, returning);
+    stores[0].start(&[]);
+    // Longer than a new replica waits to be accepted.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    stores[1..].iter_mut().for_each(|store| store.start(&[]));
+    stores.iter_mut().for_each(Store::until_ready);
+    for round in 0..100 {
+        client.raw(Space::Plain).put("key", round.to_string()).await.unwrap();
+    }
+    assert_eq!(range().await, before);
 }

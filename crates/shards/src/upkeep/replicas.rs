@@ -12,6 +12,7 @@ use kontiki_world::before;
 use crate::api::{Plan, RangeId, RangeInfo, Span};
 use crate::codec::encode;
 use crate::command::Update;
+use crate::lock::lock;
 use crate::machine::Machine;
 use crate::placement::members::{self, Step, Wanted};
 use crate::record::{Bounds, FIRST_INCARNATION, Record};
@@ -26,7 +27,8 @@ const ROUNDS_FOR_SNAPSHOT: u32 = 30;
 
 pub async fn run(core: Arc<Core>) {
     let (tick, interval) = (core.settings.engine.tick, core.settings.report_interval);
-    let mut steward = Steward { core: &core, waits: BTreeMap::new(), behind: Vec::new(), returning: Vec::new() };
+    let mut steward =
+        Steward { core: &core, waits: BTreeMap::new(), behind: Vec::new(), returning: Vec::new(), cut_off: core.now() };
     let (mut next_round, mut next_try, mut open) = (core.now(), core.now(), BTreeSet::new());
     loop {
         let until = if open.is_empty() { next_round } else { next_round.min(next_try) };
@@ -61,6 +63,8 @@ struct Steward<'c> {
     behind: Vec<Span>,
     /// New replicas of ranges that this store has had before.
     returning: Vec<Arc<Replica>>,
+    /// When this store has last been out of touch with placement, as it is at its start.
+    cut_off: Duration,
 }
 
 impl Steward<'_> {
@@ -73,6 +77,12 @@ impl Steward<'_> {
         let (core, now, forgotten) = (self.core, self.core.now(), self.rounds(ROUNDS_FOR_SNAPSHOT));
         self.waits.retain(|_, (_, until)| now < *until + forgotten);
         self.behind.clear();
+        if now >= lock(&core.heard).0 + core.silence_max() {
+            self.cut_off = now;
+        }
+        // Time without the others does not count. After a restart, a record may be older than the entry that has accepted its
+        // replica, and giving that up would take a good voter from the range.
+        let has_waited = |since: Duration| now >= since.max(self.cut_off) + forgotten;
         let (mut due, mut forsaken) = (BTreeSet::new(), Vec::new());
         for replica in core.ranges() {
             let state = replica.state();
@@ -84,7 +94,7 @@ impl Steward<'_> {
                 let is_current = known.as_ref().is_some_and(|known| known.epoch.members == record.bounds.epoch.members);
                 replica.incarnation != FIRST_INCARNATION
                     && bound != Some(replica.incarnation)
-                    && (bound.is_some() && is_current || known.is_some() && now >= state.reshaped + forgotten)
+                    && (bound.is_some() && is_current || known.is_some() && has_waited(state.reshaped))
             };
             if state.record.as_ref().is_some_and(is_stranger) {
                 forsaken.push(Arc::clone(&replica));
@@ -94,7 +104,7 @@ impl Steward<'_> {
             };
             match &state.record {
                 Some(record) if is_behind(&record.bounds) => self.behind.push(record.bounds.span.clone()),
-                None if now >= state.reshaped.max(state.received) + forgotten => forsaken.push(Arc::clone(&replica)),
+                None if has_waited(state.reshaped.max(state.received)) => forsaken.push(Arc::clone(&replica)),
                 Some(_) | None => {}
             }
             due.insert(replica.id);
