@@ -133,7 +133,7 @@ def growth(options: Namespace) -> Rows:
 
 
 def workloads(options: Namespace) -> Rows:
-    columns = [("raw", "raw", 20_000), ("raw, 1 GB", "raw", 1_000_000), ("one phase", "txn", 20_000), ("two phases", "txn-2pc", 20_000),
+    columns = [("raw", "raw", 20_000), ("one phase", "txn", 20_000), ("two phases", "txn-2pc", 20_000),
                ("etcd store", "kontiki", 20_000), ("etcd", "etcd", 20_000)]
     yield ["workload", *(title for title, _, _ in columns)]
     cells: dict[str, list[str]] = {}

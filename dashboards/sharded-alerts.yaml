@@ -65,3 +65,46 @@ groups:
         annotations:
           summary: "Ranges have too few replicas on stores that are up."
           description: "Job {{ $labels.job }}: {{ $value }} ranges. Start the stores that are down, or add one."
+      - alert: kontikiStoreDiskFull
+        expr: |
+          kontiki_store_disk_full == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: "The disk of a store is full, so its ranges refuse new data."
+          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: add a store, enlarge the disk, or delete data and run `kontiki ranges gc`. The store goes on by itself."
+      - alert: kontikiStoreDiskNearlyFull
+        expr: |
+          min by (job, store) (kontiki_cluster_store_disk_available_bytes / kontiki_cluster_store_disk_capacity_bytes) < 0.15
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Less than 15 % of the disk of a store is free."
+          description: "Job {{ $labels.job }}, store {{ $labels.store }}: add a store, enlarge the disk, or delete data."
+      - alert: kontikiStoreFoundDamage
+        expr: |
+          kontiki_store_damaged_blocks_total > 0 or kontiki_store_digests_differed_total > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "A store has found damaged data since its start."
+          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: it repairs that from other stores. Check its disk and its memory."
+      - alert: kontikiStoreRowsDamaged
+        expr: |
+          kontiki_store_rows_damaged == 1
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "A store cannot repair damaged data."
+          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: start the stores that are down. `kontiki ranges` names the ranges."
+      - alert: kontikiCompactionBehind
+        expr: |
+          kontiki_store_compaction_pressure > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A store slows writes, because its compaction does not keep up."
+          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: add a store, or give this one a faster disk."

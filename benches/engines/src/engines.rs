@@ -1,8 +1,12 @@
 //! The engines, behind the few calls that the sharded store needs.
 
+use std::cell::RefCell;
 use std::hint::black_box;
 use std::path::Path;
+use std::sync::Arc;
 
+use kontiki_lsm::{Effort, Options, Span, Tree};
+use kontiki_world::RealDisk;
 use redb::{ReadableDatabase, TableDefinition};
 
 use crate::Result;
@@ -11,7 +15,7 @@ use crate::Result;
 const CACHE_BYTES: usize = 32 << 20;
 
 /// The names that `open` accepts.
-pub const NAMES: [&str; 3] = ["redb", "fjall-journal", "fjall-ingest"];
+pub const NAMES: [&str; 4] = ["kontiki", "redb", "fjall-journal", "fjall-ingest"];
 
 /// A key and its value.
 pub type Row<'a> = (&'a [u8], &'a [u8]);
@@ -29,10 +33,50 @@ pub trait Engine {
 
 pub fn open(name: &str, directory: &Path) -> Result<Box<dyn Engine>> {
     match name {
+        "kontiki" => Ok(Box::new(Tables::open(directory)?)),
         "redb" => Ok(Box::new(Redb::open(directory)?)),
         "fjall-journal" => Ok(Box::new(Fjall::open(directory, Writes::Journal)?)),
         "fjall-ingest" => Ok(Box::new(Fjall::open(directory, Writes::Ingest)?)),
         _ => Err(format!("there is no engine {name}; choose one of {}", NAMES.join(", ")).into()),
+    }
+}
+
+/// Our tree. It has no thread, so a write includes the compaction that it makes due.
+struct Tables(RefCell<Tree>);
+
+impl Tables {
+    fn open(directory: &Path) -> Result<Self> {
+        let options = Options {
+            manifest: directory.join("state"),
+            tables: directory.join("tables"),
+            partition_bytes: 32 << 20,
+            cache_bytes: CACHE_BYTES as u64,
+            mirrored_before: Default::default(),
+            salt: 1,
+        };
+        let open = if options.manifest.exists() { Tree::open } else { Tree::create };
+        Ok(Self(RefCell::new(open(Arc::new(RealDisk), options)?)))
+    }
+}
+
+impl Engine for Tables {
+    fn write(&self, rows: &[Row<'_>]) -> Result<()> {
+        let mut tree = self.0.borrow_mut();
+        let mut flush = tree.flush(&[]);
+        rows.iter().try_for_each(|(key, value)| flush.add(key, Some(value)))?;
+        flush.commit(Default::default())?;
+        while tree.compact(Effort::Usual)? {}
+        Ok(())
+    }
+
+    fn get(&self, key: &[u8]) -> Result<Option<usize>> {
+        Ok(self.0.borrow().version().get(key)?.map(|value| value.len()))
+    }
+
+    fn scan(&self, start: &[u8], limit: usize) -> Result<usize> {
+        let (tree, span) = (self.0.borrow(), Span { start: start.to_vec(), end: vec![0xff] });
+        let mut rows = tree.version().scan(span, false, true).take(limit);
+        rows.try_fold(0, |count, row| Ok(black_box(row).map(|_| count + 1)?))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Compares redb with fjall as the storage engine of the sharded store. Decision 44 rests on the figures.
+//! Compares the storage of the sharded store with redb and fjall.
 //!
 //! ```text
 //! cargo run --release --manifest-path benches/engines/Cargo.toml

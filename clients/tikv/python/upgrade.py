@@ -1,4 +1,4 @@
-"""Changes three stores from one program to another and back under load. clients/upgrade-stores runs it.
+"""Changes three stores from one program to another under load. clients/upgrade-stores runs it.
 
     python upgrade.py OLD NEW
 
@@ -43,11 +43,23 @@ class Cluster:
         self.peers = [free_address() for _ in range(3)]
         self.processes: dict[int, asyncio.subprocess.Process] = {}
 
-    async def start(self, store: int, program: str) -> None:
-        """Stops the store if it runs, and starts it with this program."""
-        if running := self.processes.get(store):
+    async def stop(self, store: int) -> None:
+        if (running := self.processes.get(store)) and running.returncode is None:
             running.terminate()
             assert await running.wait() == 0, f"store {store + 1} has not stopped cleanly"
+
+    async def refuses(self, store: int, program: str) -> None:
+        """Stops the store, and sees that this program leaves its directory alone and says why."""
+        await self.stop(store)
+        flags = [f"--data-dir={self.directory}/{store + 1}", f"--listen={self.addresses[store]}"]
+        flags += [f"--peer-listen={self.peers[store]}"]
+        process = await asyncio.create_subprocess_exec(program, "store", *flags, stderr=asyncio.subprocess.PIPE)
+        _, said = await asyncio.wait_for(process.communicate(), PATIENCE)
+        assert process.returncode != 0 and b"a later release" in said, said
+
+    async def start(self, store: int, program: str) -> None:
+        """Stops the store if it runs, and starts it with this program."""
+        await self.stop(store)
         flags = [f"--data-dir={self.directory}/{store + 1}", f"--listen={self.addresses[store]}"]
         flags += [f"--peer-listen={self.peers[store]}", "--range-bytes=64KiB"]
         flags += [f"--join={self.addresses[0]}"] if store else []
@@ -131,14 +143,17 @@ async def upgrade(cluster: Cluster, old: str, new: str) -> None:
     await until("everything has three replicas", is_replicated)
     load = Load(await TransactionClient.connect(cluster.addresses))
     running = asyncio.create_task(load.run())
-    # The second upgrade finds what the first has stored, after the release has run on it.
-    steps = [(store, program) for program in (new, old, new) for store in range(3)]
+    # The release first writes something to convert, and also has to catch up from stores that are converted.
+    steps = [(0, old), (0, new), (1, old), (1, new), (2, old), (2, new)]
     for step, (store, program) in enumerate(steps):
         await cluster.start(store, program)
         await check_mixture(cluster, load, [old, new], step)
         leader = (await cluster.ranges(new, store) or {}).get("placement", {}).get("leader")
         name = "today's build" if program == new else "the release"
         print(f"store {store + 1} runs {name}, store {leader} leads placement, {len(load.receipts)} transactions")
+    await cluster.refuses(0, old)
+    await cluster.start(0, new)
+    await check_mixture(cluster, load, [old, new], len(steps))
     load.goes_on = False
     await running
     await load.check()

@@ -150,7 +150,8 @@ pub trait StateMachine: Send + 'static {
         log: InLog<'_>,
     ) -> Option<CheckpointJob<Self::CheckpointDone>>;
 
-    /// Starts to use a checkpoint that is now durable.
+    /// Starts to use a checkpoint that is now durable. If [`StateMachine::checkpointed`] does not reach it afterwards, for
+    /// example because the disk was full, the log keeps its entries.
     ///
     /// # Errors
     /// If the state machine cannot continue.

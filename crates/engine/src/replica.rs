@@ -100,7 +100,7 @@ impl<S: StateMachine> Replica<S> {
         Ok(())
     }
 
-    /// Hands a finished checkpoint to the state machine, and returns its last entry. `None` if the checkpoint was abandoned.
+    /// Hands a finished checkpoint to the state machine, and returns its last entry. `None` if the checkpoint was abandoned or not made.
     pub fn finish_checkpoint(&mut self, done: S::CheckpointDone) -> Result<Option<LogPosition>, EngineError> {
         if self.abandoned > 0 {
             self.abandoned -= 1;
@@ -108,7 +108,8 @@ impl<S: StateMachine> Replica<S> {
         }
         let Some(finished) = self.checkpointing.take() else { return Ok(None) };
         self.machine.finish_checkpoint(done)?;
-        Ok(Some(finished))
+        // A state machine whose disk is full may have saved nothing. The log must then keep its entries.
+        Ok(Some(finished).filter(|finished| self.machine.checkpointed().position.index >= finished.index))
     }
 
     /// Replaces the state with the received snapshot.

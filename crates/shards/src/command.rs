@@ -39,7 +39,8 @@ pub enum Command {
     Collect(Vec<Change>, Timestamp),
     /// Writes a raw row if it has the expected value in the second `now`.
     Swap { row: Row, expected: Option<Bytes>, now: u64 },
-    /// Deletes those of these raw rows that have expired in the second `now`.
+    /// Deletes those of these raw rows that have expired in the second `now`. Without keys, it makes the replicas compare
+    /// their rows as they are at this entry; an earlier release does nothing then.
     Expire { keys: Vec<(Column, Bytes)>, now: u64 },
     /// Deletes a span of some columns.
     Clear(Vec<Column>, Span),

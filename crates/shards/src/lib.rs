@@ -42,7 +42,7 @@ pub use node::{Contacts, LocalCluster, LocalService, Node, NodeError, NodeOption
 pub use service::Service;
 pub use settings::Settings;
 pub use storage::Unusable as OpenError;
-pub use store::{Opened, ReplicaStatus, Setup, Store};
+pub use store::{DiskStatus, Opened, ReplicaStatus, Setup, Store};
 pub use upkeep::Task;
 
 /// Runs the example in the README as a test.

@@ -3,7 +3,7 @@
 use kontiki_txn::{Timestamp, Wait};
 use serde::{Deserialize, Serialize};
 
-use crate::api::{Span, StoreId, StoreLoad};
+use crate::api::{RangeId, Span, StoreId, StoreLoad};
 use crate::clocks::{Reading, Report};
 use crate::lives::Mark;
 
@@ -22,6 +22,10 @@ pub enum Question {
     WaitEnded(Wait),
     /// For placement: the clock and the mark of a store. A leader of an earlier release gives no answer.
     Compare(StoreId, Reading, Mark),
+    /// For placement: the state of a store's disk. A leader of an earlier release gives no answer.
+    Health(StoreId, Health),
+    /// For a range: the rows of a store after the entry with this index have this digest.
+    Digest { store: StoreId, index: u64, digest: u64 },
 }
 
 /// The answer of the leader.
@@ -39,6 +43,53 @@ pub enum Answer {
     Deadlock(Vec<Wait>),
     /// The clocks and the newest marks of all stores.
     Compared(Vec<Report>, Vec<(StoreId, Mark)>),
+    /// The last such reports of all stores.
+    Healths(Vec<(StoreId, Health)>),
+    /// The digests that were reported for that entry so far.
+    Digests(Vec<(StoreId, u64)>),
+}
+
+/// The state of a store's disk.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Health {
+    /// The available bytes and the capacity, if they are known.
+    pub space: Option<(u64, u64)>,
+    pub is_full: bool,
+    /// How far compaction is behind, from 0 to 100.
+    pub pressure: u8,
+    /// The ranges with damaged rows.
+    pub damaged: Ranges,
+    /// The ranges of which the store has no state, or is about to give it up.
+    pub empty: Ranges,
+}
+
+/// Some ranges. If they are too many for a report, they count as all.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Ranges {
+    Some(Vec<RangeId>),
+    All,
+}
+
+impl Default for Ranges {
+    fn default() -> Ranges {
+        Ranges::Some(Vec::new())
+    }
+}
+
+impl Ranges {
+    const LISTED_MAX: usize = 1_000;
+
+    pub fn of(ranges: impl Iterator<Item = RangeId>) -> Ranges {
+        let listed: Vec<RangeId> = ranges.take(Ranges::LISTED_MAX + 1).collect();
+        if listed.len() > Ranges::LISTED_MAX { Ranges::All } else { Ranges::Some(listed) }
+    }
+
+    pub fn contains(&self, range: RangeId) -> bool {
+        match self {
+            Ranges::Some(listed) => listed.contains(&range),
+            Ranges::All => true,
+        }
+    }
 }
 
 /// The last report of a store.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use kontiki_engine::{decode_configuration, encode_configuration};
+use kontiki_lsm::Damage;
 use kontiki_raft::{Configuration, Incarnation, Index, LogPosition, NodeId, SnapshotMeta, Term};
 use kontiki_txn::{Fault, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::api::{Descriptor, Epoch, RangeId, Span, StoreId};
 use crate::codec::{decode, encode};
 use crate::storage::meta::Kind;
-use crate::storage::{Layout, RangeRows, View, Writer};
+use crate::storage::{Layout, Piece, RangeRows, View, Writer};
 
 /// The incarnation of a replica whose store has never had the range before. The ID of a store stands for its disk.
 pub const FIRST_INCARNATION: Incarnation = Incarnation(1);
@@ -100,6 +101,16 @@ impl Record {
         RangeRows { view, layout: Arc::clone(&self.layout), span: self.bounds.span.clone() }
     }
 
+    pub fn other_voters(&self, own: StoreId) -> Vec<StoreId> {
+        self.configuration.voters.iter().map(|id| StoreId(id.0)).filter(|id| *id != own).collect()
+    }
+
+    /// True if it may have rows in one of these blocks.
+    pub fn is_damaged(&self, blocks: &[Damage]) -> bool {
+        let is_hit = |piece: &Piece| blocks.iter().any(|block| block.span.overlaps(piece));
+        !blocks.is_empty() && self.layout.all_pieces(&self.bounds.span).iter().any(is_hit)
+    }
+
     /// The contents of its two rows.
     pub fn encode(&self) -> (Bytes, Bytes) {
         let mut configuration = BytesMut::new();
@@ -118,6 +129,12 @@ impl Record {
         let configuration = configuration.ok_or_else(|| Fault("the members of a replica cannot be read".to_owned()))?;
         let applied = LogPosition { term: Term(term), index: Index(index) };
         Ok(Record { bounds, usage, applied, configuration: Arc::new(configuration), layout: Arc::new(layout) })
+    }
+
+    /// Where the rows of the replica with this row of [`Kind::Shape`] are.
+    pub fn pieces(shape: &[u8]) -> Result<Vec<Piece>, Fault> {
+        let (bounds, _, layout): ShapeRow = decode(shape, "the record of a replica")?;
+        Ok(layout.all_pieces(&bounds.span))
     }
 
     /// Writes all of it.

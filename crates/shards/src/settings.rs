@@ -20,7 +20,7 @@ pub struct Settings {
     pub quota_bytes: Option<u64>,
     /// A checkpoint begins when this many bytes of changes are only in memory.
     pub memory_bytes: u64,
-    /// Memory for pages of the state file.
+    /// Memory for blocks of the tables, including their indexes and filters.
     pub cache_bytes: usize,
     /// How often a store reports to placement, and looks whether its ranges should change.
     pub report_interval: Duration,

@@ -16,7 +16,7 @@ use crate::lock::lock;
 use crate::placement::Table;
 use crate::replica::Replica;
 use crate::settings::Settings;
-use crate::storage::Storage;
+use crate::storage::{Generation, Storage};
 use crate::strangers::Strangers;
 
 /// What all replicas and requests of a store share.
@@ -42,6 +42,8 @@ pub struct StoreContext {
     pub replanned: PendingRanges,
     /// Replicas that have become frozen.
     pub frozen: PendingRanges,
+    /// Replicas that have rows to digest.
+    pub undigested: PendingRanges,
     /// Why the store cannot continue.
     pub failure: watch::Sender<Option<String>>,
     pub counts: Counts,
@@ -57,7 +59,17 @@ pub struct StoreContext {
     pub strangers: Strangers,
     /// The replicas that cannot be repaired at present.
     pub stopped: Mutex<BTreeSet<RangeId>>,
+    /// Notified when a reader has failed.
+    pub found_damage: Notify,
+    /// True while the log has no space for another segment.
+    pub is_log_full: AtomicBool,
+    /// True if rows were deleted since somebody last looked. They give their space back only after a checkpoint.
+    pub has_deleted: AtomicBool,
+    /// What waits for a checkpoint with this generation.
+    after_save: Mutex<Vec<(Generation, AfterSave)>>,
 }
+
+type AfterSave = Box<dyn FnOnce() + Send>;
 
 /// The replicas that a store has, and those that it has had.
 #[derive(Default)]
@@ -86,6 +98,10 @@ pub struct Counts {
     pub lock_waits: AtomicU64,
     pub deadlocks: AtomicU64,
     pub collected: AtomicU64,
+    pub repairs: AtomicU64,
+    pub slowed: AtomicU64,
+    pub comparisons: AtomicU64,
+    pub mismatches: AtomicU64,
 }
 
 impl PendingRanges {
@@ -124,6 +140,7 @@ impl StoreContext {
             unreported: PendingRanges::default(),
             replanned: PendingRanges::default(),
             frozen: PendingRanges::default(),
+            undigested: PendingRanges::default(),
             failure: watch::Sender::default(),
             counts: Counts::default(),
             clocks: Mutex::default(),
@@ -132,6 +149,10 @@ impl StoreContext {
             lives: Mutex::new(lives),
             strangers: Strangers::default(),
             stopped: Mutex::default(),
+            found_damage: Notify::new(),
+            is_log_full: AtomicBool::new(false),
+            has_deleted: AtomicBool::new(false),
+            after_save: Mutex::default(),
         }
     }
 
@@ -192,11 +213,29 @@ impl StoreContext {
         Timestamp(self.safe_point.load(Relaxed))
     }
 
-    /// The error for rows that cannot be read. If the file itself has failed, nothing in it can be trusted, and the store ends.
+    /// Calls `then` after the next [`StoreContext::save`] that has all changes so far.
+    pub fn after_save(&self, then: impl FnOnce() + Send + 'static) {
+        let generation = self.storage.generation();
+        lock(&self.after_save).push((generation, Box::new(then)));
+    }
+
+    /// True if something waits for a checkpoint.
+    pub fn awaits_save(&self) -> bool {
+        !lock(&self.after_save).is_empty()
+    }
+
+    /// Makes a checkpoint if the disk has space, and calls what has waited for it. This blocks.
+    pub fn save(&self) -> Result<(), Fault> {
+        self.storage.save_all()?;
+        let due: Vec<_> =
+            lock(&self.after_save).extract_if(.., |(generation, _)| self.storage.is_durable(*generation)).collect();
+        due.into_iter().for_each(|(_, then)| then());
+        Ok(())
+    }
+
+    /// The error for rows that cannot be read.
     pub fn fail(&self, Fault(reason): Fault) -> Error {
-        if self.storage.has_failed() {
-            self.end(reason.clone());
-        }
+        self.found_damage.notify_one();
         Error::Storage(format!("store {}: {reason}", self.id()))
     }
 

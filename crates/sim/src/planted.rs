@@ -123,4 +123,8 @@ pub const PLANTED: &[Planted] = &[
     Planted { number: 124, profile: "shard-mistakes", breaks: &[] },
     Planted { number: 125, profile: "shard-mistakes", breaks: &[] },
     Planted { number: 126, profile: "shard-mistakes", breaks: &[] },
+    Planted { number: 130, profile: "shards", breaks: &[] },
+    Planted { number: 131, profile: "shards", breaks: &[] },
+    Planted { number: 132, profile: "shards", breaks: &[] },
+    Planted { number: 133, profile: "shards", breaks: &[] },
 ];

@@ -45,6 +45,15 @@ pub enum OpenMode {
     ExistingOrNew,
 }
 
+/// The size of a file system, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DiskSpace {
+    /// What this process can still write.
+    pub available: u64,
+    /// What the file system holds in all.
+    pub capacity: u64,
+}
+
 /// A file system. Paths are absolute, or relative to a directory that the implementation chooses.
 pub trait Disk: Send + Sync + std::fmt::Debug {
     /// Opens a file.
@@ -95,6 +104,11 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
         Ok(1)
     }
 
+    /// The size of the file system that has a directory. `None` if it has no limit, or does not tell.
+    fn space(&self, _dir: &Path) -> Option<DiskSpace> {
+        None
+    }
+
     /// Makes the names in a directory durable: created, renamed and removed files.
     ///
     /// # Errors
@@ -126,6 +140,12 @@ pub trait File: Send + Sync + std::fmt::Debug {
     /// # Errors
     /// `UnexpectedEof` if the file is shorter.
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
+
+    /// Says that reads jump about, so the operating system should not read more than it is asked for. This is only a hint.
+    fn expect_random_reads(&self) {}
+
+    /// Says that these bytes will be read soon, and does not wait for them. This is only a hint.
+    fn read_ahead(&self, _offset: u64, _len: u64) {}
 
     /// Writes all of `bytes` at `offset`. The file grows as needed.
     ///

@@ -145,6 +145,10 @@ impl Disk for FencedDisk {
         self.checked()?.names(path)
     }
 
+    fn space(&self, dir: &Path) -> Option<crate::disk::DiskSpace> {
+        self.disk.space(dir)
+    }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.checked()?.sync_dir(dir)
     }

@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::disk::{Disk, File, OpenMode};
+use crate::disk::{Disk, DiskSpace, File, OpenMode};
 use crate::entropy::Random;
 use crate::lock::DirectoryLock;
 
@@ -358,6 +358,11 @@ impl Disk for FaultyDisk {
 
     fn names(&self, path: &Path) -> io::Result<u64> {
         self.inner.names(path)
+    }
+
+    fn space(&self, dir: &Path) -> Option<DiskSpace> {
+        let left = self.script.lock().bytes_left;
+        left.map(|left| DiskSpace { available: left, capacity: left }).or_else(|| self.inner.space(dir))
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {

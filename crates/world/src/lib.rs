@@ -71,7 +71,7 @@ pub use clock::RealClock;
 pub use clock::{Clock, Sleep, before};
 #[cfg(unix)]
 pub use content::directory_content;
-pub use disk::{Disk, File, OpenMode, is_full, remedy};
+pub use disk::{Disk, DiskSpace, File, OpenMode, is_full, remedy};
 #[cfg(unix)]
 pub use displacement::DirectoryWatch;
 pub use duration::go_duration;

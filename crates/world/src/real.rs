@@ -7,12 +7,12 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use rustix::fs::{FallocateFlags, FlockOperation, OFlags, fallocate, flock, fstatvfs};
+use rustix::fs::{FallocateFlags, FlockOperation, OFlags, fallocate, flock, fstatvfs, statvfs};
 use rustix::io::Errno;
 
 use crate::data_dir::directory_of;
 use crate::direct::Direct;
-use crate::disk::{Disk, File, OpenMode, is_full};
+use crate::disk::{Disk, DiskSpace, File, OpenMode, is_full};
 use crate::lock::{DirectoryLock, LOCK_NAME};
 
 /// The file system of the operating system.
@@ -79,6 +79,12 @@ impl Disk for RealDisk {
         Ok(path.symlink_metadata()?.nlink())
     }
 
+    fn space(&self, dir: &Path) -> Option<DiskSpace> {
+        let space = statvfs(dir).ok().filter(|space| space.f_blocks > 0)?;
+        let bytes = |blocks: u64| blocks.saturating_mul(space.f_frsize);
+        Some(DiskSpace { available: bytes(space.f_bavail), capacity: bytes(space.f_blocks) })
+    }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         fs::File::open(dir)?.sync_all()
     }
@@ -109,6 +115,18 @@ impl RealFile {
 impl File for RealFile {
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         self.file.read_exact_at(buffer, offset)
+    }
+
+    #[cfg(target_os = "linux")]
+    fn expect_random_reads(&self) {
+        let _ = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::Random);
+    }
+
+    #[cfg(target_os = "linux")]
+    fn read_ahead(&self, offset: u64, len: u64) {
+        if let Some(len) = std::num::NonZeroU64::new(len) {
+            let _ = rustix::fs::fadvise(&self.file, offset, Some(len), rustix::fs::Advice::WillNeed);
+        }
     }
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {

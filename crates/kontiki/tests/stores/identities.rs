@@ -87,9 +87,11 @@ async fn the_first_write_to_a_new_cluster_survives_the_disk_of_the_founder() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_files_are_deleted_under_a_running_store() {
-    let stores = [Store::ready(&[])];
-    client(&stores, None).raw(Space::Plain).put("key", "value").await.unwrap();
+    let stores = [Store::ready(&["--memory-bytes=256KiB"])];
+    let raw = client(&stores, None).raw(Space::Plain);
+    raw.put("key", "value").await.unwrap();
     std::fs::remove_dir_all(stores[0].data_dir()).unwrap();
+    raw.put("key", vec![7; 300_000]).await.unwrap(); // makes a checkpoint due, which can create no file
     until_reported(&stores[0], "The files of store 1 were deleted");
     let metrics = get(&stores[0], "/metrics");
     assert!(metrics.contains("kontiki_store_files_gone 1") && metrics.contains("sees_other_cluster 0"));

@@ -65,10 +65,10 @@ pub struct StoreArgs {
     /// Refuse writes that take space while this store has more data than this, for example 100GiB [default: no limit]
     #[arg(long, value_name = "SIZE", value_parser = size::<{ 64 * KIB }, { 1024 * TIB }>)]
     pub quota_bytes: Option<u64>,
-    /// Memory for changes that are in the log, but not yet in the state file [default: 64MiB]
+    /// Memory for changes that are in the log, but not yet in the tables [default: 64MiB]
     #[arg(long, value_name = "SIZE", value_parser = size::<{ 64 * KIB }, TIB>)]
     pub memory_bytes: Option<u64>,
-    /// Memory for the cache of the state file [default: 256MiB]
+    /// Memory for the cache of the tables [default: 256MiB]
     #[arg(long, value_name = "SIZE", value_parser = size::<MIB, TIB>)]
     pub cache_bytes: Option<u64>,
     #[command(flatten, next_help_heading = "Ranges (use the same values for all stores)")]

@@ -130,9 +130,9 @@ pub struct Counters {
     pub replicas: u64,
     /// Ranges that it leads now.
     pub leaders: u64,
-    /// Bytes of its state file.
+    /// Bytes of the files with its tables.
     pub file_bytes: u64,
-    /// Bytes of changes that are not in that file yet.
+    /// Bytes of changes that are not in these files yet.
     pub memory_bytes: u64,
     /// Splits that its replicas have applied.
     pub splits: u64,
@@ -142,7 +142,7 @@ pub struct Counters {
     pub snapshots: u64,
     /// Replicas that it has removed.
     pub removals: u64,
-    /// Checkpoints of its state file.
+    /// Checkpoints of its rows.
     pub checkpoints: u64,
     /// Timestamps that it has handed out.
     pub timestamps: u64,

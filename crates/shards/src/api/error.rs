@@ -29,7 +29,10 @@ pub enum Error {
     #[error("the request has {bytes} bytes, and the limit is {limit}: send less at a time")]
     TooLarge { bytes: u64, limit: u64 },
     /// A store of the range is over its quota, or its disk is full. Reads and deletions still work.
-    #[error("store {store} is full: delete data, raise its --quota-bytes, or add a store")]
+    #[error(
+        "store {store} is full: add a store, give it more disk or a higher --quota-bytes, or delete data. What \
+         transactions delete keeps its space until `kontiki ranges gc`"
+    )]
     Full { store: StoreId },
     /// Try again after a pause.
     #[error("the store has too many requests waiting: try again later")]

@@ -1,6 +1,10 @@
 //! What a store has noticed about clocks, other clusters and its files.
 
 use crate::api::cluster::StoreId;
+use crate::api::range::RangeId;
+
+/// Limit for the ranges that a text names.
+const RANGES_NAMED: usize = 10;
 
 /// Something that a store has noticed, and that an operator must put right. It ends by itself when its cause is gone.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +29,12 @@ pub enum Warning {
     FilesGone { store: StoreId },
     /// So many replicas of a store have lost entries of which no other store has a copy.
     EntriesLost { store: StoreId, replicas: u64 },
+    /// The disk of a store is full, so its ranges take no new data.
+    DiskFull { store: StoreId },
+    /// A store has damaged rows of these ranges, and has not fetched them from another one.
+    RowsDamaged { store: StoreId, ranges: Vec<RangeId> },
+    /// The replica of a store has other rows than another one, and no majority shows which is right.
+    ReplicasDiffer { store: StoreId, range: RangeId },
 }
 
 impl Warning {
@@ -66,13 +76,26 @@ impl Warning {
                 format!("Store {store} refuses clients, because they may take it for a store of another cluster.")
             }
             Warning::FilesGone { store } => format!(
-                "The files of store {store} were deleted or moved while it runs. It goes on with them, but its next start will \
-                 not find them."
+                "The files of store {store} were deleted or moved while it runs. It can still read them, but will soon refuse new \
+                 data, and its next start will not find them."
             ),
             Warning::EntriesLost { store, replicas } => format!(
                 "Store {store} runs, but its log is damaged or has lost files. {replicas} of its replicas have stopped, because no \
                  other store has what they lack."
             ),
+            Warning::ReplicasDiffer { store, range } => {
+                format!(
+                    "The replica of range {range} on store {store} differs from another one, and no majority agrees."
+                )
+            }
+            Warning::DiskFull { store } => {
+                format!("The disk of store {store} is full. Its ranges refuse new data; reads and deletions work.")
+            }
+            Warning::RowsDamaged { store, ranges } => {
+                let named: Vec<String> = ranges.iter().take(RANGES_NAMED).map(RangeId::to_string).collect();
+                let more = if ranges.len() > RANGES_NAMED { " and more" } else { "" };
+                format!("Store {store} has damaged data on its disk, in range {}{more}.", named.join(", "))
+            }
         }
     }
 
@@ -110,13 +133,31 @@ impl Warning {
             Warning::EntriesLost { .. } => "If files of `log/` were moved, stop the store and put them back. If a store with other \
                                             replicas is down, start it. Otherwise restore a backup into a new cluster."
                 .to_owned(),
+            Warning::ReplicasDiffer { .. } => "Start the stores that are down, so that a majority can decide. Copy the data \
+                                               directories, test the memory of the machines, and report this as a bug."
+                .to_owned(),
+            Warning::DiskFull { .. } => "Add a store, enlarge the disk, or delete data. What transactions have deleted or replaced \
+                                         keeps its space until `kontiki ranges gc`. Delete no file in the data directory."
+                .to_owned(),
+            Warning::RowsDamaged { .. } => "The store fetches the range as soon as enough of its other replicas are up and whole: \
+                                            start the stores that are down. If there is no other replica, restore a backup, or \
+                                            delete a span with the keys that cannot be read. Check the disk."
+                .to_owned(),
         }
     }
 
     /// True if it is about another cluster.
     #[must_use]
     pub fn is_about_other_cluster(&self) -> bool {
-        !self.is_about_clocks() && !matches!(self, Warning::FilesGone { .. } | Warning::EntriesLost { .. })
+        let is_about_files = matches!(
+            self,
+            Warning::FilesGone { .. }
+                | Warning::EntriesLost { .. }
+                | Warning::DiskFull { .. }
+                | Warning::RowsDamaged { .. }
+                | Warning::ReplicasDiffer { .. }
+        );
+        !self.is_about_clocks() && !is_about_files
     }
 
     /// True if it is about clocks.

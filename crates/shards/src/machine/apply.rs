@@ -1,6 +1,7 @@
 //! Applies entries to the rows and the record of a replica.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use kontiki_engine::Committed;
@@ -42,6 +43,8 @@ pub struct Applied {
     pub last: Index,
     pub generation: Generation,
     pub born: Vec<Arc<Replica>>,
+    /// Set if an entry has needed damaged rows. The replica has then given up its state.
+    pub damage: Option<Fault>,
 }
 
 impl Applying<'_, '_> {
@@ -57,14 +60,23 @@ impl Applying<'_, '_> {
         let (term_before, writer) = (record.applied.term, shared.storage.writer());
         let mut applying =
             Applying { shared, id, state: &mut state, record, writer, born: Vec::new(), is_reshaped: false };
-        entries.into_iter().try_for_each(|entry| applying.entry(entry, leader))?;
+        let outcome = entries.into_iter().try_for_each(|entry| applying.entry(entry, leader));
         let Applying { record, mut writer, born, is_reshaped, .. } = applying;
+        let (last, generation) = (record.applied.index, writer.generation());
+        // Some entries are applied and the record does not say so. No checkpoint may see that, so the writer is still held.
+        if let Err(fault) = outcome {
+            if record.other_voters(shared.id()).is_empty() || !record.is_damaged(&writer.view().damage()) {
+                return Err(shared.storage.fail(fault));
+            }
+            record.discard(id, &mut writer);
+            return Ok(Applied { last, generation, born, damage: Some(fault) });
+        }
         if is_reshaped {
             record.save(id, &mut writer);
         } else {
             record.save_applied(id, &mut writer);
         }
-        let applied = Applied { last: record.applied.index, generation: writer.generation(), born };
+        let applied = Applied { last, generation, born, damage: None };
         drop(writer);
         let is_news = is_reshaped || record.applied.term != term_before;
         state.record = Some(record);
@@ -143,6 +155,11 @@ impl Applying<'_, '_> {
                 }
                 return Ok(Ok(Response::Swapped { done, previous }));
             }
+            Command::Expire { keys, .. } if keys.is_empty() => {
+                self.state.to_digest =
+                    Some((self.record.applied.index.0, self.record.rows(self.writer.view().clone())));
+                self.shared.undigested.add([self.id]);
+            }
             Command::Expire { keys, now } => {
                 for (column, key) in keys {
                     if self
@@ -179,7 +196,11 @@ impl Applying<'_, '_> {
         usage.written += (key.len() + value.as_ref().map_or(0, Bytes::len)) as u64 + ROW_OVERHEAD;
         match (column, &value) {
             (Column::Plain | Column::Encoded, Some(row)) => usage.expire_at(raw_value::expiry(row)),
-            (Column::Lock, None) => self.state.lock_waits.wake(&key),
+            (Column::Lock, None) => {
+                self.state.lock_waits.wake(&key);
+                return self.writer.erase(self.record.layout.key(column, &key));
+            }
+            (_, None) => self.shared.has_deleted.store(true, Relaxed),
             _ => {}
         }
         self.writer.set(self.record.layout.key(column, &key), value);
@@ -203,9 +224,14 @@ impl Applying<'_, '_> {
     fn clear_column(&mut self, column: Column, span: &Span) -> Result<bool, Fault> {
         let rows = self.record.rows(self.writer.view().clone());
         let keys = rows.rows(column, span, false).take(CLEARED_ROWS_MAX + 1).map(|row| Ok(row?.0));
-        let keys = keys.collect::<Result<Vec<Bytes>, Fault>>()?;
+        let keys = match keys.collect::<Result<Vec<Bytes>, Fault>>() {
+            // This is how an operator gets rid of damaged rows that have no copy. No other replica could come to another result.
+            Err(_) if self.record.configuration.members().len() == 1 => vec![Bytes::new(); CLEARED_ROWS_MAX + 1],
+            keys => keys?,
+        };
         drop(rows);
         self.record.usage.is_guess |= !keys.is_empty();
+        self.shared.has_deleted.fetch_or(!keys.is_empty(), Relaxed);
         if keys.len() <= CLEARED_ROWS_MAX {
             keys.iter().for_each(|key| self.writer.set(self.record.layout.key(column, key), None));
         } else {

@@ -56,7 +56,7 @@ impl std::fmt::Debug for Machine {
     }
 }
 
-/// Stops the engine. The file has all replicas, so it makes no sense to repair only one of them.
+/// Stops the engine.
 pub(crate) fn stop(range: RangeId) -> impl Fn(Fault) -> MachineError {
     move |Fault(reason)| MachineError { group: range.0, reason, damaged: false }
 }
@@ -128,6 +128,7 @@ impl Machine {
         if let Some(record) = state.record.take() {
             record.discard(self.replica.id, &mut self.shared.storage.writer());
         }
+        (state.to_digest, state.mismatch) = (None, None);
         self.saved = no_state();
     }
 
@@ -145,6 +146,14 @@ impl Machine {
             }
             let marks = lives.others().into_iter().chain([(self.shared.id(), lives.own())]).collect();
             return Some(Answer::Compared(reports, marks));
+        }
+        if let Question::Digest { store, index, digest } = question {
+            let (newest, digests) = &mut self.replica.state().digests;
+            if index > *newest {
+                (*newest, *digests) = (index, Default::default());
+            }
+            (index == *newest).then(|| digests.insert(store, digest))?;
+            return Some(Answer::Digests(digests.clone().into_iter().collect()));
         }
         let Question::Read(at, spans) = question else {
             let wall_ms = self.shared.time().map(|time| time.earliest_ms);
@@ -173,7 +182,9 @@ impl StateMachine for Machine {
         self.generation = applied.generation;
         self.born.extend(applied.born);
         self.staging.take_if(|staging| staging.position().index <= applied.last);
-        Ok(())
+        applied
+            .damage
+            .map_or(Ok(()), |Fault(reason)| Err(MachineError { group: self.replica.id.0, reason, damaged: true }))
     }
 
     fn unsaved_bytes(&self) -> u64 {
@@ -190,12 +201,14 @@ impl StateMachine for Machine {
         configuration: &Arc<Configuration>,
         _log: InLog<'_>,
     ) -> Option<CheckpointJob<SnapshotMeta>> {
-        if at == self.saved.position {
+        // After a checkpoint has found no space, the store tries again from time to time, and not with every turn.
+        if at == self.saved.position || self.shared.storage.is_stuck() {
             return None;
         }
         let (shared, id, generation) = (Arc::clone(&self.shared), self.replica.id, self.generation);
         let meta = SnapshotMeta { position: at, configuration: Arc::clone(configuration) };
-        Some(Box::new(move || shared.storage.save(generation).map(|()| meta).map_err(stop(id))))
+        let former = self.saved.clone();
+        Some(Box::new(move || Ok(if shared.storage.save(generation).map_err(stop(id))? { meta } else { former })))
     }
 
     fn finish_checkpoint(&mut self, done: SnapshotMeta) -> Result<(), MachineError> {
@@ -208,21 +221,27 @@ impl StateMachine for Machine {
         let (state, id) = (self.replica.state(), self.replica.id);
         let record =
             state.record.as_ref().ok_or_else(|| stop(id)(Fault("an empty replica has no snapshot".to_owned())))?;
-        Ok((record.meta(), Box::new(Source::new(id, record, self.shared.storage.view()))))
+        Ok((record.meta(), Box::new(Source::new(&self.shared, id, record))))
     }
 
     fn state_lost(&self) -> bool {
         false
     }
 
+    fn awaits_state(&self) -> bool {
+        self.replica.state().record.is_none()
+    }
+
     fn lose_state(&mut self) -> Result<(), MachineError> {
         self.discard();
         self.replica.state().lose_track("the replica is damaged");
+        self.replica.changed.notify_waiters();
         Ok(())
     }
 
     fn mended(&mut self, mend: Mend) {
         lock(&self.shared.stopped).remove(&self.replica.id);
+        self.shared.counts.repairs.fetch_add(1, Relaxed);
         tracing::info!(range = self.replica.id.0, %mend, "a damaged replica is repaired");
     }
 
@@ -232,6 +251,9 @@ impl StateMachine for Machine {
     }
 
     fn receive_begin(&mut self, meta: &SnapshotMeta) -> Result<bool, MachineError> {
+        if self.shared.storage.is_full() {
+            return Ok(false);
+        }
         let staging = Staging::new(&self.shared, &self.replica, meta.clone()).map_err(stop(self.replica.id))?;
         self.staging = Some(Arc::new(staging));
         Ok(true)
@@ -258,17 +280,23 @@ impl StateMachine for Machine {
             self.staging.take().filter(|staging| staging.position() == meta.position).ok_or_else(incomplete)?;
         // This is saved already, unless a split was applied while the last part was being written.
         let last_split = self.replica.state().last_split;
-        shared.storage.save(last_split).map_err(stop(id))?;
+        if !shared.storage.save(last_split).map_err(stop(id))? {
+            return Err(stop(id)(Fault(
+                "the disk is full, so a snapshot cannot be installed: start the store again".to_owned(),
+            )));
+        }
         let mut state = self.replica.state();
         let record = staging.install(state.record.as_ref()).ok_or_else(incomplete)?;
-        Machine::announce(shared, id, &record).map_err(stop(id))?;
+        let announced = Machine::announce(shared, id, &record);
+        let damaged = announced.is_err() && record.is_damaged(&shared.storage.damage());
         (state.record, state.reshaped) = (Some(record), shared.now());
+        (state.to_digest, state.mismatch) = (None, None);
         state.lose_track("the replica was replaced by a snapshot");
         drop(state);
         self.saved = meta.clone();
         shared.counts.snapshots.fetch_add(1, Relaxed);
         self.replica.changed.notify_waiters();
-        Ok(())
+        announced.map_err(|Fault(reason)| MachineError { group: id.0, reason, damaged })
     }
 
     fn leadership(&mut self, _now: Duration, leadership: Leadership) -> Result<(), MachineError> {
@@ -413,5 +441,8 @@ impl StateMachine for Machine {
     fn observe(&mut self, progress: Progress) {
         self.set_leadership(progress.term, progress.leader);
         self.replica.state().is_held_back = progress.applied < progress.commit;
+        if self.replica.id == RangeId::PLACEMENT {
+            self.shared.is_log_full.store(progress.low_space, Relaxed); // this group never sleeps
+        }
     }
 }

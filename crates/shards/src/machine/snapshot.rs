@@ -17,7 +17,7 @@ use crate::lock::lock;
 use crate::record::{Bounds, Record, Usage};
 use crate::replica::Replica;
 use crate::shared::StoreContext;
-use crate::storage::{Area, Layout, RangeRows, View, Writer, meta, row_key};
+use crate::storage::{Area, Layout, RangeRows, Writer, meta, row_key};
 
 /// Received rows are written when they have so many bytes.
 const BUFFER_BYTES: usize = if cfg!(debug_assertions) { 512 } else { 8 << 20 };
@@ -56,6 +56,7 @@ pub fn abandon(writer: &mut Writer<'_>, area: Area) {
 
 /// A snapshot that is being sent.
 pub struct Source {
+    shared: Arc<StoreContext>,
     id: RangeId,
     head: Option<Part>,
     /// `None` after the last part.
@@ -65,10 +66,11 @@ pub struct Source {
 }
 
 impl Source {
-    pub fn new(id: RangeId, record: &Record, view: View) -> Source {
+    pub fn new(shared: &Arc<StoreContext>, id: RangeId, record: &Record) -> Source {
         let head =
             Part::Head { range: id, index: record.applied.index.0, bounds: record.bounds.clone(), usage: record.usage };
-        Source { id, head: Some(head), rows: Some(record.rows(view)), after: None, sent: 0 }
+        let rows = Some(record.rows(shared.storage.view()));
+        Source { shared: Arc::clone(shared), id, head: Some(head), rows, after: None, sent: 0 }
     }
 
     fn next(&mut self, bytes: usize) -> Result<Option<Part>, Fault> {
@@ -85,8 +87,12 @@ impl Source {
 
 impl SnapshotSource for Source {
     fn next_rows(&mut self, bytes_max: usize) -> Result<Option<Bytes>, MachineError> {
-        let next =
-            self.next(bytes_max).map_err(|Fault(reason)| MachineError { group: self.id.0, reason, damaged: false })?;
+        // Without its end, the receiver gives the snapshot up. The store decides by itself what becomes of a damaged replica.
+        let next = self.next(bytes_max).unwrap_or_else(|fault| {
+            tracing::debug!(range = self.id.0, error = %self.shared.fail(fault), "a snapshot cannot be read");
+            self.rows = None;
+            None
+        });
         Ok(next.map(|part| {
             let mut bytes = Vec::from(encode_after(vec![0; 4], &(self.sent, part)));
             let checksum = crc32c::crc32c(&bytes[4..]);
@@ -113,7 +119,9 @@ struct Progress {
     buffer: Vec<(Vec<u8>, Bytes)>,
     buffered: usize,
     has_end: bool,
-    /// True while the file has rows that belong to no replica.
+    /// True if rows were refused, or have found no space.
+    has_gap: bool,
+    /// True while the disk has rows that belong to no replica.
     is_written: bool,
     is_whole: bool,
 }
@@ -128,7 +136,7 @@ impl Staging {
         self.meta.position
     }
 
-    /// Takes a part. False if it is damaged, or not the next one.
+    /// Takes a part. False if it is damaged or not the next one, or if the disk is full.
     pub fn take(&self, bytes: &[u8]) -> Result<bool, Fault> {
         let mut progress = lock(&self.progress);
         let checked = bytes.split_first_chunk().filter(|(sum, rest)| u32::from_le_bytes(**sum) == crc32c::crc32c(rest));
@@ -145,37 +153,41 @@ impl Staging {
             Part::Head { .. } => return Ok(false),
             Part::Rows(rows) => {
                 for Row { column, key, value } in rows {
+                    let key = row_key(self.area, column, &key);
+                    if progress.buffer.last().is_some_and(|(last, _)| *last >= key) {
+                        progress.has_gap = true;
+                        return Ok(false);
+                    }
                     progress.buffered += key.len() + value.len();
-                    progress.buffer.push((row_key(self.area, column, &key), value));
+                    progress.buffer.push((key, value));
                 }
             }
             Part::End => progress.has_end = true,
         }
-        if progress.buffered >= BUFFER_BYTES {
-            self.write(&mut progress, None)?;
-        }
-        Ok(true)
+        if progress.buffered >= BUFFER_BYTES { self.write(&mut progress, None) } else { Ok(true) }
     }
 
-    /// Makes the snapshot durable. False if it is not whole.
+    /// Makes the snapshot durable. False if it is not whole, or if the disk is full.
     pub fn finish(&self) -> Result<bool, Fault> {
         let mut progress = lock(&self.progress);
-        let Some(record) = progress.record.as_ref().filter(|_| progress.has_end) else { return Ok(false) };
+        let Some(record) = progress.record.as_ref().filter(|_| progress.has_end && !progress.has_gap) else {
+            return Ok(false);
+        };
         let staged =
             Staged { range: self.replica.id, incarnation: self.replica.incarnation.0, record: record.encode() };
         // The snapshot will replace the log, from which ranges that were split off would be recovered.
         let last_split = self.replica.state().last_split;
-        self.shared.storage.save(last_split)?;
-        self.write(&mut progress, Some(&staged))?;
-        progress.is_whole = true;
-        Ok(true)
+        progress.is_whole = self.shared.storage.save(last_split)? && self.write(&mut progress, Some(&staged))?;
+        Ok(progress.is_whole)
     }
 
-    fn write(&self, progress: &mut Progress, staged: Option<&Staged>) -> Result<(), Fault> {
+    fn write(&self, progress: &mut Progress, staged: Option<&Staged>) -> Result<bool, Fault> {
         let mut rows = std::mem::take(&mut progress.buffer);
-        rows.push((meta::staged(self.area), staged.map(encode).unwrap_or_default()));
+        rows.insert(0, (meta::staged(self.area), staged.map(encode).unwrap_or_default()));
         (progress.buffered, progress.is_written) = (0, true);
-        self.shared.storage.save_apart(&rows, staged.is_some())
+        let is_written = self.shared.storage.save_apart(&rows)?;
+        progress.has_gap |= !is_written; // later parts may be waiting already
+        Ok(!progress.has_gap)
     }
 
     /// Replaces the former state, and returns the new record. `None` if the snapshot is not whole.

@@ -15,6 +15,8 @@ use super::identity::{Identity, Unreadable};
 const NEW_IDENTITY: &str = "store-identity.new";
 /// What the store itself keeps in the directory.
 const DATA: [&str; 2] = ["log", "state"];
+/// The rows that `state` lists. A store of an earlier release has them in that file.
+const TABLES: &str = "tables";
 /// A longer file is not an identity.
 const IDENTITY_BYTES_MAX: u64 = 16 << 20;
 
@@ -34,8 +36,8 @@ impl Directory {
         if !names.iter().any(|name| name == IDENTITY) {
             refuse_content(path, &names)?;
         }
-        let log = path.join("log");
-        for Tightened { path, .. } in make_private(&[path, &log].map(|dir| Place { dir, with_files: true }))? {
+        let (log, tables) = (path.join("log"), path.join(TABLES));
+        for Tightened { path, .. } in make_private(&[path, &log, &tables].map(|dir| Place { dir, with_files: true }))? {
             tracing::warn!(path = %path.display(), "others could read this; their permission was removed");
         }
         RealDisk.create_dir_all(path).map_err(io("create", path))?;
@@ -66,7 +68,7 @@ impl Directory {
 
     /// Watches whether the files of a store that has data stay in their places.
     pub fn watch(&self) -> Result<DirectoryWatch, NodeError> {
-        let needed = DATA.into_iter().chain([IDENTITY]).map(|name| self.path.join(name)).collect();
+        let needed = DATA.into_iter().chain([IDENTITY, TABLES]).map(|name| self.path.join(name)).collect();
         let problem = "the files of this store were deleted or moved while it runs: `kontiki ranges` says what to do";
         self.lock.watch(needed, problem).map_err(io("start a thread for", &self.path))
     }
@@ -143,7 +145,7 @@ fn check_data(dir: &Path, identity: &Identity) -> Result<(), NodeError> {
         Ok(found) => found.len() == 0,
         Err(error) => error.kind() == ErrorKind::NotFound,
     };
-    match DATA.into_iter().find(is_missing).filter(|_| identity.has_data) {
+    match DATA.into_iter().chain(identity.has_tables.then_some(TABLES)).find(is_missing).filter(|_| identity.has_data) {
         Some(name) => Err(NodeError::Damaged { dir: dir.to_owned(), reason: format!("`{name}` is missing or empty") }),
         None => Ok(()),
     }

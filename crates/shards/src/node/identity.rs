@@ -11,7 +11,9 @@ use bytes::{Buf, BufMut};
 use crate::api::StoreId;
 
 const MAGIC: &[u8] = b"kontikiS";
+/// The fields of both are the same. The second keeps an earlier release from taking the tables for a damaged state file.
 const VERSION: u32 = 1;
+const VERSION_WITH_TABLES: u32 = 2;
 
 const FOUNDER: u8 = 1;
 const HAS_DATA: u8 = 2;
@@ -28,6 +30,8 @@ pub struct Identity {
     pub founder: bool,
     /// True once the log and the state file exist. If they are missing after that, the store has forgotten its votes.
     pub has_data: bool,
+    /// True once the rows are in tables.
+    pub has_tables: bool,
     pub removed: bool,
     /// The last known URLs of the other stores. A new store needs them until it has received placement's state.
     pub peers: BTreeMap<StoreId, String>,
@@ -44,7 +48,7 @@ pub enum Unreadable {
 impl Identity {
     pub fn encode(&self) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
-        out.put_u32_le(VERSION);
+        out.put_u32_le(if self.has_tables { VERSION_WITH_TABLES } else { VERSION });
         for number in [self.cluster, self.store.map_or(0, |store| store.0), self.token] {
             out.put_u64_le(number);
         }
@@ -64,13 +68,15 @@ impl Identity {
         let checked = bytes.split_last_chunk().filter(|(body, sum)| crc32c::crc32c(body) == u32::from_le_bytes(**sum));
         let mut body = checked.and_then(|(body, _)| body.strip_prefix(MAGIC)).ok_or(Unreadable::Damaged)?;
         match body.try_get_u32_le() {
-            Ok(VERSION) => Identity::decode_fields(body).ok_or(Unreadable::Damaged),
+            Ok(version @ (VERSION | VERSION_WITH_TABLES)) => {
+                Identity::decode_fields(body, version).ok_or(Unreadable::Damaged)
+            }
             Ok(version) => Err(Unreadable::Version(version)),
             Err(_) => Err(Unreadable::Damaged),
         }
     }
 
-    fn decode_fields(mut bytes: &[u8]) -> Option<Identity> {
+    fn decode_fields(mut bytes: &[u8], version: u32) -> Option<Identity> {
         let mut number = || bytes.try_get_u64_le().ok();
         let (cluster, store, token) = (number()?, number()?, number()?);
         let flags = bytes.try_get_u8().ok()?;
@@ -86,6 +92,7 @@ impl Identity {
             token,
             founder: flags & FOUNDER != 0,
             has_data: flags & HAS_DATA != 0,
+            has_tables: version == VERSION_WITH_TABLES,
             removed: flags & REMOVED != 0,
             peers,
         })
@@ -107,7 +114,8 @@ mod tests {
         let expected = b"kontikiS\x01\0\0\0\x07\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x09\0\0\0\0\0\0\0\x02\x01\0\0\0\
                          \x01\0\0\0\0\0\0\0\x0a\0\0\0http://a:1";
         assert_eq!(&bytes[..bytes.len() - 4], expected);
-        for identity in [example(), Identity { founder: true, removed: true, ..Identity::default() }] {
+        for identity in [example(), Identity { founder: true, has_tables: true, removed: true, ..Identity::default() }]
+        {
             assert_eq!(Identity::decode(&identity.encode()), Ok(identity));
         }
     }
@@ -125,8 +133,8 @@ mod tests {
 
     #[test]
     fn a_later_version_is_not_taken_for_damage() {
-        let mut bytes = b"kontikiS\x02\0\0\0anything".to_vec();
+        let mut bytes = b"kontikiS\x03\0\0\0anything".to_vec();
         bytes.put_u32_le(crc32c::crc32c(&bytes));
-        assert_eq!(Identity::decode(&bytes), Err(Unreadable::Version(2)));
+        assert_eq!(Identity::decode(&bytes), Err(Unreadable::Version(3)));
     }
 }

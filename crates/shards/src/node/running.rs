@@ -215,8 +215,8 @@ fn open(directory: &Directory, identity: &mut Identity, setup: Setup, how: Openi
     }
     warn_of_long_pause(directory.path());
     let opened = Store::open_with(setup, how).map_err(|error| NodeError::Storage(error.reason))?;
-    if !identity.has_data {
-        identity.has_data = true;
+    if !identity.has_tables {
+        (identity.has_data, identity.has_tables) = (true, true);
         directory.save(identity)?;
     }
     Ok(opened)

@@ -11,7 +11,7 @@ use crate::clocks::{Reading, Report};
 use crate::placement::deadlocks::Waits;
 use crate::placement::oracle::Oracle;
 use crate::placement::table::Table;
-use crate::question::{Answer, Heard, Question};
+use crate::question::{Answer, Health, Heard, Question};
 
 /// The leader of placement in one term.
 pub struct Leader {
@@ -19,6 +19,7 @@ pub struct Leader {
     oracle: Oracle,
     waits: Waits,
     heard: BTreeMap<StoreId, (Duration, StoreLoad)>,
+    healths: BTreeMap<StoreId, Health>,
     clocks: BTreeMap<StoreId, (Duration, Option<Reading>)>,
 }
 
@@ -31,6 +32,7 @@ impl Leader {
             oracle: Oracle::new(limit, now),
             waits: Waits::default(),
             heard: BTreeMap::new(),
+            healths: BTreeMap::new(),
             clocks: BTreeMap::new(),
         }
     }
@@ -66,6 +68,12 @@ impl Leader {
                 };
                 Answer::Heard(table.stores.keys().map(heard).collect())
             }
+            Question::Health(store, health) => {
+                self.healths.insert(store, health);
+                self.healths
+                    .retain(|store, _| table.store(*store).is_ok_and(|known| known.state != StoreState::Removed));
+                Answer::Healths(self.healths.clone().into_iter().collect())
+            }
             Question::Wait(wait, millis) => {
                 let added = self.waits.add(wait, now, now.saturating_add(Duration::from_millis(millis)));
                 added.map_or_else(Answer::Deadlock, |()| Answer::Done)
@@ -74,7 +82,7 @@ impl Leader {
                 self.waits.remove(&wait);
                 Answer::Done
             }
-            Question::Read(..) | Question::Compare(..) => Answer::Done, // the state machine answers these
+            Question::Read(..) | Question::Compare(..) | Question::Digest { .. } => Answer::Done, // the state machine answers these
         }
     }
 }

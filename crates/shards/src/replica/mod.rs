@@ -19,7 +19,7 @@ use crate::api::{Error, RangeId, Response, StoreId};
 use crate::lock::lock;
 use crate::question::Answer;
 use crate::record::Record;
-use crate::storage::Generation;
+use crate::storage::{Generation, RangeRows};
 
 /// A replica of a range, or of placement.
 pub struct Replica {
@@ -66,6 +66,21 @@ pub struct State {
     /// The term and version for which `newest_read` also covers the reads at earlier leaders.
     pub newest_read_for: (u64, u64),
     pub load: Load,
+    /// The rows at the entry with this index, until their digest is begun.
+    pub to_digest: Option<(u64, RangeRows)>,
+    /// At the leader: the last entry for which replicas have reported digests, and these.
+    pub digests: (u64, BTreeMap<StoreId, u64>),
+    /// Set while the rows differ from those of another replica.
+    pub mismatch: Option<Mismatch>,
+}
+
+/// What the digests of a range say about a replica that differs from another one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mismatch {
+    /// A majority of the voters has other rows.
+    Outvoted,
+    /// No majority agrees.
+    Undecided,
 }
 
 /// An entry that was proposed here, and whose fate is not known yet.

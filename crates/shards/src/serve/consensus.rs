@@ -80,6 +80,10 @@ impl Core {
         }
         let _counted = self.proposed_bytes.enter(payload.len() as u64, PROPOSED_BYTES_MAX)?;
         if !matches!(command, Command::Placement(_)) {
+            let pressure = self.pressure(context);
+            if pressure > 0 && command.takes_space() {
+                Box::pin(self.slow_down(context, pressure, payload.len())).await?;
+            }
             self.wait_for_backup().await;
         }
         let (sender, receiver) = oneshot::channel();

@@ -8,13 +8,14 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use kontiki_engine::{Event, Inbox, Orders};
+use kontiki_txn::Fault;
 use kontiki_world::before;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 
 use crate::api::{Counters, Descriptor, Error, RangeId, StoreId, StoreLoad};
 use crate::lock::lock;
 use crate::machine::{Machine, stop};
-use crate::question::Heard;
+use crate::question::{Health, Heard};
 use crate::replica::Replica;
 use crate::shared::StoreContext;
 use crate::storage::RangeRows;
@@ -42,6 +43,12 @@ pub struct Core {
     pub newest_timestamp: AtomicU64,
     /// The last reports of all stores, and when they arrived here.
     pub heard: Mutex<(Duration, Vec<Heard>)>,
+    /// The same for their disks. Stores of an earlier release have no entry.
+    pub healths: Mutex<BTreeMap<StoreId, Health>>,
+    /// The ranges with damaged rows here, and whether this store is about to give them up.
+    pub damaged: Mutex<BTreeMap<RangeId, bool>>,
+    /// While writers are slowed, the time on the clock from which the next one may go on.
+    pub next_write: Mutex<Duration>,
     pub backups: Mutex<BTreeMap<u64, Captured>>,
     /// Until this many microseconds on the clock, a backup lets writes wait.
     pub held_until: AtomicU64,
@@ -107,6 +114,9 @@ impl Core {
             ids: Mutex::default(),
             newest_timestamp: AtomicU64::new(0),
             heard: Mutex::default(),
+            healths: Mutex::default(),
+            damaged: Mutex::default(),
+            next_write: Mutex::default(),
             backups: Mutex::default(),
             held_until: AtomicU64::new(0),
             released: Notify::new(),
@@ -140,11 +150,23 @@ impl Core {
         self.inbox.post(Event::Received(Vec::new()));
     }
 
-    /// Has a checkpoint made in the background, and calls `then` when it is durable.
+    /// Has a checkpoint made in the background, and calls `then` when it is durable. On a full disk that can take long.
     pub fn save_then(&self, then: impl FnOnce() + Send + 'static) {
         let shared = Arc::clone(&self.shared);
-        self.orders.run(move || shared.storage.save_all().map(|()| then()).map_err(stop(RangeId::PLACEMENT)));
+        self.after_save(then);
+        self.orders.run(move || shared.save().map_err(stop(RangeId::PLACEMENT)));
         self.wake_engine();
+    }
+
+    /// Runs work that blocks, in turn with checkpoints. `None` if it has failed, which stops the engine.
+    pub async fn in_background<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&StoreContext) -> Result<T, Fault> + Send + 'static,
+    ) -> Option<T> {
+        let (shared, (sender, receiver)) = (Arc::clone(&self.shared), oneshot::channel());
+        self.orders.run(move || work(&shared).map(|done| drop(sender.send(done))).map_err(stop(RangeId::PLACEMENT)));
+        self.wake_engine();
+        receiver.await.ok()
     }
 
     pub async fn pause(&self, time: Duration) {
@@ -193,13 +215,20 @@ impl Core {
         StoreLoad { bytes: self.storage.data_bytes(), quota: self.settings.quota_bytes, requests: 0 }
     }
 
+    pub fn has_full_disk(&self, store: StoreId) -> bool {
+        if store == self.id() {
+            return self.storage.is_full();
+        }
+        lock(&self.healths).get(&store).is_some_and(|health| health.is_full)
+    }
+
     /// Refuses to add data to a range that has a replica on a full store.
     pub fn check_room(&self, voters: impl Iterator<Item = StoreId>) -> Result<(), Error> {
         let is_full = |load: StoreLoad| load.quota.is_some_and(|quota| load.bytes > quota);
         for store in voters {
             let load =
                 if store == self.id() { Some(self.load()) } else { self.heard_of(store).map(|heard| heard.load) };
-            if load.is_some_and(is_full) && self.is_up(store) {
+            if (load.is_some_and(is_full) || self.has_full_disk(store)) && self.is_up(store) {
                 return Err(Error::Full { store });
             }
         }
@@ -211,7 +240,7 @@ impl Core {
         Counters {
             replicas: ranges.len() as u64,
             leaders: ranges.iter().filter(|replica| replica.state().led_by(self.id()).is_some()).count() as u64,
-            file_bytes: self.storage.file_bytes(),
+            file_bytes: self.storage.saved().totals().disk_bytes,
             memory_bytes: self.storage.unsaved_bytes(),
             splits: counts.splits.load(Relaxed),
             merges: counts.merges.load(Relaxed),

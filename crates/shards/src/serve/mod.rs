@@ -6,6 +6,7 @@ pub mod bounds;
 mod budget;
 pub mod consensus;
 pub mod core;
+mod disks;
 mod placement;
 mod raw;
 pub mod reshape;
@@ -57,6 +58,7 @@ impl Core {
             let context = self.context(target, may_follow, deadline).await?;
             match self.attempt(&context, operation).await {
                 Err(Error::NotLeader { .. } | Error::EpochNotMatch { .. }) if self.now() < deadline => {}
+                Err(error @ Error::Storage(_)) => return Err(self.redirect(&context, error)),
                 result => return result,
             }
         }

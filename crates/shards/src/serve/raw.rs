@@ -128,8 +128,11 @@ impl Core {
             _ => 0,
         };
         if let Some(mut command) = self.raw_command(context, space, request, lives_from)? {
-            if let Command::Swap { now, .. } = &mut command {
-                let expires = context.check(&context.replica.state())?.usage.expires;
+            if let Command::Swap { now, row, .. } = &mut command {
+                // An entry that needs a damaged row costs every such replica its state. And the engine then finds it in the cache.
+                let (rows, expires) = self.rows(context, |record| record.usage.expires)?;
+                rows.row(row.column, &row.key).map_err(|fault| self.fail(fault))?;
+                drop(rows);
                 *now = self.second_for(context, expires).await?;
             }
             if space == Space::Encoded && command.takes_space() {

@@ -12,11 +12,7 @@ pub struct Area(pub u32);
 pub const PREFIX_BYTES: usize = 5;
 
 /// The rows of the storage from `start` up to `end`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Piece {
-    pub start: Vec<u8>,
-    pub end: Vec<u8>,
-}
+pub type Piece = kontiki_lsm::Span;
 
 impl Area {
     /// All rows of the area.

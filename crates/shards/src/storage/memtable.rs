@@ -72,6 +72,27 @@ impl Memtable {
         *bytes
     }
 
+    /// Forgets rows whose last changes are still these, and returns the bytes of the table. No reader may be older.
+    pub fn forget(&self, changes: Vec<(Bytes, Sequence)>) -> u64 {
+        let Table { rows, bytes } = &mut *self.0.write().unwrap_or_else(PoisonError::into_inner);
+        for (key, sequence) in changes {
+            if let Entry::Occupied(entry) = rows.entry(key)
+                && entry.get().newest.0 == sequence
+            {
+                let (key, Versions { newest, older }) = entry.remove_entry();
+                *bytes -= key.len() as u64 + cost(&newest) + older.iter().map(cost).sum::<u64>();
+            }
+        }
+        *bytes
+    }
+
+    /// Takes over the newest contents of a later table. Those who read this one still see what they saw.
+    pub fn absorb(&self, later: &Memtable) {
+        for (key, versions) in &later.read().rows {
+            self.set(key.clone(), versions.newest.clone(), true);
+        }
+    }
+
     /// A row as it was after a change. `None` if it had not been changed.
     pub fn get(&self, key: &[u8], sequence: Sequence) -> Option<Content> {
         self.read().rows.get(key)?.at(sequence).cloned()

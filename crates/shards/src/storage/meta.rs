@@ -9,9 +9,9 @@ use crate::storage::layout::{Area, Piece};
 pub enum Kind {
     /// How far a replica has applied its log.
     Applied = b'a',
-    /// The format, and counters of the whole file.
+    /// The format and the counters of a state file of format 1.
     Totals = b'f',
-    /// Rows to remove. The key has the first one, and the value the one after the last.
+    /// Rows to remove, in a state file of format 1. The key has the first one, and the value the one after the last.
     Garbage = b'g',
     /// The incarnation of a replica that has returned to this store.
     Incarnation = b'i',
@@ -49,8 +49,9 @@ pub fn lives() -> Vec<u8> {
     Kind::Lives.key(&[])
 }
 
-pub fn garbage(start: &[u8]) -> Vec<u8> {
-    Kind::Garbage.key(start)
+/// All of the store's own rows.
+pub fn all() -> Piece {
+    Piece { start: Vec::new(), end: Area(1).all().start }
 }
 
 pub fn staged(area: Area) -> Vec<u8> {

@@ -1,55 +1,86 @@
-//! The rows of all replicas of a store: new ones in memory, the others in one file (decision 44).
+//! The rows of all replicas of a store: new ones in memory, the others in one tree of sorted tables (decision 44).
 //!
-//! A *checkpoint* writes everything that is in memory to the file in one transaction. So the file always shows all replicas
-//! as they were at one moment, and a split is either wholly in it or not at all.
+//! A *checkpoint* writes everything that is in memory to the tree in one step. So the disk always shows all replicas as
+//! they were at one moment, and a split is either wholly on it or not at all.
 //!
 //! The key of a row begins with the number of an *area*. The [`Layout`] of a replica says in which areas its keys are. The
 //! two parts of a split keep the areas that they had, so no row moves. Rows from elsewhere go into a new area, so they never
-//! meet those of another replica, however far behind that is. Rows that no layout names any more are *garbage*, and later
-//! checkpoints remove them. Area 0 has the store's own rows ([`meta`]).
+//! meet those of another replica, however far behind that is. Rows that no layout names any more are *garbage*: nobody can
+//! reach them, so compaction drops them without a deletion for each. Area 0 has the store's own rows ([`meta`]). No other
+//! store could replace these, so they are written twice.
 
-mod file;
+mod conversion;
 mod layout;
+mod maintenance;
 mod memtable;
 pub mod meta;
+mod room;
 mod rows;
 #[cfg(test)]
 mod tests;
+mod unusable;
 mod view;
 
-use std::path::Path;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use bytes::Bytes;
+use kontiki_lsm::{Error, Options, Tree, Version};
 use kontiki_txn::Fault;
-use kontiki_world::Disk;
+use kontiki_world::{Disk, DiskSpace, OpenMode};
+use tokio::sync::Notify;
 
-pub use self::file::Unusable;
-use self::file::{Commit, File};
 pub use self::layout::{Area, Layout, Piece, row_key};
 use self::memtable::Memtable;
+use self::room::Room;
 pub use self::rows::RangeRows;
+pub use self::unusable::{REPLACE, Unusable};
+use self::view::Spent;
 pub use self::view::View;
+use crate::codec::{decode, encode_after};
 use crate::lock::lock;
+use crate::settings::Settings;
+
+/// The version of the rows (`docs/internals/formats/shards.md`).
+const FORMAT: u8 = 2;
+/// One step of compaction reads up to twice as much, and the next checkpoint may have to wait for it.
+const PARTITION_BYTES_MAX: u64 = 32 << 20;
 
 /// Counts the tables in memory. Each checkpoint saves one.
 pub type Generation = u64;
 
 /// The rows of a store.
 pub struct Storage {
-    file: File,
+    /// It is taken before `layers`, so nobody may make a checkpoint while holding a [`Writer`].
+    tree: Mutex<Tree>,
     layers: Mutex<Layers>,
-    /// Held while the file is written. It is taken before `layers`, so nobody may make a checkpoint while holding a [`Writer`].
-    writing: Mutex<()>,
-    /// All generations up to this one are in the file.
+    path: PathBuf,
+    room: Room,
+    checkpoint_bytes: u64,
+    /// All generations up to this one are on the disk.
     durable: AtomicU64,
+    checkpoints: AtomicU64,
     /// Bytes of the active table.
     unsaved: AtomicU64,
     /// Bytes of the table that a checkpoint is saving.
     frozen: AtomicU64,
+    /// About how many bytes of rows the tree has, without garbage.
+    live: AtomicU64,
+    /// Bytes of all changes since the start.
+    changed: AtomicU64,
+    /// Bytes of checkpoints for which compaction has not done its work yet.
+    debt: AtomicU64,
+    /// Bytes that checkpoints and that compaction have written.
+    written: Mutex<(u64, u64)>,
     next_area: AtomicU32,
-    has_garbage: AtomicBool,
+    /// True if the last checkpoint has found no space.
+    is_stuck: AtomicBool,
+    /// Set when nothing may be saved any more.
+    failure: OnceLock<String>,
+    /// Notified when compaction may have something to do.
+    pub has_work: Notify,
 }
 
 struct Layers {
@@ -57,6 +88,9 @@ struct Layers {
     view: View,
     /// The generation of the active table.
     generation: Generation,
+    /// The garbage that no checkpoint has yet.
+    discarded: Vec<Piece>,
+    spent: Spent,
 }
 
 /// Changes rows. Readers and checkpoints see all changes of one writer, or none.
@@ -65,27 +99,87 @@ pub struct Writer<'s> {
     layers: MutexGuard<'s, Layers>,
 }
 
+/// What the tree keeps beside the rows.
+fn note(next_area: u32) -> Bytes {
+    encode_after(vec![FORMAT], &next_area)
+}
+
+fn open_tree(disk: &Arc<dyn Disk>, options: Options) -> Result<Tree, Unusable> {
+    let path = options.manifest.clone();
+    let unreadable = |source| Unusable::of(Error::Io { action: "read", path: path.clone(), source });
+    let file = match disk.open(&path, OpenMode::Existing) {
+        Err(error) if error.kind() == ErrorKind::NotFound => None,
+        file => Some(file.map_err(unreadable)?),
+    };
+    if file.as_deref().map(Tree::is_manifest).transpose().map_err(unreadable)? == Some(true) {
+        return Tree::open(Arc::clone(disk), options).map_err(Unusable::of);
+    }
+    let mut tree = Tree::create(Arc::clone(disk), options).map_err(Unusable::of)?;
+    if let Some(file) = file
+        && !file.is_empty().map_err(unreadable)?
+    {
+        conversion::convert(&**disk, (&path, file), &mut tree, note)?;
+    }
+    Ok(tree)
+}
+
 impl Storage {
-    /// Opens or creates the file. Also returns true if nothing was ever saved in it.
-    pub fn open(disk: &dyn Disk, path: &Path, cache_bytes: usize, salt: u64) -> Result<(Storage, bool), Unusable> {
-        let (file, totals) = File::open(disk, path, cache_bytes, salt)?;
-        let view = View::new(file.snapshot().map_err(|fault| file.unusable(fault))?);
+    /// Opens the rows in a directory, and converts those of an earlier release. Also returns true if nothing was ever saved.
+    pub fn open(disk: &Arc<dyn Disk>, dir: &Path, settings: &Settings, salt: u64) -> Result<(Storage, bool), Unusable> {
+        let path = dir.join("state");
+        let options = Options {
+            manifest: path.clone(),
+            tables: dir.join("tables"),
+            partition_bytes: (settings.memory_bytes / 2).min(PARTITION_BYTES_MAX),
+            cache_bytes: settings.cache_bytes as u64,
+            mirrored_before: meta::all().end.into(),
+            salt,
+        };
+        let tree = open_tree(disk, options)?;
+        let unknown = |what: String| Unusable { reason: format!("{}: {what}", path.display()), damaged: false };
+        let next_area = match &tree.note()[..] {
+            [] => None,
+            [FORMAT, rest @ ..] => Some(decode(rest, "the number of areas").map_err(|Fault(what)| unknown(what))?),
+            [other, ..] => {
+                return Err(unknown(format!("its rows have format {other}: start the release that wrote them")));
+            }
+        };
         let storage = Storage {
-            file,
-            layers: Mutex::new(Layers { view, generation: 1 }),
-            writing: Mutex::default(),
+            layers: Mutex::new(Layers {
+                view: View::new(Arc::clone(tree.version())),
+                generation: 1,
+                discarded: Vec::new(),
+                spent: Spent::default(),
+            }),
+            live: AtomicU64::new(tree.version().totals().live_bytes),
+            tree: Mutex::new(tree),
+            path,
+            room: Room::new(Arc::clone(disk), dir, settings.memory_bytes),
+            checkpoint_bytes: settings.memory_bytes,
             durable: AtomicU64::new(0),
+            checkpoints: AtomicU64::new(0),
             unsaved: AtomicU64::new(0),
             frozen: AtomicU64::new(0),
-            next_area: AtomicU32::new(totals.map_or(1, |totals| totals.next_area)),
-            has_garbage: AtomicBool::new(totals.is_some_and(|totals| totals.has_garbage)),
+            changed: AtomicU64::new(0),
+            debt: AtomicU64::new(0),
+            written: Mutex::default(),
+            next_area: AtomicU32::new(next_area.unwrap_or(1)),
+            is_stuck: AtomicBool::new(false),
+            failure: OnceLock::new(),
+            has_work: Notify::new(),
         };
-        Ok((storage, totals.is_none()))
+        storage.room.find_reserve();
+        Ok((storage, next_area.is_none()))
     }
 
     /// The rows as they are now.
     pub fn view(&self) -> View {
         lock(&self.layers).view.clone()
+    }
+
+    /// The part of them that is on the disk.
+    pub fn saved(&self) -> Arc<Version> {
+        Arc::clone(&lock(&self.layers).view.saved)
     }
 
     /// Begins to change rows.
@@ -99,7 +193,12 @@ impl Storage {
         area.map(Area).map_err(|_| Fault("the state file has used all its areas: replace this store".to_owned()))
     }
 
-    /// True if the changes of a generation are in the file.
+    /// The generation of the changes that are made now.
+    pub fn generation(&self) -> Generation {
+        lock(&self.layers).generation
+    }
+
+    /// True if the changes of a generation are on the disk.
     pub fn is_durable(&self, generation: Generation) -> bool {
         self.durable.load(SeqCst) >= generation
     }
@@ -109,106 +208,184 @@ impl Storage {
         self.unsaved.load(Relaxed)
     }
 
-    /// True if a checkpoint would have garbage to remove.
+    /// Bytes of all changes since the start.
+    pub fn changed_bytes(&self) -> u64 {
+        self.changed.load(Relaxed)
+    }
+
+    /// True if compaction does not know of some garbage before the next checkpoint.
     pub fn has_garbage(&self) -> bool {
-        self.has_garbage.load(Relaxed)
+        !lock(&self.layers).discarded.is_empty()
     }
 
-    /// Bytes of the rows in the file, including garbage.
-    pub fn saved_bytes(&self) -> u64 {
-        self.file.row_bytes()
-    }
-
-    /// Bytes of all rows, saved or not. A row that is in several places counts in each.
+    /// About how many bytes all rows have, saved or not. A change in memory counts in addition to the row that it replaces.
     pub fn data_bytes(&self) -> u64 {
-        // Bytes move from the active table to the frozen one, and then to the file. They are counted in the next place
+        // Bytes move from the active table to the frozen one, and then to the tree. They are counted in the next place
         // before they leave the last one, so reading in this order never misses them.
-        self.unsaved.load(SeqCst) + self.frozen.load(SeqCst) + self.saved_bytes()
-    }
-
-    /// Length of the file.
-    pub fn file_bytes(&self) -> u64 {
-        self.file.len()
+        self.unsaved.load(SeqCst) + self.frozen.load(SeqCst) + self.live.load(SeqCst)
     }
 
     /// Number of checkpoints since the start.
     pub fn checkpoints(&self) -> u64 {
-        self.durable.load(Relaxed)
+        self.checkpoints.load(Relaxed)
     }
 
-    /// True if the file could not be read or written.
-    pub fn has_failed(&self) -> bool {
-        self.file.has_failed()
+    /// Bytes that checkpoints and that compaction have written since the start.
+    pub fn written(&self) -> (u64, u64) {
+        *lock(&self.written)
+    }
+
+    /// True if the disk has no space for more rows. What is left is needed to delete some.
+    pub fn is_full(&self) -> bool {
+        self.is_stuck() || self.room.is_full(self.changed_bytes())
+    }
+
+    /// True if the last checkpoint has found no space.
+    pub fn is_stuck(&self) -> bool {
+        self.is_stuck.load(Relaxed)
+    }
+
+    /// The size of the disk a moment ago.
+    pub fn space(&self) -> Option<DiskSpace> {
+        self.room.space()
+    }
+
+    /// From now on nothing is saved, because the rows in memory or the files are in an unknown state.
+    pub fn fail(&self, fault: Fault) -> Fault {
+        self.failure.get_or_init(|| fault.0.clone());
+        fault
     }
 
     /// Explains an error to somebody who wanted to open the store.
-    pub fn unusable(&self, fault: Fault) -> Unusable {
-        self.file.unusable(fault)
+    pub fn unusable(&self, Fault(reason): Fault) -> Unusable {
+        if self.damage().is_empty() {
+            let place = if self.failure.get().is_some() { String::new() } else { format!("{}: ", self.path.display()) };
+            return Unusable { reason: format!("{place}{reason}"), damaged: false };
+        }
+        Unusable {
+            reason: format!("{reason}. If files of `tables/` were moved, put them back; otherwise {REPLACE}"),
+            damaged: true,
+        }
     }
 
-    /// Makes a checkpoint, unless this generation is in the file already. This blocks.
-    pub fn save(&self, generation: Generation) -> Result<(), Fault> {
-        if self.is_durable(generation) { Ok(()) } else { self.save_all() }
-    }
-
-    /// Makes a checkpoint. This blocks.
-    pub fn save_all(&self) -> Result<(), Fault> {
-        let _writing = lock(&self.writing);
-        let (frozen, generation) = self.freeze()?;
-        debug_assert!(!self.is_durable(generation), "checkpoints run one at a time, in the order of their generations");
-        // This is read after the table was frozen, so it is beyond every area that the table uses.
-        let commit = Commit { durable: true, next_area: self.next_area.load(SeqCst) };
-        let has_garbage = frozen.with_newest(|rows| self.file.write(rows, commit))?;
-        self.frozen.store(0, SeqCst);
-        self.has_garbage.store(has_garbage, Relaxed);
-        // Readers lose the frozen table and get the new file in one step, so they never miss a row.
-        self.publish(true)?;
-        self.durable.store(generation, SeqCst);
+    /// Makes the checkpoint without which a store must not start. This blocks.
+    pub fn save_at_start(&self) -> Result<(), Unusable> {
+        if !self.save_all().map_err(|fault| self.unusable(fault))? {
+            return Err(Unusable::of(Error::Full { path: self.path.clone() }));
+        }
+        self.review_room();
         Ok(())
     }
 
-    /// Writes rows of a new area to the file. Readers see them after the first durable write. This blocks.
-    pub fn save_apart(&self, rows: &[(Vec<u8>, Bytes)], durable: bool) -> Result<(), Fault> {
-        let _writing = lock(&self.writing);
-        let rows = &mut rows.iter().map(|(key, value)| (&key[..], Some(&value[..])));
-        self.file.write(rows, Commit { durable, next_area: self.next_area.load(SeqCst) })?;
-        if durable { self.publish(false) } else { Ok(()) }
+    /// Makes a checkpoint, unless this generation is on the disk already. False if there is no space. This blocks.
+    pub fn save(&self, generation: Generation) -> Result<bool, Fault> {
+        if self.is_durable(generation) { Ok(true) } else { self.save_all() }
     }
 
-    fn freeze(&self) -> Result<(Arc<Memtable>, Generation), Fault> {
+    /// Makes a checkpoint. False if there is no space; the changes then stay in memory. This blocks.
+    pub fn save_all(&self) -> Result<bool, Fault> {
+        let mut tree = lock(&self.tree);
+        let (frozen, generation, discarded) = self.freeze();
+        debug_assert!(!self.is_durable(generation), "checkpoints run one at a time, in the order of their generations");
+        let before = tree.written().0;
+        let is_saved = self.attempt(|| frozen.with_newest(|rows| self.write(&mut tree, rows, &discarded)))?.is_some();
+        self.is_stuck.store(!is_saved, Relaxed);
+        if !is_saved {
+            lock(&self.layers).discarded.extend(discarded);
+            return Ok(false);
+        }
+        // Readers lose the frozen table and get the new version in one step, so they never miss a row.
+        self.publish(&tree, true);
+        self.frozen.store(0, SeqCst);
+        self.durable.store(generation, SeqCst);
+        self.checkpoints.fetch_add(1, Relaxed);
+        self.debt.fetch_add(tree.written().0 - before, Relaxed);
+        self.has_work.notify_one();
+        Ok(true)
+    }
+
+    /// Writes sorted rows of a new area to the disk. False if there is no space for them. This blocks.
+    pub fn save_apart(&self, rows: &[(Vec<u8>, Bytes)]) -> Result<bool, Fault> {
+        let mut tree = lock(&self.tree);
+        let rows = || rows.iter().map(|(key, value)| (&key[..], Some(&value[..])));
+        self.review_room();
+        if self.is_full() || self.attempt(|| self.write(&mut tree, &mut rows(), &[]))?.is_none() {
+            return Ok(false);
+        }
+        self.publish(&tree, false);
+        self.has_work.notify_one();
+        Ok(true)
+    }
+
+    fn write(
+        &self,
+        tree: &mut Tree,
+        rows: &mut dyn Iterator<Item = (&[u8], Option<&[u8]>)>,
+        discarded: &[Piece],
+    ) -> Result<(), Error> {
+        let mut flush = tree.flush(discarded);
+        for (key, value) in rows {
+            flush.add(key, value)?;
+        }
+        // This is read after the rows were made, so it is beyond every area that they use.
+        flush.commit(note(self.next_area.load(SeqCst)))
+    }
+
+    /// Changes the tree, if necessary with the space of the reserve. `None` if that is not enough.
+    fn attempt<T>(&self, mut change: impl FnMut() -> Result<T, Error>) -> Result<Option<T>, Fault> {
+        if let Some(failure) = self.failure.get() {
+            return Err(Fault(failure.clone()));
+        }
+        loop {
+            match change() {
+                Ok(done) => return Ok(Some(done)),
+                Err(Error::Full { .. }) if self.room.give_up_reserve() => {}
+                Err(Error::Full { .. }) => return Ok(None),
+                // The directory was deleted or moved. The open files may be the last copy, so reads and backups must go on.
+                Err(Error::Io { source, .. }) if source.kind() == ErrorKind::NotFound => return Ok(None),
+                Err(error) => return Err(self.fail(view::fault(error))),
+            }
+        }
+    }
+
+    fn freeze(&self) -> (Arc<Memtable>, Generation, Vec<Piece>) {
         let mut layers = lock(&self.layers);
-        let frozen = layers.view.freeze().ok_or_else(|| Fault("an earlier checkpoint has failed".to_owned()))?;
-        self.frozen.store(self.unsaved_bytes(), SeqCst);
+        self.frozen.fetch_add(self.unsaved_bytes(), SeqCst);
         self.unsaved.store(0, SeqCst);
         layers.generation += 1;
-        Ok((frozen, layers.generation - 1))
+        layers.spent = Spent::default();
+        (layers.view.freeze(), layers.generation - 1, std::mem::take(&mut layers.discarded))
     }
 
-    /// Lets readers see the file as it is now.
-    fn publish(&self, has_frozen: bool) -> Result<(), Fault> {
-        let snapshot = self.file.snapshot()?;
+    /// Lets readers see the tree as it is now.
+    fn publish(&self, tree: &Tree, has_frozen: bool) {
+        self.live.store(tree.version().totals().live_bytes, SeqCst);
+        *lock(&self.written) = tree.written();
         let mut layers = lock(&self.layers);
         let former = layers.view.clone();
-        layers.view.use_file(snapshot, has_frozen);
+        layers.view.use_saved(Arc::clone(tree.version()), has_frozen);
         drop(layers);
-        drop(former); // after the lock, because this may free a whole table
-        Ok(())
+        drop(former); // after the lock, because this may free a whole table, and close files
     }
 }
 
 impl Writer<'_> {
     /// Sets or deletes a row.
     pub fn set(&mut self, key: Vec<u8>, value: Option<Bytes>) {
-        let bytes = self.layers.view.set(key, value);
+        self.storage.changed.fetch_add((key.len() + value.as_ref().map_or(0, Bytes::len)) as u64, Relaxed);
+        let bytes = self.layers.view.set(key.into(), value);
         self.storage.unsaved.store(bytes, Relaxed);
     }
 
-    /// Declares rows to be garbage.
+    /// Deletes a row that was probably set a moment ago, such as a lock. Scans then need not pass over its deletion.
+    pub fn erase(&mut self, key: Vec<u8>) {
+        let Layers { view, spent, .. } = &mut *self.layers;
+        self.storage.unsaved.store(view.erase(key.into(), spent), Relaxed);
+    }
+
+    /// Declares rows to be garbage. Their keys must never be used again.
     pub fn discard(&mut self, pieces: impl IntoIterator<Item = Piece>) {
-        for Piece { start, end } in pieces {
-            self.set(meta::garbage(&start), Some(end.into()));
-            self.storage.has_garbage.store(true, Relaxed);
-        }
+        self.layers.discarded.extend(pieces);
     }
 
     /// The rows with all changes so far.

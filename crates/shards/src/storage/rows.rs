@@ -26,20 +26,25 @@ impl RangeRows {
 
     /// The rows of a span, as far as it is within the bounds.
     pub fn rows(&self, column: Column, span: &Span, reverse: bool) -> Rows<'_> {
+        self.read(column, span, reverse, true)
+    }
+
+    fn read(&self, column: Column, span: &Span, reverse: bool, fills_cache: bool) -> Rows<'_> {
         let mut pieces = self.span.intersect(span).map(|span| self.layout.pieces(column, &span)).unwrap_or_default();
         if reverse {
             pieces.reverse();
         }
-        let rows = pieces.into_iter().flat_map(move |piece| self.view.scan(piece, reverse));
+        let rows = pieces.into_iter().flat_map(move |piece| self.view.read(piece, reverse, fills_cache));
         Box::new(rows.map(|row| row.map(|(key, value)| (key.slice(PREFIX_BYTES..), value))))
     }
 
-    /// The rows of all columns that follow a row: at least `bytes`, unless there are no more.
+    /// The rows of all columns that follow a row: at least `bytes`, unless there are no more. This is for those who
+    /// read a whole range, so it leaves the cache to others.
     pub fn page(&self, after: Option<&(Column, Bytes)>, bytes: usize) -> Result<Vec<Row>, Fault> {
         let (mut page, mut taken) = (Vec::new(), 0);
         for column in Column::ALL.into_iter().filter(|column| after.is_none_or(|(last, _)| last <= column)) {
             let start = after.filter(|(last, _)| *last == column).map(|(_, key)| [key, &[0][..]].concat());
-            for row in self.rows(column, &Span::new(start.unwrap_or_default(), Bytes::new()), false) {
+            for row in self.read(column, &Span::new(start.unwrap_or_default(), Bytes::new()), false, false) {
                 let (key, value) = row?;
                 taken += key.len() + value.len();
                 page.push(Row { column, key, value });

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_world::{Random, SimDisk};
+use kontiki_world::{FaultyDisk, Random, SimDisk};
 
 use super::*;
 use crate::api::{Column, Span};
@@ -10,7 +10,20 @@ use crate::api::{Column, Span};
 fn open(disk: &SimDisk) -> Storage {
     disk.create_dir_all(Path::new("/store")).unwrap();
     disk.sync_dir(Path::new("/")).unwrap();
-    Storage::open(disk, Path::new("/store/state"), 1 << 20, 7).unwrap().0
+    open_on(disk.clone()).unwrap()
+}
+
+fn open_on(disk: impl Disk + 'static) -> Result<Storage, Unusable> {
+    let settings = Settings { memory_bytes: 256 << 10, cache_bytes: 1 << 20, ..Settings::default() };
+    Storage::open(&(Arc::new(disk) as _), Path::new("/store"), &settings, 7).map(|(storage, _)| storage)
+}
+
+fn compact(storage: &Storage) {
+    while storage.maintain(true, false).unwrap() {}
+}
+
+fn noise(random: &mut Random, bytes: usize) -> Bytes {
+    (0..bytes).map(|_| random.below(256) as u8).collect()
 }
 
 fn key(random: &mut Random) -> Bytes {
@@ -42,7 +55,18 @@ fn views_show_one_moment_whatever_happens_later() {
         let (mut layout, mut model, mut kept) = (Layout::new(storage.new_area().unwrap()), Model::new(), Vec::new());
         for step in 0..600_u32 {
             match random.below(40) {
-                0 => storage.save_all().unwrap(),
+                0 => assert!(storage.save_all().unwrap()),
+                3 => compact(&storage),
+                4 => {
+                    disk.full(Some(0));
+                    assert!(!storage.save_all().unwrap());
+                    disk.full(None);
+                }
+                5..=8 => {
+                    let key = key(random);
+                    storage.writer().erase(layout.key(Column::Write, &key));
+                    model.remove(&key);
+                }
                 1 => kept.clear(),
                 2 => {
                     let Some(span) = span(random).intersect(&Span::default()) else { continue };
@@ -72,15 +96,14 @@ fn views_show_one_moment_whatever_happens_later() {
 }
 
 #[test]
-fn a_crash_leaves_the_last_checkpoint_and_garbage_goes_in_portions() {
-    let disk = SimDisk::new(1);
+fn a_crash_leaves_the_last_checkpoint_and_garbage_goes() {
+    let (disk, random) = (SimDisk::new(1), &mut Random::new(1));
     let storage = open(&disk);
     let (kept, dropped) = (storage.new_area().unwrap(), storage.new_area().unwrap());
     let row = |area, number: u8| row_key(area, Column::Plain, &[number]);
     storage.writer().set(row(kept, 1), Some("saved".into()));
+    (0..120).for_each(|number| storage.writer().set(row(dropped, number), Some(noise(random, 1_000))));
     storage.save_all().unwrap();
-    let alone = storage.saved_bytes();
-    (0..120).for_each(|number| storage.writer().set(row(dropped, number), Some("garbage".into())));
     storage.writer().discard([dropped.all()]);
     storage.save_all().unwrap();
     storage.writer().set(row(kept, 1), Some("lost".into()));
@@ -88,14 +111,11 @@ fn a_crash_leaves_the_last_checkpoint_and_garbage_goes_in_portions() {
     drop(storage);
 
     let storage = open(&disk);
-    assert_eq!(storage.view().get(&row(kept, 1)).unwrap().unwrap(), "saved");
     assert!(storage.new_area().unwrap().0 > dropped.0);
-    for _ in 0..2 {
-        assert!(storage.has_garbage());
-        storage.save_all().unwrap();
-    }
-    assert_eq!((storage.has_garbage(), storage.saved_bytes()), (false, alone));
-    assert_eq!(storage.view().scan(dropped.all(), false).count(), 0);
+    assert!(storage.data_bytes() < 3_000 && storage.saved().totals().disk_bytes > 120_000);
+    compact(&storage);
+    assert!(storage.saved().totals().disk_bytes < 100);
+    assert_eq!(storage.view().get(&row(kept, 1)).unwrap().unwrap(), "saved");
 }
 
 #[test]
@@ -104,8 +124,108 @@ fn rows_count_while_a_checkpoint_saves_them() {
     let row = row_key(storage.new_area().unwrap(), Column::Plain, b"large");
     storage.writer().set(row.clone(), Some(vec![0; 5000].into()));
     storage.save_all().unwrap();
-    assert_eq!(storage.data_bytes(), storage.saved_bytes());
     storage.writer().set([&row[..], b"r"].concat(), Some(vec![0; 5000].into()));
-    storage.freeze().unwrap();
+    storage.freeze();
     assert!(storage.data_bytes() >= 10_000, "{}", storage.data_bytes());
+}
+
+#[test]
+fn locks_that_come_and_go_leave_nothing_for_scans_to_pass_over() {
+    let storage = open(&SimDisk::new(1));
+    let area = storage.new_area().unwrap();
+    let lock = |number: u32| row_key(area, Column::Lock, &number.to_be_bytes());
+    let come_and_go = |number| {
+        storage.writer().set(lock(number), Some("held".into()));
+        let reader = storage.view();
+        storage.writer().erase(lock(number));
+        assert_eq!(reader.get(&lock(number)).unwrap().unwrap(), "held");
+    };
+    (0..10_000).for_each(come_and_go);
+    assert!(storage.unsaved_bytes() < 20_000, "{}", storage.unsaved_bytes());
+    storage.save_all().unwrap();
+    assert_eq!(storage.saved().totals().disk_bytes, 0);
+}
+
+#[test]
+fn a_disk_that_another_program_has_filled_is_freed_by_deletions() {
+    let (disk, random) = (SimDisk::new(1), &mut Random::new(1));
+    drop(open(&disk));
+    let disk = FaultyDisk::new(Arc::new(disk), 1);
+    let storage = open_on(disk.clone()).unwrap();
+    let area = storage.new_area().unwrap();
+    let row = |number: u32| row_key(area, Column::Plain, &number.to_be_bytes());
+    (0..2_000).for_each(|number| storage.writer().set(row(number), Some(noise(random, 1_000))));
+    storage.save_at_start().unwrap();
+    assert!(!storage.is_full());
+
+    // More is in memory than even the reserve can take.
+    (2_000..2_400).for_each(|number| storage.writer().set(row(number), Some(noise(random, 1_000))));
+    disk.full(Some(0));
+    assert!(!storage.save_all().unwrap() && storage.is_full());
+    assert!(storage.view().get(&row(2_399)).unwrap().is_some());
+    (0..2_400).filter(|number| number % 4 != 0).for_each(|number| storage.writer().set(row(number), None));
+    assert!(storage.save_all().unwrap());
+    compact(&storage);
+    assert!(!storage.is_full());
+    assert_eq!(storage.view().scan(area.all(), false).map(Result::unwrap).count(), 600);
+}
+
+/// A state file as `e36a1c2` wrote it, with rows in area 1 and garbage in area 2.
+fn former_state(seed: u64) -> (SimDisk, Vec<(Bytes, Bytes)>) {
+    let (disk, random) = (SimDisk::new(seed), &mut Random::new(1));
+    disk.create_dir_all(Path::new("/store")).unwrap();
+    let file = disk.open(Path::new("/store/state"), OpenMode::New).unwrap();
+    disk.sync_dir(Path::new("/store")).unwrap();
+    let sealed = kontiki_sealed::Sealed::open(conversion::Blocks(file), 3, kontiki_sealed::Buffering::USUAL).unwrap();
+    let database = redb::Builder::new().create_with_backend(kontiki_sealed::Handle(Arc::new(sealed))).unwrap();
+    let mut row =
+        |area, number: u32| (row_key(Area(area), Column::Plain, &number.to_be_bytes()).into(), noise(random, 500));
+    let rows: Vec<(Bytes, Bytes)> = (0..600).map(|number| row(1, number)).collect();
+    let totals = (meta::totals().into(), encode_after(vec![1], &(3_u32, 310_000_u64, true)));
+    let garbage =
+        ([&meta::Kind::Garbage.all().start[..], &Area(2).all().start].concat().into(), Area(2).all().end.into());
+    let write = database.begin_write().unwrap();
+    let mut table = write.open_table(redb::TableDefinition::<&[u8], &[u8]>::new("rows")).unwrap();
+    for (key, value) in rows.iter().chain(&[row(2, 0), totals, garbage]) {
+        table.insert(&key[..], &value[..]).unwrap();
+    }
+    drop(table);
+    write.commit().unwrap();
+    (disk, rows)
+}
+
+fn all_rows(storage: &Storage) -> Vec<(Bytes, Bytes)> {
+    storage.view().scan(Piece { start: Vec::new(), end: vec![255] }, false).map(Result::unwrap).collect()
+}
+
+#[test]
+fn a_conversion_survives_a_power_failure_at_every_step() {
+    let (original, rows) = former_state(0);
+    for changes in 0.. {
+        let disk = original.copy(changes).unwrap();
+        disk.lose_power_after(changes);
+        drop(open_on(disk.clone()));
+        let has_ended = !disk.has_lost_power();
+        disk.crash();
+        let storage = open(&disk);
+        assert!(all_rows(&storage) == rows, "after {changes} changes");
+        assert_eq!(storage.new_area().unwrap(), Area(3));
+        assert_eq!(disk.list(Path::new("/store/tables")).unwrap().len() as u64, storage.saved().totals().files);
+        if has_ended {
+            assert!(changes > 10);
+            break;
+        }
+    }
+}
+
+#[test]
+fn a_conversion_that_has_no_room_does_not_begin() {
+    let (disk, rows) = former_state(0);
+    let disk = FaultyDisk::new(Arc::new(disk), 1);
+    disk.full(Some(1 << 20));
+    let refusal = open_on(disk.clone()).err().unwrap();
+    assert!(refusal.reason.contains("needs 2 MiB of free space") && !refusal.damaged, "{refusal}");
+    assert!(disk.list(Path::new("/store/tables")).unwrap().is_empty());
+    disk.full(Some(2 << 20));
+    assert!(all_rows(&open_on(disk).unwrap()) == rows);
 }

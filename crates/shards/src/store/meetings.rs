@@ -1,11 +1,14 @@
 //! What a store tells and learns when it meets another process, which may belong to another cluster.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use bytes::Bytes;
 
 use crate::api::{StoreId, StoreState, Warning};
 use crate::bug::{self, planted};
 use crate::greeting::Greeting;
 use crate::lock::lock;
+use crate::replica::Mismatch;
 use crate::store::Store;
 use crate::strangers::printable;
 
@@ -21,6 +24,13 @@ impl Store {
         }
         if let replicas @ 1.. = lock(&self.0.stopped).len() as u64 {
             warnings.push(Warning::EntriesLost { store: self.id(), replicas });
+        }
+        warnings.extend(self.0.full_disk_warning());
+        let ranges: Vec<_> = lock(&self.0.damaged).keys().copied().collect();
+        warnings.extend((!ranges.is_empty()).then(|| Warning::RowsDamaged { store: self.id(), ranges }));
+        if self.0.counts.mismatches.load(Relaxed) > 0 {
+            let undecided = self.0.ranges().into_iter().filter(|it| it.state().mismatch == Some(Mismatch::Undecided));
+            warnings.extend(undecided.map(|replica| Warning::ReplicasDiffer { store: self.id(), range: replica.id }));
         }
         let is_removed = |id| self.0.stores.borrow().iter().any(|it| it.id == id && it.state == StoreState::Removed);
         warnings.retain(|warning| !matches!(warning, Warning::Replaced { store, .. } if is_removed(*store)));

@@ -1,9 +1,11 @@
 //! The handle of an open store.
 
+mod disk;
 mod meetings;
 mod open;
 mod recovery;
 
+pub use disk::DiskStatus;
 #[cfg(unix)]
 pub(crate) use open::Opening;
 
@@ -35,7 +37,7 @@ pub struct Setup {
     pub founder: bool,
     /// The disk.
     pub disk: Arc<dyn Disk>,
-    /// A directory that exists and that the caller has locked. The store uses `log/` and `state` in it.
+    /// A directory that exists and that the caller has locked. The store uses `log/`, `state`, `tables/` and `reserve` in it.
     pub dir: PathBuf,
     /// The options of the log.
     pub log: kontiki_log::Options,
@@ -175,7 +177,8 @@ impl Store {
         self.0.stores.borrow().iter().any(|known| known.id == self.id() && known.has_addresses_of(&self.0.own))
     }
 
-    /// Set if a reader has found the state file unusable, or another store has shown that it is an older copy. The process should then end with this message.
+    /// Set if the store's own rows are lost, or another store has shown that they are an older copy. The process should then
+    /// end with this message.
     #[must_use]
     pub fn failure(&self) -> watch::Receiver<Option<String>> {
         self.0.failure.subscribe()

@@ -59,7 +59,7 @@ impl Store {
                 damage => tracing::warn!(finding = %damage, "opening the log"),
             }
         }
-        let (storage, is_new) = Storage::open(&*disk, &dir.join("state"), settings.cache_bytes, entropy.draw())?;
+        let (storage, is_new) = Storage::open(&disk, &dir, &settings, entropy.draw())?;
         if is_new && !recovered.is_empty() {
             return Err(lost(&format!("{} is missing or empty, although there is a log", dir.join("state").display())));
         }
@@ -76,7 +76,8 @@ impl Store {
         }
         let prepared = if is_new && founder { found_cluster(&shared, founders) } else { Ok(()) };
         let recover = prepared.and_then(|()| recovery::recover(&shared, &engine, &recovered));
-        recover.and_then(|()| shared.storage.save_all()).map_err(|fault| shared.storage.unusable(fault))?;
+        recover.and_then(|()| announce_replicas(&shared)).map_err(|fault| shared.storage.unusable(fault))?;
+        shared.storage.save_at_start()?;
 
         let empty = || Arc::new(Replica::new(RangeId::PLACEMENT, FIRST_INCARNATION, None, shared.now()));
         let placement = Arc::clone(shared.registry().replicas.entry(RangeId::PLACEMENT).or_insert_with(empty));
@@ -121,6 +122,21 @@ fn found_cluster(shared: &StoreContext, founders: Option<u64>) -> Result<(), Fau
     Ok(())
 }
 
+/// Lets the store know its replicas. If the rows of placement are damaged, the engine will fetch them from another store.
+fn announce_replicas(shared: &StoreContext) -> Result<(), Fault> {
+    let replicas: Vec<_> = shared.registry().replicas.values().cloned().collect();
+    for replica in replicas {
+        let Some(record) = replica.state().record.clone() else { continue };
+        let Err(fault) = Machine::announce(shared, replica.id, &record) else { continue };
+        if record.other_voters(shared.id()).is_empty() || !record.is_damaged(&shared.storage.damage()) {
+            return Err(fault);
+        }
+        replica.state().record = None;
+        record.discard(replica.id, &mut shared.storage.writer());
+    }
+    Ok(())
+}
+
 fn add_replicas(
     shared: &Arc<StoreContext>,
     engine: &mut Engine<Machine>,
@@ -129,9 +145,6 @@ fn add_replicas(
     let replicas: Vec<_> = shared.registry().replicas.values().cloned().collect();
     for replica in replicas {
         let (id, record) = (replica.id, replica.state().record.clone());
-        if let Some(record) = &record {
-            Machine::announce(shared, id, record).map_err(|fault| shared.storage.unusable(fault))?;
-        }
         let new = Machine::new_group(shared, replica);
         match recovered.remove(&new.group) {
             None if record.is_none_or(|record| record.applied == FIRST_STATE) => engine.orders().create(new),

@@ -1,8 +1,7 @@
-//! Tells placement that this store is alive and hears the same of the others. Also makes checkpoints while little happens.
+//! Tells placement that this store is alive and hears the same of the others.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::Duration;
+use std::sync::atomic::Ordering::Relaxed;
 
 use crate::api::StoreLoad;
 use crate::command::Update;
@@ -10,23 +9,16 @@ use crate::lock::lock;
 use crate::question::{Answer, Question};
 use crate::serve::core::Core;
 
-/// Changes are saved after so many reports at the latest, so that a restart has little to apply again.
-const REPORTS_PER_CHECKPOINT: u32 = 30;
-
 pub async fn run(core: Arc<Core>) {
     let interval = core.settings.report_interval;
-    let (mut counted, mut saved, is_saving) = ((core.now(), 0), (core.now(), 0), Arc::new(AtomicBool::new(false)));
+    let mut counted = (core.now(), 0);
     loop {
         let (now, requests) = (core.now(), core.counts.requests.load(Relaxed));
         let rate = (requests - counted.1) * 1_000 / ((now - counted.0).as_millis() as u64).max(1);
         counted = (now, requests);
         let is_heard = report(&core, StoreLoad { requests: rate, ..core.load() }).await;
-        if saved.1 != core.storage.checkpoints() {
-            saved = (now, core.storage.checkpoints());
-        }
-        if is_checkpoint_due(&core, now - saved.0) && !is_saving.swap(true, Relaxed) {
-            let is_saving = Arc::clone(&is_saving);
-            core.save_then(move || is_saving.store(false, Relaxed));
+        if is_heard {
+            core.exchange_health().await;
         }
         core.review_backups();
         // While stores join, each wants to know soon that the others are up.
@@ -46,12 +38,4 @@ async fn report(core: &Core, load: StoreLoad) -> bool {
     *lock(&core.heard) = (core.now(), heard);
     let has_moved = core.table().store(own.id).is_ok_and(|known| !known.has_addresses_of(own));
     !has_moved || core.update(Update::Addresses(own.clone()), deadline).await.is_ok()
-}
-
-fn is_checkpoint_due(core: &Core, age: Duration) -> bool {
-    let (load, is_changed) = (core.load(), core.storage.unsaved_bytes() > 0);
-    // Only a checkpoint shows how much was deleted.
-    let is_full = load.quota.is_some_and(|quota| load.bytes > quota);
-    let is_old = age >= core.settings.report_interval * REPORTS_PER_CHECKPOINT;
-    is_changed && (is_old || is_full) || core.storage.has_garbage()
 }

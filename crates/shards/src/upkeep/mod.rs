@@ -1,10 +1,13 @@
 //! The tasks of a store that no client waits for. Each looks at the present state, does the next step, and looks again. So
 //! none of them has anything to remember when a leader changes or the process ends.
 
+mod compaction;
 mod comparison;
+mod digests;
 mod heartbeat;
 mod leadership;
 mod merges;
+mod repairs;
 mod replicas;
 mod reports;
 mod scheduler;
@@ -29,6 +32,11 @@ pub fn tasks(core: &Arc<Core>) -> Vec<Task> {
         Box::pin(merges::run(Arc::clone(core))),
         Box::pin(sizes::run(Arc::clone(core))),
         Box::pin(versions::run(Arc::clone(core))),
+        Box::pin(compaction::run(Arc::clone(core))),
+        Box::pin(repairs::run(Arc::clone(core))),
+        Box::pin(repairs::scrub(Arc::clone(core))),
+        Box::pin(digests::propose(Arc::clone(core))),
+        Box::pin(digests::compare(Arc::clone(core))),
         Box::pin(scheduler::run(Arc::clone(core))),
     ]
 }

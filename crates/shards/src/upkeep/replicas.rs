@@ -217,7 +217,8 @@ impl Steward<'_> {
         self.waits.insert((replica.id, Matter::Removal), (now, now + timeout));
         let (shared, last_split) = (Arc::clone(&core.shared), replica.state().last_split);
         if !core.storage.is_durable(last_split) {
-            core.orders.run(move || shared.storage.save(last_split).map_err(crate::machine::stop(RangeId::PLACEMENT)));
+            let stop = crate::machine::stop(RangeId::PLACEMENT);
+            core.orders.run(move || shared.storage.save(last_split).map(drop).map_err(stop));
         }
         core.orders.remove_unless_changed(GroupId(replica.id.0), since);
         core.wake_engine();

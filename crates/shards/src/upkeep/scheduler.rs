@@ -16,6 +16,8 @@ use crate::serve::core::Core;
 
 /// The pause between two rounds grows by its length for every so many ranges.
 const RANGES_PER_PAUSE: usize = 1_000;
+/// A disk is nearly full if less than a fifth of it is free, and less than this. Others may use most of a large one.
+const TIGHT_BYTES_MAX: u64 = 2 << 30;
 
 pub async fn run(core: Arc<Core>) {
     let interval = core.settings.report_interval;
@@ -62,14 +64,16 @@ fn fitness(core: &Core, store: &StoreInfo) -> Fitness {
     let is_dead = heard.is_some_and(|heard| Duration::from_millis(heard.silent_ms) >= core.settings.dead_after);
     let StoreLoad { bytes, quota, .. } = heard.map(|heard| heard.load).unwrap_or_default();
     let quota = quota.unwrap_or(u64::MAX);
+    let space = lock(&core.healths).get(&store.id).and_then(|health| health.space);
+    let is_tight = space.is_some_and(|(available, capacity)| available < (capacity / 5).min(TIGHT_BYTES_MAX));
     match store.state {
         StoreState::Removed => Fitness::Lost,
         StoreState::Draining if !core.is_up(store.id) => Fitness::Lost,
         StoreState::Draining => Fitness::Leaving,
         StoreState::Serving if !core.is_up(store.id) && is_dead => Fitness::Lost,
         StoreState::Serving if !core.is_up(store.id) => Fitness::Silent,
-        StoreState::Serving if bytes > quota => Fitness::Leaving,
-        StoreState::Serving if bytes > quota / 5 * 4 => Fitness::Tight,
+        StoreState::Serving if bytes > quota || core.has_full_disk(store.id) => Fitness::Leaving,
+        StoreState::Serving if bytes > quota / 5 * 4 || is_tight => Fitness::Tight,
         StoreState::Serving => Fitness::Fit,
     }
 }

@@ -21,7 +21,7 @@ const RANGES_MAX: usize = 4;
 /// A range counts as idle after so many rounds without a request.
 const IDLE_ROUNDS: u32 = 3;
 /// A range is searched for expired values at most once in so many rounds.
-const EXPIRY_ROUNDS: u32 = 60;
+const EXPIRY_ROUNDS: u32 = 30;
 
 /// What a range needs, the most urgent first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]

@@ -14,7 +14,7 @@ pub struct Cluster {
     pub stores: LocalCluster,
     pub client: Client,
     pub raw: RawClient,
-    _dir: tempfile::TempDir,
+    pub dir: tempfile::TempDir,
 }
 
 pub fn settings() -> Settings {
@@ -43,7 +43,7 @@ impl Cluster {
         let dir = tempfile::tempdir().unwrap();
         let stores = LocalCluster::start(dir.path(), stores, settings).await.unwrap();
         let client = Client::new(stores.service(), Arc::new(RealClock::default()));
-        Cluster { stores, raw: client.raw(Space::Plain), client, _dir: dir }
+        Cluster { stores, raw: client.raw(Space::Plain), client, dir }
     }
 
     pub async fn ranges(&self) -> Vec<RangeInfo> {

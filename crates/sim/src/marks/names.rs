@@ -136,6 +136,11 @@ pub const ALL: &[(&str, &str)] = &[
     ("shards: service too late", "such a service was told that its versions may be gone"),
     ("shards: read too old", "a read before the safe point was refused"),
     ("shards: garbage collected", "a store had removed old versions since its last start"),
+    ("shards: tables merged", "a store had made a step of compaction"),
+    ("shards: disk full", "a store refused new data for lack of space"),
+    ("shards: table damaged", "a store had found a damaged block"),
+    ("shards: range fetched", "such a store had repaired a replica from another one"),
+    ("shards: digests compared", "a replica had compared its digest with those of a majority"),
 ];
 
 /// Marks with this prefix are required of the seeds of the profile `groups`, and of no others.

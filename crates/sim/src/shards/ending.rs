@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use kontiki_shards::{Placement, Request, Response, Span, Steer, StoreId, TxnOptions};
+use kontiki_shards::{Placement, Request, Response, Span, Steer, StoreId, TxnOptions, Warning};
 
 use super::checks::isolation::Lists;
 use super::checks::keys::KEYS;
@@ -54,13 +54,17 @@ pub async fn resolve_locks(worker: Arc<Worker>) -> Result<(), String> {
     Err(format!("resolving {locks:?} gives {result:?} at {:?}", worker.client.timestamp().await))
 }
 
-/// Placement and the stores agree about everything, and all replicas of a range have the same rows.
+/// Placement and the stores agree about everything, all replicas of a range have the same rows, and no disk is full or
+/// has damage that is not repaired.
 pub async fn settle(worker: Arc<Worker>) -> Result<(), String> {
     replicate(worker.clone()).await?;
     let ranges = worker.client.ranges(Span::default()).await.map_err(|error| error.to_string())?;
     let stores = worker.site.stores.replicas();
     layout::is_settled(&ranges, &stores)?;
-    compare_rows(&worker.site, &stores)
+    compare_rows(&worker.site, &stores)?;
+    let warnings = stores.keys().filter_map(|id| worker.site.stores.get(*id)).flat_map(|store| store.warnings());
+    let mut about_disks = warnings.filter(|it| matches!(it, Warning::DiskFull { .. } | Warning::RowsDamaged { .. }));
+    about_disks.next().map_or(Ok(()), |warning| Err(warning.what()))
 }
 
 /// The dead store can be removed from the cluster, if there is one.

@@ -17,6 +17,8 @@ pub struct Habits {
     pub victim: Option<StoreId>,
     /// When that store goes down for good, if it does so without damage.
     pub dies_at: Option<Duration>,
+    /// How often a bit flips in the tables of that store, apart from the faults of the script.
+    pub rots_every: Option<Duration>,
     /// When the last store asks to join.
     pub last_joins_at: Duration,
     /// The set of the raw keys.
@@ -72,6 +74,7 @@ impl Habits {
             mishaps: if dice.percent(80) { dice.any_size(40, 640) } else { 0 },
             copies: if dice.percent(80) { dice.any_size(3, 24) } else { 0 },
             plain_bounds: dice.percent(40),
+            rots_every: dice.percent(40).then(|| dice.millis(300, 6_000)),
         }
     }
 

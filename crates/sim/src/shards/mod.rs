@@ -32,7 +32,7 @@ use self::habits::Habits;
 use crate::marks::SharedMarks;
 use crate::observation::Violation;
 use crate::order::Report;
-use crate::script::{Action, Target};
+use crate::script::{Action, RotPlace, Target};
 use crate::swarm::Plan;
 
 pub use scaling::{Throughput, throughput};
@@ -105,12 +105,17 @@ fn with_faults(driver: &mut Driver<'_>) -> Result<Clients, Violation> {
     }
     clients.push(driver.spawn(operator::work(Worker::new(&site, clients.len() as u64 + 1))));
     let (mut dies, mut compared) = (habits.victim.zip(habits.dies_at), Duration::ZERO);
+    let mut rotted = driver.cluster.now();
     while driver.cluster.now() < driver.cluster.plan().duration {
         driver.step()?;
         let now = driver.cluster.now();
         if let Some((victim, _)) = dies.take_if(|(_, at)| *at <= now) {
             driver.cluster.subject().bury(NodeId(victim.0), "shards: store stays down");
             driver.cluster.act(&Action::Crash(Target::Member(victim.0)))?;
+        }
+        if let Some((victim, _)) = habits.victim.zip(habits.rots_every).filter(|(_, pause)| now >= rotted + *pause) {
+            rotted = now;
+            driver.cluster.act(&Action::Rot(Target::Member(victim.0), RotPlace::State))?;
         }
         if now >= compared + COMPARE_EVERY {
             compared = now;

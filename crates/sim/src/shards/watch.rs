@@ -23,6 +23,7 @@ pub struct Watch {
 impl Watch {
     pub fn look(&mut self, site: &Site, stores: &Replicas) {
         for (store, replicas) in stores {
+            look_at_disk(site, *store);
             for replica in replicas {
                 let (range, term) = (&replica.descriptor, replica.term);
                 let span = self.spans.entry((range.id, range.epoch.version)).or_insert_with(|| range.span.clone());
@@ -67,6 +68,25 @@ impl Watch {
             }
         }
     }
+}
+
+/// Stores repair damage and differences by themselves, which would hide a bug that causes them.
+fn look_at_disk(site: &Site, store: StoreId) {
+    let Some(disk) = site.stores.get(store).map(|store| store.disk()) else { return };
+    if disk.damaged_blocks > 0 && site.habits.victim != Some(store) {
+        site.fail("a crash damages no table", format!("store {store} has found damage, but its disk has done no harm"));
+    }
+    if disk.mismatches > 0 {
+        site.fail("equal states", format!("the digest of a replica on store {store} differs from that of another one"));
+    }
+    let marks = [
+        (disk.compaction_bytes > 0, "shards: tables merged"),
+        (disk.is_full, "shards: disk full"),
+        (disk.damaged_blocks > 0, "shards: table damaged"),
+        (disk.damaged_blocks > 0 && disk.repairs > 0, "shards: range fetched"),
+        (disk.comparisons > 0, "shards: digests compared"),
+    ];
+    marks.into_iter().filter(|(is_so, _)| *is_so).for_each(|(_, mark)| site.reach(mark));
 }
 
 /// Replicas that have applied the same entries must have the same rows. Returns an error if some cannot be read.

@@ -146,7 +146,9 @@ fn silence(store: &StoreStatus, can_change: bool) -> Option<Finding> {
 
 fn fill(store: &StoreStatus) -> Option<Finding> {
     let quota = store.load.quota.filter(|_| store.info.state != StoreState::Removed)?;
-    let (id, advice) = (store.info.id, "Delete data, raise its --quota-bytes, or add a store.");
+    let advice = "Raise its --quota-bytes, add a store, or delete data. What transactions have deleted or replaced keeps its \
+                  space until `kontiki ranges gc`.";
+    let id = store.info.id;
     if store.load.bytes > quota {
         return Some(Finding::problem(format!("Store {id} is over its quota, so its ranges refuse writes."), advice));
     }

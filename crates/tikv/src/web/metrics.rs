@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use kontiki_net::ConnectionCounters;
 use kontiki_net::metrics::{Process, Text};
-use kontiki_shards::{ClusterStatus, Counters, Request, Response, Store, StoreState, StoreStatus, Warning};
+use kontiki_shards::{ClusterStatus, Counters, DiskStatus, Request, Response, Store, StoreState, StoreStatus, Warning};
 
 use crate::shared::Server;
 use crate::web::responses;
@@ -15,10 +15,11 @@ pub(super) async fn text(server: &Server) -> String {
     if let Ok(Response::Counters(counters)) = server.store.call(Request::Counters).await {
         store(&mut text, &counters);
     }
+    disk(&mut text, &server.store.disk());
     waiting(&mut text, false);
     warnings(&mut text, &server.store);
     if let Ok(status) = responses::cluster(&server.store).await {
-        cluster(&mut text, &status);
+        cluster(&mut text, &status, &server.store);
     }
     server.calls.write(&mut text);
     connections(&mut text, &server.connections);
@@ -44,17 +45,41 @@ fn store(text: &mut Text, counters: &Counters) {
     for (name, help, value) in [
         ("replicas", "Replicas of ranges on this store.", counters.replicas),
         ("leaders", "Ranges that this store leads.", counters.leaders),
-        ("file_bytes", "Size of the state file.", counters.file_bytes),
-        ("memory_bytes", "Changes that are not in the state file yet.", counters.memory_bytes),
+        ("file_bytes", "Size of the files with tables.", counters.file_bytes),
+        ("memory_bytes", "Changes that are not in these files yet.", counters.memory_bytes),
         ("splits_total", "Splits that the replicas here have applied.", counters.splits),
         ("merges_total", "Merges that the replicas here have applied.", counters.merges),
         ("snapshots_total", "Snapshots that this store has installed.", counters.snapshots),
         ("removals_total", "Replicas that this store has removed.", counters.removals),
-        ("checkpoints_total", "Checkpoints of the state file.", counters.checkpoints),
+        ("checkpoints_total", "Checkpoints, which write these changes.", counters.checkpoints),
         ("timestamps_total", "Timestamps that this store has handed out.", counters.timestamps),
         ("lock_waits_total", "Requests that have waited for a lock.", counters.lock_waits),
         ("deadlocks_total", "Deadlocks that this store has reported.", counters.deadlocks),
         ("collected_rows_total", "Expired and old rows that this store has removed as a leader.", counters.collected),
+    ] {
+        single(text, &format!("kontiki_store_{name}"), help, value);
+    }
+}
+
+fn disk(text: &mut Text, disk: &DiskStatus) {
+    for (name, help, value) in [
+        ("disk_full", "1 if this store refuses new data, because its disk is full.", disk.is_full.into()),
+        ("table_files", "Files with tables. Each of them is open.", disk.files),
+        ("table_height", "The most tables that a read has to consider.", disk.height),
+        ("garbage_bytes", "Rows in the tables that are replaced or deleted.", disk.garbage_bytes),
+        ("cache_bytes", "Blocks of the tables in memory.", disk.cached_bytes),
+        ("checkpoint_written_bytes_total", "Bytes that checkpoints have written.", disk.checkpoint_bytes),
+        ("compaction_written_bytes_total", "Bytes that compaction has written.", disk.compaction_bytes),
+        (
+            "compaction_pressure",
+            "How far compaction is behind, from 0 to 100. Above 0, writes are slowed.",
+            disk.pressure.into(),
+        ),
+        ("slowed_writes_total", "Writes that have waited for compaction.", disk.slowed_writes),
+        ("damaged_blocks_total", "Damaged blocks that were found in the tables.", disk.damaged_blocks),
+        ("repairs_total", "Replicas that were repaired from other stores.", disk.repairs),
+        ("digests_compared_total", "Comparisons of a replica here with the others of its range.", disk.comparisons),
+        ("digests_differed_total", "Comparisons in which the replica here had other rows.", disk.mismatches),
     ] {
         single(text, &format!("kontiki_store_{name}"), help, value);
     }
@@ -82,6 +107,11 @@ fn warnings(text: &mut Text, store: &Store) {
         ),
         ("refuses_clients", "1 if this store refuses clients for that reason.", store.refusal().is_some().into()),
         (
+            "rows_damaged",
+            "1 if a replica here has damaged rows, or differs from another one, and is not being repaired.",
+            any(&|warning| matches!(warning, Warning::RowsDamaged { .. } | Warning::ReplicasDiffer { .. })),
+        ),
+        (
             "files_gone",
             "1 if the data directory was deleted, moved or replaced while the store runs.",
             any(&|warning| matches!(warning, Warning::FilesGone { .. })),
@@ -91,7 +121,7 @@ fn warnings(text: &mut Text, store: &Store) {
     }
 }
 
-fn cluster(text: &mut Text, cluster: &ClusterStatus) {
+fn cluster(text: &mut Text, cluster: &ClusterStatus, own: &Store) {
     let leader = cluster.placement.leader;
     for (name, help, value) in [
         ("ranges", "Ranges in the cluster.", cluster.ranges),
@@ -109,7 +139,7 @@ fn cluster(text: &mut Text, cluster: &ClusterStatus) {
     ] {
         single(text, &format!("kontiki_cluster_{name}"), help, value);
     }
-    let mut each = |name: &str, help: &str, value: fn(&StoreStatus) -> Option<u64>| {
+    let mut each = |name: &str, help: &str, value: &dyn Fn(&StoreStatus) -> Option<u64>| {
         let name = format!("kontiki_cluster_store_{name}");
         text.family(&name, "gauge", help);
         for store in cluster.stores.iter().filter(|store| store.info.state != StoreState::Removed) {
@@ -118,12 +148,16 @@ fn cluster(text: &mut Text, cluster: &ClusterStatus) {
             }
         }
     };
-    each("up", "1 if a store has reported in the last few seconds.", |store| Some(store.is_up.into()));
-    each("draining", "1 if a store is draining.", |store| Some((store.info.state == StoreState::Draining).into()));
-    each("replicas", "Replicas of ranges on a store.", |store| Some(store.replicas));
-    each("leaders", "Ranges that a store leads.", |store| Some(store.leaders));
-    each("bytes", "Data of a store.", |store| Some(store.load.bytes));
-    each("quota_bytes", "The limit for the data of a store, if it has one.", |store| store.load.quota);
+    each("up", "1 if a store has reported in the last few seconds.", &|store| Some(store.is_up.into()));
+    each("draining", "1 if a store is draining.", &|store| Some((store.info.state == StoreState::Draining).into()));
+    each("replicas", "Replicas of ranges on a store.", &|store| Some(store.replicas));
+    each("leaders", "Ranges that a store leads.", &|store| Some(store.leaders));
+    each("bytes", "Data of a store.", &|store| Some(store.load.bytes));
+    each("quota_bytes", "The limit for the data of a store, if it has one.", &|store| store.load.quota);
+    each("disk_available_bytes", "Free space on the disk of a store.", &|store| {
+        Some(own.space_of(store.info.id)?.available)
+    });
+    each("disk_capacity_bytes", "Size of that disk.", &|store| Some(own.space_of(store.info.id)?.capacity));
 }
 
 fn connections(text: &mut Text, counters: &ConnectionCounters) {

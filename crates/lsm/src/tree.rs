@@ -1,0 +1,283 @@
+//! The one writer of a tree: opens it, merges its tables, and replaces its manifest.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use bytes::Bytes;
+use kontiki_world::data_dir::{give_name, read_file, write_file};
+use kontiki_world::{Disk, OpenMode};
+
+use crate::bug::{self, planted};
+use crate::error::{Error, failed, not_written};
+use crate::manifest::{self, Manifest, PartitionInfo};
+use crate::merge::Merge;
+use crate::output::{Folder, Output, Shape};
+use crate::partition::{Partition, row_bytes};
+use crate::plan::{Effort, Planner, Step};
+use crate::scrub::{self, Scrub};
+use crate::table::{Mode, Shared, Table, TableFile};
+use crate::version::Version;
+
+const BLOCK_BYTES_MAX: u64 = 8 << 10;
+/// Partitions grow with the tree, so that the manifest and the number of open files stay limited.
+const PARTITIONS: u64 = 2_048;
+
+/// Where a tree is, and how it is cut.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// The path of the manifest.
+    pub manifest: PathBuf,
+    /// The directory for the tables. It is created if it does not exist.
+    pub tables: PathBuf,
+    /// A partition has about so many bytes of rows, or up to twice as many. One step of compaction reads at most one.
+    pub partition_bytes: u64,
+    /// Memory for blocks.
+    pub cache_bytes: u64,
+    /// Rows before this key are written twice, so that a damaged block does not lose them. It must never change.
+    pub mirrored_before: Bytes,
+    /// A random number.
+    pub salt: u64,
+}
+
+/// Changes a tree. All methods block.
+pub struct Tree {
+    options: Options,
+    folder: Arc<Folder>,
+    version: Arc<Version>,
+    note: Bytes,
+    /// Files that an interrupted step has left.
+    orphans: Vec<PathBuf>,
+    scrub: Scrub,
+    /// Bytes that flushes and merges have written since the tree was opened.
+    written: (u64, u64),
+}
+
+impl Tree {
+    /// True if a file is a manifest, whether damaged or not.
+    ///
+    /// # Errors
+    /// If it cannot be read.
+    pub fn is_manifest(file: &dyn kontiki_world::File) -> std::io::Result<bool> {
+        manifest::is_in(file)
+    }
+
+    /// An empty tree. The first flush removes all tables that are in its directory, and replaces the file at the place of
+    /// the manifest.
+    ///
+    /// # Errors
+    /// If the directory cannot be made or read.
+    pub fn create(disk: Arc<dyn Disk>, options: Options) -> Result<Tree, Error> {
+        let empty = |start| PartitionInfo { start, tables: Vec::new(), discarded: Vec::new(), discarded_bytes: 0 };
+        let mut partitions = vec![empty(Bytes::new()), empty(options.mirrored_before.clone())];
+        partitions.dedup_by_key(|partition| partition.start.clone());
+        Tree::with(disk, options, Manifest { partitions, ..Manifest::default() })
+    }
+
+    /// Opens a tree, and changes none of its files. This reads the manifest, and only those blocks that it calls damaged.
+    ///
+    /// # Errors
+    /// If the manifest cannot be used. A file of tables that is missing counts as [damage](Version::damage).
+    pub fn open(disk: Arc<dyn Disk>, options: Options) -> Result<Tree, Error> {
+        let path = &options.manifest;
+        let manifest = Manifest::decode(&read_file(&*disk, path, u64::MAX).map_err(failed("read", path))?, path)?;
+        Tree::with(disk, options, manifest)
+    }
+
+    fn with(disk: Arc<dyn Disk>, options: Options, manifest: Manifest) -> Result<Tree, Error> {
+        let Manifest { note, files, partitions, damaged } = manifest;
+        let path = options.tables.clone();
+        disk.create_dir_all(&path).map_err(not_written(&path))?;
+        let names = disk.list(&path).map_err(failed("read", &path))?;
+        let found: Vec<u64> = names.iter().filter_map(|name| Folder::number_of(name)).collect();
+        let block_bytes = (options.partition_bytes / 32).clamp(128, BLOCK_BYTES_MAX) as usize;
+        let shared = Arc::new(Shared::new(options.cache_bytes, block_bytes));
+        let next_number =
+            AtomicU64::new(found.iter().chain(files.keys()).max().map_or(1, |last| last.saturating_add(1)));
+        let folder = Folder { disk, path, salt: options.salt, block_bytes, shared: Arc::clone(&shared), next_number };
+
+        let open = |(number, (salt, bytes))| Ok((number, open_file(&folder, number, salt, bytes)?));
+        let files: BTreeMap<u64, Arc<TableFile>> = files.into_iter().map(open).collect::<Result<_, Error>>()?;
+        let restore = |PartitionInfo { start, tables, discarded, discarded_bytes }| {
+            let tables = tables.into_iter().map(|info| {
+                let file = Arc::clone(&files[&info.file]);
+                Arc::new(Table::new(info, file))
+            });
+            Partition { start, tables: tables.collect(), discarded, discarded_bytes }
+        };
+        let version = Arc::new(Version::new(partitions.into_iter().map(restore).collect(), shared));
+        for table in version.tables() {
+            let missing = table.file.file.is_none().then(|| table.span());
+            for span in damaged.iter().filter(|span| table.overlaps(span)).chain(&missing) {
+                scrub::verify(table, span, &mut { u64::MAX });
+            }
+        }
+        // If files are missing, the manifest may be an older copy, and the unknown files the real data.
+        let is_complete = files.values().all(|file| file.file.is_some());
+        let orphans = found.into_iter().filter(|number| is_complete && !files.contains_key(number));
+        let orphans = orphans.map(|number| folder.path_of(number)).collect();
+        Ok(Tree { options, folder: Arc::new(folder), version, note, orphans, scrub: Scrub::default(), written: (0, 0) })
+    }
+
+    /// The tree as it is now.
+    #[must_use]
+    pub fn version(&self) -> &Arc<Version> {
+        &self.version
+    }
+
+    /// The note of the last flush. It is empty before the first.
+    #[must_use]
+    pub fn note(&self) -> &Bytes {
+        &self.note
+    }
+
+    /// Bytes that flushes and that merges have written since the tree was opened.
+    #[must_use]
+    pub fn written(&self) -> (u64, u64) {
+        self.written
+    }
+
+    /// Removes the files that an interrupted step has left. The first change does this by itself.
+    pub fn remove_orphans(&mut self) {
+        self.orphans.drain(..).for_each(|path| self.folder.remove(&path));
+    }
+
+    /// Reads about so many bytes of the tables again, and continues there next time. What it finds is [`Version::damage`].
+    pub fn scrub(&mut self, bytes: u64) {
+        self.scrub.proceed(&self.version, bytes);
+    }
+
+    /// Makes one step of compaction. False if none is due. A step that meets damage changes nothing, and later ones go around it.
+    ///
+    /// # Errors
+    /// If the new tables cannot be written.
+    pub fn compact(&mut self, effort: Effort) -> Result<bool, Error> {
+        let (version, fixed_start) = (&*self.version, &self.options.mirrored_before[..]);
+        let planner = Planner { version, effort, table_bytes: self.table_bytes(), fixed_start };
+        let Some(step) = planner.next_step() else { return Ok(false) };
+        self.remove_orphans();
+        let (mut partitions, mut output) = (self.version.partitions.clone(), self.output());
+        let merges = match step {
+            Step::Merge(merges) => merges,
+            Step::Join(place) => {
+                // The two have no key in common, so the order of their tables does not matter.
+                let (next, joined) = (partitions.remove(place + 1), &mut partitions[place]);
+                joined.tables.extend(next.tables);
+                joined.discarded.extend(next.discarded);
+                vec![(place, 0..joined.tables.len())]
+            }
+        };
+        for (place, tables) in merges.into_iter().rev() {
+            match self.merge(partitions[place].clone(), tables, &mut output) {
+                Ok(merged) => drop(partitions.splice(place..=place, merged)),
+                Err(Error::Damaged { .. }) => return Ok(true),
+                Err(error) => return Err(error),
+            }
+        }
+        self.written.1 += self.commit(partitions, output, self.note.clone())?;
+        Ok(true)
+    }
+
+    /// Merges some neighbouring tables, and returns what takes the place of their partition.
+    fn merge(
+        &self,
+        mut partition: Partition,
+        places: Range<usize>,
+        output: &mut Output,
+    ) -> Result<Vec<Partition>, Error> {
+        let (tables, is_all) = (&partition.tables[places.clone()], places.len() == partition.tables.len());
+        // Parts of equal size. The last one may be smaller, because the live bytes are only an estimate.
+        let (live, usual) = (partition.live_bytes(), self.table_bytes());
+        let part_bytes = if live > 2 * usual { live / (live / usual) / 16 * 17 } else { 2 * usual + usual / 4 };
+        output.begin(Shape { bottom_bytes: is_all.then_some(part_bytes), is_mirrored: self.is_mirrored(&partition) });
+        // A deletion is needed for as long as an older table may have its key.
+        let keeps_deletions = places.end < partition.tables.len() && !planted(bug::DELETION_DROPPED_EARLY);
+        let discarded = if is_all { &partition.discarded[..] } else { &[] };
+        for span in partition.span().into_iter().flat_map(|span| span.without(discarded)) {
+            let mut rows = Merge::new(tables, &span, false, Mode::Merge)?;
+            while let Some(row) = rows.next(&span)? {
+                if keeps_deletions || row.value().is_some() {
+                    output.add(row.key(), row.value())?;
+                }
+            }
+        }
+        // What the tables have hidden of each other is gone now.
+        let hidden: u64 = tables.iter().map(|table| table.info.hidden_bytes).sum();
+        let merged = output.end(|bytes| if is_all { 0 } else { (hidden + bytes).saturating_sub(row_bytes(tables)) })?;
+        if is_all {
+            return Ok(Partition::for_each_of(merged, partition.start));
+        }
+        partition.tables.splice(places, merged);
+        Ok(vec![partition])
+    }
+
+    /// The size that a partition should have now.
+    pub(crate) fn table_bytes(&self) -> u64 {
+        self.options.partition_bytes.max(self.version.totals().live_bytes / PARTITIONS)
+    }
+
+    pub(crate) fn is_mirrored(&self, partition: &Partition) -> bool {
+        partition.start < self.options.mirrored_before
+    }
+
+    pub(crate) fn output(&self) -> Output {
+        Output::new(&self.folder, self.table_bytes())
+    }
+
+    pub(crate) fn flushed(&mut self, partitions: Vec<Partition>, output: Output, note: Bytes) -> Result<(), Error> {
+        self.written.0 += self.commit(partitions, output, note)?;
+        Ok(())
+    }
+
+    /// Makes a new version durable, and returns the bytes that were written for it.
+    fn commit(&mut self, mut partitions: Vec<Partition>, mut output: Output, note: Bytes) -> Result<u64, Error> {
+        output.finish()?;
+        let is_fixed = |start: &Bytes| start.is_empty() || *start == self.options.mirrored_before;
+        partitions.retain(|partition| !partition.tables.is_empty() || is_fixed(&partition.start));
+        let version = Arc::new(Version::new(partitions, Arc::clone(&self.folder.shared)));
+        let replaced = self.version.files.values().filter(|(file, _)| !version.files.contains_key(&file.number));
+        let remove_replaced = || replaced.clone().for_each(|(file, _)| self.folder.remove(&file.path));
+        if planted(bug::INPUT_REMOVED_EARLY) {
+            remove_replaced();
+        }
+
+        let (disk, path) = (&*self.folder.disk, &self.options.manifest);
+        let (new, bytes) = (path.with_extension("new"), describe(&version, note.clone()).encode());
+        write_file(disk, &new, &bytes).map_err(not_written(&new))?;
+        // Whatever the renaming reports, a crash may leave the new manifest.
+        output.keep_files();
+        give_name(disk, &new, path).map_err(failed("replace", path))?;
+        remove_replaced();
+        (self.version, self.note) = (version, note);
+        Ok(output.written + bytes.len() as u64)
+    }
+}
+
+fn open_file(folder: &Folder, number: u64, salt: u64, bytes: u64) -> Result<Arc<TableFile>, Error> {
+    let path = folder.path_of(number);
+    let file = match folder.disk.open(&path, OpenMode::Existing) {
+        Ok(file) => Some(file).inspect(|file| file.expect_random_reads()),
+        Err(error) if error.kind() == ErrorKind::NotFound => None,
+        Err(error) => return Err(failed("open", &path)(error)),
+    };
+    let (bytes, shared) = (AtomicU64::new(bytes), Arc::clone(&folder.shared));
+    Ok(Arc::new(TableFile { number, salt, path, file, bytes, shared }))
+}
+
+fn describe(version: &Version, note: Bytes) -> Manifest {
+    let partition = |partition: &Partition| PartitionInfo {
+        start: partition.start.clone(),
+        tables: partition.tables.iter().map(|table| table.info.clone()).collect(),
+        discarded: partition.discarded.clone(),
+        discarded_bytes: partition.discarded_bytes,
+    };
+    Manifest {
+        note,
+        files: version.files.values().map(|(file, _)| (file.number, (file.salt, file.bytes.load(Relaxed)))).collect(),
+        partitions: version.partitions.iter().map(partition).collect(),
+        damaged: version.damage().into_iter().map(|damage| damage.span).collect(),
+    }
+}

@@ -1,0 +1,125 @@
+//! The tree at one moment.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use bytes::Bytes;
+
+use crate::error::Error;
+use crate::merge::Scan;
+use crate::partition::Partition;
+use crate::span::Span;
+use crate::table::{Damage, Mode, Shared, Table, TableFile};
+
+/// The tree at one moment. Its files keep their space on the disk for as long as it exists.
+pub struct Version {
+    /// In order. The first begins with the empty key.
+    pub(crate) partitions: Vec<Partition>,
+    /// The files by their numbers, each with the bytes that its tables use.
+    pub(crate) files: BTreeMap<u64, (Arc<TableFile>, u64)>,
+    totals: Totals,
+    shared: Arc<Shared>,
+}
+
+/// The size of a [`Version`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Totals {
+    /// Bytes of the files.
+    pub disk_bytes: u64,
+    /// About how many bytes of keys and values can be read.
+    pub live_bytes: u64,
+    /// About how many bytes of keys and values are replaced, deleted or discarded, but still in the files.
+    pub garbage_bytes: u64,
+    /// Number of files.
+    pub files: u64,
+    /// The most tables that one partition has.
+    pub height: u64,
+}
+
+impl Version {
+    pub(crate) fn new(partitions: Vec<Partition>, shared: Arc<Shared>) -> Version {
+        assert!(partitions[0].start.is_empty(), "every key has a partition");
+        assert!(partitions.is_sorted_by(|a, b| a.start < b.start), "partitions are in order");
+        let (mut files, mut totals) = (BTreeMap::new(), Totals::default());
+        for (place, partition) in partitions.iter().enumerate() {
+            for table in &partition.tables {
+                let is_before_next = partitions.get(place + 1).is_none_or(|next| table.info.last < next.start);
+                assert!(partition.start <= table.info.first && is_before_next, "a table lies within its partition");
+                files.entry(table.file.number).or_insert_with(|| (Arc::clone(&table.file), 0)).1 += table.disk_bytes();
+            }
+            totals.live_bytes += partition.live_bytes();
+            totals.garbage_bytes += partition.garbage_bytes();
+            totals.height = totals.height.max(partition.tables.len() as u64);
+        }
+        totals.disk_bytes = files.values().map(|(file, _)| file.bytes.load(Relaxed)).sum();
+        totals.files = files.len() as u64;
+        Version { partitions, files, totals, shared }
+    }
+
+    pub(crate) fn tables(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.partitions.iter().flat_map(|partition| &partition.tables)
+    }
+
+    /// The value of a key.
+    ///
+    /// # Errors
+    /// If a block on the way to it is damaged.
+    pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
+        let partition = &self.partitions[place_of(&self.partitions, key)];
+        Ok(partition.find(key, Mode::Cached)?.and_then(|row| row.owned_value()))
+    }
+
+    /// The rows of a span, in ascending or descending order. Unless `fills_cache`, their blocks are not kept.
+    #[must_use]
+    pub fn scan(&self, span: Span, reverse: bool, fills_cache: bool) -> Scan<'_> {
+        let partitions = &self.partitions[places_of(&self.partitions, &span)];
+        Scan::new(partitions, span, reverse, if fills_cache { Mode::Cached } else { Mode::Once })
+    }
+
+    /// Its size.
+    #[must_use]
+    pub fn totals(&self) -> Totals {
+        self.totals
+    }
+
+    /// Bytes in the cache, which all versions share.
+    #[must_use]
+    pub fn cached_bytes(&self) -> u64 {
+        self.shared.cached_bytes()
+    }
+
+    /// How often damage was found since the tree was opened, in any version, and also if no row was lost.
+    #[must_use]
+    pub fn findings(&self) -> u64 {
+        self.shared.findings.load(Relaxed)
+    }
+
+    /// The blocks that are known to be damaged.
+    #[must_use]
+    pub fn damage(&self) -> Vec<Damage> {
+        if self.findings() == 0 {
+            return Vec::new();
+        }
+        self.tables().flat_map(|table| table.damage().values().cloned().collect::<Vec<_>>()).collect()
+    }
+
+    /// Lets merges drop a damaged block. Older values of its keys may then come back, so the user must already have made
+    /// durable that nobody reads the rows that these keys have now.
+    pub fn abandon(&self, lost: &Damage) {
+        for table in self.partitions[places_of(&self.partitions, &lost.span)].iter().flat_map(|it| &it.tables) {
+            table.damage().values_mut().filter(|known| *known == lost).for_each(|known| known.is_abandoned = true);
+        }
+    }
+}
+
+/// The partition of a key.
+pub(crate) fn place_of(partitions: &[Partition], key: &[u8]) -> usize {
+    partitions.partition_point(|partition| partition.start <= key) - 1
+}
+
+/// The partitions of a span.
+pub(crate) fn places_of(partitions: &[Partition], span: &Span) -> std::ops::Range<usize> {
+    let first = place_of(partitions, &span.start);
+    first..first + partitions[first..].partition_point(|partition| partition.start < span.end[..])
+}

@@ -1,0 +1,100 @@
+//! What requests must know about the disks of their range: whether compaction keeps up, and where the rows are whole.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use crate::api::{Error, RangeId, StoreId, Warning};
+use crate::lock::lock;
+use crate::question::{Answer, Health, Question, Ranges};
+use crate::record::Record;
+use crate::serve::core::Core;
+use crate::serve::routing::RequestContext;
+
+/// Bytes in a second that a store accepts at half of the highest pressure. Below that the rate grows without limit.
+const SLOWED_BYTES_PER_SECOND: u64 = 16 << 20;
+/// Writers never stop altogether.
+const PRESSURE_MAX: u8 = 95;
+
+impl Core {
+    /// Tells placement about this store's disk, and hears about the others'.
+    pub async fn exchange_health(&self) {
+        let damaged = lock(&self.damaged).clone();
+        let replicas = self.ranges().into_iter().chain([self.placement.clone()]);
+        let empty = replicas.filter(|it| damaged.get(&it.id) == Some(&true) || it.state().record.is_none());
+        let health = Health {
+            space: self.storage.space().map(|space| (space.available, space.capacity)),
+            is_full: self.storage.is_full(),
+            pressure: self.storage.pressure(),
+            damaged: Ranges::of(damaged.keys().copied()),
+            empty: Ranges::of(empty.map(|replica| replica.id)),
+        };
+        let answer = self.ask(&self.placement, &Question::Health(self.id(), health), self.deadline()).await;
+        let healths = if let Some(Answer::Healths(healths)) = answer { healths } else { Vec::new() };
+        *lock(&self.healths) = healths.into_iter().collect();
+    }
+
+    pub fn full_disk_warning(&self) -> Option<Warning> {
+        let are_files_gone = self.are_files_gone.get().is_some_and(|are_gone| are_gone());
+        (self.storage.is_full() && !are_files_gone).then(|| Warning::DiskFull { store: self.id() })
+    }
+
+    /// The other voters of a range that are up, and of which `has_flaw` does not say so.
+    pub fn others_without(&self, record: &Record, has_flaw: impl Fn(&Health) -> bool) -> Vec<StoreId> {
+        let mut others = record.other_voters(self.id());
+        others.retain(|store| self.is_up(*store) && !lock(&self.healths).get(store).is_some_and(&has_flaw));
+        others
+    }
+
+    /// The other voters of a range that are up and have all its rows, as far as this store knows.
+    pub fn whole_copies(&self, range: RangeId, record: &Record) -> Vec<StoreId> {
+        self.others_without(record, |health| health.damaged.contains(range) || health.empty.contains(range))
+    }
+
+    /// Sends the client elsewhere if its request has failed on damaged rows of which there is a copy.
+    pub(super) fn redirect(&self, context: &RequestContext, error: Error) -> Error {
+        let (range, record) = (context.replica.id, context.replica.state().record.clone());
+        let damage = self.storage.damage();
+        // Just after its start, a store knows of nobody who is up.
+        let is_early = lock(&self.heard).1.is_empty();
+        let has_copy = |record: &Record| {
+            is_early && !record.other_voters(self.id()).is_empty() || !self.whole_copies(range, record).is_empty()
+        };
+        if record.is_none_or(|record| record.is_damaged(&damage) && has_copy(&record)) {
+            return Error::NotLeader { range, leader: None };
+        }
+        error
+    }
+
+    /// How far compaction is behind on the slowest store of a range.
+    pub(super) fn pressure(&self, context: &RequestContext) -> u8 {
+        let own = self.storage.pressure();
+        let is_pressed =
+            |(store, health): (&StoreId, &Health)| (health.pressure > own).then_some((*store, health.pressure));
+        let pressed: Vec<(StoreId, u8)> = lock(&self.healths).iter().filter_map(is_pressed).collect();
+        let is_member = |store: StoreId| {
+            let members = context.replica.state().record.as_ref().map(|record| record.other_voters(self.id()));
+            members.is_some_and(|members| members.contains(&store)) && self.is_up(store)
+        };
+        pressed.into_iter().filter(|(store, _)| is_member(*store)).map(|(_, pressure)| pressure).max().unwrap_or(own)
+    }
+
+    /// Lets a write wait for its turn. The rate falls smoothly as the pressure rises, so that it settles where compaction keeps up.
+    pub(super) async fn slow_down(&self, context: &RequestContext, pressure: u8, bytes: usize) -> Result<(), Error> {
+        let pressure = f64::from(pressure.min(PRESSURE_MAX));
+        let cost =
+            Duration::from_secs_f64(bytes as f64 / SLOWED_BYTES_PER_SECOND as f64 * pressure / (100.0 - pressure));
+        let turn = {
+            let mut next = lock(&self.next_write);
+            let turn = self.now().max(*next);
+            // Half of the time is left for the write itself.
+            if turn + self.settings.request_timeout / 2 > context.deadline {
+                return Err(Error::Busy);
+            }
+            *next = turn + cost;
+            turn
+        };
+        self.counts.slowed.fetch_add(1, Relaxed);
+        self.clock.sleep_until(turn).await;
+        Ok(())
+    }
+}

@@ -1,0 +1,125 @@
+//! Real files: their space comes back, and damage in them costs a range at most.
+
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_shards::{Error, Settings, Span, StoreId, Warning};
+use kontiki_world::Random;
+
+use crate::support::{Cluster, key, settings, until};
+
+const KEYS: u32 = 300;
+
+fn value(number: u32) -> Bytes {
+    let mut random = Random::new(number.into());
+    (0..2_000).map(|_| random.below(256) as u8).collect()
+}
+
+/// Two ranges with values that do not compress, all in tables.
+async fn filled(stores: usize) -> Cluster {
+    let mut settings = Settings { memory_bytes: 64 << 10, merge_after: Duration::from_secs(600), ..settings() };
+    settings.engine.scrub_round = Duration::from_secs(1);
+    let cluster = Cluster::start(stores, settings).await;
+    cluster.split(key(KEYS / 2)).await;
+    let raw = &cluster.raw;
+    futures_util::future::join_all((0..KEYS).map(|at| async move { raw.put(key(at), value(at)).await.unwrap() })).await;
+    let is_saved = |store| (0..KEYS).step_by(29).chain([KEYS - 1]).all(|at| !places(&cluster, store, at).is_empty());
+    until("all is saved", async || cluster.stores.ids().into_iter().all(is_saved)).await;
+    cluster
+}
+
+fn tables(cluster: &Cluster, store: StoreId) -> Vec<(PathBuf, Vec<u8>)> {
+    let files = std::fs::read_dir(cluster.dir.path().join(format!("store{store}/tables"))).unwrap();
+    files
+        .filter_map(|file| Some(file.ok()?.path()))
+        .filter_map(|path| Some((path.clone(), std::fs::read(path).ok()?)))
+        .collect()
+}
+
+/// The files of a store that have a value, and where.
+fn places(cluster: &Cluster, store: StoreId, number: u32) -> Vec<(PathBuf, usize)> {
+    let value = value(number);
+    let find =
+        |(path, bytes): (PathBuf, Vec<u8>)| Some((path, bytes.windows(16).position(|it| it == &value[500..516])?));
+    tables(cluster, store).into_iter().filter_map(find).collect()
+}
+
+/// Changes a byte of a value, wherever the store has it now. False if it has none that is whole.
+fn damage(cluster: &Cluster, store: StoreId, number: u32) -> bool {
+    let flip = |(path, at): &(PathBuf, usize)| {
+        File::options()
+            .write(true)
+            .open(path)
+            .and_then(|file| file.write_all_at(&[!value(number)[500]], *at as u64))
+            .is_ok()
+    };
+    places(cluster, store, number).iter().filter(|place| flip(place)).count() > 0
+}
+
+async fn damage_while_stopped(cluster: &mut Cluster, store: StoreId, number: u32) {
+    cluster.stores.stop(store).await;
+    assert!(damage(cluster, store, number));
+    cluster.stores.restart(store).await.unwrap();
+}
+
+fn is_damaged(cluster: &Cluster, store: StoreId) -> bool {
+    cluster.stores.store(store).warnings().iter().any(|warning| matches!(warning, Warning::RowsDamaged { .. }))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleted_keys_and_spans_give_their_space_back() {
+    let cluster = filled(1).await;
+    let bytes = || tables(&cluster, StoreId(1)).iter().map(|(_, bytes)| bytes.len()).sum::<usize>();
+    cluster.raw.delete_span(Span::new(key(100), key(KEYS))).await.unwrap();
+    until("the span is gone", async || bytes() < 240_000).await;
+    for number in (0..100).filter(|number| number % 4 > 0) {
+        cluster.raw.delete(key(number)).await.unwrap();
+    }
+    until("the keys are gone", async || bytes() < 60_000).await;
+    assert_eq!(cluster.raw.scan(Span::default(), u32::MAX).await.unwrap().len(), 25);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_scrub_finds_damage_and_only_its_range_is_fetched() {
+    let mut cluster = filled(3).await;
+    damage_while_stopped(&mut cluster, StoreId(2), 29).await;
+    let store = cluster.stores.store(StoreId(2));
+    until("it is repaired", async || store.disk().repairs > 0 && !is_damaged(&cluster, StoreId(2))).await;
+    until("the replicas are compared", async || store.disk().comparisons > 1).await;
+    assert_eq!((store.disk().repairs, store.disk().mismatches), (1, 0));
+    for range in cluster.ranges().await.iter().map(|range| range.descriptor.id) {
+        assert!(store.rows(range).unwrap() == cluster.stores.store(StoreId(1)).rows(range).unwrap());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damage_in_all_replicas_costs_only_the_keys_of_its_block() {
+    let cluster = filled(3).await;
+    let stores = cluster.stores.ids();
+    // The first that finds it may give its replica up, and waits in vain. The others keep theirs, and are a quorum.
+    until("the reader is told", async || {
+        let is_hit = stores.iter().filter(|store| damage(&cluster, **store, 29)).count() > 0;
+        let is_found = stores.iter().filter(|store| is_damaged(&cluster, **store)).count() >= 2;
+        !is_hit && is_found && cluster.raw.get(key(29)).await.is_err_and(|error| matches!(error, Error::Storage(_)))
+    })
+    .await;
+    for number in (0..KEYS).filter(|number| number.abs_diff(29) > 2) {
+        assert_eq!(cluster.raw.get(key(number)).await.unwrap(), Some(value(number)));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_that_is_alone_remembers_its_damage_until_the_keys_are_deleted() {
+    let mut cluster = filled(1).await;
+    damage_while_stopped(&mut cluster, StoreId(1), 29).await;
+    let error = cluster.raw.get(key(29)).await.unwrap_err();
+    assert!(matches!(&error, Error::Storage(text) if text.contains(".table is damaged")), "{error}");
+    until("it is reported", async || is_damaged(&cluster, StoreId(1))).await;
+    assert_eq!(cluster.raw.get(key(40)).await.unwrap(), Some(value(40)));
+    cluster.raw.delete_span(Span::new(key(20), key(40))).await.unwrap();
+    until("it is gone", async || !is_damaged(&cluster, StoreId(1))).await;
+    assert_eq!(cluster.raw.scan(Span::default(), u32::MAX).await.unwrap().len(), KEYS as usize - 20);
+}
