@@ -26,7 +26,7 @@ const DISCARDED_MAX: usize = 64;
 /// How much garbage is tolerated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effort {
-    /// While there are writes: about an eighth of the live bytes, or in a small tree as much as it has.
+    /// While there are writes: an eighth of the live bytes or the size of four partitions, but not half of a partition.
     Usual,
     /// While there are hardly any: the same, but only a twentieth in a partition in which rows were deleted.
     Idle,
