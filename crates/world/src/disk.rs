@@ -18,6 +18,10 @@ pub fn is_full(error: &io::Error) -> bool {
 /// What an operator can do about an error of the operating system.
 #[must_use]
 pub fn remedy(error: &io::Error) -> &'static str {
+    #[cfg(unix)]
+    if matches!(rustix::io::Errno::from_io_error(error), Some(rustix::io::Errno::MFILE | rustix::io::Errno::NFILE)) {
+        return "raise the limit of open files (ulimit -n, LimitNOFILE= of systemd), then start again";
+    }
     match error.kind() {
         io::ErrorKind::StorageFull => {
             "free some space on this disk, but delete nothing in the data directory; then start again"

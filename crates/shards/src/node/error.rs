@@ -74,7 +74,7 @@ pub enum NodeError {
     },
     /// The store cannot go on, for example because its disk has reported an error.
     #[error(
-        "the store in {} cannot go on: {reason}. Start it again when the cause is removed. If the error returns, \
+        "the store in {} cannot go on: {reason}. Start it again when the cause is removed. If its disk is broken, \
          {REPLACE}",
         .dir.display()
     )]
