@@ -44,6 +44,8 @@ struct State {
     bytes_written: u64,
     /// This many changes succeed before the power fails.
     changes_left: Option<u64>,
+    /// The power fails when a file of this directory has been removed.
+    fatal_removal: Option<PathBuf>,
     /// The power has failed, and [`SimDisk::crash`] has not been called since.
     power_failed: bool,
 }
@@ -80,6 +82,7 @@ impl SimDisk {
             syncs: 0,
             bytes_written: 0,
             changes_left: None,
+            fatal_removal: None,
             power_failed: false,
         };
         SimDisk { state: Arc::new(Mutex::new(state)) }
@@ -289,6 +292,9 @@ impl Disk for SimDisk {
         let (dir, name) = split(path)?;
         let mut state = lock(&self.state);
         state.count_change()?;
+        if state.fatal_removal.take_if(|fatal| fatal == dir).is_some() {
+            state.changes_left = Some(0);
+        }
         let directory = state.directory(dir)?;
         if !directory.seen.contains_key(&name) {
             return Err(not_found(path));

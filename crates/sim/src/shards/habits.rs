@@ -19,6 +19,8 @@ pub struct Habits {
     pub dies_at: Option<Duration>,
     /// How often a bit flips in the tables of that store, apart from the faults of the script.
     pub rots_every: Option<Duration>,
+    /// How often the power of a store fails just after it has removed a file of tables.
+    pub cuts_every: Option<Duration>,
     /// When the last store asks to join.
     pub last_joins_at: Duration,
     /// The set of the raw keys.
@@ -75,6 +77,7 @@ impl Habits {
             copies: if dice.percent(80) { dice.any_size(3, 24) } else { 0 },
             plain_bounds: dice.percent(40),
             rots_every: dice.percent(40).then(|| dice.millis(300, 6_000)),
+            cuts_every: dice.percent(30).then(|| dice.millis(3_000, 10_000)),
         }
     }
 
@@ -84,6 +87,7 @@ impl Habits {
             settings,
             victim: None,
             dies_at: None,
+            cuts_every: None,
             last_joins_at: Duration::ZERO,
             delay: (Duration::from_micros(100), Duration::ZERO),
             mishaps: 0,

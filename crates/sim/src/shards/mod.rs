@@ -19,6 +19,7 @@ mod subject;
 mod watch;
 mod wire;
 
+use std::path::Path;
 use std::time::Duration;
 
 use kontiki_raft::NodeId;
@@ -105,7 +106,7 @@ fn with_faults(driver: &mut Driver<'_>) -> Result<Clients, Violation> {
     }
     clients.push(driver.spawn(operator::work(Worker::new(&site, clients.len() as u64 + 1))));
     let (mut dies, mut compared) = (habits.victim.zip(habits.dies_at), Duration::ZERO);
-    let mut rotted = driver.cluster.now();
+    let (mut rotted, mut cut) = (driver.cluster.now(), driver.cluster.now());
     while driver.cluster.now() < driver.cluster.plan().duration {
         driver.step()?;
         let now = driver.cluster.now();
@@ -116,6 +117,11 @@ fn with_faults(driver: &mut Driver<'_>) -> Result<Clients, Violation> {
         if let Some((victim, _)) = habits.victim.zip(habits.rots_every).filter(|(_, pause)| now >= rotted + *pause) {
             rotted = now;
             driver.cluster.act(&Action::Rot(Target::Member(victim.0), RotPlace::State))?;
+        }
+        if habits.cuts_every.is_some_and(|pause| now >= cut + pause) {
+            cut = now;
+            let disk = driver.cluster.disk(NodeId(1 + driver.cluster.turns() % habits.stores));
+            disk.inspect(|disk| disk.lose_power_after_removal(&Path::new(subject::DIR).join("tables")));
         }
         if now >= compared + COMPARE_EVERY {
             compared = now;

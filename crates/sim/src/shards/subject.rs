@@ -21,6 +21,8 @@ use crate::trace::Journal;
 
 /// The store that founds the cluster.
 pub const FOUNDER: StoreId = StoreId(1);
+/// The data directory of each store.
+pub const DIR: &str = "/store";
 const CLUSTER: u64 = 7;
 /// The cluster that a machine founds by mistake.
 const SECOND_CLUSTER: u64 = 8;
@@ -73,7 +75,7 @@ impl Subject for Shards {
     }
 
     fn start(&mut self, birth: Birth) -> Result<Process<Machine>, StartFailure> {
-        let (member, id, dir) = (birth.member, StoreId(birth.member.0), PathBuf::from("/store"));
+        let (member, id, dir) = (birth.member, StoreId(birth.member.0), PathBuf::from(DIR));
         let (copy, at, is_stranger) = {
             let machines = &mut self.stores.lock().machines;
             (machines.put_back.remove(&id), *machines.moved.get(&id).unwrap_or(&id), machines.estranged == Some(id))

@@ -12,6 +12,11 @@ impl SimDisk {
         lock(&self.state).changes_left = Some(changes);
     }
 
+    /// Lets the power fail right after the next removal of a file from this directory. Chance seldom hits that moment.
+    pub fn lose_power_after_removal(&self, dir: &Path) {
+        lock(&self.state).fatal_removal = Some(dir.to_owned());
+    }
+
     /// True if the power has failed. The caller should then call [`SimDisk::crash`].
     #[must_use]
     pub fn has_lost_power(&self) -> bool {
@@ -21,7 +26,7 @@ impl SimDisk {
     /// Cancels a power failure, even if it has occurred. Nothing is lost.
     pub fn keep_power(&self) {
         let mut state = lock(&self.state);
-        (state.changes_left, state.power_failed) = (None, false);
+        (state.changes_left, state.fatal_removal, state.power_failed) = (None, None, false);
     }
 
     /// Makes the data in all matching files durable, as if each had been synced.
