@@ -386,4 +386,10 @@ pub trait SnapshotSource: Send {
     /// # Errors
     /// If the state cannot be read.
     fn next_rows(&mut self, bytes_max: usize) -> Result<Option<Bytes>, MachineError>;
+
+    /// True if the parts should be read ahead on the thread that writes checkpoints. Otherwise they are read within a turn, so
+    /// that all groups wait for the disk; but they never wait for a checkpoint.
+    fn reads_in_background(&self) -> bool {
+        false
+    }
 }

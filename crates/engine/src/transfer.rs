@@ -8,6 +8,7 @@
 
 mod incoming;
 mod outgoing;
+mod reader;
 
 use kontiki_raft::{Index, LogPosition, NodeId};
 

@@ -37,11 +37,14 @@ impl<S: StateMachine> Group<S> {
         self.part_taken(shared, from, meta, sequence, taken)
     }
 
-    /// A part was written on another thread.
+    /// A part was written on another thread, or some were read.
     pub fn part_done(&mut self, shared: &mut TurnContext, done: PartDone) -> Result<(), EngineError> {
         match Incoming::finish(&mut self.receiving, done)? {
             Some((from, meta, sequence, part)) => self.part_taken(shared, from, &meta, sequence, part),
-            None => Ok(()),
+            None => {
+                let mut receivers = self.sending.receivers().into_iter();
+                receivers.try_for_each(|to| self.sending.send_parts(shared, self.replica.id, to))
+            }
         }
     }
 

@@ -65,9 +65,12 @@ impl Sending {
     ) -> Result<(), EngineError> {
         let (meta, source) = machine.snapshot()?;
         tracing::info!(group = group.0, %to, at = %meta.position, "sending a snapshot");
-        let transfer =
-            Transfer { outgoing: Outgoing::new(meta, source, shared.now), _counted: shared.transfers.clone() };
-        self.transfers.insert(to, transfer);
+        let reads_in_background = source.reads_in_background();
+        let mut outgoing = Outgoing::new(meta, source, shared.now);
+        if reads_in_background {
+            outgoing.read_ahead();
+        }
+        self.transfers.insert(to, Transfer { outgoing, _counted: shared.transfers.clone() });
         self.send_parts(shared, group, to)
     }
 
@@ -78,6 +81,7 @@ impl Sending {
         for frame in outgoing.parts(group, shared.now, &shared.settings, transfers)? {
             shared.send(to, frame);
         }
+        shared.parts.extend(outgoing.read_job(&shared.settings).map(|job| (group, job)));
         Ok(())
     }
 

@@ -1,6 +1,7 @@
 //! The sending end of a snapshot.
 
 use std::collections::VecDeque;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,7 +11,8 @@ use kontiki_transport::Frame;
 use crate::error::EngineError;
 use crate::machine::SnapshotSource;
 use crate::settings::Settings;
-use crate::transfer::HOLDS_ALL;
+use crate::transfer::reader::Reader;
+use crate::transfer::{HOLDS_ALL, PartJob};
 
 /// Parts are sent again if there is no acknowledgement for this long.
 pub(super) const SEND_AGAIN: Duration = Duration::from_secs(1);
@@ -58,7 +60,7 @@ impl Allowance {
 /// A snapshot that is being sent to one member.
 pub struct Outgoing {
     meta: SnapshotMeta,
-    source: Box<dyn SnapshotSource>,
+    reader: Reader,
     /// Parts that were read but not acknowledged, oldest first; at most a window of them. The first one has the number
     /// `acknowledged`.
     pub(super) held: VecDeque<Bytes>,
@@ -98,7 +100,7 @@ impl Outgoing {
     pub fn new(meta: SnapshotMeta, source: Box<dyn SnapshotSource>, now: Duration) -> Outgoing {
         Outgoing {
             meta,
-            source,
+            reader: Reader::new(source),
             held: VecDeque::new(),
             acknowledged: 0,
             acknowledged_bytes: 0,
@@ -110,6 +112,16 @@ impl Outgoing {
             heard: now,
             began: now,
         }
+    }
+
+    /// From now on the parts are read only by the jobs of [`Outgoing::read_job`].
+    pub(crate) fn read_ahead(&mut self) {
+        self.reader.read_ahead();
+    }
+
+    /// The job that reads the next parts, if one is due.
+    pub(crate) fn read_job(&self, settings: &Settings) -> Option<PartJob> {
+        self.reader.job(settings)
     }
 
     /// Identifies the snapshot.
@@ -145,7 +157,7 @@ impl Outgoing {
         {
             let at = usize::try_from(self.next - self.acknowledged).expect("a window fits in memory");
             if at == self.held.len() {
-                let rows = self.source.next_rows(settings.snapshot_chunk_bytes)?;
+                let Poll::Ready(rows) = self.reader.next(settings)? else { break };
                 if rows.is_none() {
                     self.end = Some(self.next);
                 }

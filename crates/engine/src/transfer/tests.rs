@@ -432,3 +432,25 @@ fn a_pause_earns_no_more_than_one_fiftieth_of_a_second() {
         assert_eq!(sent, [1, 0], "parts of 100 bytes");
     }
 }
+
+#[test]
+fn parts_that_are_read_ahead_come_only_from_jobs_and_in_order() {
+    let (settings, mut sender, mut received) = (Settings::default(), outgoing(Duration::ZERO), Vec::new());
+    sender.read_ahead();
+    assert!(sender.parts(GroupId(1), TICK, &settings, 1).unwrap().is_empty());
+    for round in 2.. {
+        assert!(round < 20, "it hangs after {received:?}");
+        if let Some(job) = sender.read_job(&settings) {
+            assert!(sender.read_job(&settings).is_none(), "one job at a time");
+            job.run().check().unwrap();
+            assert!(sender.read_job(&settings).is_none(), "no more than a window is read ahead");
+        }
+        for frame in sender.parts(GroupId(1), TICK * round, &settings, 1).unwrap() {
+            let Frame::SnapshotChunk { sequence, rows, .. } = frame else { unreachable!() };
+            received.extend(rows.first().map(|number| u64::from(*number)));
+            if sender.acknowledge(sequence, true, TICK * round) == Outcome::Arrived {
+                return assert_eq!(received, (0..PARTS - 1).collect::<Vec<_>>());
+            }
+        }
+    }
+}

@@ -101,6 +101,10 @@ impl SnapshotSource for Source {
             bytes.into()
         }))
     }
+
+    fn reads_in_background(&self) -> bool {
+        true
+    }
 }
 
 /// A snapshot that is being received. Unless it is installed, its rows become garbage when this is dropped.

@@ -1,0 +1,70 @@
+//! Gets the parts of a snapshot from their source, at once or ahead of time on another thread.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
+
+use bytes::Bytes;
+
+use crate::error::MachineError;
+use crate::machine::SnapshotSource;
+use crate::settings::Settings;
+use crate::transfer::PartJob;
+
+pub(super) struct Reader {
+    /// A job shares it for as long as it is under way.
+    source: Arc<Mutex<Box<dyn SnapshotSource>>>,
+    /// Set if jobs do the reading.
+    ahead: Option<Arc<Mutex<Ahead>>>,
+}
+
+#[derive(Default)]
+struct Ahead {
+    parts: VecDeque<Bytes>,
+    has_end: bool,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Reader {
+    pub fn new(source: Box<dyn SnapshotSource>) -> Reader {
+        Reader { source: Arc::new(Mutex::new(source)), ahead: None }
+    }
+
+    /// From now on only the [jobs](Reader::job) use the source.
+    pub fn read_ahead(&mut self) {
+        self.ahead = Some(Arc::default());
+    }
+
+    /// The next part, or `None` after the last one.
+    pub fn next(&mut self, settings: &Settings) -> Result<Poll<Option<Bytes>>, MachineError> {
+        let Some(ahead) = &self.ahead else {
+            return lock(&self.source).next_rows(settings.snapshot_chunk_bytes).map(Poll::Ready);
+        };
+        let mut ahead = lock(ahead);
+        Ok(if ahead.parts.is_empty() && !ahead.has_end { Poll::Pending } else { Poll::Ready(ahead.parts.pop_front()) })
+    }
+
+    /// The job that reads up to a window of parts, if half of them are missing and no job is under way.
+    pub fn job(&self, settings: &Settings) -> Option<PartJob> {
+        let ahead = self.ahead.as_ref().filter(|_| Arc::strong_count(&self.source) == 1)?;
+        let present = Some(lock(ahead)).filter(|ahead| !ahead.has_end)?.parts.len() as u64;
+        let (window, bytes) = (settings.snapshot_window, settings.snapshot_chunk_bytes);
+        if present > window / 2 {
+            return None;
+        }
+        let (source, ahead) = (Arc::clone(&self.source), Arc::clone(ahead));
+        Some(PartJob::alone(move || {
+            for _ in present..window {
+                let Some(part) = lock(&source).next_rows(bytes)? else {
+                    lock(&ahead).has_end = true;
+                    break;
+                };
+                lock(&ahead).parts.push_back(part);
+            }
+            Ok(())
+        }))
+    }
+}
