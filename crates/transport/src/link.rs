@@ -52,6 +52,15 @@ struct Connection {
     _cut: oneshot::Sender<()>,
 }
 
+/// Who writes a small batch to the socket.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Writer {
+    /// The thread that sends it, if the queue is empty.
+    Sender,
+    /// The connection's task.
+    Task,
+}
+
 /// The state of the queue after a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flushed {
@@ -85,11 +94,11 @@ impl Link {
     /// Queues frames, and writes them at once if they are small. Without a connection they are dropped, because they
     /// would be outdated when there is one again.
     pub(crate) fn send<'a>(&self, frames: impl Iterator<Item = &'a Frame>, counters: &Counters) {
-        self.send_runs(frames.map(std::slice::from_ref), counters);
+        self.send_runs(frames.map(std::slice::from_ref), Writer::Sender, counters);
     }
 
     /// The same for [runs](crate::codec::batch::runs) of frames.
-    pub(crate) fn send_runs<'a>(&self, runs: impl Iterator<Item = &'a [Frame]>, counters: &Counters) {
+    pub(crate) fn send_runs<'a>(&self, runs: impl Iterator<Item = &'a [Frame]>, writer: Writer, counters: &Counters) {
         let mut guard = lock(&self.queue);
         let queue = &mut *guard;
         let was_empty = queue.pending.is_empty();
@@ -111,7 +120,10 @@ impl Link {
         }
         counters.frames_sent.add(sent);
         counters.frames_dropped.add(dropped);
-        let direct = self.class == Class::Consensus && was_empty && queue.pending.bytes() <= DIRECT_BYTES_MAX;
+        let direct = writer == Writer::Sender
+            && self.class == Class::Consensus
+            && was_empty
+            && queue.pending.bytes() <= DIRECT_BYTES_MAX;
         // If the socket fails, the connection's task gets the same error and handles it.
         let done = direct && matches!(queue.flush(DIRECT_BYTES_MAX, counters), Ok(Flushed::All));
         let waits = direct || !queue.pending.is_empty();

@@ -17,7 +17,7 @@ use tokio::task::{AbortHandle, JoinHandle};
 use crate::codec::batch::runs;
 use crate::frame::{Class, Frame};
 use crate::handshake::Hello;
-use crate::link::Link;
+use crate::link::{Link, Writer};
 use crate::listener::Origin;
 use crate::options::Options;
 use crate::received::Received;
@@ -141,10 +141,10 @@ impl Peer {
     }
 
     /// The same, with small frames in batches.
-    pub(crate) fn send_batched(&self, frames: &[Frame]) {
+    pub(crate) fn send_batched(&self, frames: &[Frame], writer: Writer) {
         for class in Class::ALL {
             if frames.iter().any(|frame| frame.class() == class) {
-                self.link(class).send_runs(runs(frames).filter(|run| run[0].class() == class), &self.counters);
+                self.link(class).send_runs(runs(frames).filter(|run| run[0].class() == class), writer, &self.counters);
             }
         }
     }

@@ -18,6 +18,7 @@ use crate::accept;
 use crate::dial;
 use crate::frame::{Class, Frame};
 use crate::handshake::Hello;
+use crate::link::Writer;
 use crate::listener::{Address, Listener, Listening, Origin};
 use crate::member_list::Tell;
 use crate::options::{Identity, Options};
@@ -128,7 +129,15 @@ impl Transport {
     /// The receiver delivers them as if they had come one by one. Members of version 0.1.0 cannot read this.
     pub fn send_batched(&self, to: NodeId, frames: &[Frame]) {
         if let Some(peer) = self.shared.peer(to) {
-            peer.send_batched(frames);
+            peer.send_batched(frames, Writer::Sender);
+        }
+    }
+
+    /// Like [`Transport::send_batched`], but the caller never writes to the socket itself. That costs a switch of threads, and
+    /// takes the system call out of the turn of a busy engine.
+    pub fn queue_batched(&self, to: NodeId, frames: &[Frame]) {
+        if let Some(peer) = self.shared.peer(to) {
+            peer.send_batched(frames, Writer::Task);
         }
     }
 

@@ -107,7 +107,10 @@ impl Node {
         let ending = watch::channel(None).0;
         let (failure, removal) = (ending.clone(), ending.clone());
         let failed = move |error: EngineError| end(&failure, Ending::Failed(error.to_string()));
-        let send = move |to: NodeId, frames: Vec<Frame>| sender.send_batched(to, &frames);
+        let busy = store.clone();
+        let send = move |to: NodeId, frames: Vec<Frame>| {
+            if busy.is_busy() { sender.queue_batched(to, &frames) } else { sender.send_batched(to, &frames) }
+        };
         let threads = Runtime::start_with(engine, inbox, send, clock, Arc::default(), failed);
         let threads = threads.map_err(io("start the threads of", &dir))?;
         let mut tasks: JoinSet<()> = tasks.into_iter().collect();
