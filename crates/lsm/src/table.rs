@@ -135,7 +135,8 @@ pub struct Table {
     pub file: Arc<TableFile>,
     /// By the positions of the blocks in the table.
     damage: Mutex<BTreeMap<u64, Damage>>,
-    /// True if a filter or one of two copies is damaged. No row is lost, and writing the table again cures it.
+    /// True if a filter or one of two copies is damaged, or if the open file has lost its name. No row is lost, and writing the
+    /// table again cures it.
     pub is_worn: AtomicBool,
 }
 
@@ -212,11 +213,23 @@ impl Table {
         }
     }
 
+    /// Lets the disk fetch the block in which the rows from a key on begin. Only the index is waited for.
+    pub fn prefetch(&self, key: &[u8]) -> Option<()> {
+        let mut handle = self.info.root;
+        for _ in 0..self.info.height {
+            let index = Block::new(self.content(handle, Mode::Cached).ok()?);
+            let row = Some(index.rows_before(key)).filter(|row| *row < index.rows())?;
+            handle = Handle::decode(&index.bytes[index.row(row).value?]);
+        }
+        self.read_ahead(handle, handle.offset..handle.offset + u64::from(handle.len));
+        Some(())
+    }
+
     fn id_of(&self, handle: Handle) -> BlockId {
         (self.file.number, self.info.offset + handle.offset)
     }
 
-    fn note_wear(&self) {
+    pub fn note_wear(&self) {
         if !self.is_worn.swap(true, Relaxed) {
             self.file.shared.findings.fetch_add(1, Relaxed);
         }

@@ -1,6 +1,6 @@
 //! The one writer of a tree: opens it, merges its tables, and replaces its manifest.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -148,6 +148,18 @@ impl Tree {
     /// Reads about so many bytes of the tables again, and continues there next time. What it finds is [`Version::damage`].
     pub fn scrub(&mut self, bytes: u64) {
         self.scrub.proceed(&self.version, bytes);
+    }
+
+    /// Looks for files that somebody has deleted, and returns those that are new. They are still open, so compaction can write
+    /// their tables again.
+    pub fn find_deleted(&self) -> Vec<PathBuf> {
+        let Ok(names) = self.folder.disk.list(&self.folder.path) else { return Vec::new() };
+        let found: BTreeSet<u64> = names.iter().filter_map(|name| Folder::number_of(name)).collect();
+        let is_new = |table: &&Arc<Table>| {
+            table.file.file.is_some() && !found.contains(&table.file.number) && !table.is_worn.load(Relaxed)
+        };
+        let tables = self.version.tables().filter(is_new).inspect(|table| table.note_wear());
+        tables.map(|table| table.file.path.clone()).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     /// Makes one step of compaction. False if none is due. A step that meets damage changes nothing, and later ones go around it.

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use bytes::Bytes;
 
 use crate::error::Error;
+use crate::filter;
 use crate::merge::Scan;
 use crate::partition::Partition;
 use crate::span::Span;
@@ -68,6 +69,15 @@ impl Version {
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
         let partition = &self.partitions[place_of(&self.partitions, key)];
         Ok(partition.find(key, Mode::Cached)?.and_then(|row| row.owned_value()))
+    }
+
+    /// Lets the disk fetch what a [`get`](Version::get) of a key will need, or with `is_scan` the beginning of a scan from it.
+    pub fn prefetch(&self, key: &[u8], is_scan: bool) {
+        let (tables, hash) = (&self.partitions[place_of(&self.partitions, key)].tables, filter::hash(key));
+        let needed = tables.iter().filter(|table| is_scan || table.may_have(key, hash));
+        for table in needed.take(if is_scan { tables.len() } else { 1 }) {
+            table.prefetch(key);
+        }
     }
 
     /// The rows of a span, in ascending or descending order. Unless `fills_cache`, their blocks are not kept.

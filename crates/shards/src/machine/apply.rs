@@ -223,12 +223,19 @@ impl Applying<'_, '_> {
     /// True if there were rows.
     fn clear_column(&mut self, column: Column, span: &Span) -> Result<bool, Fault> {
         let rows = self.record.rows(self.writer.view().clone());
-        let keys = rows.rows(column, span, false).take(CLEARED_ROWS_MAX + 1).map(|row| Ok(row?.0));
-        let keys = match keys.collect::<Result<Vec<Bytes>, Fault>>() {
-            // This is how an operator gets rid of damaged rows that have no copy. No other replica could come to another result.
-            Err(_) if self.record.configuration.members().len() == 1 => vec![Bytes::new(); CLEARED_ROWS_MAX + 1],
-            keys => keys?,
-        };
+        let mut keys = Vec::new();
+        for row in rows.rows(column, span, false).take(CLEARED_ROWS_MAX + 1) {
+            match row {
+                Ok((key, _)) => keys.push(key),
+                // The replicas need agree only on whether there were rows.
+                Err(fault) if keys.is_empty() && self.record.configuration.members().len() > 1 => return Err(fault),
+                // This is how an operator gets rid of damaged rows that have no copy.
+                Err(_) => {
+                    keys.resize(CLEARED_ROWS_MAX + 1, Bytes::new());
+                    break;
+                }
+            }
+        }
         drop(rows);
         self.record.usage.is_guess |= !keys.is_empty();
         self.shared.has_deleted.fetch_or(!keys.is_empty(), Relaxed);

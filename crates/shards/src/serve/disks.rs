@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use crate::api::{Error, RangeId, StoreId, Warning};
+use crate::command::Command;
 use crate::lock::lock;
 use crate::question::{Answer, Health, Question, Ranges};
 use crate::record::Record;
@@ -48,6 +49,20 @@ impl Core {
     /// The other voters of a range that are up and have all its rows, as far as this store knows.
     pub fn whole_copies(&self, range: RangeId, record: &Record) -> Vec<StoreId> {
         self.others_without(record, |health| health.damaged.contains(range) || health.empty.contains(range))
+    }
+
+    /// Reads what applying a command will read, because an entry that needs a damaged row costs every such replica its state.
+    /// So at least this one keeps it. The engine then also finds the rows in the cache.
+    pub(super) fn check_readable(&self, context: &RequestContext, command: &Command) -> Result<(), Error> {
+        let (rows, is_alone) = self.rows(context, |record| record.configuration.members().len() == 1)?;
+        let read = match command {
+            Command::Swap { row, .. } => rows.row(row.column, &row.key).map(drop),
+            Command::Clear(columns, span) if !is_alone => {
+                columns.iter().try_for_each(|column| rows.rows(*column, span, false).next().transpose().map(drop))
+            }
+            _ => Ok(()),
+        };
+        read.map_err(|fault| self.fail(fault))
     }
 
     /// Sends the client elsewhere if its request has failed on damaged rows of which there is a copy.

@@ -8,6 +8,7 @@ pub mod consensus;
 pub mod core;
 mod disks;
 mod placement;
+mod prefetch;
 mod raw;
 pub mod reshape;
 pub mod routing;

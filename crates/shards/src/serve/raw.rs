@@ -11,7 +11,9 @@ use crate::raw_value::{DELETED, RawValue};
 use crate::serve::budget::{Budgeted, check_apart, check_count};
 use crate::serve::consensus::check_size;
 use crate::serve::core::Core;
+use crate::serve::prefetch::KEYS_MAX;
 use crate::serve::routing::RequestContext;
+use crate::storage::RangeRows;
 
 static CRC: Crc<u64> = Crc::<u64>::new(&CRC_64_XZ);
 
@@ -115,6 +117,15 @@ fn first_key(request: &Raw) -> Option<&Bytes> {
     }
 }
 
+fn prefetch(rows: &RangeRows, space: Space, request: &Raw) {
+    let ask = |key: &Bytes, is_scan| rows.prefetch(column(space), &row_key(space, key), is_scan);
+    match request {
+        Raw::Get(keys) => keys.iter().take(KEYS_MAX).for_each(|key| ask(key, false)),
+        Raw::Scan { spans, reverse: false, .. } => spans.iter().take(KEYS_MAX).for_each(|span| ask(&span.start, true)),
+        _ => {}
+    }
+}
+
 impl Core {
     pub(super) async fn raw(&self, context: &RequestContext, space: Space, request: &Raw) -> Result<Response, Error> {
         if context.leads {
@@ -128,11 +139,11 @@ impl Core {
             _ => 0,
         };
         if let Some(mut command) = self.raw_command(context, space, request, lives_from)? {
-            if let Command::Swap { now, row, .. } = &mut command {
-                // An entry that needs a damaged row costs every such replica its state. And the engine then finds it in the cache.
-                let (rows, expires) = self.rows(context, |record| record.usage.expires)?;
-                rows.row(row.column, &row.key).map_err(|fault| self.fail(fault))?;
-                drop(rows);
+            if !matches!(command, Command::Write(_)) {
+                self.check_readable(context, &command)?;
+            }
+            if let Command::Swap { now, .. } = &mut command {
+                let (_, expires) = self.rows(context, |record| record.usage.expires)?;
                 *now = self.second_for(context, expires).await?;
             }
             if space == Space::Encoded && command.takes_space() {
@@ -140,6 +151,7 @@ impl Core {
             }
             return self.propose(context, &command, None).await;
         }
+        self.rows_to_prefetch(context).inspect(|rows| prefetch(rows, space, request));
         self.barrier(context).await?;
         let (rows, expires) = self.rows(context, |record| record.usage.expires)?;
         let now = self.second_for(context, expires).await?;

@@ -91,6 +91,7 @@ impl Core {
             }
             None => {}
         }
+        self.prefetch_versions(context, read);
         // The barrier comes after the announcement. It shows that the leader who has noted the read still led afterwards, and
         // it brings this replica every write for which the read has waited.
         self.barrier(context).await?;
@@ -355,8 +356,9 @@ impl Core {
     }
 
     pub(super) async fn destroy(&self, context: &RequestContext, span: &Span) -> Result<Response, Error> {
-        self.propose(context, &Command::Clear(vec![Column::Lock, Column::Write, Column::Data], span.encoded()), None)
-            .await
+        let command = Command::Clear(vec![Column::Lock, Column::Write, Column::Data], span.encoded());
+        self.check_readable(context, &command)?;
+        self.propose(context, &command, None).await
     }
 
     pub(super) fn lock_waits(&self) -> Response {

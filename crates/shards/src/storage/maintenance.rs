@@ -53,6 +53,19 @@ impl Storage {
         lock(&self.tree).scrub(bytes);
     }
 
+    /// Has the files that somebody has deleted written again.
+    pub fn rescue_deleted(&self) {
+        if let [first, others @ ..] = &lock(&self.tree).find_deleted()[..] {
+            tracing::error!(
+                file = %first.display(),
+                others = others.len(),
+                "files of `tables/` were deleted. They are still open, and their rows are being written again: keep the store \
+                 running, and delete nothing in its directory"
+            );
+            self.has_work.notify_one();
+        }
+    }
+
     /// The blocks that are known to be damaged.
     pub fn damage(&self) -> Vec<Damage> {
         self.saved().damage()

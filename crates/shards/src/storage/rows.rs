@@ -24,6 +24,11 @@ impl RangeRows {
         self.view.get(&self.layout.key(column, key))
     }
 
+    /// Lets the disk fetch a row, or with `is_scan` the first rows from it on.
+    pub fn prefetch(&self, column: Column, key: &[u8], is_scan: bool) {
+        self.view.saved.prefetch(&self.layout.key(column, key), is_scan);
+    }
+
     /// The rows of a span, as far as it is within the bounds.
     pub fn rows(&self, column: Column, span: &Span, reverse: bool) -> Rows<'_> {
         self.read(column, span, reverse, true)

@@ -21,7 +21,7 @@ pub async fn run(core: Arc<Core>) {
     let (interval, storage) = (core.settings.report_interval, &core.storage);
     // When the last checkpoint was noticed or tried, and when the store was last busy; each with its counter.
     let (mut saved, mut busy) = ((core.now(), storage.checkpoints()), (core.now(), 0));
-    let mut was_full = false;
+    let (mut was_full, mut listed) = (false, core.now());
     loop {
         let now = core.now();
         if saved.1 != storage.checkpoints() {
@@ -36,7 +36,16 @@ pub async fn run(core: Arc<Core>) {
             busy = (now, storage.changed_bytes());
         }
         let is_idle = now >= busy.0 + interval * IDLE_REPORTS;
-        let step = core.in_background(move |shared| shared.storage.maintain(is_idle, shared.is_log_full.load(Relaxed)));
+        let lists_files = now >= listed + interval;
+        if lists_files {
+            listed = now;
+        }
+        let step = core.in_background(move |shared| {
+            if lists_files {
+                shared.storage.rescue_deleted();
+            }
+            shared.storage.maintain(is_idle, shared.is_log_full.load(Relaxed))
+        });
         let has_more = step.await == Some(true);
         log_change(&core, &mut was_full);
         if !has_more {

@@ -95,8 +95,8 @@ async fn the_scrub_finds_damage_and_only_its_range_is_fetched() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn damage_in_all_replicas_costs_only_the_keys_of_its_block() {
+/// Three stores that have all lost the block with key 29.
+async fn damaged_everywhere() -> Cluster {
     let cluster = filled(3).await;
     let stores = cluster.stores.ids();
     // The first that finds it may give its replica up, and waits in vain. The others keep theirs, and are a quorum.
@@ -106,9 +106,26 @@ async fn damage_in_all_replicas_costs_only_the_keys_of_its_block() {
         !is_hit && is_found && cluster.raw.get(key(29)).await.is_err_and(|error| matches!(error, Error::Storage(_)))
     })
     .await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damage_in_all_replicas_costs_only_the_keys_of_its_block() {
+    let cluster = damaged_everywhere().await;
+    // If the replicas got this entry, each would have to give up its state.
+    let refusal = cluster.raw.delete_span(Span::new(key(29), key(30))).await.unwrap_err();
+    assert!(matches!(refusal, Error::Storage(_)), "{refusal}");
     for number in (0..KEYS).filter(|number| number.abs_diff(29) > 2) {
         assert_eq!(cluster.raw.get(key(number)).await.unwrap(), Some(value(number)));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keys_that_all_replicas_have_lost_can_be_deleted() {
+    let cluster = damaged_everywhere().await;
+    cluster.raw.delete_span(Span::new(key(26), key(40))).await.unwrap();
+    until("it is gone", async || cluster.stores.ids().into_iter().all(|store| !is_damaged(&cluster, store))).await;
+    assert_eq!(cluster.raw.scan(Span::default(), u32::MAX).await.unwrap().len(), KEYS as usize - 14);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -122,4 +139,17 @@ async fn a_store_that_is_alone_remembers_its_damage_until_the_keys_are_deleted()
     cluster.raw.delete_span(Span::new(key(20), key(40))).await.unwrap();
     until("it is gone", async || !is_damaged(&cluster, StoreId(1))).await;
     assert_eq!(cluster.raw.scan(Span::default(), u32::MAX).await.unwrap().len(), KEYS as usize - 20);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tables_that_are_deleted_under_a_running_store_are_written_again() {
+    let mut cluster = filled(1).await;
+    for (path, _) in tables(&cluster, StoreId(1)) {
+        drop(std::fs::remove_file(path)); // a merge may have been faster
+    }
+    let is_back = || (0..KEYS).step_by(7).chain([KEYS - 1]).all(|at| !places(&cluster, StoreId(1), at).is_empty());
+    until("they are back", async || is_back()).await;
+    cluster.stores.stop(StoreId(1)).await;
+    cluster.stores.restart(StoreId(1)).await.unwrap();
+    assert_eq!(cluster.raw.scan(Span::default(), u32::MAX).await.unwrap().len(), KEYS as usize);
 }
