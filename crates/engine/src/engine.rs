@@ -13,6 +13,8 @@ mod elections;
 mod events;
 mod groups;
 mod histories;
+mod holdings;
+mod leaving;
 mod lifecycle;
 mod repair;
 mod sleeping;
@@ -77,6 +79,8 @@ pub struct Engine<S: StateMachine> {
     /// True if a write of the log has begun since then.
     has_written: bool,
     last_tick: Duration,
+    /// The processes whose connections have broken.
+    suspects: BTreeSet<NodeId>,
     /// Which groups sleep. `None` if all of them get every tick.
     sleep: Option<Box<Sleep>>,
     /// Number of ticks, for groups that do not get all of them.
@@ -111,6 +115,7 @@ impl<S: StateMachine> Engine<S> {
             lets_groups_sleep: false,
             away: BTreeSet::new(),
             crowded: false,
+            leaves_until: Duration::ZERO,
             configurations: Configurations::default(),
         };
         Engine {
@@ -126,6 +131,7 @@ impl<S: StateMachine> Engine<S> {
             pinning_found: 0,
             has_written: true,
             last_tick: now,
+            suspects: BTreeSet::new(),
             sleep: None,
             ticks: 0,
         }
@@ -182,7 +188,7 @@ impl<S: StateMachine> Engine<S> {
         &self.shared.log
     }
 
-    /// True if the present write of the log has taken longer than an election timeout.
+    /// True if the present write of the log has taken longer than an election timeout, and much longer than the last ones.
     #[must_use]
     pub fn disk_stalls(&self) -> bool {
         self.shared.stall.hangs()

@@ -157,9 +157,12 @@ impl<S: StateMachine> Group<S> {
         // A member cannot be elected while its disk hangs, so it does not stand for election.
         if shared.crowded && self.seeks_leader() {
             self.node.await_election();
-        } else if self.node.role() == RoleKind::Leader || !shared.stall.hangs() {
+        } else if self.node.role() == RoleKind::Leader || !shared.stall.hangs() && !self.waits_for_votes(shared) {
             self.step(shared, Input::Tick, NO_PAYLOADS)?;
             self.notice_silence(shared);
+        }
+        if self.node.role() == RoleKind::Leader && self.node.commit_index() > self.node.durable_index() {
+            shared.stall.note_overtaken(shared.now);
         }
         // Proposals of the state machine would now be dropped, or could not be applied. The state machine returns them
         // again later.
@@ -181,6 +184,13 @@ impl<S: StateMachine> Group<S> {
         }
         self.hand_over_if_unfit(shared)?;
         self.continue_sending(shared)
+    }
+
+    /// True if this tick does not count, because an election is under way on slow disks.
+    fn waits_for_votes(&self, shared: &TurnContext) -> bool {
+        let has_voted = self.node.voted_for().is_some() && self.node.leader_of_term().is_none();
+        let tick = || shared.now.as_micros() / shared.settings.tick.as_micros().max(1);
+        has_voted && !tick().is_multiple_of(shared.stall.election_stretch(shared.election_timeout()).into())
     }
 
     /// True if committed entries cannot be applied, because too much data waits to be saved.
@@ -233,7 +243,7 @@ impl<S: StateMachine> Group<S> {
             return Ok(());
         };
         let unfit = shared.stall.hangs() || self.lag.is_long(shared.now, shared.election_timeout());
-        if unfit && matches!(message.body, Body::TimeoutNow) {
+        if (unfit || shared.now < shared.leaves_until) && matches!(message.body, Body::TimeoutNow) {
             return Ok(()); // a member that is not fit to lead does not accept the leadership
         }
         let (mut voter, mut lacks_leader) = (None, false);

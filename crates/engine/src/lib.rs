@@ -132,6 +132,7 @@ mod event;
 mod group;
 mod held;
 mod history;
+mod holding;
 mod machine;
 mod mending;
 mod not_taken;
@@ -154,6 +155,7 @@ pub use event::Event;
 pub use held::Held;
 pub use history::commits_file::CommitsJob;
 pub use history::{Divergence, HistoryConflict, HistoryGuard};
+pub use holding::Holding;
 pub use machine::{
     ChangeOutcome, CheckpointJob, Committed, InLog, Mend, Progress, ReceiveJob, ScrubStateJob, ScrubbedState,
     SnapshotSource, StateMachine,
@@ -164,6 +166,7 @@ pub use outbox::{Outbox, Scrub, Scrubbed};
 pub use requests::calls::QUESTIONS_MAX;
 pub use runtime::inbox::Inbox;
 #[cfg(unix)]
+pub use runtime::stop::hand_over;
 pub use runtime::threads::Runtime;
 pub use runtime::timings::{Histogram, HistogramSnapshot, Timings};
 pub use settings::Settings;

@@ -371,7 +371,7 @@ pub struct Progress {
     pub last: Index,
     /// The leader, if known.
     pub leader: Option<NodeId>,
-    /// True if the present write of the log has taken longer than an election timeout.
+    /// True if the present write of the log has taken longer than an election timeout, and much longer than the last ones.
     pub disk_stalled: bool,
     /// True if a disk is full, so that commands that take space are refused.
     pub low_space: bool,

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use kontiki_raft::{Configuration, GroupId, Incarnation, Index, LogPosition, NodeId, Term};
 
 use crate::error::MachineError;
+use crate::holding::Holding;
 
 /// Position of the first checkpoint of a group that was created while its engine ran. No log has this entry, so a member
 /// that lacks the first state receives it as a snapshot.
@@ -41,12 +42,18 @@ pub enum NotCreated {
     Reserved,
 }
 
+type Answer<T> = Box<dyn FnOnce(T) + Send>;
+
 pub(crate) enum Order<S> {
     Create(NewGroup<S>),
     CreateAgain(NewGroup<S>),
     /// The replica stays if its log has a configuration after this index.
     Remove(GroupId, Index),
     HandOver(GroupId, NodeId),
+    GoOnAlone(GroupId),
+    /// One step of an orderly stop. The answer is the number of groups that are not ready for it.
+    Leave(Answer<usize>),
+    Holdings(Answer<Vec<Holding>>),
     Run(Box<dyn FnOnce() -> Result<(), MachineError> + Send>),
 }
 
@@ -98,6 +105,21 @@ impl<S> Orders<S> {
     /// [`Event::Transfer`](crate::Event::Transfer), this never makes proposals wait for a member that is far behind.
     pub fn hand_over(&self, group: GroupId, to: NodeId) {
         self.lock().push(Order::HandOver(group, to));
+    }
+
+    /// Makes this replica the only member of its group, like [`GroupStart::force_new_cluster`](crate::GroupStart). Entries
+    /// that only others have are lost, and a majority of the former members must never run again. A damaged replica ignores it.
+    pub fn go_on_alone(&self, group: GroupId) {
+        self.lock().push(Order::GoOnAlone(group));
+    }
+
+    /// Gives [`Engine::holdings`](crate::Engine::holdings) to `answer`, within a turn.
+    pub fn holdings(&self, answer: impl FnOnce(Vec<Holding>) + Send + 'static) {
+        self.lock().push(Order::Holdings(Box::new(answer)));
+    }
+
+    pub(crate) fn leave(&self, answer: impl FnOnce(usize) + Send + 'static) {
+        self.lock().push(Order::Leave(Box::new(answer)));
     }
 
     /// Runs a job on the thread that writes checkpoints, in order with them. This is for work of state machines that share

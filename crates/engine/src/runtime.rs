@@ -2,5 +2,6 @@
 
 pub(crate) mod inbox;
 #[cfg(unix)]
+pub(crate) mod stop;
 pub(crate) mod threads;
 pub(crate) mod timings;

@@ -39,6 +39,8 @@ pub(crate) struct TurnContext {
     pub away: BTreeSet<NodeId>,
     /// True while so many groups are awake that those without a leader wait for their turn to elect one.
     pub crowded: bool,
+    /// Until this time the process is about to stop, and accepts no leadership.
+    pub leaves_until: Duration,
     /// Configurations that many groups have.
     pub configurations: Configurations,
 }

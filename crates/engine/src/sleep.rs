@@ -9,7 +9,7 @@
 //! and they fall asleep again when it is applied, without a word to each other.
 //!
 //! - **The leader's process ends, or is silent for an election timeout.** Its followers wake, and elect another leader.
-//!   No beat is sent while the log's disk hangs.
+//!   No beat is sent by a process that has given up because its disk hangs.
 //! - **A follower's process is silent.** The group continues to sleep if the others are a quorum. When the process
 //!   returns, the leader wakes and brings the follower up to date. Then the returned process gets its share of the
 //!   leaderships.
@@ -170,7 +170,7 @@ impl Sleep {
             .iter_mut()
             .filter_map(|(id, contact)| contact.pass_time(self.listened, timeout).then_some(*id));
         let lost = silent.map(Change::Lost).collect();
-        if now >= self.next_beat && !shared.stall.hangs() {
+        if now >= self.next_beat && !shared.stall.has_given_up() {
             // Beats keep their times, even if one of them is late.
             let interval = timeout / BEATS;
             self.next_beat =
@@ -185,7 +185,7 @@ impl Sleep {
     /// Sends the questions and answers of this turn. Groups stay awake until they are answered, so these do not wait for a
     /// beat.
     pub fn send_news(&mut self, shared: &mut TurnContext) {
-        if !shared.stall.hangs() {
+        if !shared.stall.has_given_up() {
             for (id, contact) in self.contacts.iter_mut().filter(|(_, contact)| contact.has_news()) {
                 send(shared, *id, &contact.news(self.boot));
             }

@@ -68,14 +68,14 @@ fn a_leader_whose_disk_hangs_is_replaced_within_two_election_timeouts() {
 }
 
 #[test]
-fn where_nobody_can_take_over_the_office_is_given_up() {
+fn where_nobody_can_do_better_a_leader_stays_for_long() {
     let (mut cluster, leader) = settle(3);
     // The others receive nothing except that this leader steps down. They are too far behind to take over.
     let others: Vec<NodeId> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
     cluster.hang(leader);
     others.iter().for_each(|id| cluster.hang(*id));
     cluster.propose(leader, GROUP);
-    cluster.run(ELECTION_TIMEOUT * 7 / 5);
+    cluster.run(ELECTION_TIMEOUT * 52 / 5);
     assert_eq!(cluster.engine(leader).unwrap().node(GROUP).unwrap().role(), RoleKind::Leader, "nobody holds its log");
     cluster.run(ELECTION_TIMEOUT / 5);
     assert_ne!(cluster.engine(leader).unwrap().node(GROUP).unwrap().role(), RoleKind::Leader);

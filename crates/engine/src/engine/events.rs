@@ -101,10 +101,12 @@ impl<S: StateMachine> Engine<S> {
         match news {
             Received::Frame { from, frame } => self.receive_frame(from, frame, proposals),
             Received::Suspect(peer) => {
+                self.suspects.insert(peer);
                 self.doubt_lineages(peer);
                 self.suspect(peer)
             }
             Received::Connected(peer) => {
+                self.suspects.remove(&peer);
                 self.mending.values_mut().for_each(|mending| mending.connected(&self.shared, peer));
                 if let Some(sleep) = &mut self.sleep {
                     sleep.elections.connected(peer);

@@ -144,6 +144,15 @@ impl<S: StateMachine> Groups<S> {
         })
     }
 
+    /// All groups, in no certain order.
+    pub fn ids(&self) -> impl Iterator<Item = GroupId> {
+        let id = |place| match self.table.get(place)? {
+            Form::Unpacked(slot) => Some(slot.group.id()),
+            Form::Packed(packed) => Some(packed.id),
+        };
+        self.places(|_| true).into_iter().filter_map(id)
+    }
+
     /// Packs a group when it has slept for a while.
     pub fn pack_later(&mut self, place: GroupSlot) {
         if self.unpacked(place).is_some_and(|slot| !std::mem::replace(&mut slot.idle, true)) {

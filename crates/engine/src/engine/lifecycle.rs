@@ -32,6 +32,8 @@ pub(super) struct Lifecycle<S: StateMachine> {
     orders: Option<Orders<S>>,
     /// Replicas that are not durable yet.
     arriving: BTreeMap<GroupId, Replica<S>>,
+    /// Those of them whose first state has found the disk full.
+    without_space: Vec<GroupId>,
     /// Groups that were split off and are not safe yet, each with the group from which it came.
     parents: BTreeMap<GroupId, GroupId>,
     /// The same groups, with the time at which they should be safe.
@@ -49,6 +51,7 @@ impl<S: StateMachine> Default for Lifecycle<S> {
         Lifecycle {
             orders: None,
             arriving: BTreeMap::new(),
+            without_space: Vec::new(),
             parents: BTreeMap::new(),
             children_due: VecDeque::new(),
             postponed: BTreeMap::new(),
@@ -75,6 +78,7 @@ impl<S: StateMachine> Engine<S> {
         self.lifecycle.early.expire(self.shared.now);
         let orders = self.lifecycle.orders.as_ref().map(Orders::take).unwrap_or_default();
         self.warn_of_late_children();
+        self.save_first_states_again();
         for order in orders {
             match order {
                 Order::Create(new) => self.create(new, None)?,
@@ -85,6 +89,12 @@ impl<S: StateMachine> Engine<S> {
                     let is_ready = group.keeps_up(to) && !group.node().hands_over() && !shared.away.contains(&to);
                     if is_ready { group.input(shared, Input::TransferLeadership(Some(to))) } else { Ok(()) }
                 })?,
+                Order::GoOnAlone(group) => {
+                    self.forget_history(group);
+                    self.with(group, |group, shared| group.input(shared, Input::ForceNewCluster))?;
+                }
+                Order::Leave(answer) => answer(self.leave()?),
+                Order::Holdings(answer) => answer(self.holdings()),
                 Order::Run(job) => self.shared.parts.push((PROCESS, PartJob::alone(job))),
             }
         }
@@ -175,10 +185,25 @@ impl<S: StateMachine> Engine<S> {
         let saves = |arriving: &&mut Replica<S>| !arriving.origin.configuration.voters.is_empty();
         if let Some(arriving) = self.lifecycle.arriving.get_mut(&group).filter(saves) {
             arriving.machine.finish_checkpoint(done)?;
+            if arriving.machine.checkpointed().position.index < FIRST_STATE.index {
+                self.lifecycle.without_space.push(group);
+                return Ok(());
+            }
             let leads = arriving.machine.leads_first_term();
             self.record_first_state(group, leads);
         }
         Ok(())
+    }
+
+    /// The state machines decide when another attempt on a full disk is due, and get ticks for that.
+    fn save_first_states_again(&mut self) {
+        let Lifecycle { without_space, arriving, jobs, .. } = &mut self.lifecycle;
+        without_space.retain(|group| {
+            let Some(Replica { machine, origin, .. }) = arriving.get_mut(group) else { return false };
+            machine.tick(self.shared.now, false);
+            let job = machine.begin_checkpoint(FIRST_STATE, &origin.configuration, &|_| None);
+            job.map(|job| jobs.push((*group, job))).is_none()
+        });
     }
 
     fn record_first_state(&mut self, group: GroupId, leads: bool) {
