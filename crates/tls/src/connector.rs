@@ -1,5 +1,6 @@
 //! The dialing side, for connections from a member to its peers, and from the command line to members.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +29,22 @@ pub struct Connector {
     server_name: Option<ServerName<'static>>,
     /// The certificate's file, for error messages.
     shown: Option<String>,
+    usage: TlsUsage,
+    source: Option<IpAddr>,
+}
+
+/// Which connections of a member use TLS. With the last two, a cluster can turn it on while it serves, and needs no other
+/// addresses for that: first all members prefer it, and then all require it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TlsUsage {
+    /// Those whose URL says so.
+    #[default]
+    ByScheme,
+    /// Also the others, unless the handshake fails.
+    Preferred,
+    /// All.
+    Required,
 }
 
 /// The flags of the command line, as in etcdctl.
@@ -101,7 +118,34 @@ impl Connector {
         let watched: Vec<PathBuf> = watched.into_iter().flatten().cloned().collect();
         let shown = given.cert_file.as_ref().map(|file| format!("{} (--{})", file.display(), role.client_cert_flag()));
         let config = Reloading::new(watched, move || config(role, &given, &files, protocols).map(Arc::new))?;
-        Ok(Connector { config, server_name, shown })
+        Ok(Connector { config, server_name, shown, usage: TlsUsage::default(), source: None })
+    }
+
+    /// Chooses which connections use TLS.
+    #[must_use]
+    pub fn with_usage(self, usage: TlsUsage) -> Connector {
+        Connector { usage, ..self }
+    }
+
+    /// Which connections use TLS.
+    #[must_use]
+    pub fn usage(&self) -> TlsUsage {
+        self.usage
+    }
+
+    /// For a member that listens at `listening`, and tells its peers to use `advertised`. If that is the same IP address, its
+    /// certificate must name it, so its connections should come from there: peers check their source against the certificate,
+    /// and the system may choose another address of the machine.
+    #[must_use]
+    pub fn for_member_at(self, listening: IpAddr, advertised: &str) -> Connector {
+        let is_named = advertised.trim_matches(['[', ']']).parse() == Ok(listening);
+        Connector { source: self.source.or(is_named.then_some(listening)), ..self }
+    }
+
+    /// The local address for connections. `None` lets the system choose.
+    #[must_use]
+    pub fn source(&self) -> Option<IpAddr> {
+        self.source
     }
 
     /// Does the handshake on a new connection to `host`, which is a name, or an address without brackets and port.

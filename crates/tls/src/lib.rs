@@ -29,7 +29,7 @@ mod x509;
 use std::path::PathBuf;
 
 pub use acceptor::{Accepted, Acceptor};
-pub use connector::{ClientStream, Connector, ConnectorFiles};
+pub use connector::{ClientStream, Connector, ConnectorFiles, TlsUsage};
 pub use error::{
     CERTIFICATE_REFUSED, CERTIFICATE_WANTED, CertificateProblem, HandshakeError, HandshakeFailure, TlsError, explain,
 };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use kontiki_tls::{Acceptor, PlainSocket, TlsSocket};
+use kontiki_tls::{Acceptor, PlainSocket, TlsSocket, TlsUsage};
 use tokio::io::AsyncRead;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -31,10 +31,7 @@ async fn tell_members(shared: &TransportState, stream: Stream, address: Origin) 
         bytes.extend(crc32c::crc32c(&told).to_le_bytes());
         bytes.extend(told);
     }
-    // Where dials are screened, each of them asks.
-    if shared.screening().is_none() {
-        tracing::info!(%address, "sent the list of members to a process that will join a cluster");
-    }
+    tracing::debug!(%address, "sent the list of members");
     // If the other side is already gone, the answer does not matter.
     let _ = timeout(shared.options.handshake_timeout, stream.write_all(&bytes)).await;
 }
@@ -79,8 +76,10 @@ pub(crate) async fn accept(shared: Arc<TransportState>, listener: Listening, tls
 /// Does the handshake of a new connection.
 async fn welcome(shared: Arc<TransportState>, tls: Option<Arc<Acceptor>>, stream: PlainSocket, address: Origin) {
     let heard = match tls {
-        None => plain(&shared, stream).await,
-        Some(acceptor) => secure(&shared, &acceptor, stream, address).await,
+        Some(acceptor) if !acceptor.allows_plaintext() || begins_with_tls(&shared, &stream).await => {
+            secure(&shared, &acceptor, stream, address).await
+        }
+        Some(_) | None => plain(&shared, stream).await,
     };
     let (stream, opening) = match heard {
         Ok(heard) => heard,
@@ -89,13 +88,15 @@ async fn welcome(shared: Arc<TransportState>, tls: Option<Arc<Acceptor>>, stream
     let (hello, addresses) = match opening {
         Ok(Opening::Hello(hello, mut addresses)) => {
             // If this member uses TLS, nobody can make it dial without TLS.
-            addresses.retain(|told| matches!(stream, Stream::Plain(_)) || Address::of(told).secure);
+            let by_scheme = shared.connector.as_ref().is_none_or(|tls| tls.usage() == TlsUsage::ByScheme);
+            addresses.retain(|told| !by_scheme || matches!(stream, Stream::Plain(_)) || Address::of(told).secure);
             (hello, addresses)
         }
         Ok(Opening::MemberList) => return tell_members(&shared, stream, address).await,
         Err(error @ HandshakeError::Version(_)) => {
             return refuse(&shared, stream, address, error.to_string(), false).await;
         }
+        Err(HandshakeError::Refused { reason, .. }) => return refuse(&shared, stream, address, reason, false).await,
         Err(error) => return shared.warn_inbound(address, &error.to_string()),
     };
     let (identity, expected, origin) = (hello.identity, hello.expected, address.ip());
@@ -133,6 +134,13 @@ async fn welcome(shared: Arc<TransportState>, tls: Option<Arc<Acceptor>>, stream
 /// A connection with its opening message, or why it cannot continue.
 type Heard = Result<(Stream, Result<Opening, HandshakeError>), String>;
 
+/// The first byte of TLS is the type of its record for handshakes.
+async fn begins_with_tls(shared: &TransportState, stream: &PlainSocket) -> bool {
+    let (PlainSocket::Tcp(stream), mut first) = (stream, [0]) else { return true };
+    drop(timeout(shared.options.handshake_timeout, stream.peek(&mut first)).await); // an error comes again with the next read
+    first == [0x16]
+}
+
 async fn plain(shared: &TransportState, mut stream: PlainSocket) -> Heard {
     let opening = opening_in_time(shared, &mut stream).await?;
     Ok((Stream::Plain(stream), opening))
@@ -141,12 +149,15 @@ async fn plain(shared: &TransportState, mut stream: PlainSocket) -> Heard {
 async fn secure(shared: &TransportState, acceptor: &Acceptor, stream: PlainSocket, address: Origin) -> Heard {
     let accepted = acceptor.accept(stream, shared.options.handshake_timeout).await;
     let mut stream = accepted.map_err(|error| error.to_string())?.stream;
+    let mut opening = opening_in_time(shared, &mut stream).await?;
     // A process that can open the Unix socket is on this machine, and the socket's permissions allow it.
-    if let Some(ip) = address.ip() {
-        let fits = acceptor.check_address(&stream, ip, &shared.hosts()).await;
-        fits.map_err(|error| format!("{error}; --peer-skip-client-san-verification would let it in"))?;
+    if let Some(ip) = address.ip()
+        && let Err(error) = acceptor.check_address(&stream, ip, &shared.hosts()).await
+    {
+        // Its certificate is from our authority, so it may hear the reason. Its operator looks at that log first.
+        let reason = format!("{error}; --peer-skip-client-san-verification would let it in");
+        opening = Err(HandshakeError::Refused { reason, removed: false });
     }
-    let opening = opening_in_time(shared, &mut stream).await?;
     Ok((Stream::Tls(Box::new(TlsSocket::from(stream))), opening))
 }
 

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_tls::{ClientStream, Connector, PlainSocket};
+use kontiki_tls::{ClientStream, Connector, PlainSocket, TlsUsage};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpSocket, TcpStream, UnixStream, lookup_host};
 use tokio::time::timeout;
@@ -49,7 +49,9 @@ async fn connect(address: Address<'_>, from: Option<IpAddr>) -> Result<PlainSock
 }
 
 async fn connect_tcp(target: SocketAddr, from: Option<IpAddr>) -> io::Result<TcpStream> {
-    let stream = match from.filter(|from| from.is_ipv4() == target.is_ipv4()) {
+    let can_reach =
+        |from: &IpAddr| from.is_ipv4() == target.is_ipv4() && (target.ip().is_loopback() || !from.is_loopback());
+    let stream = match from.filter(can_reach) {
         None => TcpStream::connect(target).await?,
         Some(from) => {
             let socket = if target.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
@@ -99,12 +101,19 @@ impl<'a> Dialer<'a> {
     /// The same, without hiding the type of the connection.
     pub(crate) async fn dial(self, address: &str, time_limit: Duration) -> Result<Dialed, ConnectError> {
         let address = Address::of(address);
-        let stream = connect(address, self.from).await?;
-        if !address.secure {
-            return Ok(Dialed::Plain(stream));
+        let usage = self.connector.map(Connector::usage).unwrap_or_default();
+        if !address.secure && usage == TlsUsage::ByScheme {
+            return Ok(Dialed::Plain(connect(address, self.from).await?));
         }
-        let connector = self.connector.ok_or(ConnectError::NoTls)?;
-        Ok(Dialed::Tls(Box::new(connector.connect(address.host(), stream, time_limit).await?)))
+        let stream = connect(address, self.from.or(self.connector.and_then(Connector::source))).await?;
+        match self.connector.ok_or(ConnectError::NoTls)?.connect(address.host(), stream, time_limit).await {
+            Ok(stream) => Ok(Dialed::Tls(Box::new(stream))),
+            Err(error) if !address.secure && usage == TlsUsage::Preferred => {
+                tracing::info!(address = address.authority, %error, "no TLS connection to this peer: trying without");
+                Ok(Dialed::Plain(connect(address, self.from).await?))
+            }
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Asks the member at an address for the list of members, like [`crate::ask`].

@@ -233,11 +233,11 @@ pub(crate) async fn open(
 }
 
 /// Opens a connection to ask for the list of members. The list follows after this handshake.
-pub(crate) async fn ask(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Result<(), HandshakeError> {
+pub(crate) async fn ask(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Result<Identity, HandshakeError> {
     stream.write_all(&opening([MEMBER_LIST, 0], [0; 5])).await?;
     match Answer::read(stream).await? {
         Answer { refusal: Some(reason), removed, .. } => Err(HandshakeError::Refused { reason, removed }),
-        Answer { refusal: None, .. } => Ok(()),
+        Answer { refusal: None, identity, .. } => Ok(identity),
     }
 }
 

@@ -111,6 +111,7 @@ mod report;
 #[cfg(unix)]
 mod screening;
 #[cfg(unix)]
+mod search;
 mod statistics;
 #[cfg(unix)]
 mod stream;

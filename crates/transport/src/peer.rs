@@ -121,6 +121,17 @@ impl Peer {
         addresses.clone_into(&mut lock(&self.told));
     }
 
+    /// The peer has answered at an address that was not known. That counts until it sends its addresses itself.
+    pub(crate) fn found_at(&self, address: String) {
+        lock(&self.told).insert(0, address);
+        self.links.iter().for_each(Link::redial_now);
+    }
+
+    /// The addresses that the peer has sent on a connection that is still open.
+    pub(crate) fn told(&self) -> Vec<String> {
+        if self.is_heard() { lock(&self.told).clone() } else { Vec::new() }
+    }
+
     /// The new addresses are used from the next dial on.
     pub(crate) fn set_addresses(&self, addresses: Vec<String>) {
         *lock(&self.addresses) = addresses;

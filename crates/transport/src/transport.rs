@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::accept;
+use crate::connect::Dialer;
 use crate::dial;
 use crate::frame::{Class, Frame};
 use crate::handshake::Hello;
@@ -25,6 +26,7 @@ use crate::options::{Identity, Options};
 use crate::peer::{Peer, Task};
 use crate::report::{Deliver, Reporter, Tend, WarnLimit, lock};
 use crate::screening::{Screening, Stranger};
+use crate::search;
 use crate::statistics::PeerStatistics;
 
 #[cfg(test)]
@@ -37,6 +39,7 @@ const GUESTS_MAX: usize = 16;
 pub struct Transport {
     shared: Arc<TransportState>,
     acceptors: Mutex<Vec<Task>>,
+    searches: Mutex<BTreeMap<String, Task>>,
 }
 
 /// What the tasks of a transport share.
@@ -105,7 +108,7 @@ impl Transport {
             dials: AtomicU64::new(0),
             started: Instant::now(),
         });
-        let transport = Transport { shared, acceptors: Mutex::default() };
+        let transport = Transport { shared, acceptors: Mutex::default(), searches: Mutex::default() };
         // The members must be known before the first connection is refused because its member is unknown.
         transport.set_peers(peers);
         let accept = |(listener, tls)| {
@@ -181,6 +184,26 @@ impl Transport {
         *write(&self.shared.own_addresses) = addresses;
     }
 
+    /// Names an address at which some peer may be by now. While a peer cannot be reached, this member asks who is there.
+    pub fn search_at(&self, address: String) {
+        let start = |address: &String| {
+            let (shared, address) = (Arc::clone(&self.shared), address.clone());
+            Task::new(&self.shared.runtime.spawn(async move {
+                let dialer = Dialer::new(shared.connector.as_deref(), shared.local_address());
+                search::search(&address, shared.identity.cluster_id, dialer, || shared.all_peers()).await;
+            }))
+        };
+        lock(&self.searches).entry(address).or_insert_with_key(start);
+    }
+
+    /// The addresses that connected members have sent, also those that are not among the peers.
+    #[must_use]
+    pub fn told_addresses(&self) -> Vec<(NodeId, String)> {
+        let mut all = self.shared.all_peers();
+        all.extend(read(&self.shared.guests).values().cloned());
+        all.iter().flat_map(|peer| peer.told().into_iter().map(|address| (peer.id, address))).collect()
+    }
+
     /// Sets the local address for new connections to peers. Without one the system chooses.
     pub fn dial_from(&self, local_address: Option<IpAddr>) {
         *write(&self.shared.local_address) = local_address;
@@ -219,6 +242,7 @@ impl Transport {
     pub fn shutdown(&self) {
         self.shared.reporter.close();
         lock(&self.acceptors).clear();
+        lock(&self.searches).clear();
         *write(&self.shared.tell) = None;
         self.set_peers(Vec::new());
         *write(&self.shared.screening) = None;
@@ -245,6 +269,10 @@ impl TransportState {
     pub(crate) fn peer(&self, id: NodeId) -> Option<Arc<Peer>> {
         let known = read(&self.peers).get(&id).cloned();
         known.or_else(|| read(&self.guests).get(&id).cloned())
+    }
+
+    pub(crate) fn all_peers(&self) -> Vec<Arc<Peer>> {
+        read(&self.peers).values().cloned().collect()
     }
 
     /// The peer that sent this hello. A member of this cluster that sends its addresses is accepted before the layer
