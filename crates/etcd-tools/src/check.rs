@@ -26,6 +26,9 @@ pub struct CheckArgs {
     /// The directory of its log, if it was started with --wal-dir
     #[arg(long, value_name = "DIR")]
     wal_dir: Option<PathBuf>,
+    /// Also say what is lost if this member goes on alone, with --force-new-cluster
+    #[arg(long, conflicts_with = "write_out")]
+    before_force: bool,
     /// Format of the report
     #[arg(short, long, default_value = "simple", value_name = "FORM")]
     write_out: Form,
@@ -97,6 +100,17 @@ fn simple(args: &CheckArgs, report: &CheckReport) -> String {
     }
     for finding in &report.findings {
         line(&mut text, format_args!("{}: {}; {}", word(finding.severity), finding.what, finding.advice));
+    }
+    if let Some(log) = report.log.as_ref().filter(|_| args.before_force) {
+        let revision = report.state.as_ref().map_or(0, |state| state.revision);
+        line(
+            &mut text,
+            format_args!(
+                "if this member goes on alone, writes that the others have committed after entry {} are lost; it has at least \
+                 revision {revision}. Of several members, take the one with the highest term, and then the highest last entry",
+                log.last
+            ),
+        );
     }
     let dir = args.dir.display();
     if report.is_whole() {

@@ -63,9 +63,10 @@ impl Service for Endpoint {
                 std::future::ready(())
             });
         }
-        calls(|mut request, respond| {
+        let unsent = kontiki_net::grpc::Unsent::default();
+        calls(move |mut request, respond| {
             add_name(&mut request, arrival);
-            call::serve(&self.server, request, respond)
+            call::serve(&self.server, unsent.clone(), request, respond)
         })
     }
 

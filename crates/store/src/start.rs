@@ -336,12 +336,13 @@ impl Opened {
     /// Assembles the parts of the store, with the connections to the others.
     #[must_use]
     pub fn assemble(self, peers: Arc<dyn Peers>, inbox: Arc<Inbox<StoreMachine>>) -> MemberParts {
-        let Opened { options, auth, identity, lock, marker, engine, link, surroundings, waits, .. } = self;
+        let Opened { options, auth, identity, lock, marker, mut engine, link, surroundings, waits, .. } = self;
         let timings = Arc::new(Timings::default());
         let parts = Parts {
             data_dir: options.data_dir.clone(),
             link,
             inbox: inbox.clone(),
+            orders: engine.orders(),
             peers,
             timings: timings.clone(),
             election_timeout: options.election_timeout,
@@ -487,6 +488,9 @@ impl Opened {
         transport.dial_from(dialing.local_address);
         transport.set_own_addresses(own_addresses);
         transport.set_peers(peers);
+        // If all members have moved at once, only the flags know where they are.
+        let listed = self.options.initial_cluster.iter().filter(|member| member.name != self.options.name);
+        listed.flat_map(|member| &member.peer_urls).for_each(|url| transport.search_at(url.clone()));
         Ok(Arc::new(transport))
     }
 }

@@ -54,6 +54,7 @@ pub(crate) struct Parts {
     pub data_dir: PathBuf,
     pub link: Arc<Link>,
     pub inbox: Arc<Inbox<StoreMachine>>,
+    pub orders: kontiki_engine::Orders<StoreMachine>,
     pub surroundings: Surroundings,
     pub peers: Arc<dyn Peers>,
     pub timings: Arc<Timings>,
@@ -325,8 +326,10 @@ impl Store {
     /// Stops the store. If this member is the leader, it first transfers the leadership. Everything that was
     /// acknowledged is already durable.
     pub async fn stop(&self) {
-        if self.0.link.leadership.borrow().is_leader {
-            self.hand_over().await;
+        let parts = &*self.0;
+        if parts.link.leadership.borrow().is_leader && parts.peers.statistics().values().any(|peer| peer.connected) {
+            kontiki_engine::hand_over(&parts.orders, &parts.inbox, &*parts.surroundings.clock, parts.election_timeout)
+                .await;
         }
         self.last_checkpoint().await;
         self.0.inbox.close();

@@ -61,7 +61,11 @@ fn connector(config: &ServerConfig, tls: &TlsFiles) -> Result<Option<Arc<Connect
         Some(Discovery::Registry(_)) | None => Connector::for_peers(tls),
     };
     match connector {
-        Ok(connector) => Ok(Some(Arc::new(connector))),
+        Ok(connector) => {
+            let listening = config.listen_peer.iter().filter_map(|url| url.host.parse().ok());
+            let pairs = listening.flat_map(|ip| config.advertise_peer.iter().map(move |url| (ip, &url.host)));
+            Ok(Some(Arc::new(pairs.fold(connector, |connector, (ip, host)| connector.for_member_at(ip, host)))))
+        }
         Err(error) if needed => Err(value(error)),
         // Without these flags, the system's certificate authorities are used, and small container images do not have
         // them.

@@ -1,16 +1,20 @@
-//! `member list`, `add`, `remove`, `update` and `promote`.
+//! `member list`, `add`, `remove`, `replace`, `update` and `promote`.
+
+use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use kontiki_api::rpc::{
     MemberAddRequest, MemberListRequest, MemberListResponse, MemberPromoteRequest, MemberRemoveRequest,
-    MemberUpdateRequest,
+    MemberUpdateRequest, StatusRequest,
 };
 use kontiki_cli::Failure;
-use kontiki_etcd_client::Context;
+use kontiki_etcd_client::{Connection, Context};
 
 use super::get;
 use super::member_show::{Added, Changed};
 use super::show;
+
+const SETTLING: Duration = Duration::from_secs(7);
 
 /// Commands about members.
 #[derive(Subcommand, Debug)]
@@ -28,6 +32,11 @@ pub enum MemberCommand {
         /// ID of the member, in hexadecimal
         #[arg(num_args = 0..)]
         id: Vec<String>,
+    },
+    /// Replace a member that has lost its data: remove it, and add a new one with its name and its peer URLs.
+    Replace {
+        /// Name of the member, or its ID in hexadecimal
+        member: String,
     },
     /// Change the peer URLs of a member.
     Update(UpdateArgs),
@@ -70,6 +79,7 @@ pub async fn run(context: &Context, command: MemberCommand) -> Result<(), Failur
         MemberCommand::List { consistency } => list(context, &consistency).await,
         MemberCommand::Add(args) => add(context, args).await,
         MemberCommand::Remove { id } => remove(context, &id).await,
+        MemberCommand::Replace { member } => replace(context, &member).await,
         MemberCommand::Update(args) => update(context, args).await,
         MemberCommand::Promote { id } => promote(context, &id).await,
     }
@@ -105,6 +115,45 @@ async fn remove(context: &Context, words: &[String]) -> Result<(), Failure> {
     let request = MemberRemoveRequest { id };
     let answer = context.write(async |to| Ok(to.cluster().member_remove(request).await?.into_inner())).await?;
     printer.print(&Changed { id, how: "removed from", header: answer.header, members: answer.members })
+}
+
+async fn replace(context: &Context, word: &str) -> Result<(), Failure> {
+    let printer = show::printer::<Added>(context)?;
+    let listed = members(context, true).await?.members;
+    let mut meant = listed.into_iter().filter(|member| member.name == word || format!("{:x}", member.id) == word);
+    let (Some(old), None) = (meant.next(), meant.next()) else {
+        return Err(Failure::arguments(format!("{word:?} is not one member: give an ID that `member list` shows")));
+    };
+    for url in &old.client_urls {
+        let ask = async |member: &Connection| Ok(member.maintenance().status(StatusRequest {}).await?.into_inner());
+        if context.ask_only(url, ask).await.is_ok_and(|status| status.header.is_some_and(|it| it.member_id == old.id)) {
+            return Err(Failure::error(format!("member {word} answers at {url}: to replace it, stop it first")));
+        }
+    }
+    let remove = MemberRemoveRequest { id: old.id };
+    let remove = async || context.write(async |to| to.cluster().member_remove(remove).await).await;
+    when_settled(remove).await?;
+    let add = MemberAddRequest { peer_urls: old.peer_urls.clone(), is_learner: old.is_learner };
+    let add = async || context.write(async |to| Ok(to.cluster().member_add(add.clone()).await?.into_inner())).await;
+    let rest = format!(
+        "The old member is removed. Go on with `kontiki ctl member add {} --peer-urls {}`.",
+        old.name,
+        old.peer_urls.join(",")
+    );
+    let answer = when_settled(add).await.map_err(|failure| failure.advising(Some(rest)))?;
+    printer.print(&Added { name: old.name, peer_urls: old.peer_urls, answer })
+}
+
+/// A cluster refuses changes of its members until these have been connected for five seconds. A change that has taken effect
+/// is refused the second time, so it can be repeated.
+async fn when_settled<T>(change: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
+    let deadline = Instant::now() + SETTLING;
+    loop {
+        match change().await {
+            Err(_) if Instant::now() < deadline => tokio::time::sleep(SETTLING / 20).await,
+            result => return result,
+        }
+    }
 }
 
 async fn update(context: &Context, args: UpdateArgs) -> Result<(), Failure> {

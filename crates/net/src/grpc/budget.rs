@@ -10,6 +10,8 @@ use tonic::Status;
 pub struct Budget {
     used: Arc<AtomicUsize>,
     limit: usize,
+    /// For one client: what it has taken, and up to where that counts as modest.
+    own: Option<(Arc<AtomicUsize>, usize)>,
 }
 
 /// The part of a budget that one request has taken. It is returned when this is dropped.
@@ -22,7 +24,13 @@ pub struct Charge {
 impl Budget {
     /// A budget of `limit` bytes.
     pub fn new(limit: usize) -> Budget {
-        Budget { used: Arc::default(), limit }
+        Budget { used: Arc::default(), limit, own: None }
+    }
+
+    /// The same budget for one client. A quarter of it is kept for clients that have at most `modest` bytes, so a greedy one
+    /// cannot shut them out.
+    pub fn share(&self, modest: usize) -> Budget {
+        Budget { own: Some((Arc::default(), modest)), ..self.clone() }
     }
 
     /// A part that has taken nothing yet.
@@ -35,7 +43,9 @@ impl Charge {
     /// Takes more. Only bytes that have arrived are counted, so a client cannot use up the budget with mere claims.
     pub fn add(&mut self, bytes: usize) -> Result<(), Status> {
         self.bytes += bytes;
-        if self.budget.used.fetch_add(bytes, Relaxed) + bytes > self.budget.limit {
+        let Budget { used, limit, own } = &self.budget;
+        let is_greedy = own.as_ref().is_some_and(|(own, modest)| own.fetch_add(bytes, Relaxed) + bytes > *modest);
+        if used.fetch_add(bytes, Relaxed) + bytes > if is_greedy { limit / 4 * 3 } else { *limit } {
             return Err(Status::resource_exhausted("the store has too many large requests: try again later"));
         }
         Ok(())
@@ -45,6 +55,9 @@ impl Charge {
 impl Drop for Charge {
     fn drop(&mut self) {
         self.budget.used.fetch_sub(self.bytes, Relaxed);
+        if let Some((own, _)) = &self.budget.own {
+            own.fetch_sub(self.bytes, Relaxed);
+        }
     }
 }
 
@@ -52,6 +65,16 @@ impl Drop for Charge {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+
+    #[test]
+    fn a_greedy_client_leaves_room_for_modest_ones() {
+        let budget = Budget::new(100);
+        let (greedy, modest) = (budget.share(10), budget.share(10));
+        let mut held = greedy.charge();
+        held.add(75).unwrap();
+        assert!(greedy.charge().add(1).is_err() && modest.charge().add(11).is_err());
+        modest.charge().add(10).unwrap();
+    }
 
     #[test]
     fn bytes_come_back_also_after_a_refusal() {

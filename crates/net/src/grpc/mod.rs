@@ -9,6 +9,7 @@ mod deadline;
 mod frame;
 mod reader;
 mod response;
+mod unsent;
 
 use http::{HeaderMap, header};
 
@@ -17,6 +18,7 @@ pub use deadline::{timeout, within};
 pub use frame::{PREFIX, pack, prefix};
 pub use reader::{Message, MessageReader, ReadError, Reading, is_gzip};
 pub use response::{CONTENT_TYPE, Gone, ResponseStream, refuse, refuse_with, respond_unary};
+pub use unsent::{Room, Unsent};
 
 /// Bytes that the other side may send in advance on one connection.
 pub const CONNECTION_WINDOW: u32 = 16 << 20;

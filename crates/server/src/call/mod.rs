@@ -10,6 +10,7 @@ use bytes::Bytes;
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::Request;
+use kontiki_net::grpc::Unsent;
 use tonic::{Code, Status};
 
 use self::dispatch::{Binary, UnaryResponse};
@@ -25,13 +26,21 @@ use crate::shared::{Server, Terms};
 /// Responses up to this size are compressed by the connection's own task.
 const COMPRESSED_AT_ONCE_MAX: usize = 64 * 1024;
 
+/// About what a long response leaves in its connection while the client does not read.
+const LONG_ROOM_BYTES: usize = 256 * 1024;
+
 /// Serves a gRPC call. The futures of unary calls stay small; those of rare and long-lived calls are boxed.
-pub(crate) async fn serve(server: &Arc<Server>, request: Request<RecvStream>, respond: SendResponse<Bytes>) {
+pub(crate) async fn serve(
+    server: &Arc<Server>,
+    unsent: Unsent,
+    request: Request<RecvStream>,
+    respond: SendResponse<Bytes>,
+) {
     // The path is compared as it is, including a query, and is not decoded.
     let path = request.uri().path_and_query().map_or("", |path| path.as_str());
     let Some(info) = Method::at_path(path) else { return grpc::refuse(respond, &unknown(path)) };
     let span = server.settings.traces.as_ref().and_then(|traces| traces.begin(info.path, request.headers()));
-    let code = call(server, info, request, respond).await;
+    let code = call(server, &unsent, info, request, respond).await;
     if let Some(span) = span {
         span.end(code);
     }
@@ -40,19 +49,21 @@ pub(crate) async fn serve(server: &Arc<Server>, request: Request<RecvStream>, re
 /// Serves the call and counts it. Returns the status code of the response.
 async fn call(
     server: &Arc<Server>,
+    unsent: &Unsent,
     info: &'static MethodInfo,
     request: Request<RecvStream>,
     respond: SendResponse<Bytes>,
 ) -> Code {
     let began = server.metrics.extensive().then(Instant::now);
     let begun = server.metrics.call(info.method).begin();
-    let code = handle(server, info, request, respond).await;
+    let code = handle(server, unsent, info, request, respond).await;
     begun.finish(code, began);
     code
 }
 
 async fn handle(
     server: &Arc<Server>,
+    unsent: &Unsent,
     info: &'static MethodInfo,
     request: Request<RecvStream>,
     respond: SendResponse<Bytes>,
@@ -79,7 +90,7 @@ async fn handle(
         Kind::Unary if info.method.waits() => {
             Box::pin(unary_waiting(server, info.method, &terms, requests, respond)).await
         }
-        Kind::Unary => unary(server, info.method, &terms, requests, respond).await,
+        Kind::Unary => unary(server, unsent, info.method, &terms, requests, respond).await,
         Kind::ServerStream | Kind::BidiStream => {
             Box::pin(streaming(server, info.method, &terms, requests, respond)).await
         }
@@ -88,6 +99,7 @@ async fn handle(
 
 async fn unary(
     server: &Arc<Server>,
+    unsent: &Unsent,
     method: Method,
     terms: &Terms,
     mut requests: MessageReader,
@@ -97,11 +109,24 @@ async fn unary(
     let began = Instant::now();
     let work = async {
         let message = only_message(counters, &mut requests).await?;
-        dispatch::unary::<Binary>(server, method, message).await
+        let again = (method == Method::Range).then(|| message.clone());
+        let response = dispatch::unary::<Binary>(server, method, message).await?;
+        let bytes = match &response {
+            UnaryResponse::Whole(message) => message.len(),
+            UnaryResponse::Long(_) => LONG_ROOM_BYTES,
+        };
+        match (unsent.room(bytes), again) {
+            (None, Some(message)) => {
+                drop(response);
+                let room = unsent.until_room(bytes).await;
+                Ok((Box::pin(dispatch::unary::<Binary>(server, method, message)).await?, room))
+            }
+            (room, _) => Ok((response, room.unwrap_or_default())),
+        }
     };
     let result = match within(terms.timeout, work).await {
-        Ok(UnaryResponse::Whole(message)) => Ok(message),
-        Ok(UnaryResponse::Long(answer)) => {
+        Ok((UnaryResponse::Whole(message), room)) => Ok(room.hold(message)),
+        Ok((UnaryResponse::Long(answer), _room)) => {
             return Box::pin(send_long(server, method, began, terms, *answer, respond)).await;
         }
         Err(status) => Err(status),

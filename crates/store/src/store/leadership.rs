@@ -1,16 +1,11 @@
 //! Transfers the leadership to another member.
 
-use std::time::Duration;
-
 use kontiki_engine::Event;
 use kontiki_raft::NodeId;
 
 use super::Store;
 use crate::entry::GROUP;
 use crate::error::StoreError;
-
-/// How often a member that is stopping checks if another one is still connected.
-const HAND_OVER_POLL: Duration = Duration::from_millis(20);
 
 impl Store {
     /// Transfers the leadership to this voter, or to the one with the most complete log. Only the leader can do this.
@@ -38,25 +33,6 @@ impl Store {
         match parts.within(2 * parts.election_timeout, moved).await {
             Some(Ok(_)) => Ok(()),
             _ => Err(StoreError::TransferTimeout),
-        }
-    }
-
-    /// Transfers the leadership, unless no other member is connected. Then waits a moment: until a follower hears of the
-    /// new leader, it forwards proposals to this member, and they are lost unless this member passes them on.
-    pub(super) async fn hand_over(&self) {
-        let alone = async {
-            while self.0.peers.statistics().values().any(|peer| peer.connected) {
-                self.0.sleep(HAND_OVER_POLL).await;
-            }
-        };
-        tokio::select! {
-            biased;
-            () = alone => {}
-            moved = self.move_leader(None) => match moved {
-                // By default more than two heartbeats, which are about one round trip apart.
-                Ok(()) => self.0.sleep(self.0.election_timeout / 4).await,
-                Err(error) => tracing::warn!(%error, "could not transfer the leadership before stopping"),
-            },
         }
     }
 }
