@@ -3,6 +3,7 @@
 //! There is an adapter for each group, and there can be very many. So it has no thread, task, timer or channel, and
 //! allocates only while something happens in its group.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -41,6 +42,8 @@ mod tests;
 const CHECKPOINT_BYTES_MIN: u64 = 4 << 20;
 /// After more bytes of commands, a state may be too large to keep copies of thousands in memory.
 const SHARED_UNSAVED_MAX: u64 = 256 << 10;
+/// Time between two attempts at a checkpoint while the disk is full.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// What an applied command counts in addition to its length.
 const COMMAND_OVERHEAD: u64 = 32;
 
@@ -63,6 +66,8 @@ pub struct Adapter<M> {
 struct Work<M> {
     /// The state was damaged, and there is no checkpoint of a new one yet.
     lost: bool,
+    /// Set if the last checkpoint has found no space.
+    full: Option<Retry>,
     /// Set while a checkpoint is being written.
     writing: Option<Arc<Request>>,
     receiving: Option<Arc<Receiving<M>>>,
@@ -72,15 +77,25 @@ struct Work<M> {
     scrub: Option<Arc<Mutex<Option<Checkpoint>>>>,
 }
 
+/// When the next checkpoint may begin on a full disk.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Retry {
+    /// The next tick brings the time.
+    Later,
+    At(Duration),
+    Now,
+}
+
 impl<M> Default for Work<M> {
     fn default() -> Work<M> {
-        Work { lost: false, writing: None, receiving: None, batches: Vec::new(), scrub: None }
+        Work { lost: false, full: None, writing: None, receiving: None, batches: Vec::new(), scrub: None }
     }
 }
 
 impl<M> Work<M> {
     fn is_done(&self) -> bool {
         !self.lost
+            && self.full.is_none()
             && self.writing.is_none()
             && self.receiving.is_none()
             && self.batches.is_empty()
@@ -127,7 +142,7 @@ impl<M: StateMachine> Adapter<M> {
 
     /// The state machine has the state of this checkpoint.
     fn continue_from(&mut self, saved: Saved, children: Vec<GroupId>) {
-        self.replica.set_configuration(Arc::clone(&saved.meta.configuration));
+        self.set_configuration(Arc::clone(&saved.meta.configuration));
         self.use_checkpoint(saved);
         self.unsaved = 0;
         self.set_children(children);
@@ -139,10 +154,18 @@ impl<M: StateMachine> Adapter<M> {
         &self.machine
     }
 
+    fn set_configuration(&self, configuration: Arc<Configuration>) {
+        self.replica.set_configuration(configuration);
+        self.common.has_other_members.store(true, Relaxed);
+    }
+
     fn use_checkpoint(&mut self, saved: Saved) {
         self.saved = saved;
         if let Some(work) = &mut self.work {
             (work.lost, work.scrub) = (false, None);
+            if work.full.take().is_some() {
+                tracing::info!(group = self.replica.id.0, "the disk has space for checkpoints again");
+            }
         }
     }
 
@@ -163,7 +186,8 @@ impl<M: StateMachine> Adapter<M> {
 }
 
 impl<M: StateMachine> EngineMachine for Adapter<M> {
-    type CheckpointDone = Saved;
+    /// `None` if the disk is full.
+    type CheckpointDone = Option<Saved>;
 
     fn checkpointed(&self) -> SnapshotMeta {
         self.saved.meta.clone()
@@ -174,7 +198,7 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
         self.replica.count(entries.iter().filter(|entry| entry.command.is_some()).count());
         for entry in entries {
             if let Some(configuration) = entry.configuration {
-                self.replica.set_configuration(configuration);
+                self.set_configuration(configuration);
             }
             let Some((proposer, command)) = entry.command.as_deref().and_then(entry::decode) else { continue };
             let result = match command {
@@ -199,7 +223,7 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
     /// A checkpoint writes the whole state. If the log may grow as large as the state, the disk writes at most twice as
     /// much as the commands need.
     fn wants_checkpoint(&self) -> bool {
-        self.unsaved >= self.saved.bytes.max(CHECKPOINT_BYTES_MIN)
+        self.is_low_on_space() || self.unsaved >= self.saved.bytes.max(CHECKPOINT_BYTES_MIN)
     }
 
     /// The size of the state is not known, but it seldom grows by more than its commands.
@@ -212,8 +236,9 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
         at: LogPosition,
         configuration: &Arc<Configuration>,
         _log: InLog<'_>,
-    ) -> Option<CheckpointJob<Saved>> {
-        if at == self.saved.meta.position {
+    ) -> Option<CheckpointJob<Option<Saved>>> {
+        let must_wait = self.work.as_ref().and_then(|work| work.full).is_some_and(|retry| retry != Retry::Now);
+        if at == self.saved.meta.position || must_wait {
             return None;
         }
         debug_assert!(at.index >= self.saved.meta.position.index, "a checkpoint never replaces a later one");
@@ -223,12 +248,19 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
         let head = Head { meta: meta.clone(), children: self.children().to_vec() };
         let request = common.states.request(group, Some((head, self.machine.snapshot())));
         (self.unsaved, self.work().writing) = (0, Some(Arc::clone(&request)));
-        Some(Box::new(move || Ok(Saved { meta, bytes: common.states.complete(group, &request)? })))
+        Some(Box::new(move || Ok(common.states.complete(group, &request)?.map(|bytes| Saved { meta, bytes }))))
     }
 
-    fn finish_checkpoint(&mut self, done: Saved) -> Result<(), MachineError> {
+    fn finish_checkpoint(&mut self, done: Option<Saved>) -> Result<(), MachineError> {
         self.work().writing = None;
-        self.use_checkpoint(done);
+        match done {
+            Some(saved) => self.use_checkpoint(saved),
+            None if self.work().full.replace(Retry::Later).is_some() => {}
+            None => tracing::error!(
+                group = self.group().0,
+                "the disk is full: the log keeps its entries, and as a leader this member refuses commands. Free some space"
+            ),
+        }
         Ok(())
     }
 
@@ -366,6 +398,10 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
         true // nobody else knows what a command does
     }
 
+    fn is_low_on_space(&self) -> bool {
+        self.work.as_ref().is_some_and(|work| work.full.is_some())
+    }
+
     fn call(&mut self, _now: Duration, _body: &Bytes) -> Bytes {
         Bytes::new() // this interface sends no requests to the leader's state machine
     }
@@ -394,13 +430,20 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
         self.replica.set_conflict(conflict);
     }
 
-    fn tick(&mut self, _now: Duration, _leading: bool) -> Vec<Bytes> {
+    fn tick(&mut self, now: Duration, _leading: bool) -> Vec<Bytes> {
+        if let Some(retry) = self.work.as_mut().and_then(|work| work.full.as_mut()) {
+            *retry = match *retry {
+                Retry::Later => Retry::At(now + RETRY_AFTER),
+                Retry::At(time) if now < time => Retry::At(time),
+                Retry::At(_) | Retry::Now => Retry::Now,
+            };
+        }
         Vec::new()
     }
 
     /// A single group keeps its own timers.
     fn may_sleep(&self) -> bool {
-        self.common.replicas.are_several()
+        self.common.replicas.are_several() && !self.is_low_on_space()
     }
 
     fn split_off(&mut self) -> Vec<NewGroup<Adapter<M>>> {
@@ -408,17 +451,18 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
     }
 
     fn created(&mut self, result: Result<(), NotCreated>) {
+        self.common.has_other_members.store(true, Relaxed);
         self.announce(result);
     }
 
-    fn removed(&mut self) -> Option<CheckpointJob<Saved>> {
+    fn removed(&mut self) -> Option<CheckpointJob<Option<Saved>>> {
         let (common, replica) = (Arc::clone(&self.common), Arc::clone(&self.replica));
         let request = common.states.request(replica.id, None);
         Some(Box::new(move || {
             common.states.complete_removal(replica.id, &request)?;
             let caller = common.replicas.remove(replica.id);
             common.proposals.answer(caller.map(|token| (token, Ok(Bytes::new()))));
-            Ok(Saved::default())
+            Ok(None)
         }))
     }
 

@@ -14,6 +14,7 @@ use crate::machine::StateMachine;
 use crate::network::Network;
 use crate::settings::Settings;
 use crate::storage::{Environment, Plan};
+use crate::tls::Tls;
 use crate::transport::{OwnTransport, Transport};
 
 /// The directory of a node on its disk in memory.
@@ -39,6 +40,7 @@ pub struct Builder<M> {
     pub(crate) listen: Option<String>,
     pub(crate) advertise: Option<String>,
     pub(crate) peers: BTreeMap<NodeId, String>,
+    pub(crate) tls: Option<Tls>,
     pub(crate) network: Option<Network>,
     pub(crate) transport: Option<OwnTransport>,
     groups: BTreeSet<GroupId>,
@@ -65,6 +67,7 @@ impl<M: StateMachine> Builder<M> {
             listen: None,
             advertise: None,
             peers: BTreeMap::new(),
+            tls: None,
             network: None,
             transport: None,
             groups: BTreeSet::from([GroupId(1)]),
@@ -96,16 +99,23 @@ impl<M: StateMachine> Builder<M> {
         self
     }
 
-    /// The address at which others reach this node, if it is not the one given to [`listen`](Builder::listen). Only
-    /// nodes that [join](Builder::join) a cluster need it, because the others do not know them.
+    /// The address at which others reach this node, if it is not the one given to [`listen`](Builder::listen). The
+    /// others learn it from here if they were not given it, as for a node that [joins](Builder::join) or has moved.
     pub fn advertise(mut self, address: impl Into<String>) -> Self {
         self.advertise = Some(address.into());
         self
     }
 
-    /// Another member and its address, `host:port`. At their first start, all members must name the same ones.
+    /// Another member and its address, `host:port`. At their first start, all members must name the same ones. A node
+    /// that joins needs only one. Nodes learn and remember the other addresses, and new ones of members that move.
     pub fn peer(mut self, member: NodeId, address: impl Into<String>) -> Self {
         self.peers.insert(member, address.into());
+        self
+    }
+
+    /// Encrypts the connections between members, and lets in only those with a certificate.
+    pub fn tls(mut self, tls: Tls) -> Self {
+        self.tls = Some(tls);
         self
     }
 
@@ -152,7 +162,8 @@ impl<M: StateMachine> Builder<M> {
     }
 
     /// This node goes on alone in all its groups, with the data that it has. This is the last resort if a majority is
-    /// lost for good, or has [another history](crate::Conflict). Commands that only the others had are lost.
+    /// lost for good, or has [another history](crate::Conflict). Commands that only the others had are lost:
+    /// [`inspect`](Builder::inspect) says beforehand which these can be.
     ///
     /// Stop all other members first, and never start them with their old directories again. This works once: later starts
     /// ignore it, until the node has started without it.
@@ -195,6 +206,11 @@ impl<M: StateMachine> Builder<M> {
             if !has_port(address) {
                 return wrong(format!("{place}: {address:?} is not an address: write host:port"));
             }
+        }
+        if self.tls.is_some() && (self.network.is_some() || self.transport.is_some()) {
+            return wrong(
+                "Builder::tls is for the node's own connections: leave it out with a network or a transport".to_owned(),
+            );
         }
         let others = self.others().map_err(StartError::Settings)?;
         if self.joins && others.is_empty() {

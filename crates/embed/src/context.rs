@@ -1,7 +1,7 @@
 //! What a node and the handles of its groups share: everything that a call needs.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use crate::adapter::Adapter;
 use crate::adapter::common::Common;
+use crate::addresses::Introductions;
 use crate::error::Error;
 use crate::machine::StateMachine;
 use crate::settings::Settings;
@@ -25,6 +26,8 @@ pub struct NodeContext<M: StateMachine> {
     /// Why the node has stopped by itself.
     pub failure: watch::Sender<Option<String>>,
     pub stopped: AtomicBool,
+    /// Set if the node has connections of its own.
+    pub introductions: OnceLock<Introductions>,
 }
 
 impl<M: StateMachine> NodeContext<M> {
@@ -35,7 +38,16 @@ impl<M: StateMachine> NodeContext<M> {
         settings: Settings,
     ) -> NodeContext<M> {
         let (failure, stopped) = (watch::Sender::new(None), AtomicBool::new(false));
-        NodeContext { common, orders, inbox: Arc::default(), clock, settings, failure, stopped }
+        NodeContext {
+            common,
+            orders,
+            inbox: Arc::default(),
+            clock,
+            settings,
+            failure,
+            stopped,
+            introductions: OnceLock::new(),
+        }
     }
 
     /// Sends a request of `bytes` bytes, and waits for its result. `send` gets the token of the caller.

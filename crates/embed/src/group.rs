@@ -160,6 +160,14 @@ impl<M: StateMachine> Group<M> {
     /// [`Error::NotLeader`] on other members than the leader. [`Error::Rejected`] if the learner does not catch up in
     /// time.
     pub async fn promote(&self, learner: NodeId) -> Result<(), Error> {
+        let replica = self.member_replica()?;
+        let members = replica.configuration();
+        if let Some(introductions) = self.context.introductions.get()
+            && replica.status().leads
+            && members.is_learner(learner)
+        {
+            introductions.until_known(learner, &members.voters).await;
+        }
         self.change(MemberChange::Promote(learner)).await
     }
 
@@ -169,6 +177,29 @@ impl<M: StateMachine> Group<M> {
     /// [`Error::NotLeader`] on other members than the leader.
     pub async fn remove(&self, member: NodeId) -> Result<(), Error> {
         self.change(MemberChange::Remove(member)).await
+    }
+
+    /// Puts a new member in the place of one that is lost: adds it, gives it a vote when it has caught up, and removes the old
+    /// one. Its node must be started as for [`Group::add_learner`]. After an error, call this again: it skips what is done.
+    ///
+    /// # Errors
+    /// As for these three steps.
+    pub async fn replace(&self, old: NodeId, new: NodeId) -> Result<(), Error> {
+        let (replica, rejected) = (self.member_replica()?, |reason| Err(Error::Rejected { reason }));
+        let (status, members) = (replica.status(), || replica.configuration());
+        if old == new {
+            return rejected(format!("{old} cannot replace itself: give the new node another ID"));
+        }
+        if !status.leads {
+            return Err(Error::NotLeader { leader: status.leader });
+        }
+        if !members().is_member(new) {
+            self.add_learner(new).await?;
+        }
+        if !members().is_voter(new) {
+            self.promote(new).await?;
+        }
+        if members().is_member(old) { self.remove(old).await } else { Ok(()) }
     }
 
     /// Hands the leadership over to another member, for example before this node is shut down.

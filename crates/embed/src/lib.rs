@@ -101,7 +101,7 @@
 //!
 //! # Your own transport
 //!
-//! Nodes connect to each other over plain TCP. If you need TLS, or have connections between your processes already,
+//! Nodes connect to each other over TCP, with [TLS](Builder::tls) if you wish. If you have connections between your processes already,
 //! implement [`Transport`], two methods, and give it to [`Builder::transport`].
 //!
 //! # Reads
@@ -223,6 +223,7 @@
 #![cfg(unix)]
 
 mod adapter;
+mod addresses;
 mod builder;
 mod checked;
 mod conflict;
@@ -247,6 +248,7 @@ mod states;
 mod storage;
 #[cfg(test)]
 mod tests;
+mod tls;
 mod transport;
 mod waiting;
 
@@ -255,6 +257,7 @@ pub use bytes::Bytes;
 pub use conflict::Conflict;
 pub use error::{Error, StartError};
 pub use group::Group;
+pub use kontiki_engine::Holding;
 pub use kontiki_raft::{GroupId, Index, NodeId, Term};
 pub use machine::{RestoreError, Snapshot, StateMachine};
 pub use metrics::Metrics;
@@ -264,6 +267,7 @@ pub use replica::{Members, Status};
 pub use settings::Settings;
 #[cfg(feature = "simulator")]
 pub use simulator::{Client, Simulation, SimulationFailure};
+pub use tls::Tls;
 pub use transport::{BadMessage, Inbox, Transport};
 
 /// Runs the examples in the README as tests.

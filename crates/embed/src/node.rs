@@ -6,15 +6,18 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_engine::{EngineError, Event, Runtime, Timings};
+use kontiki_engine::{EngineError, Event, Holding, Runtime, Timings};
 use kontiki_raft::{Configuration, GroupId, NodeId};
+use kontiki_tls::{Acceptor, Connector};
 use kontiki_transport::{
     Frame, Identity as PeerIdentity, Listener, Options as TransportOptions, Received, Tend, Transport,
 };
 use kontiki_world::{DirectoryLock, DirectoryWatch, entropy};
 use tokio::sync::oneshot;
+use tokio::task::JoinSet;
 
 use crate::adapter::Adapter;
+use crate::addresses::{Addresses, Introductions};
 use crate::builder::Builder;
 use crate::context::{Life, NodeContext};
 use crate::error::{Error, StartError, io};
@@ -22,11 +25,11 @@ use crate::group::Group;
 use crate::machine::StateMachine;
 use crate::metrics::Metrics;
 use crate::network::Plug;
-use crate::replica::Replica;
 use crate::storage::{self, Opened};
+use crate::tls::Tls;
 use crate::transport::{self, Deliver};
 
-/// How often to look whether other members have taken over.
+/// How often to look whether the last calls have ended.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
 const FILES_GONE: &str = "the data directory was deleted or moved while this node runs, so its next start will not find it. If \
                           it was moved, stop the node and put it back. Otherwise replace this member";
@@ -61,9 +64,28 @@ pub struct Traffic {
 /// What ends with a node, in this order.
 struct Running<M: StateMachine> {
     _threads: Runtime<Adapter<M>>,
-    sockets: Option<Arc<Transport>>,
+    sockets: Option<Sockets>,
     files: DirectoryWatch,
     _lock: DirectoryLock,
+}
+
+/// What a node needs for connections of its own.
+struct Port {
+    listener: Option<TcpListener>,
+    tls: Option<(Arc<Acceptor>, Arc<Connector>)>,
+    addresses: Addresses,
+}
+
+/// These connections.
+struct Sockets {
+    tasks: JoinSet<()>,
+    transport: Arc<Transport>,
+}
+
+impl Drop for Sockets {
+    fn drop(&mut self) {
+        self.transport.shutdown(); // an aborted task keeps it until the runtime gets to that task
+    }
 }
 
 /// Sends frames to a member.
@@ -88,23 +110,23 @@ impl<M: StateMachine> Builder<M> {
         let (plan, environment) = (self.plan()?, self.environment()?);
         let (clock, listen) = (Arc::clone(&environment.clock), self.listen.clone());
         let needed = vec![environment.dir.join("identity"), environment.dir.join("log")];
-        // This reads files and may look up a name, so it must not block a thread that runs tasks. It has a thread of its
-        // own, because what others free of a thread's memory is often not used again while that thread idles in a pool.
+        let (tls, peers) = (self.tls.clone(), self.peers.clone());
         let open = move || {
+            let tls = tls.as_ref().map(Tls::read).transpose()?;
             let opened = storage::open(&plan, &environment, Box::new(machine))?;
+            let Opened { engine, common, .. } = &opened;
+            let groups = common.replicas.all();
+            let logged = groups.iter().filter_map(|it| engine.membership(it.id)).flat_map(|it| it.members()).collect();
+            let addresses =
+                Addresses::open(peers, logged, Arc::clone(&common.states.disk), environment.dir.join("addresses"));
             let listener = listen.map(|address| bind(&address)).transpose()?;
-            Ok::<_, StartError>((opened, listener))
+            Ok((opened, Port { listener, tls, addresses }))
         };
-        let (sender, opening) = oneshot::channel();
-        let thread = std::thread::Builder::new().name("kontiki-open".to_owned());
-        thread.spawn(move || drop(sender.send(open()))).map_err(io("start a thread of", self.member))?;
-        let panicked =
-            |_| StartError::Storage("cannot open the data: a panic, perhaps in the state machine".to_owned());
-        let (Opened { mut engine, common, lock }, listener) = opening.await.map_err(panicked)??;
+        let (Opened { mut engine, common, lock }, port) = on_thread(self.member, open).await?;
         let files = lock.watch(needed, FILES_GONE).map_err(io("start a thread of", self.member))?;
         let context = Arc::new(NodeContext::new(common, engine.orders(), Arc::clone(&clock), self.settings));
-        let address = listener.as_ref().and_then(|listener| listener.local_addr().ok());
-        let (send, sockets) = self.connect(&context, listener, address).map_err(io("connect", self.member))?;
+        let address = port.listener.as_ref().and_then(|listener| listener.local_addr().ok());
+        let (send, sockets) = self.connect(&context, port, address).map_err(io("connect", self.member))?;
         let life = Life(Arc::clone(&context));
         let failed = move |error: EngineError| life.0.fail(error.to_string());
         let (inbox, timings) = (Arc::clone(&context.inbox), Arc::new(Timings::default()));
@@ -118,13 +140,27 @@ impl<M: StateMachine> Builder<M> {
         })
     }
 
+    /// Says for each group what the data of this stopped node has, and so what may be lost if it
+    /// [goes on alone](Builder::force_new_cluster). Of several nodes that are left, choose the one with the highest
+    /// [`Holding::last`]. This reads the data as a start does, but talks to nobody.
+    ///
+    /// # Errors
+    /// As [`Builder::start`], and if the directory has no data.
+    pub async fn inspect(
+        self,
+        machine: impl Fn(GroupId) -> M + Send + Sync + 'static,
+    ) -> Result<Vec<Holding>, StartError> {
+        let (plan, environment) = (self.plan()?, self.environment()?);
+        on_thread(self.member, move || storage::inspect(plan, &environment, Box::new(machine))).await
+    }
+
     /// Connects the node with the other members in the way that was chosen. Also returns the sockets, if it has some.
     fn connect(
         &self,
         context: &Arc<NodeContext<M>>,
-        listener: Option<TcpListener>,
+        port: Port,
         address: Option<SocketAddr>,
-    ) -> std::io::Result<(Sender, Option<Arc<Transport>>)> {
+    ) -> std::io::Result<(Sender, Option<Sockets>)> {
         let inbox = Arc::clone(&context.inbox);
         let deliver: Deliver = Arc::new(move |news| {
             inbox.post(Event::Received(news));
@@ -137,17 +173,17 @@ impl<M: StateMachine> Builder<M> {
             own.transport.start(transport::Inbox(deliver));
             return Ok((Box::new(move |to, frames| own.send(to, &frames)), None));
         }
-        let sockets = self.open_sockets(context, listener, address)?;
-        let sender = Arc::clone(&sockets);
+        let sockets = self.open_sockets(context, port, address)?;
+        let sender = Arc::clone(&sockets.transport);
         Ok((Box::new(move |to, frames| sender.send_batched(to, &frames)), Some(sockets)))
     }
 
     fn open_sockets(
         &self,
         context: &Arc<NodeContext<M>>,
-        listener: Option<TcpListener>,
+        Port { listener, tls, addresses }: Port,
         address: Option<SocketAddr>,
-    ) -> std::io::Result<Arc<Transport>> {
+    ) -> std::io::Result<Sockets> {
         let identity = PeerIdentity { cluster_id: self.cluster, member_id: self.member, boot: entropy() };
         let inbox = Arc::clone(&context.inbox);
         let deliver = Arc::new(move |received: Vec<Received>| {
@@ -161,8 +197,11 @@ impl<M: StateMachine> Builder<M> {
         });
         // The others are dialed only when this member knows its own address, which the first message contains.
         let known = self.peers.keys().map(|id| (*id, Vec::new())).collect();
-        let listeners = listener.into_iter().map(Listener::from).collect();
-        let transport = Transport::start(identity, listeners, known, None, deliver, TransportOptions::default())?;
+        let (tls, connector) = tls.unzip();
+        let listeners: Vec<_> = listener.map(|socket| Listener { socket, tls }).into_iter().collect();
+        let listens = !listeners.is_empty();
+        let options = TransportOptions::default();
+        let transport = Arc::new(Transport::start(identity, listeners, known, connector.clone(), deliver, options)?);
         let (tended, busy) = (Arc::clone(&context.inbox), Arc::clone(&context.common));
         transport.tend_with(Tend {
             turn: Box::new(move || tended.turn()),
@@ -170,9 +209,31 @@ impl<M: StateMachine> Builder<M> {
         });
         let reachable = address.filter(|address| !address.ip().is_unspecified()).map(|address| address.to_string());
         transport.set_own_addresses(self.advertise.clone().or(reachable).into_iter().collect());
-        transport.set_peers(self.peers.iter().map(|(id, address)| (*id, vec![address.clone()])).collect());
-        Ok(Arc::new(transport))
+        transport.set_peers(addresses.peers(&BTreeSet::new()));
+        let mut tasks = JoinSet::new();
+        if listens {
+            context.introductions.get_or_init(|| Introductions {
+                transport: Arc::downgrade(&transport),
+                connector: connector.clone(),
+                done: Default::default(),
+            });
+            tasks.spawn(addresses.follow(Arc::clone(&transport), connector, Arc::clone(&context.common)));
+        }
+        Ok(Sockets { tasks, transport })
     }
+}
+
+/// Runs work that reads files or looks up a name, and so must not block a thread that runs tasks. It has a thread of its own,
+/// because what others free of a thread's memory is often not used again while that thread idles in a pool.
+async fn on_thread<T: Send + 'static>(
+    member: NodeId,
+    work: impl FnOnce() -> Result<T, StartError> + Send + 'static,
+) -> Result<T, StartError> {
+    let (sender, done) = oneshot::channel();
+    let thread = std::thread::Builder::new().name("kontiki-open".to_owned());
+    thread.spawn(move || drop(sender.send(work()))).map_err(io("start a thread of", member))?;
+    done.await
+        .map_err(|_| StartError::Storage("cannot open the data: a panic, perhaps in the state machine".to_owned()))?
 }
 
 fn bind(address: &str) -> Result<TcpListener, StartError> {
@@ -278,7 +339,7 @@ impl<M: StateMachine> Node<M> {
     /// What this node and the others have sent each other since it started.
     #[must_use]
     pub fn traffic(&self) -> Traffic {
-        let Some(transport) = self.running.as_ref().and_then(|running| running.sockets.as_ref()) else {
+        let Some(Sockets { transport, .. }) = self.running.as_ref().and_then(|running| running.sockets.as_ref()) else {
             return Traffic::default();
         };
         transport.statistics().values().fold(Traffic::default(), |sum, peer| Traffic {
@@ -297,30 +358,28 @@ impl<M: StateMachine> Node<M> {
         reason.ok().and_then(|reason| reason.clone()).unwrap_or_default()
     }
 
-    /// Hands over the groups that this member leads, and stops the node. When this returns, the data directory can be
-    /// used again.
+    /// Hands over the groups that this member leads, lets the commands end that are under way, and stops the node. When this
+    /// returns, the data directory can be used again.
     pub async fn shutdown(mut self) {
         self.hand_over().await;
         self.context.stop();
-        let running = self.running.take();
+        let mut running = self.running.take();
+        if let Some(sockets) = running.as_mut().and_then(|running| running.sockets.as_mut()) {
+            sockets.tasks.shutdown().await;
+        }
         // Waiting for threads blocks.
         if let Err(error) = tokio::task::spawn_blocking(move || drop(running)).await {
             tracing::error!(%error, "a thread of the node has panicked");
         }
     }
 
-    /// Waits until others lead, but not longer than an election would take.
     async fn hand_over(&self) {
-        let context = &*self.context;
-        let leads = |replica: &Arc<Replica<M>>| replica.status().leads;
-        let mut led = context.common.replicas.all();
-        led.retain(|replica| leads(replica) && replica.configuration().voters.iter().any(|voter| *voter != self.id()));
-        for replica in &led {
-            context.inbox.post(Event::Transfer(replica.id, None)); // a turn takes many of them together
-        }
-        let deadline = context.clock.now() + context.settings.election_timeout;
-        while led.iter().any(leads) && !context.has_stopped() && context.clock.now() < deadline {
-            context.clock.sleep_until(context.clock.now() + LOOK_AGAIN).await;
+        let NodeContext { common, orders, inbox, clock, settings, .. } = &*self.context;
+        let first_later = common.proposals.next_token();
+        kontiki_engine::hand_over(orders, inbox, &**clock, settings.election_timeout).await;
+        let deadline = clock.now() + settings.election_timeout;
+        while common.proposals.has_any_before(first_later) && clock.now() < deadline {
+            clock.sleep_until(clock.now() + LOOK_AGAIN).await;
         }
     }
 }

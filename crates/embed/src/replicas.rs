@@ -1,10 +1,10 @@
 //! The groups that a node has now.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
-use kontiki_raft::GroupId;
+use kontiki_raft::{GroupId, NodeId};
 use kontiki_world::NumberHashing;
 
 use crate::replica::Replica;
@@ -32,6 +32,11 @@ impl<M> Replicas<M> {
     /// All replicas, in no certain order.
     pub fn all(&self) -> Vec<Arc<Replica<M>>> {
         lock(&self.table).values().cloned().collect()
+    }
+
+    /// The members of all groups.
+    pub fn members(&self) -> BTreeSet<NodeId> {
+        self.all().iter().flat_map(|replica| replica.configuration().members()).collect()
     }
 
     /// True if the node has had more than one group at a time since it started.

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_engine::{Engine, EngineError, FIRST_STATE, GroupStart, Settings as EngineSettings};
+use kontiki_engine::{Engine, EngineError, FIRST_STATE, GroupStart, Holding, Settings as EngineSettings};
 use kontiki_log::{Finding, Identity as LogIdentity, Log, Options as LogOptions, Recovered};
 use kontiki_raft::{Configuration, GroupId, Incarnation, NodeId};
 use kontiki_world::{Clock, DirectoryLock, Disk, Entropy};
@@ -52,6 +52,30 @@ pub struct Opened<M: StateMachine> {
 
 /// Opens the data of a node, or begins with an empty directory.
 pub fn open<M: StateMachine>(plan: &Plan, environment: &Environment, make: Make<M>) -> Result<Opened<M>, StartError> {
+    open_as(plan, environment, make, false)
+}
+
+/// What the replicas in a directory have. Nothing is founded or forced.
+pub fn inspect<M: StateMachine>(
+    plan: Plan,
+    environment: &Environment,
+    make: Make<M>,
+) -> Result<Vec<Holding>, StartError> {
+    if Identity::read(&*environment.disk, &environment.dir.join("identity"))?.is_none() {
+        return Err(StartError::Settings(format!(
+            "{} has no data of a node: correct the directory",
+            environment.dir.display()
+        )));
+    }
+    Ok(open_as(&Plan { groups: BTreeSet::new(), ..plan }, environment, make, true)?.engine.holdings())
+}
+
+fn open_as<M: StateMachine>(
+    plan: &Plan,
+    environment: &Environment,
+    make: Make<M>,
+    only_looks: bool,
+) -> Result<Opened<M>, StartError> {
     let Environment { disk, dir, clock, entropy, .. } = environment;
     disk.create_dir_all(dir).map_err(io("create", dir.display()))?;
     let lock = disk.lock(dir).map_err(|error| match error.kind() {
@@ -69,7 +93,8 @@ pub fn open<M: StateMachine>(plan: &Plan, environment: &Environment, make: Make<
             damage => tracing::warn!(finding = %damage, "opening the log"),
         }
     }
-    let forced = groups_to_force(&**disk, dir, plan.force_new_cluster, &recovered)?;
+    let forced =
+        if only_looks { BTreeSet::new() } else { groups_to_force(&**disk, dir, plan.force_new_cluster, &recovered)? };
     let states = States::new(Arc::clone(disk), dir.join("states"));
     let common = Arc::new(Common::new(plan.member, identity.incarnation, states, Arc::clone(entropy), make));
     let mut engine = Engine::new(plan.member, log, plan.engine, clock.now());

@@ -96,6 +96,16 @@ impl<T> Waiting<T> {
         lock(&self.0).by_token.len() > FEW_CALLERS
     }
 
+    /// The token of the next caller.
+    pub fn next_token(&self) -> u64 {
+        lock(&self.0).next_token
+    }
+
+    /// True if a caller waits that has come before the one with this token.
+    pub fn has_any_before(&self, token: u64) -> bool {
+        lock(&self.0).by_token.keys().any(|other| token.wrapping_sub(*other).cast_signed() > 0)
+    }
+
     /// Ends all waiting, and refuses new callers.
     pub fn stop(&self) {
         let mut callers = lock(&self.0);

@@ -1,5 +1,6 @@
 //! What the adapters of all groups of a node share.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
@@ -24,6 +25,8 @@ pub struct Common<M> {
     pub replicas: Replicas<M>,
     pub states: States,
     configurations: Mutex<Configurations>,
+    /// Set when the members of a group may have changed.
+    pub has_other_members: AtomicBool,
     pub make: Make<M>,
     /// Callers that wait for the result of a command, or until a group is created or removed.
     pub proposals: Waiting<Result<Bytes, Error>>,
@@ -45,6 +48,7 @@ impl<M> Common<M> {
             replicas: Replicas::default(),
             states,
             configurations: Mutex::default(),
+            has_other_members: AtomicBool::new(true),
             make,
             proposals: Waiting::new(entropy.draw()),
             changes: Waiting::new(entropy.draw()),

@@ -47,7 +47,7 @@ fn apply(adapter: &mut Adapter<Log>, first: u64, commands: &[&str]) {
     adapter.apply(entries.collect()).unwrap();
 }
 
-fn begin_checkpoint(adapter: &mut Adapter<Log>, index: u64) -> CheckpointJob<Saved> {
+fn begin_checkpoint(adapter: &mut Adapter<Log>, index: u64) -> CheckpointJob<Option<Saved>> {
     adapter.begin_checkpoint(at(index), &members(), &|_| None).expect("there is something to save")
 }
 
@@ -207,4 +207,28 @@ fn a_state_moves_between_the_bundle_and_its_own_file() {
     }
     open(&disk).removed().unwrap()().unwrap();
     assert!(common(&disk).states.list().unwrap().is_empty());
+}
+
+#[test]
+fn a_full_disk_postpones_a_checkpoint_and_refuses_commands_meanwhile() {
+    for command in ["small".to_owned(), large()] {
+        let (inner, second) = (SimDisk::new(1), Duration::from_secs(1));
+        let disk = Arc::new(kontiki_world::FaultyDisk::new(Arc::new(inner.clone()), 1));
+        let (states, entropy) = (States::new(disk.clone(), "/states".into()), Arc::new(SeededEntropy::new(1)));
+        let common = Arc::new(Common::new(MEMBER, Incarnation(1), states, entropy, Box::new(|_| Log::default())));
+        let mut adapter = open_group(&common, GROUP);
+        apply(&mut adapter, 1, &[&command]);
+        disk.full(Some(0));
+        checkpoint(&mut adapter, 1);
+        assert!(adapter.is_low_on_space() && adapter.wants_checkpoint());
+        assert_eq!(adapter.checkpointed().position, LogPosition::START);
+
+        disk.full(None);
+        adapter.tick(second, false);
+        assert!(adapter.begin_checkpoint(at(1), &members(), &|_| None).is_none(), "it is too early");
+        adapter.tick(2 * second, false);
+        checkpoint(&mut adapter, 1);
+        assert!(!adapter.is_low_on_space());
+        assert_eq!(open(&inner).checkpointed().position, at(1));
+    }
 }

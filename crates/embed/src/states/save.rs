@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex, OnceLock};
 use bytes::Bytes;
 use kontiki_engine::MachineError;
 use kontiki_raft::GroupId;
-use kontiki_world::Disk;
 use kontiki_world::data_dir::give_name;
+use kontiki_world::{Disk, is_full};
 
 use crate::checked::{Writer, image};
 use crate::machine::Snapshot;
@@ -27,8 +27,8 @@ pub struct Request {
     /// True if the state was replaced since. The lock is held while the group's file changes, so that an old state cannot
     /// replace a newer one.
     abandoned: Mutex<bool>,
-    /// Length of the checkpoint, once the change is durable.
-    done: OnceLock<u64>,
+    /// Length of the checkpoint, once the change is durable. `None` if the disk is full, so that nothing has changed.
+    done: OnceLock<Option<u64>>,
 }
 
 impl Request {
@@ -52,6 +52,7 @@ pub(super) struct Queue(Mutex<BTreeMap<u64, Vec<Change>>>);
 enum Written {
     File(u64),
     Image(Bytes),
+    NoSpace,
 }
 
 impl States {
@@ -63,8 +64,9 @@ impl States {
         request
     }
 
-    /// Makes a change durable, and returns the length of the checkpoint. Only one thread at a time may call this.
-    pub fn complete(&self, group: GroupId, request: &Request) -> Result<u64, MachineError> {
+    /// Makes a change durable, and returns the length of the checkpoint, or `None` if the disk is full. Only one thread at a
+    /// time may call this.
+    pub fn complete(&self, group: GroupId, request: &Request) -> Result<Option<u64>, MachineError> {
         if request.done.get().is_none() {
             let changes = lock(&self.queue.0).remove(&(group.0 % BUCKETS));
             self.carry_out(changes.unwrap_or_default())?;
@@ -73,7 +75,8 @@ impl States {
         request.done.get().copied().ok_or_else(failed)
     }
 
-    /// Deletes everything of a group. `request` must have asked for no checkpoint.
+    /// Deletes everything of a group. `request` must have asked for no checkpoint. What a full disk keeps in a bundle is
+    /// deleted at the next start.
     pub fn complete_removal(&self, group: GroupId, request: &Request) -> Result<(), MachineError> {
         self.complete(group, request)?;
         self.remove_file(group, &self.received_path(group))
@@ -83,7 +86,8 @@ impl States {
         let mut bundled = Vec::new();
         for Change { group, content, request } in changes {
             match content.map(|(head, snapshot)| self.write(group, &head, snapshot, &request)).transpose()? {
-                Some(Written::File(bytes)) => _ = request.done.set(bytes),
+                Some(Written::File(bytes)) => _ = request.done.set(Some(bytes)),
+                Some(Written::NoSpace) => _ = request.done.set(None),
                 Some(Written::Image(image)) => bundled.push((group, Some(image), request)),
                 None => bundled.push((group, None, request)),
             }
@@ -101,14 +105,20 @@ impl States {
                 None => images.remove(group),
             };
         }
-        bundle::write(&*self.disk, &path, &images).map_err(|error| disk_failure(first, &path, &error))?;
+        match bundle::write(&*self.disk, &path, &images) {
+            Err(error) if is_full(&error) => {
+                bundled.iter().for_each(|(.., request)| _ = request.done.set(None));
+                return Ok(());
+            }
+            written => written.map_err(|error| disk_failure(first, &path, &error))?,
+        }
         // A group's own file goes only now that the bundle is durable, so a crash never leaves it without a checkpoint.
         for (group, image, request) in bundled {
             let abandoned = lock(&request.abandoned);
             if !*abandoned {
                 self.remove_file(group, &self.path(group))?;
             }
-            _ = request.done.set(image.map_or(0, |image| image.len() as u64));
+            _ = request.done.set(Some(image.map_or(0, |image| image.len() as u64)));
         }
         Ok(())
     }
@@ -122,13 +132,22 @@ impl States {
         request: &Request,
     ) -> Result<Written, MachineError> {
         let (path, head) = (self.path(group), head.encode(group));
-        let failed = |error: io::Error| disk_failure(group, &path, &error);
         let new = path.with_extension("new");
+        let failed = |error: io::Error| match is_full(&error) {
+            true => {
+                drop(self.disk.remove(&new)); // gives its space back, if it was begun at all
+                Ok(Written::NoSpace)
+            }
+            false => Err(disk_failure(group, &path, &error)),
+        };
         let mut out = Spill { disk: &*self.disk, path: &new, head: &head, small: Vec::new(), large: None };
         let written = snapshot.write(&mut out);
-        let mut large = out.large.transpose().map_err(failed)?;
+        let mut large = match out.large.transpose() {
+            Ok(large) => large,
+            Err(error) => return failed(error),
+        };
         if let Some(error) = large.as_mut().and_then(Writer::take_failure) {
-            return Err(failed(error));
+            return failed(error);
         }
         written.map_err(|error| MachineError {
             group: group.0,
@@ -136,10 +155,13 @@ impl States {
             damaged: false,
         })?;
         let Some(writer) = large else { return Ok(Written::Image(image(&[&head, &out.small]))) };
-        let bytes = writer.finish().map_err(failed)?;
+        let bytes = match writer.finish() {
+            Ok(bytes) => bytes,
+            Err(error) => return failed(error),
+        };
         let abandoned = lock(&request.abandoned);
         let named = if *abandoned { self.disk.remove(&new) } else { give_name(&*self.disk, &new, &path) };
-        named.map(|()| Written::File(bytes)).map_err(failed)
+        named.map(|()| Written::File(bytes)).or_else(failed)
     }
 }
 

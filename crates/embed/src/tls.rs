@@ -1,0 +1,61 @@
+//! TLS between the members.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use kontiki_tls::{Acceptor, Connector, Role, TlsError, TlsFiles, TlsUsage};
+
+use crate::error::StartError;
+
+/// The files for TLS between members, in PEM. Give them to [`Builder::tls`](crate::Builder::tls).
+///
+/// Both sides of a connection show a certificate, and each must be from one of the authorities. A member's certificate must
+/// name the host at which the others reach it. The files are read again when they change, so certificates and authorities can
+/// be exchanged without a restart.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Tls {
+    certificate: PathBuf,
+    key: PathBuf,
+    authorities: PathBuf,
+    allows_plaintext: bool,
+}
+
+impl Tls {
+    /// This member's certificate and its private key, and the authorities that may issue those of members.
+    pub fn new(certificate: impl Into<PathBuf>, key: impl Into<PathBuf>, authorities: impl Into<PathBuf>) -> Tls {
+        Tls {
+            certificate: certificate.into(),
+            key: key.into(),
+            authorities: authorities.into(),
+            allows_plaintext: false,
+        }
+    }
+
+    /// Also talks to members without TLS, so this protects nothing yet. To turn TLS on in a running cluster, restart one member
+    /// after the other with this call, and then again without it.
+    pub fn allow_plaintext(self) -> Tls {
+        Tls { allows_plaintext: true, ..self }
+    }
+
+    /// Reads the files.
+    pub(crate) fn read(&self) -> Result<(Arc<Acceptor>, Arc<Connector>), StartError> {
+        let files = TlsFiles {
+            cert_file: Some(self.certificate.clone()),
+            key_file: Some(self.key.clone()),
+            trusted_ca_file: Some(self.authorities.clone()),
+            client_cert_auth: true,
+            // Behind a proxy or NAT, connections come from addresses that no certificate names.
+            skip_client_san_verification: true,
+            ..TlsFiles::default()
+        };
+        let wrong = |TlsError { problem, .. }| StartError::Settings(format!("Builder::tls: {problem}"));
+        let connector = Connector::for_peers(&files).map_err(wrong)?;
+        let acceptor = Acceptor::new(Role::Peer, files).map_err(wrong)?;
+        let (acceptor, usage) = match self.allows_plaintext {
+            true => (acceptor.beside_plaintext(), TlsUsage::Preferred),
+            false => (acceptor, TlsUsage::Required),
+        };
+        Ok((Arc::new(acceptor), Arc::new(connector.with_usage(usage))))
+    }
+}
