@@ -54,6 +54,8 @@ pub enum Command {
     Absorb { range: RangeId, bounds: Bounds, usage: Usage, rows: Vec<Row> },
     /// Changes what placement knows.
     Placement(Update),
+    /// After a lost majority: the range gives up its keys from `end` on, and gets at least this version.
+    Fit { end: Bytes, next: Option<RangeId>, version: u64 },
 }
 
 /// A change of what placement knows.
@@ -100,6 +102,7 @@ impl Command {
             | Command::Clear(..)
             | Command::Measured { .. }
             | Command::Freeze(_)
+            | Command::Fit { .. }
             | Command::Placement(_) => 0,
         }
     }

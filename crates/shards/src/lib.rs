@@ -24,6 +24,7 @@ mod question;
 mod raw_value;
 mod record;
 mod replica;
+pub mod rescue;
 mod serve;
 mod service;
 mod settings;

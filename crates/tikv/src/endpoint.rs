@@ -1,5 +1,6 @@
 //! What the port for clients serves, and with which limits.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,7 +9,8 @@ use http::{HeaderValue, Request, Response, StatusCode, header};
 use kontiki_net::{Arrival, Body, Calls, Limits, Service, Settings, calls, open_files_limit};
 
 use crate::grpc::STREAM_WINDOW;
-use crate::shared::Server;
+use crate::remote::relay::Relay;
+use crate::shared::{Server, Share};
 use crate::{call, web};
 
 /// Limit for the body of a request that is not gRPC.
@@ -53,9 +55,12 @@ pub(crate) fn connection_settings(limits: Limits) -> Settings {
 
 impl Service for Server {
     fn calls<'a>(&'a self, _: &'a Arrival) -> Box<dyn Calls + 'a> {
+        let share = Arc::new(Share::of(&self.budget, Relay::new(self.connector.clone())));
         // The runtime's limit for one turn of a task would make it poll all other calls in vain. Their work is limited
         // anyway, by what the connection has read.
-        calls(|request, respond| tokio::task::unconstrained(call::serve(self, request, respond)))
+        calls(move |request, respond| {
+            tokio::task::unconstrained(call::serve(self, Arc::clone(&share), request, respond))
+        })
     }
 
     fn respond<'a>(&'a self, _: &'a Arrival, request: Request<Body>) -> BoxFuture<'a, Response<Body>> {

@@ -3,9 +3,11 @@
 //! They travel like gRPC messages, but are in the format of postcard. A request is a version, an [`Addressee`] and the
 //! request itself. A response is a `Result<Response, Error>`.
 //!
-//! An *inquiry* has another first byte, and asks for the [`Introduction`] of the store. That comes as the only pair of a response.
-//! A store of an earlier release answers with [`Error::Invalid`].
+//! An *inquiry* has another first byte, and asks for the [`Introduction`] of the store. That comes as the pairs of a response.
+//! A third first byte stands for a [rescue](kontiki_shards::rescue). To both, a store of an earlier release answers with [`Error::Invalid`].
 
+use bytes::Bytes;
+use kontiki_shards::rescue::{Step, Survey};
 use kontiki_shards::{Error, Request, Response, StoreId};
 
 use crate::grpc::Frame;
@@ -16,7 +18,11 @@ pub(crate) const PATH: &str = "/kontiki.Shards/Call";
 const VERSION: u8 = 1;
 /// The first byte of an inquiry. It is far from the versions to come.
 const INQUIRY: u8 = 0x80;
+/// The first byte of a request for a rescue.
+const RESCUE: u8 = 0x81;
 const INTRODUCTION: &str = "introduction";
+const PEER_URL: &str = "peer-url";
+const SURVEY: &str = "survey";
 
 /// Whom a request is for, as far as the sender knows. Another store may have taken over an address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -70,10 +76,36 @@ pub(crate) fn unpack_inquiry(bytes: &[u8]) -> Option<Joiner> {
 
 pub(crate) fn pack_introduction(introduction: &Introduction) -> Response {
     let bytes = postcard::to_extend(introduction, Vec::new()).expect("a vector grows");
-    Response::Pairs(vec![(INTRODUCTION.into(), bytes.into())])
+    Response::Pairs(vec![(INTRODUCTION.into(), bytes.into()), (PEER_URL.into(), introduction.peer_url.clone().into())])
+}
+
+fn pair<'r>(response: &'r Response, wanted: &str) -> Option<&'r Bytes> {
+    let Response::Pairs(pairs) = response else { return None };
+    pairs.iter().find(|(name, _)| name == wanted).map(|(_, value)| value)
 }
 
 pub(crate) fn unpack_introduction(response: &Response) -> Option<Introduction> {
-    let Response::Pairs(pairs) = response else { return None };
-    postcard::from_bytes(&pairs.iter().find(|(name, _)| name == INTRODUCTION)?.1).ok()
+    let peer_url = pair(response, PEER_URL).map(|url| String::from_utf8_lossy(url).into_owned()).unwrap_or_default();
+    Some(Introduction { peer_url, ..postcard::from_bytes(pair(response, INTRODUCTION)?).ok()? })
+}
+
+/// Without a step, it asks for the survey.
+pub(crate) fn pack_rescue(to: Addressee, step: Option<&Step>) -> Frame {
+    let mut frame = Frame::with_capacity(128);
+    postcard::to_io(&(RESCUE, to.cluster, to.store, step), frame.buffer()).expect("a vector grows");
+    frame
+}
+
+/// `None` if it is something else.
+pub(crate) fn unpack_rescue(bytes: &[u8]) -> Option<(Addressee, Option<Step>)> {
+    let (cluster, store, step) = postcard::from_bytes(bytes.strip_prefix(&[RESCUE])?).ok()?;
+    Some((Addressee { cluster, store }, step))
+}
+
+pub(crate) fn pack_survey(survey: &Survey) -> Response {
+    Response::Pairs(vec![(SURVEY.into(), postcard::to_extend(survey, Vec::new()).expect("a vector grows").into())])
+}
+
+pub(crate) fn unpack_survey(response: &Response) -> Option<Survey> {
+    postcard::from_bytes(pair(response, SURVEY)?).ok()
 }

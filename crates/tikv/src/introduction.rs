@@ -13,12 +13,16 @@ pub struct Introduction {
     pub time_ms: Option<u64>,
     /// Its [warnings](Store::warnings): what is the case, and what to do.
     pub warnings: Vec<(String, String)>,
+    /// Where other stores reach it now. Empty if it does not say.
+    #[serde(skip)] // it travels beside the other fields, whose format is released
+    pub peer_url: String,
 }
 
 impl Introduction {
     pub(crate) fn of(store: &Store) -> Introduction {
         Introduction {
             standing: Standing::Member(store.cluster()),
+            peer_url: store.info().peer_url.clone(),
             time_ms: store.time_of_day_ms(),
             warnings: store.warnings().iter().map(|warning| (warning.what(), warning.advice())).collect(),
         }

@@ -11,7 +11,6 @@ use kontiki_tls::{Acceptor, Connector};
 use tokio::sync::watch;
 
 use crate::endpoint::{self, LIMITS};
-use crate::remote;
 use crate::shared::Server;
 use crate::waiting::{self, WaitingStore};
 
@@ -59,8 +58,7 @@ pub async fn serve_with_limits(
 #[inline(never)]
 fn begin(store: Store, options: ServerOptions, limits: Limits) -> io::Result<Serving> {
     let mut serving = Serving::default();
-    let client = remote::client(store.clone(), options.connector);
-    let server = Box::new(Server::new(store, client, options.console, &serving));
+    let server = Box::new(Server::new(store, options.connector, options.console, &serving));
     let listener = Listener { socket: ListenSocket::Tcp(options.listener), tls: options.tls };
     serving.listen(listener, endpoint::connection_settings(limits), Arc::default(), server)?;
     Ok(serving)

@@ -1,6 +1,6 @@
 //! Tests of `kontiki store` and of the commands that start stores.
 
-mod cluster;
+pub mod cluster;
 mod commands;
 mod identities;
 mod mistakes;

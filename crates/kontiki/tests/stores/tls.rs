@@ -58,12 +58,12 @@ async fn only_stores_with_the_right_certificates_join() {
 }
 
 #[test]
-fn a_store_says_that_its_cluster_was_founded_without_tls() {
+fn a_store_that_gets_its_certificates_first_is_told_of_the_way() {
     let first = Store::ready(&[]);
     let mut second = Store::ready(&[&first.join()]);
     second.end(rustix::process::Signal::TERM);
-    assert!(!second.log().contains("was founded without TLS"));
+    assert!(!second.log().contains("--allow-plaintext"));
     let [clients, peers] = certificate("member");
     second.start(&words(&[&clients, &peers]));
-    second.until_logged("was founded without TLS");
+    second.until_logged("--allow-plaintext");
 }

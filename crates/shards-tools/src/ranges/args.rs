@@ -115,6 +115,15 @@ pub(super) enum Command {
         /// The store
         store: u64,
     },
+    /// Go on without stores that are lost for good, even if they were a majority. Says first what may be lost
+    Recover {
+        /// The stores that are lost. All others must run
+        #[arg(required = true, value_delimiter = ',')]
+        stores: Vec<u64>,
+        /// Do it. Without this flag, nothing is changed
+        #[arg(long)]
+        accept_loss: bool,
+    },
     /// Remove a drained store for good
     Remove {
         /// The store

@@ -30,6 +30,7 @@ const INTRODUCTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub struct Cluster {
     pub client: Client,
+    pub remote: Arc<Remote>,
     /// The cluster as it was when the command began.
     pub status: ClusterStatus,
     /// How long a request is tried again.
@@ -76,9 +77,9 @@ impl Cluster {
                         }
                     }
                     // The first response has named all other stores.
-                    let client =
-                        Client::new(Arc::new(remote), Arc::new(RealClock::default())).with_patience(time_limit);
-                    return Ok(Cluster { client, status: *status, time_limit, tls });
+                    let remote = Arc::new(remote);
+                    let client = Client::new(remote.clone(), Arc::new(RealClock::default())).with_patience(time_limit);
+                    return Ok(Cluster { client, remote, status: *status, time_limit, tls });
                 }
                 Ok(_) => return Err(unexpected()),
                 Err(Error::Unknown(reason)) => failed.push((endpoint, reason)),

@@ -2,7 +2,7 @@
 //!
 //! - [`status`] shows the cluster, and [`steer`] changes its ranges and stores;
 //! - [`data`] reads and writes keys, and [`locks`] shows and ends transactions;
-//! - [`backup`] saves and restores everything.
+//! - [`backup`] saves and restores everything, and [`recover`] goes on after a lost majority.
 //!
 //! Each command returns an [`Answer`], which has both forms of the output.
 
@@ -12,6 +12,7 @@ mod backup;
 mod cluster;
 mod data;
 mod locks;
+mod recover;
 mod status;
 mod steer;
 
@@ -58,6 +59,9 @@ async fn answer(args: &RangesArgs) -> Result<Answer, Failure> {
         Command::Drain { store, wait } => steer::drain(&open().await?, StoreId(*store), *wait).await,
         Command::Undrain { store } => steer::undrain(&open().await?, StoreId(*store)).await,
         Command::Remove { store, wait } => steer::remove(&open().await?, StoreId(*store), *wait).await,
+        Command::Recover { stores, accept_loss } => {
+            recover::run(&open().await?, &stores.iter().copied().map(StoreId).collect(), *accept_loss).await
+        }
         Command::Balance { switch } => steer::balance(&open().await?, *switch == Switch::On).await,
         Command::Replicas { number } => steer::replicas(&open().await?, *number).await,
         Command::Keyspace(KeyspaceCommand::List) => Ok(status::keyspaces(&open().await?.status)),

@@ -186,7 +186,7 @@ async fn check_majorities(cluster: &Cluster, status: &ClusterStatus, store: Stor
     };
     let text =
         format!("store {store} cannot be drained: it is down, and range {} has no majority without it", stuck.id);
-    let advice = "Start the stores that are down. If their disks are lost, restore a backup into a new cluster.";
+    let advice = "Start the stores that are down. If their disks are lost, run `kontiki ranges recover`.";
     Err(Failure::error(text).advising(Some(advice.to_owned())))
 }
 

@@ -48,9 +48,13 @@ pub struct StoreArgs {
     pub peer_advertise: Option<String>,
     /// Join the cluster of these stores: their addresses for clients, separated by commas. New stores that all have the
     /// same list, with themselves in it, found a cluster together. Without this flag, a new store founds one alone. A
-    /// store with data stays in its cluster, and reports if the list names another one
+    /// store with data stays in its cluster, and reports if the list names another one. It also finds the others through
+    /// this list if all addresses have changed
     #[arg(long, value_delimiter = ',', value_name = "HOST:PORT")]
     pub join: Vec<String>,
+    /// Take the place of a store that has lost its disk. This store gets a new ID, and the old one is drained and removed
+    #[arg(long, value_name = "ID", requires = "join")]
+    pub replace: Option<u64>,
     /// Run even if other stores know that the data directory is an older copy. Acknowledged writes may be lost: use it
     /// for one start, and only if most stores have nothing but such copies
     #[arg(long)]
@@ -71,6 +75,13 @@ pub struct StoreArgs {
     /// Memory for the cache of the tables [default: 256MiB]
     #[arg(long, value_name = "SIZE", value_parser = size::<MIB, TIB>)]
     pub cache_bytes: Option<u64>,
+    /// Elect another leader of a range after this time without a word from it. Use the same value for all stores, at least
+    /// ten times as long as a message and its answer take [default: 1s]
+    #[arg(long, value_name = "DURATION", value_parser = time::<100>)]
+    pub election_timeout: Option<Duration>,
+    /// Give up a request that no majority has confirmed after this time [default: 10s]
+    #[arg(long, value_name = "DURATION", value_parser = time::<200>)]
+    pub request_timeout: Option<Duration>,
     #[command(flatten, next_help_heading = "Ranges (use the same values for all stores)")]
     pub ranges: RangeArgs,
     #[command(flatten, next_help_heading = "TLS")]
@@ -123,7 +134,12 @@ impl StoreArgs {
     /// The settings of the store.
     pub fn settings(&self) -> Result<Settings, String> {
         let (usual, ranges) = (Settings::default(), self.ranges);
+        let ticks = usual.engine.raft.election_timeout_ticks;
+        let mut engine = usual.engine;
+        engine.tick = self.election_timeout.map_or(engine.tick, |timeout| timeout / ticks);
         let settings = Settings {
+            engine,
+            request_timeout: self.request_timeout.unwrap_or(usual.request_timeout),
             range_bytes: ranges.range_bytes.unwrap_or(usual.range_bytes),
             range_load: ranges.range_load.unwrap_or(usual.range_load),
             merge_after: ranges.merge_after.unwrap_or(usual.merge_after),
@@ -132,8 +148,10 @@ impl StoreArgs {
             quota_bytes: self.quota_bytes,
             memory_bytes: self.memory_bytes.unwrap_or(usual.memory_bytes),
             cache_bytes: self.cache_bytes.map_or(usual.cache_bytes, |bytes| bytes.try_into().unwrap_or(usize::MAX)),
-            ..usual
         };
+        if settings.request_timeout < engine.tick * ticks * 2 {
+            return Err("--request-timeout must be at least twice as long as --election-timeout".to_owned());
+        }
         if settings.dead_after < settings.report_interval * 2 {
             return Err("--dead-after must be at least twice as long as --report-interval".to_owned());
         }
@@ -215,7 +233,7 @@ mod tests {
             value.starts_with(char::is_numeric).then(|| format!("--{}={value}", arg.get_long().unwrap()))
         };
         let words: Vec<String> = command.get_arguments().filter_map(named).collect();
-        assert_eq!(words.len(), 6, "{words:?}");
+        assert_eq!(words.len(), 8, "{words:?}");
         assert_eq!(read(&words).max_connections_per_address.get(), kontiki_tikv::LIMITS.connections_per_address_max);
         let (given, usual) = (read(&words).settings().unwrap(), Settings::default());
         assert_eq!(format!("{given:?}"), format!("{usual:?}"));

@@ -10,8 +10,8 @@ use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::FuturesUnordered;
 use kontiki_cli::probe::{Spoken, look};
 use kontiki_cli::url::{Url, joined};
-use kontiki_shards::{Error, Placement, Request, Response, Service, Standing, Store, StoreId, Waiting};
-use kontiki_tikv::Remote;
+use kontiki_shards::{Error, Node, Placement, Request, Response, Service, Standing, StoreId, Waiting};
+use kontiki_tikv::{Introduction, Remote};
 use kontiki_tls::{Connector, HandshakeError};
 use kontiki_transport::ask;
 use tokio::io::AsyncReadExt as _;
@@ -66,21 +66,28 @@ impl Contacts {
         Ok(Contacts { urls, own, waiting, cluster: Mutex::default(), tls })
     }
 
-    /// Tells a store with data, and the stores of its `--join`, if they belong to different clusters.
-    pub async fn compare(&self, store: &Store, own_address: &str) {
+    /// Tells a store with data, and the stores of its `--join`, if they belong to different clusters. If they do not, it hears where
+    /// their ports for peers are now.
+    pub async fn compare(&self, node: &Node, own_address: &str) {
+        let store = node.store();
         let compare = async |url: &Url| {
             let (address, own) = (url.to_string(), Some((store.cluster(), own_address)));
-            if let Ok(Standing::Member(cluster)) = self.standing(&address, own).await {
+            if let Ok(Introduction { standing: Standing::Member(cluster), peer_url, .. }) =
+                self.meet(&address, own).await
+            {
                 store.joins_through(&address, cluster);
+                if cluster == store.cluster() && !peer_url.is_empty() {
+                    node.search_at(peer_url);
+                }
             }
         };
         join_all(self.urls.iter().map(compare)).await;
     }
 
     /// Does so again and again, because the others may start later. Never returns.
-    pub async fn keep_comparing(&self, store: &Store, own_address: &str) {
+    pub async fn keep_comparing(&self, node: &Node, own_address: &str) {
         loop {
-            self.compare(store, own_address).await;
+            self.compare(node, own_address).await;
             tokio::time::sleep(LOOK_AGAIN).await;
         }
     }
@@ -90,10 +97,10 @@ impl Contacts {
         Remote::new(&[address.to_owned()], self.tls.clone())
     }
 
-    async fn standing(&self, address: &str, joiner: Option<(u64, &str)>) -> Result<Standing, String> {
+    async fn meet(&self, address: &str, joiner: Option<(u64, &str)>) -> Result<Introduction, String> {
         let asking = async { self.remote(address)?.introduction(joiner).await };
         match timeout(ANSWER_TIMEOUT, asking).await {
-            Ok(Ok(introduction)) => Ok(introduction.standing),
+            Ok(Ok(introduction)) => Ok(introduction),
             Ok(Err(Error::Unavailable(reason) | Error::Unknown(reason))) => Err(reason),
             Ok(Err(error)) => Err(format!("{address}: {error}")),
             Err(_) => Err(format!("{address} does not answer")),
@@ -133,7 +140,7 @@ impl kontiki_shards::Contacts for Contacts {
             if self.own.iter().any(|own| own == address) {
                 return Ok(self.waiting.borrow().standing.clone());
             }
-            self.standing(address, None).await
+            Ok(self.meet(address, None).await?.standing)
         })
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use clap::Parser;
 use kontiki_cli::process::{STOP_TIMEOUT, Signals, THREADS_TIMEOUT, check_file_limit, runtime};
 use kontiki_cli::{notify, panics, version};
-use kontiki_shards::{Node, NodeError, NodeOptions, Waiting};
+use kontiki_shards::{Node, NodeError, NodeOptions, StoreId, Waiting};
 use kontiki_tikv::{LIMITS, Limits, ServerOptions, serve_with_limits};
 use tokio::sync::{oneshot, watch};
 
@@ -89,11 +89,11 @@ async fn serve(args: &StoreArgs) -> Result<(), Problem> {
     };
     // A store that is alone may have been started without --join by mistake. Then it must not serve even for a moment.
     if let Some(contacts) = contacts.as_ref().filter(|_| node.store().is_alone()) {
-        contacts.compare(node.store(), &address).await;
+        contacts.compare(&node, &address).await;
     }
     let comparing = async {
         match &contacts {
-            Some(contacts) => contacts.keep_comparing(node.store(), &address).await,
+            Some(contacts) => contacts.keep_comparing(&node, &address).await,
             None => std::future::pending().await,
         }
     };
@@ -144,16 +144,25 @@ async fn serve_waiting(server: &ServerOptions, waiting: Option<watch::Receiver<W
 /// Checks all flags, reads the certificates and opens the ports. The data directory is not changed yet.
 fn prepare(args: &StoreArgs) -> Result<(NodeOptions, ServerOptions, Option<Arc<Contacts>>), Problem> {
     let settings = args.settings()?;
-    let (client_tls, peer_tls) = (args.tls.for_clients()?, args.tls.for_peers()?);
-    let ports = Ports::open(args, client_tls.is_some(), peer_tls.is_some())?;
-    let (tls, connector) = client_tls.unzip();
+    let (tls, connector) = args.tls.for_clients()?.unzip();
+    let (secures_clients, secures_peers) = args.tls.are_required();
+    let ports = Ports::open(args, secures_clients, secures_peers)?;
+    let peer_tls = args.tls.for_peers(&ports.peer)?;
+    if args.tls.allow_plaintext {
+        tracing::warn!("--allow-plaintext lets in everybody without a certificate: leave it out when all have one");
+    }
     let (waiting, is_new) = (watch::Sender::default(), Node::is_new(&args.data_dir));
-    let read = || Contacts::read(&args.join, &ports, connector.clone(), waiting.subscribe()).map(Arc::new);
+    let read = || {
+        Contacts::read(&args.join, &ports, connector.clone().filter(|_| secures_clients), waiting.subscribe())
+            .map(Arc::new)
+    };
     let contacts = match (args.join.is_empty(), is_new) {
         (true, _) => None,
         (false, true) => Some(read()?),
         (false, false) => {
-            tracing::info!("--join is ignored, because this store belongs to a cluster already; it is only checked");
+            tracing::info!(
+                "--join is ignored, because this store belongs to a cluster already; it is only checked, and searched for stores that have moved"
+            );
             read().ok()
         }
     };
@@ -165,6 +174,7 @@ fn prepare(args: &StoreArgs) -> Result<(NodeOptions, ServerOptions, Option<Arc<C
     let mut options = NodeOptions::new(&args.data_dir, ports.client.url.to_string(), ports.peer.listener)?;
     (options.peer_url, options.peer_tls) = (ports.peer.url.to_string(), peer_tls);
     (options.waiting, options.settings, options.accept_older_data) = (waiting, settings, args.accept_older_data);
+    options.replaces = args.replace.map(StoreId);
     if let Some(contacts) = contacts.clone().filter(|_| is_new) {
         options.join = Some(contacts.clone());
         options.contacts = Some(contacts);

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use clap::Args;
 use kontiki_shards::PeerTls;
-use kontiki_tls::{Acceptor, Connector, ConnectorFiles, Role, TlsError, TlsFiles};
+use kontiki_tls::{Acceptor, Connector, ConnectorFiles, Role, TlsError, TlsFiles, TlsUsage};
+
+use super::ports::Port;
 
 /// The flags for TLS.
 #[derive(Args, Debug)]
@@ -56,6 +58,10 @@ pub struct TlsArgs {
     /// Accept a store even if its certificate does not name the address that it connects from
     #[arg(long)]
     peer_skip_client_san_verification: bool,
+    /// Also accept connections without TLS, so that the certificates protect nothing yet. To turn TLS on in a running
+    /// cluster, restart each store with certificates and this flag, give the clients theirs, and restart each without it
+    #[arg(long)]
+    pub allow_plaintext: bool,
 }
 
 /// For the connections of clients, and for those of this store to the clients' ports of other stores.
@@ -88,8 +94,18 @@ impl TlsArgs {
             crl_file: self.client_crl_file.clone(),
             ..TlsFiles::default()
         };
-        let acceptor = Acceptor::new(Role::Client, files).map_err(|error| error.to_string())?;
+        let acceptor = self.acceptor(Role::Client, files)?;
         Ok(Some((Arc::new(acceptor), Arc::new(self.client_connector()?))))
+    }
+
+    fn acceptor(&self, role: Role, files: TlsFiles) -> Result<Acceptor, String> {
+        let acceptor = Acceptor::new(role, files).map_err(|error| error.to_string())?;
+        Ok(if self.allow_plaintext { acceptor.beside_plaintext() } else { acceptor })
+    }
+
+    /// Whether the port for clients, and that for other stores, accept nothing but TLS.
+    pub fn are_required(&self) -> (bool, bool) {
+        (self.cert_file.is_some() && !self.allow_plaintext, self.peer_cert_file.is_some() && !self.allow_plaintext)
     }
 
     fn client_connector(&self) -> Result<Connector, String> {
@@ -107,7 +123,7 @@ impl TlsArgs {
     }
 
     /// Reads the files for other stores. `None` without TLS.
-    pub fn for_peers(&self) -> Result<Option<PeerTls>, String> {
+    pub fn for_peers(&self, port: &Port) -> Result<Option<PeerTls>, String> {
         let cert = ("peer-cert-file", self.peer_cert_file.is_some());
         let key = ("peer-key-file", self.peer_key_file.is_some());
         let trusted = ("peer-trusted-ca-file", self.peer_trusted_ca_file.is_some());
@@ -134,8 +150,10 @@ impl TlsArgs {
             skip_client_san_verification: self.peer_skip_client_san_verification,
             ..TlsFiles::default()
         };
-        let acceptor = Acceptor::new(Role::Peer, files.clone()).map_err(|error| error.to_string())?;
+        let acceptor = self.acceptor(Role::Peer, files.clone())?;
         let connector = Connector::for_peers(&files).map_err(|error| error.to_string())?;
+        let usage = if self.allow_plaintext { TlsUsage::Preferred } else { TlsUsage::Required };
+        let connector = connector.with_usage(usage).for_member_at(port.local.ip(), &port.url.host);
         Ok(Some(PeerTls { acceptor: Arc::new(acceptor), connector: Arc::new(connector) }))
     }
 }

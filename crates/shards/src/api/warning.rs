@@ -114,8 +114,8 @@ impl Warning {
             ),
             Warning::Replaced { store, .. } => format!(
                 "If the data directory of store {store} still exists, start the store on it. Otherwise, if no range has lost \
-                 its majority, run `kontiki ranges drain {store}`, start the store with an empty directory and --join, and run \
-                 `kontiki ranges remove {store}`. If one has, restore a backup into a new cluster."
+                 its majority, start the store with an empty directory, --join and --replace {store}. If one has, run \
+                 `kontiki ranges recover`."
             ),
             Warning::JoinsOther { .. } | Warning::JoinedByOther { .. } => {
                 "If that --join is wrong, start the store without it. If it was forgotten at first, the store has founded a \

@@ -176,6 +176,7 @@ impl Applying<'_, '_> {
             Command::Split(parts) => return Ok(self.split(parts, head.term)),
             Command::Freeze(bytes_max) => return Ok(self.freeze(bytes_max)),
             Command::Absorb { range, bounds, usage, rows } => return self.absorb(range, bounds, usage, rows),
+            Command::Fit { end, next, version } => return Ok(self.fit(end, next, version)),
             Command::Placement(update) => {
                 let mut rows = Vec::new();
                 let outcome = self.shared.table().apply(update, &mut rows);

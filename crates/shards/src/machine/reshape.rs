@@ -83,6 +83,22 @@ impl Applying<'_, '_> {
         self.born.push(replica);
     }
 
+    /// Makes the bounds agree with those of the ranges that have survived a lost majority ([`crate::rescue`]).
+    pub fn fit(&mut self, end: Bytes, next: Option<RangeId>, version: u64) -> Outcome {
+        let own = &mut self.record;
+        if end != own.bounds.span.end {
+            if end <= own.bounds.span.start || !own.bounds.span.ends_after(&end) {
+                return Err(Error::Invalid(format!("range {} has changed meanwhile: try again", self.id)));
+            }
+            let rest = Span { start: end.clone(), end: std::mem::replace(&mut own.bounds.span.end, end) };
+            self.writer.discard(own.layout.all_pieces(&rest));
+            (own.layout, own.usage.is_guess) = (Arc::new(own.layout.part(&own.bounds.span)), true);
+        }
+        (own.bounds.next, own.bounds.epoch.version) = (next, version.max(own.bounds.epoch.version + 1));
+        self.bounds_changed();
+        Ok(Response::Done)
+    }
+
     pub fn freeze(&mut self, bytes_max: u64) -> Outcome {
         let usage = self.record.usage;
         if usage.is_guess || usage.bytes_max() > bytes_max || self.record.bounds.span.start.is_empty() {

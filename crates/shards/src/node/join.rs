@@ -5,6 +5,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
@@ -19,6 +20,9 @@ use super::identity::Identity;
 use super::reception::Claim;
 use crate::api::{Error, Placement, Request, Response, Steer, StoreId, StoreInfo, StoreState};
 use crate::service::Service;
+use crate::store::Store;
+
+const REMOVE_AGAIN: Duration = Duration::from_secs(1);
 
 /// A store that wants to join.
 pub struct Applicant<'a> {
@@ -28,6 +32,7 @@ pub struct Applicant<'a> {
     pub connector: Option<&'a Connector>,
     /// The cluster that calls this store's address.
     pub claim: Option<Claim>,
+    pub replaces: Option<StoreId>,
 }
 
 /// Why an attempt has failed.
@@ -68,12 +73,26 @@ impl Applicant<'_> {
         }
         // The same token gets the same ID, so a crash after the request leaves no store behind that never runs.
         let token = begun.as_ref().filter(|begun| begun.cluster == cluster).map_or_else(entropy, |begun| begun.token);
+        if let Some(old) = self.replaces.filter(|old| !status.stores.iter().any(|store| store.info.id == *old)) {
+            return Err(refused(format!(
+                "--replace {old}: there is no such store; `kontiki ranges stores` lists them"
+            )));
+        }
         let stores = status.stores.into_iter().map(|store| store.info);
         let others: Vec<StoreInfo> =
             stores.filter(|store| store.state != StoreState::Removed && store.token != token).collect();
         others.iter().try_for_each(|other| self.check_addresses(other)).map_err(refused)?;
         self.check_rivals(cluster, &others).await?;
         self.reach_any(cluster, &others).await?;
+        if let Some(old) = others.iter().find(|other| Some(other.id) == self.replaces) {
+            if self.reach(cluster, old).await.is_ok() {
+                return Err(refused(format!(
+                    "--replace {}: that store runs at {}; stop it first",
+                    old.id, old.peer_url
+                )));
+            }
+            service.call(None, Request::Steer(Steer::Drain(old.id))).await?;
+        }
 
         let peers = others.into_iter().map(|store| (store.id, store.peer_url)).collect();
         let identity = Identity { cluster, token, peers, ..Identity::default() };
@@ -178,6 +197,18 @@ impl Applicant<'_> {
     }
 }
 
+/// Removes a store that this one replaces, as soon as placement allows it. Ends if that store is not draining.
+pub async fn remove_when_drained(store: Store, old: StoreId) {
+    store.catch_up().await;
+    let is_draining = |known: &StoreInfo| known.id == old && known.state == StoreState::Draining;
+    while old != store.id() && store.stores().borrow().iter().any(is_draining) {
+        if store.call(Request::Steer(Steer::Remove(old))).await.is_ok() {
+            return tracing::info!(store = old.0, "removed the store that this one replaces");
+        }
+        tokio::time::sleep(REMOVE_AGAIN).await;
+    }
+}
+
 /// True if one side does not accept the certificate of the other. With TLS 1.3, the side that dials learns only after
 /// the handshake that its own was refused.
 fn is_about_certificates(failure: &AskFailure) -> bool {
@@ -210,8 +241,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let directory = Arc::new(Directory::open(dir.path()).unwrap().0);
         let check = |own: [&str; 2], theirs: [&str; 2]| {
-            let applicant =
-                Applicant { directory: &directory, client_url: own[0], peer_url: own[1], connector: None, claim: None };
+            let applicant = Applicant {
+                directory: &directory,
+                client_url: own[0],
+                peer_url: own[1],
+                connector: None,
+                claim: None,
+                replaces: None,
+            };
             let [client_url, peer_url] = theirs.map(str::to_owned);
             applicant.check_addresses(&StoreInfo { client_url, peer_url, ..StoreInfo::default() })
         };

@@ -134,7 +134,7 @@ impl Newcomer<'_> {
             let asking = list.iter().map(async |address| (address.clone(), contacts.ask(address).await));
             match own.next_step(&futures_util::future::join_all(asking).await) {
                 // A cluster may have called meanwhile.
-                NextStep::Found if self.reception.claim().is_none() => {
+                NextStep::Found if self.reception.claim().is_none() && options.replaces.is_none() => {
                     return Ok(founder("all stores of --join are empty, and this is the first of them"));
                 }
                 NextStep::Found | NextStep::Join(_) => {}
@@ -149,6 +149,7 @@ impl Newcomer<'_> {
             peer_url: &options.peer_url,
             connector: options.peer_tls.as_ref().map(|tls| &*tls.connector),
             claim: self.reception.claim(),
+            replaces: options.replaces,
         };
         let identity = applicant.prepare(service, &mut self.begun).await.map_err(|setback| match setback {
             Setback::Wait(why) => Setback::Wait(reason.unwrap_or(why)),

@@ -11,11 +11,12 @@ use futures_util::future::BoxFuture;
 use kontiki_tls::{Acceptor, Connector};
 use tokio::sync::watch;
 
+use crate::api::StoreId;
 use crate::founding::Standing;
 use crate::service::Service;
 use crate::settings::Settings;
 
-/// TLS between stores. Either all stores of a cluster use it, or none.
+/// TLS between stores. The connector's [usage](kontiki_tls::TlsUsage) decides about stores whose address is not `https`.
 #[derive(Clone, Debug)]
 pub struct PeerTls {
     /// For the connections of other stores.
@@ -61,6 +62,9 @@ pub struct NodeOptions {
     pub join: Option<Arc<dyn Service>>,
     /// The stores behind `join`, one by one.
     pub contacts: Option<Arc<dyn Contacts>>,
+    /// A store that has lost its disk, and whose place this one takes. That one is drained before this one joins, and removed
+    /// when it has no replicas any more.
+    pub replaces: Option<StoreId>,
     /// Receives the state of a new store until it has a cluster.
     pub waiting: watch::Sender<Waiting>,
     /// A new store founds no cluster before it has listened this long for stores that look for one of theirs at its address.
@@ -88,6 +92,7 @@ impl NodeOptions {
             peer_tls: None,
             join: None,
             contacts: None,
+            replaces: None,
             waiting: watch::Sender::default(),
             listen_before_founding: Duration::from_millis(1_500),
             accept_older_data: false,

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use kontiki_engine::{Event, Inbox};
 use kontiki_raft::NodeId;
-use kontiki_tls::Connector;
+use kontiki_tls::{Connector, TlsUsage};
 use kontiki_transport::{Identity as PeerIdentity, Listener, Options, Received, Screening, Stranger, Tend, Transport};
 use kontiki_world::entropy;
 use tokio::sync::Notify;
@@ -61,12 +61,17 @@ impl Screening for Gate {
 impl Peers {
     /// Begins to accept connections, and dials the stores that the identity names.
     pub fn connect(port: PeerPort, identity: Identity, store: Store, inbox: &Arc<Inbox<Machine>>) -> io::Result<Peers> {
-        let (uses_tls, others) = (port.tls.is_some(), || identity.peers.values());
-        if others().len() > 0 && others().all(|url| is_secure(url) != uses_tls) {
-            let founded = if uses_tls { "without" } else { "with" };
+        if port.tls.is_none() && identity.peers.values().any(|url| is_secure(url)) {
             tracing::error!(
-                "this cluster was founded {founded} TLS between its stores, which cannot be changed: start this store {founded} \
-                 --peer-cert-file and --peer-key-file. To change it, restore a backup into a new cluster"
+                "other stores of this cluster use TLS, and this one has no certificates: give it --peer-cert-file, \
+                 --peer-key-file and --peer-trusted-ca-file. To turn TLS off, first restart all stores with --allow-plaintext"
+            );
+        }
+        let requires_tls = port.tls.as_ref().is_some_and(|tls| tls.connector.usage() == TlsUsage::Required);
+        if requires_tls && identity.peers.values().any(|url| !is_secure(url)) {
+            tracing::warn!(
+                "other stores did not require TLS when this one last heard of them. If they have no certificates yet, start \
+                 this store with --allow-plaintext until they do"
             );
         }
         let expelled = Arc::new(Notify::new());

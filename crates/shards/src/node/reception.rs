@@ -36,8 +36,8 @@ impl Claim {
         let Claim { cluster, store, address } = self;
         format!(
             "the data directory is empty, but this is the address of store {store} of cluster {cluster}, which calls it from \
-             {address}. If the data of that store still exists, mount it or correct --data-dir. If it is lost, run `kontiki \
-             ranges drain {store}` in that cluster, and start this store with a --join to it. To begin a new cluster here, \
+             {address}. If the data of that store still exists, mount it or correct --data-dir. If it is lost, start this \
+             store with a --join to that cluster and --replace {store}. To begin a new cluster here, \
              stop the stores of that one or choose other addresses, and empty the data directory"
         )
     }

@@ -18,7 +18,7 @@ use super::error::{NodeError, io};
 use super::identity::Identity;
 use super::options::{NodeOptions, PeerTls};
 use super::peers::{PeerPort, Peers};
-use super::{greeting, newcomer};
+use super::{greeting, join, newcomer};
 use crate::api::{Closure, StoreInfo, StoreState};
 use crate::store::Opening;
 use crate::{Machine, Opened, Setup, Store};
@@ -81,7 +81,7 @@ impl Node {
         let founders =
             options.contacts.as_ref().filter(|_| identity.founder).map(|contacts| contacts.list().len() as u64);
         let how = Opening { accepts_older: options.accept_older_data, founders };
-        let NodeOptions { dir, client_url, peer_listener, peer_url, peer_tls, settings, log, .. } = options;
+        let NodeOptions { dir, client_url, peer_listener, peer_url, peer_tls, settings, log, replaces, .. } = options;
         let clock: Arc<dyn Clock> = Arc::new(RealClock::default());
         let state = StoreState::Serving;
         let setup = Setup {
@@ -114,6 +114,9 @@ impl Node {
         let threads = Runtime::start_with(engine, inbox, send, clock, Arc::default(), failed);
         let threads = threads.map_err(io("start the threads of", &dir))?;
         let mut tasks: JoinSet<()> = tasks.into_iter().collect();
+        if let Some(old) = replaces {
+            tasks.spawn(join::remove_when_drained(store.clone(), old));
+        }
         let following = peers.follow(Arc::clone(&directory));
         tasks.spawn(async move {
             following.await;
@@ -132,6 +135,13 @@ impl Node {
     #[must_use]
     pub fn store(&self) -> &Store {
         &self.store
+    }
+
+    /// Names an address for peers at which another store may be by now. That is needed if all stores have moved at once.
+    pub fn search_at(&self, peer_url: String) {
+        if let Some((_, transport)) = &self.parts {
+            transport.search_at(peer_url);
+        }
     }
 
     /// Waits until placement has recorded this store with its present addresses, and answers. That needs a majority of its
@@ -162,6 +172,7 @@ impl Node {
     pub async fn stop(mut self) {
         if self.ending.borrow().is_none() {
             self.store.hand_over().await;
+            self.store.save().await;
         }
         self.store.stop();
         self.tasks.shutdown().await;

@@ -13,6 +13,8 @@ use kontiki_txn::Timestamp;
 
 /// The limit is raised by so many milliseconds at a time. A new leader is at most that far ahead of the old one.
 const WINDOW_MS: u64 = 1_000;
+/// The same on slow disks.
+const WINDOW_MS_MAX: u64 = 15_000;
 /// Pause before another asker is told to raise the limit ahead of time.
 const HINT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -23,12 +25,16 @@ pub struct Oracle {
     /// A moment on the process's clock, and the milliseconds of the timestamps then.
     anchor: (Duration, u64),
     hinted: Option<Duration>,
+    /// By how many milliseconds the limit is raised.
+    window_ms: u64,
+    /// Since when there have been no timestamps below the limit, and the limit that was asked for then.
+    blocked: Option<(Duration, Timestamp)>,
 }
 
 impl Oracle {
     /// Begins at the limit of all earlier leaders.
     pub fn new(limit: Timestamp, now: Duration) -> Oracle {
-        Oracle { next: limit, anchor: (now, limit.physical()), hinted: None }
+        Oracle { next: limit, anchor: (now, limit.physical()), hinted: None, window_ms: WINDOW_MS, blocked: None }
     }
 
     /// The milliseconds for new timestamps. While they are ahead of the wall clock, they pass a little more slowly than it.
@@ -56,14 +62,20 @@ impl Oracle {
         if last_from(first).physical() > first.physical() {
             first = Timestamp::of_millis(first.physical() + 1);
         }
-        let (last, higher) = (last_from(first), Timestamp::of_millis(first.physical() + WINDOW_MS));
+        let last = last_from(first);
+        // If raising the limit takes longer than the window, every new limit has passed by the time it is durable.
+        if let Some((since, _)) = self.blocked.take_if(|(_, asked)| limit >= *asked) {
+            self.window_ms = (3 * now.saturating_sub(since).as_millis() as u64).clamp(WINDOW_MS, WINDOW_MS_MAX);
+        }
+        let higher = Timestamp::of_millis(first.physical() + self.window_ms);
         if last >= limit {
+            self.blocked.get_or_insert((now, higher));
             return (None, Some(higher));
         }
         // Below the limit, none of the sums above has saturated.
         assert!(self.next <= first && floor < first, "timestamps only grow");
         self.next = last.next();
-        let is_due = last.physical() + WINDOW_MS / 2 >= limit.physical()
+        let is_due = last.physical() + self.window_ms / 2 >= limit.physical()
             && self.hinted.is_none_or(|hinted| now >= hinted + HINT_PAUSE);
         if is_due {
             self.hinted = Some(now);

@@ -211,7 +211,7 @@ impl Table {
         if let Some(StoreInfo { id, client_url, peer_url, .. }) = self.stores.values().find(shares_address) {
             return invalid(format!(
                 "store {id} has the addresses {client_url} and {peer_url}: choose other ones, or if it has lost its data, \
-                 run `kontiki ranges drain {id}` first"
+                 add --replace {id}, or run `kontiki ranges drain {id}` first"
             ));
         }
         if new.id.0 == 0 {

@@ -164,7 +164,7 @@ impl Core {
         context.filter(|_| self.now() < deadline).ok_or_else(|| {
             Error::Unavailable(format!(
                 "store {} does not reach a quorum of placement: start the stores that are down. If their disks are lost, \
-                 restore a backup into a new cluster",
+                 run `kontiki ranges recover`",
                 self.id()
             ))
         })
@@ -175,7 +175,13 @@ impl Core {
         let may_repeat = !matches!(update, Update::PutSetting(..) | Update::DeleteSettings(_));
         let (command, mut doubt) = (Command::Placement(update), None);
         loop {
-            let context = self.placement_context(deadline).await.map_err(|error| doubt.clone().unwrap_or(error))?;
+            let mut context = self.placement_context(deadline).await.map_err(|error| doubt.clone().unwrap_or(error))?;
+            // A proposal can get lost only on its way to another store. On slow disks, no short attempt would ever succeed.
+            if context.leads || !may_repeat {
+                context.deadline = deadline;
+            } else if doubt.is_some() {
+                context.deadline = deadline.min(context.deadline + 2 * self.settings.election_timeout());
+            }
             match self.propose(&context, &command, None).await {
                 Err(error @ Error::Unknown(_)) if may_repeat => doubt = Some(error),
                 Err(Error::NotLeader { .. } | Error::Busy) => self.pause(self.settings.engine.tick).await,

@@ -4,6 +4,7 @@ mod disk;
 mod meetings;
 mod open;
 mod recovery;
+mod rescue;
 
 pub use disk::DiskStatus;
 #[cfg(unix)]
@@ -13,13 +14,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_engine::{Engine, Event, Inbox};
-use kontiki_raft::GroupId;
+use kontiki_engine::{Engine, Inbox};
 use kontiki_txn::Timestamp;
 use kontiki_world::{Clock, Disk, Entropy};
 use tokio::sync::watch;
 
-use crate::api::{Closure, Descriptor, Error, RangeId, Request, Response, Row, SafePoints, StoreId, StoreInfo};
+use crate::api::{
+    Closure, Descriptor, Error, RangeId, Request, Response, Row, SafePoints, StoreId, StoreInfo, StoreState,
+};
 use crate::machine::Machine;
 use crate::replica::Replica;
 use crate::serve::core::Core;
@@ -171,6 +173,12 @@ impl Store {
         }
     }
 
+    /// This store with its present addresses, which placement may not know yet.
+    #[must_use]
+    pub fn info(&self) -> &StoreInfo {
+        &self.0.own
+    }
+
     /// True if placement has recorded this store with its present addresses.
     #[must_use]
     pub fn is_recorded(&self) -> bool {
@@ -190,23 +198,34 @@ impl Store {
         self.0.is_busy()
     }
 
-    /// Hands over all leaderships, and waits for that at most two election timeouts.
+    /// Prepares an orderly stop: lets the groups that this store leads get their replicas if they are about to, and hands them
+    /// over. Each of the two takes at most about two election timeouts.
     pub async fn hand_over(&self) {
-        let core = &*self.0;
-        let can_hand_over = |replica: &Arc<Replica>| {
-            let state = replica.state();
-            let others = state.led_by(core.id()).map(|record| record.descriptor(replica.id).voters).unwrap_or_default();
-            others.into_iter().any(|store| store != core.id() && core.is_up(store))
+        let (core, election) = (&*self.0, self.0.settings.election_timeout());
+        let lacks_replicas = || {
+            let stores = core.stores.borrow().clone();
+            let up = stores.iter().filter(|store| store.state == StoreState::Serving && core.is_up(store.id)).count();
+            // Without three voters, the others cannot go on anyway.
+            let wanted = if up.min(core.table().globals.replicas as usize) >= 3 { 3 } else { 0 };
+            let is_short = |replica: &Arc<Replica>| {
+                replica.state().led_by(core.id()).is_some_and(|record| record.configuration.voters.len() < wanted)
+            };
+            core.ranges().iter().chain([&core.placement]).any(is_short)
         };
-        let (mut led, until) = (core.ranges(), core.now() + 2 * core.settings.election_timeout());
-        led.push(Arc::clone(&core.placement));
-        led.retain(can_hand_over);
-        for replica in &led {
-            core.inbox.post(Event::Transfer(GroupId(replica.id.0), None));
-        }
-        while led.iter().any(can_hand_over) && core.now() < until {
+        let until = core.now() + 2 * election;
+        while lacks_replicas() && core.now() < until {
             core.pause(core.settings.engine.tick).await;
         }
+        kontiki_engine::hand_over(&core.orders, &core.inbox, &*core.clock, election).await;
+    }
+
+    /// Makes a checkpoint, so that the next start knows everything even if no other store runs. On a disk that is full or
+    /// hangs, this gives up after two election timeouts.
+    #[cfg(unix)]
+    pub(crate) async fn save(&self) {
+        let (core, (sender, saved)) = (&*self.0, tokio::sync::oneshot::channel());
+        core.save_then(move || _ = sender.send(()));
+        kontiki_world::before(&*core.clock, core.now() + 2 * core.settings.election_timeout(), saved).await;
     }
 
     /// Stops the engine, and ends all calls.

@@ -12,6 +12,7 @@ use crate::serve::core::Core;
 pub async fn run(core: Arc<Core>) {
     let interval = core.settings.report_interval;
     let mut counted = (core.now(), 0);
+    let mut recorded = core.stores.subscribe();
     loop {
         let (now, requests) = (core.now(), core.counts.requests.load(Relaxed));
         let rate = (requests - counted.1) * 1_000 / ((now - counted.0).as_millis() as u64).max(1);
@@ -21,6 +22,11 @@ pub async fn run(core: Arc<Core>) {
             core.exchange_health().await;
         }
         core.review_backups();
+        // After a restart without a majority, the last checkpoint is all that a store knows of its cluster.
+        if recorded.has_changed().unwrap_or(false) {
+            recorded.mark_unchanged();
+            core.save_then(|| ());
+        }
         // While stores join, each wants to know soon that the others are up.
         let stores = core.stores.borrow().len();
         let pause = if is_heard && lock(&core.heard).1.len() == stores { interval } else { interval / 10 };

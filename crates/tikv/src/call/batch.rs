@@ -13,7 +13,7 @@ use tonic::Status;
 use crate::call::command::{self, Answered};
 use crate::grpc::{self, Frame, Message, MessageReader, ResponseStream};
 use crate::services;
-use crate::shared::Server;
+use crate::shared::{OpenRequests, Server, Share};
 
 /// Limit for the requests of a stream whose responses have not been sent. Further ones wait in the network.
 const OPEN_MAX: usize = 4096;
@@ -23,6 +23,7 @@ const MESSAGE_BYTES: usize = 1 << 20;
 /// Serves the stream until the client ends it or the server stops. Requests that have begun are still answered.
 pub(super) async fn serve(
     server: &Server,
+    share: &Share,
     incoming: &mut MessageReader,
     outgoing: &mut ResponseStream,
 ) -> Result<(), Status> {
@@ -33,13 +34,15 @@ pub(super) async fn serve(
     let mut running = FuturesUnordered::new();
     let mut ready = VecDeque::new();
     let mut end: Option<Result<(), Status>> = None;
+    let mut counted = OpenRequests::of(share);
+    let mut may_grow = |open: usize| counted.may_grow_from(open) && open < OPEN_MAX;
     poll_fn(|context| {
         if end.is_none() && stop.as_mut().poll(context).is_ready() {
             end = Some(Err(services::stopping()));
         }
-        while end.is_none() && running.len() + ready.len() < OPEN_MAX {
+        while end.is_none() && may_grow(running.len() + ready.len()) {
             if let Some((id, request)) = waiting.next() {
-                running.push(command::run(server, id, request, charge.clone()));
+                running.push(command::run(server, share, id, request, charge.clone()));
                 continue;
             }
             charge = None;
@@ -52,7 +55,7 @@ pub(super) async fn serve(
                 Err(status) => end = Some(Err(status)),
             }
         }
-        let was_full = running.len() + ready.len() >= OPEN_MAX;
+        let was_full = !may_grow(running.len() + ready.len());
         // Requests go on while the client does not read, because others may be waiting for their keys.
         while let Poll::Ready(Some(answered)) = running.poll_next_unpin(context) {
             ready.push_back(answered);
@@ -66,7 +69,7 @@ pub(super) async fn serve(
         {
             return Poll::Ready(end);
         }
-        if was_full && running.len() + ready.len() < OPEN_MAX {
+        if may_grow(running.len() + ready.len()) && was_full {
             context.waker().wake_by_ref();
         }
         Poll::Pending
@@ -95,12 +98,12 @@ fn pack(server: &Server, ready: &mut VecDeque<Answered>) -> Frame {
     let mut frame = Frame::with_capacity(bytes);
     let mut rest = BatchCommandsResponse { request_ids: Vec::with_capacity(count), ..Default::default() };
     for answered in ready.drain(..count) {
-        answered.append_to(frame.buffer());
         rest.request_ids.push(answered.id);
         if answered.is_health_feedback() {
             // The Go client only looks at the feedback of the whole message.
             rest.health_feedback = Some(services::keys::health_feedback(server));
         }
+        answered.append_to(&mut frame);
     }
     rest.encode(frame.buffer()).expect("a vector grows");
     frame

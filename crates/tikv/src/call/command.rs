@@ -9,7 +9,7 @@ use tonic::Code;
 use crate::convert;
 use crate::grpc::{Charge, Frame};
 use crate::services;
-use crate::shared::{Method, Server};
+use crate::shared::{Method, Server, Share};
 
 /// The type of a field that holds a message, in the lowest three bits of its key.
 const DELIMITED: usize = 2;
@@ -60,10 +60,16 @@ fn method(field: usize) -> Option<Method> {
 }
 
 /// Carries out a command. The memory of its message stays charged until then.
-pub(super) async fn run(server: &Server, id: u64, command: Bytes, _charge: Option<Arc<Charge>>) -> Answered {
+pub(super) async fn run(
+    server: &Server,
+    share: &Share,
+    id: u64,
+    command: Bytes,
+    _charge: Option<Arc<Charge>>,
+) -> Answered {
     let Some((field, request)) = open(command) else { return Answered { id, field: None } };
     let result = match method(field) {
-        Some(method) => services::answer(server, method, request).await,
+        Some(method) => services::answer(server, share, method, request).await,
         // A bare number is encoded like a message that has it as its first field.
         None if field == EMPTY => Ok(Frame::of(&u64::decode(request).unwrap_or_default())),
         None => Err(services::unsupported(&format!("command {field} of BatchCommands"))),
@@ -110,12 +116,14 @@ impl Answered {
     }
 
     /// Appends it as one of the `responses` of a `BatchCommandsResponse`.
-    pub(super) fn append_to(&self, out: &mut Vec<u8>) {
-        let Some((field, frame)) = &self.field else { return append_head(out, 1, 0) };
+    pub(super) fn append_to(self, batch: &mut Frame) {
+        let out = batch.buffer();
+        let Some((field, frame)) = self.field else { return append_head(out, 1, 0) };
         let content = frame.message();
         append_head(out, 1, number_bytes(field << 3) + number_bytes(content.len()) + content.len());
-        append_head(out, *field, content.len());
+        append_head(out, field, content.len());
         out.extend_from_slice(content);
+        batch.inherit(frame);
     }
 }
 
@@ -128,11 +136,11 @@ mod tests {
     #[test]
     fn responses_are_what_the_generated_code_reads() {
         let long = "x".repeat(300);
-        let mut out = Vec::new();
+        let mut out = Frame::with_capacity(0);
         for field in [Some((1, Frame::of(&7_u64))), None, Some((EMPTY, Frame::of(&long)))] {
             Answered { id: 0, field }.append_to(&mut out);
         }
-        let responses = BatchCommandsResponse::decode(&out[..]).unwrap().responses;
+        let responses = BatchCommandsResponse::decode(out.message()).unwrap().responses;
         let opened: Vec<_> = responses.iter().cloned().map(open).collect();
         assert_eq!(opened, [Some((1, 7_u64.encode_to_vec().into())), None, Some((EMPTY, long.encode_to_vec().into()))]);
         assert!(responses[1].is_empty());

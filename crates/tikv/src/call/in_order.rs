@@ -9,7 +9,7 @@ use tonic::Status;
 
 use crate::grpc::{MessageReader, ResponseStream};
 use crate::services::{self, placement};
-use crate::shared::{Method, Server};
+use crate::shared::{Method, Server, Share};
 
 /// Limit for the requests for timestamps that are answered together.
 const TOGETHER_MAX: usize = 1024;
@@ -17,6 +17,7 @@ const TOGETHER_MAX: usize = 1024;
 /// Serves the stream until the client ends it or the server stops.
 pub(super) async fn serve(
     server: &Server,
+    share: &Share,
     method: Method,
     incoming: &mut MessageReader,
     outgoing: &mut ResponseStream,
@@ -32,7 +33,7 @@ pub(super) async fn serve(
         });
         let Some(first) = next.await? else { return Ok(()) };
         if method != Method::Tso {
-            outgoing.send(services::answer(server, method, first.bytes).await?.finish()?)?;
+            outgoing.send(services::answer(server, share, method, first.bytes).await?.finish()?)?;
             continue;
         }
         let began = Instant::now();

@@ -9,6 +9,7 @@ mod command;
 mod in_order;
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,29 +20,41 @@ use http::Request;
 use kontiki_net::grpc::{timeout, within};
 use tonic::{Code, Status};
 
-use crate::grpc::{self, MESSAGE_BYTES_MAX, Message, MessageReader, ResponseStream};
+use crate::grpc::{self, BATCH_BYTES_MAX, MESSAGE_BYTES_MAX, Message, MessageReader, ResponseStream};
+use crate::remote::relay::{self, FORWARDED_HOST};
 use crate::services;
-use crate::shared::{Method, Server};
+use crate::shared::{Method, Server, Share};
 
 /// Time in which the request of a single call must arrive.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Serves a call until it has ended.
-pub(crate) async fn serve(server: &Server, request: Request<RecvStream>, respond: SendResponse<Bytes>) {
+pub(crate) async fn serve(
+    server: &Server,
+    share: Arc<Share>,
+    request: Request<RecvStream>,
+    respond: SendResponse<Bytes>,
+) {
+    match request.headers().get(&FORWARDED_HOST).map_or(Ok(None), |host| relay::target(&server.store, host)) {
+        Ok(None) => {}
+        Ok(Some(target)) => return Box::pin(share.relay.forward(target, request, respond)).await,
+        Err(status) => return grpc::respond(respond, Err(status)),
+    }
     let (head, body) = request.into_parts();
     let path = head.uri.path();
     let method = Method::at(path).filter(|_| head.method == http::Method::POST);
     let Some(method) = method else { return grpc::respond(respond, Err(services::unsupported(path))) };
-    let incoming = match grpc::incoming(&head.headers, body, MESSAGE_BYTES_MAX, &server.budget) {
+    let bytes_max = if method == Method::BatchCommands { BATCH_BYTES_MAX } else { MESSAGE_BYTES_MAX };
+    let incoming = match grpc::incoming(&head.headers, body, bytes_max, &share.budget) {
         Ok(incoming) => incoming,
         Err(status) => return grpc::respond(respond, Err(status)),
     };
     let limit = timeout(&head.headers);
     if matches!(method, Method::BatchCommands | Method::Tso | Method::QueryRegion) {
-        return Box::pin(stream(server, method, limit, incoming, respond)).await;
+        return Box::pin(stream(server, &share, method, limit, incoming, respond)).await;
     }
     // Pinned here, because `within` would hold the large future twice.
-    let result = within(limit, pin!(single(server, method, incoming))).await;
+    let result = within(limit, pin!(single(server, &share, method, incoming))).await;
     if let (Some(limit), Err(status)) = (limit, &result)
         && status.code() == Code::DeadlineExceeded
     {
@@ -51,7 +64,7 @@ pub(crate) async fn serve(server: &Server, request: Request<RecvStream>, respond
     grpc::respond(respond, result);
 }
 
-async fn single(server: &Server, method: Method, mut incoming: MessageReader) -> Result<Bytes, Status> {
+async fn single(server: &Server, share: &Share, method: Method, mut incoming: MessageReader) -> Result<Bytes, Status> {
     let mut only = pin!(grpc::only(&mut incoming));
     // Most requests have arrived together with their headers, and need no timer.
     let Message { bytes, charge: _charge } = match only.as_mut().now_or_never() {
@@ -60,11 +73,12 @@ async fn single(server: &Server, method: Method, mut incoming: MessageReader) ->
             .await
             .map_err(|_| Status::deadline_exceeded(format!("the request has not arrived in {REQUEST_TIMEOUT:?}")))??,
     };
-    services::answer(server, method, bytes).await?.finish()
+    services::answer(server, share, method, bytes).await?.finish()
 }
 
 async fn stream(
     server: &Server,
+    share: &Share,
     method: Method,
     limit: Option<Duration>,
     mut incoming: MessageReader,
@@ -74,8 +88,8 @@ async fn stream(
     let Ok(mut outgoing) = ResponseStream::open(respond) else { return };
     let work = async {
         match method {
-            Method::BatchCommands => batch::serve(server, &mut incoming, &mut outgoing).await,
-            _ => in_order::serve(server, method, &mut incoming, &mut outgoing).await,
+            Method::BatchCommands => batch::serve(server, share, &mut incoming, &mut outgoing).await,
+            _ => in_order::serve(server, share, method, &mut incoming, &mut outgoing).await,
         }
     };
     let result = within(limit, work).await;

@@ -1,15 +1,12 @@
 //! A message with the five bytes that precede it on a stream: whether it is compressed, and its length.
 
 use bytes::Bytes;
-use kontiki_net::grpc::{Budget, Charge, PREFIX, prefix};
+use kontiki_net::grpc::{Budget, Charge, PREFIX, Room, Unsent, prefix};
 use tonic::Status;
-
-/// Longer responses are counted in the budget. Shorter ones are limited by the number of calls.
-const FREE_BYTES: usize = 64 << 10;
 
 /// An encoded message that is about to be sent.
 #[derive(Debug)]
-pub(crate) struct Frame(Vec<u8>, Option<Charge>);
+pub(crate) struct Frame(Vec<u8>, Vec<(Charge, Room)>);
 
 impl AsRef<[u8]> for Frame {
     fn as_ref(&self) -> &[u8] {
@@ -22,7 +19,7 @@ impl Frame {
     pub(crate) fn with_capacity(bytes: usize) -> Frame {
         let mut buffer = Vec::with_capacity(PREFIX + bytes);
         buffer.extend_from_slice(&[0; PREFIX]);
-        Frame(buffer, None)
+        Frame(buffer, Vec::new())
     }
 
     /// Encodes a message.
@@ -32,14 +29,21 @@ impl Frame {
         frame
     }
 
-    /// Counts a large response in the budget until it has been sent, because its client may read slowly.
-    pub(crate) fn charged(mut self, budget: &Budget) -> Result<Frame, Status> {
-        if self.0.len() > FREE_BYTES {
+    /// Counts a large response in the budget until it has been sent, because its client may read slowly. It keeps `room` as long.
+    pub(crate) fn charged(mut self, budget: &Budget, room: Room) -> Result<Frame, Status> {
+        if self.message().len() > Unsent::FREE_BYTES {
             // The request has been carried out, and it may have been a write.
             let dropped = |_| Status::unknown("the response was dropped, because too many large ones wait to be read");
-            self.1.insert(budget.charge()).add(self.0.len()).map_err(dropped)?;
+            let mut charge = budget.charge();
+            charge.add(self.0.len()).map_err(dropped)?;
+            self.1.push((charge, room));
         }
         Ok(self)
+    }
+
+    /// Takes over the charges of a frame whose message was copied into this one.
+    pub(crate) fn inherit(&mut self, copied: Frame) {
+        self.1.extend(copied.1);
     }
 
     /// The message.
@@ -57,7 +61,7 @@ impl Frame {
         let length = self.message().len();
         let too_long = |_| Status::out_of_range(format!("the response has {length} bytes: ask for less at a time"));
         self.0[..PREFIX].copy_from_slice(&prefix(length).map_err(too_long)?);
-        Ok(if self.1.is_some() { Bytes::from_owner(self) } else { self.0.into() })
+        Ok(if self.1.is_empty() { self.0.into() } else { Bytes::from_owner(self) })
     }
 }
 
@@ -73,10 +77,10 @@ mod tests {
     #[test]
     fn a_large_response_is_charged_until_its_bytes_are_dropped() {
         let budget = Budget::new(150_000);
-        let large = || Frame::of(&vec![0_u8; 100_000]).charged(&budget);
+        let large = || Frame::of(&vec![0_u8; 100_000]).charged(&budget, Room::default());
         let unsent = large().unwrap().finish().unwrap();
         assert_eq!(large().unwrap_err().code(), tonic::Code::Unknown);
-        Frame::of(&vec![0_u8; 60_000]).charged(&budget).unwrap();
+        Frame::of(&vec![0_u8; 1_000]).charged(&budget, Room::default()).unwrap();
         drop(unsent);
         large().unwrap();
     }

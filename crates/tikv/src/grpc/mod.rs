@@ -15,6 +15,8 @@ pub(crate) use kontiki_net::grpc::{Budget, Charge, Message, MessageReader, Respo
 
 /// Limit for a request. It is higher than what a store takes, so that the store can give its more exact error.
 pub(crate) const MESSAGE_BYTES_MAX: usize = kontiki_shards::REQUEST_BYTES_MAX + (4 << 20);
+/// Limit for a message of `BatchCommands`. The Go client puts up to 128 requests into one, whatever their size.
+pub(crate) const BATCH_BYTES_MAX: usize = 320 << 20;
 /// Bytes that the other side may send in advance on one stream.
 pub(crate) const STREAM_WINDOW: u32 = 4 << 20;
 /// The text of an error may quote the request. It is cut, because clients limit the size of headers.

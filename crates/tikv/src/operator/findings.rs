@@ -41,7 +41,7 @@ pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], restoring: bool) -> Vec
             "Placement has no majority, so there are no timestamps and no range can move.",
             format!(
                 "Start the stores {}. If they run, store {}, which reports all this, is cut off from them. If their disks are \
-                 lost, restore a backup into a new cluster.",
+                 lost, run `kontiki ranges recover`.",
                 list(&silent),
                 cluster.store
             ),
@@ -52,7 +52,7 @@ pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], restoring: bool) -> Vec
         let (number, id) = (count(stuck.len() as u64, "range"), first.descriptor.id);
         found.push(Finding::problem(
             format!("Most replicas are down for {number}, such as range {id}. Their keys cannot be read or written."),
-            "Start the stores that are down. If their disks are lost, restore a backup into a new cluster.",
+            "Start the stores that are down. If their disks are lost, run `kontiki ranges recover`.",
         ));
     }
     if restoring {

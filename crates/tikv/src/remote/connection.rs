@@ -66,6 +66,15 @@ impl Connection {
         !matches!(self.sender.clone().poll_ready(&mut context), std::task::Poll::Ready(Err(_)))
     }
 
+    /// Begins any call. The error is the reason.
+    pub(super) async fn begin(
+        self,
+        request: http::Request<()>,
+    ) -> Result<(ResponseFuture, h2::SendStream<Bytes>), String> {
+        let mut sender = self.sender.ready().await.map_err(|error| error.to_string())?;
+        sender.send_request(request, false).map_err(|error| error.to_string())
+    }
+
     /// Sends a finished frame, and waits for the response. The inner result is the one of the store.
     pub(super) async fn call(mut self, frame: Bytes) -> Result<Result<Response, Error>, Lost> {
         let mut request = http::Request::new(());

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::BoxFuture;
+use kontiki_shards::rescue::{Step, Survey};
 use kontiki_shards::{ClusterStatus, Error, Placement, Request, Response, Service, Standing, StoreId, StoreState};
 use kontiki_tls::Connector;
 use tokio::time::Instant;
@@ -12,7 +13,7 @@ use crate::envelope::{self, Addressee};
 use crate::introduction::Introduction;
 use crate::remote::address::Address;
 use crate::remote::connection::{Lost, OPEN_TIMEOUT};
-use crate::remote::pool::Pool;
+use crate::remote::pool::{CALL_TIMEOUT, Pool};
 
 /// A [`Service`] over the network. It connects when a store is first needed, within a tokio runtime.
 ///
@@ -70,6 +71,34 @@ impl Remote {
             Err(error) => return Err(error),
         };
         introduction.ok_or_else(|| Error::Unknown(format!("the response of {address} is not that of this release")))
+    }
+
+    /// What a store has, for a [rescue](kontiki_shards::rescue).
+    ///
+    /// # Errors
+    /// If it does not answer.
+    pub async fn survey(&self, store: StoreId) -> Result<Survey, Error> {
+        let survey = envelope::unpack_survey(&self.call_for_rescue(store, None).await?);
+        survey.ok_or_else(|| Error::Unknown(format!("the response of store {store} is not that of this release")))
+    }
+
+    /// Has a store carry out a step of a rescue. **This can lose acknowledged writes.**
+    ///
+    /// # Errors
+    /// If it does not answer, or cannot do that now.
+    pub async fn rescue(&self, store: StoreId, step: &Step) -> Result<(), Error> {
+        self.call_for_rescue(store, Some(step)).await.map(drop)
+    }
+
+    async fn call_for_rescue(&self, store: StoreId, step: Option<&Step>) -> Result<Response, Error> {
+        let known = self.known().stores.get(&store).cloned();
+        let recorded = match known {
+            Some(address) => address,
+            None => self.look_up(store).await?,
+        };
+        let frame = envelope::pack_rescue(Addressee { cluster: self.known().cluster, store: Some(store) }, step);
+        let frame = frame.finish().map_err(|it| Error::Invalid(it.message().to_owned()))?;
+        self.pool.send(&recorded, frame, CALL_TIMEOUT).await?
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {

@@ -5,6 +5,7 @@ mod connection;
 mod from_inside;
 mod from_outside;
 mod pool;
+pub(crate) mod relay;
 
 pub use from_inside::client;
 pub use from_outside::Remote;

@@ -15,7 +15,7 @@ use crate::remote::address::Address;
 use crate::remote::connection::{Connection, Lost};
 
 /// How long a response may take, in addition to a wait for a lock. By default a store gives up after ten seconds.
-const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The result of the last attempt to connect, and when it ended.
 type Attempt = Option<(Result<Connection, String>, Instant)>;
@@ -70,7 +70,7 @@ impl Pool {
         })
     }
 
-    async fn connection(&self, address: &Address) -> Result<Connection, String> {
+    pub(super) async fn connection(&self, address: &Address) -> Result<Connection, String> {
         let asked = Instant::now();
         let slot = {
             let mut attempts = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);

@@ -21,15 +21,22 @@ use crate::introduction::Introduction;
 use crate::services::keys::{at_range, whole};
 use crate::services::outcome::Outcome;
 use crate::services::placement::{members, regions, safe_points};
-use crate::shared::{Method, Server};
+use crate::shared::{Method, Server, Share};
 
 /// Answers one request, and counts it. The code of the error is `Unknown` if, and only if, a request for a region may
 /// have taken effect.
-pub(crate) async fn answer(server: &Server, method: Method, request: Bytes) -> Result<Frame, Status> {
-    let began = Instant::now();
-    let outcome = dispatch(server, method, request).await;
+pub(crate) async fn answer(server: &Server, share: &Share, method: Method, request: Bytes) -> Result<Frame, Status> {
+    let (began, again) = (Instant::now(), method.only_reads().then(|| request.clone()));
+    let mut outcome = dispatch(server, method, request).await;
+    let bytes = outcome.as_ref().map_or(0, |outcome| outcome.frame.message().len());
+    let mut room = share.unsent.room(bytes);
+    if let (None, Some(request)) = (&room, again) {
+        drop(outcome);
+        room = Some(share.unsent.until_room(bytes).await);
+        outcome = Box::pin(dispatch(server, method, request)).await;
+    }
     server.calls.record(method, began.elapsed(), outcome.as_ref().map_or(true, |outcome| outcome.failed));
-    outcome?.frame.charged(&server.budget)
+    outcome?.frame.charged(&share.budget, room.unwrap_or_default())
 }
 
 async fn dispatch(server: &Server, method: Method, bytes: Bytes) -> Result<Outcome, Status> {
@@ -132,7 +139,19 @@ async fn own_call(server: &Server, bytes: &[u8]) -> Result<Response, Error> {
         }
         return Ok(envelope::pack_introduction(&Introduction::of(&server.store)));
     }
+    if let Some((to, step)) = envelope::unpack_rescue(bytes) {
+        check_addressee(server, to)?;
+        return match step {
+            Some(step) => Box::pin(server.store.rescue(step)).await.map(|()| Response::Done),
+            None => Box::pin(server.store.survey()).await.map(|survey| envelope::pack_survey(&survey)),
+        };
+    }
     let (to, request) = envelope::unpack_request(bytes)?;
+    check_addressee(server, to)?;
+    server.store.call(request).await
+}
+
+fn check_addressee(server: &Server, to: envelope::Addressee) -> Result<(), Error> {
     let (cluster, actual) = (server.store.cluster(), server.store.id());
     if let Some(asked) = to.cluster.filter(|asked| *asked != cluster) {
         return Err(Error::Unavailable(format!("the store belongs to cluster {cluster}, not to cluster {asked}")));
@@ -140,7 +159,7 @@ async fn own_call(server: &Server, bytes: &[u8]) -> Result<Response, Error> {
     if let Some(asked) = to.store.filter(|asked| *asked != actual) {
         return Err(Error::StoreNotMatch { asked, actual });
     }
-    server.store.call(request).await
+    Ok(())
 }
 
 /// A store that takes clients is healthy: they find out from each request whether its range has a quorum.

@@ -1,5 +1,16 @@
 //! The gRPC methods that are served.
 
+impl Method {
+    /// True if it can have a large response, and changes nothing.
+    pub(crate) fn only_reads(self) -> bool {
+        use Method::{KvBatchGet, KvGet, KvScan, KvScanLock, MvccGetByKey, RawBatchGet, RawBatchScan, RawGet, RawScan};
+        matches!(
+            self,
+            RawGet | RawBatchGet | RawScan | RawBatchScan | KvGet | KvBatchGet | KvScan | KvScanLock | MvccGetByKey
+        )
+    }
+}
+
 macro_rules! methods {
     ($($service:literal: $($method:ident)*;)*) => {
         /// A gRPC method, with the name that it has in its service.

@@ -2,15 +2,18 @@
 
 mod calls;
 mod method;
+mod share;
 
 use std::sync::Arc;
 
 use kontiki_net::{ConnectionCounters, Serving};
 use kontiki_shards::{Client, Store};
+use kontiki_tls::Connector;
 use tokio::sync::watch;
 
 pub(crate) use calls::Calls;
 pub(crate) use method::Method;
+pub(crate) use share::{OpenRequests, Share};
 
 use crate::grpc::Budget;
 
@@ -23,6 +26,8 @@ pub(crate) struct Server {
     pub(crate) store: Store,
     /// Reaches all ranges from this store.
     pub(crate) client: Client,
+    /// For connections to other stores.
+    pub(crate) connector: Option<Arc<Connector>>,
     /// True if the console is served.
     pub(crate) console: bool,
     /// Counts and times of the calls.
@@ -35,9 +40,19 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    pub(crate) fn new(store: Store, client: Client, console: bool, serving: &Serving) -> Server {
+    pub(crate) fn new(store: Store, connector: Option<Arc<Connector>>, console: bool, serving: &Serving) -> Server {
+        let client = crate::remote::client(store.clone(), connector.clone());
         let (calls, budget) = (Calls::default(), Budget::new(LARGE_REQUESTS_BYTES));
-        Server { store, client, console, calls, budget, connections: serving.counters(), stopping: serving.stopping() }
+        Server {
+            store,
+            client,
+            connector,
+            console,
+            calls,
+            budget,
+            connections: serving.counters(),
+            stopping: serving.stopping(),
+        }
     }
 
     /// Returns when the server stops. Streams then end as soon as their open requests are answered.

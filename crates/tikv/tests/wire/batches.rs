@@ -121,3 +121,45 @@ async fn a_bad_command_fails_alone() {
     batches.0.send(BatchCommandsRequest { requests: vec![], request_ids: vec![1] }).unwrap();
     assert_eq!(batches.1.message().await.unwrap_err().message(), "the batch has 0 requests, but 1 IDs");
 }
+
+#[tokio::test]
+async fn a_batch_may_be_larger_than_any_request() {
+    let Served { wire, .. } = &Served::start(1).await;
+    let (context, mut batches) = (wire.context("").await, Batches::open(wire).await);
+    batches.send(0, (0..20).map(|id| command(RAW_PUT, &put(&context, id.to_string(), vec![0; 1 << 20]))).collect());
+    for response in batches.receive(20).await.0.values() {
+        assert_eq!(content::<RawPutResponse>(RAW_PUT, response), Default::default());
+    }
+}
+
+#[tokio::test]
+async fn reads_beyond_the_room_of_a_connection_wait_and_none_fails() {
+    let Served { wire, .. } = &Served::start(1).await;
+    let (context, mut batches) = (wire.context("").await, Batches::open(wire).await);
+    wire.kv::<RawPutResponse>("RawPut", put(&context, "long", vec![7; 1 << 20])).await;
+    batches.send(0, vec![command(RAW_GET, &get(&context, "long")); 600]);
+    for _ in 0..600 {
+        let (responses, _) = batches.receive(1).await;
+        assert!(responses.values().all(|it| content::<RawGetResponse>(RAW_GET, it).value.len() == 1 << 20));
+    }
+}
+
+#[tokio::test]
+async fn a_store_forwards_calls_to_another_store_and_nowhere_else() {
+    let served = Served::start(2).await;
+    let (context, first) = (served.wire.context("").await, served.cluster.client_url(FIRST));
+    let second = Wire::to(served.cluster.client_url(kontiki_shards::StoreId(2)));
+    let (through, store) = (second.forwarding(first), context.as_ref().unwrap().peer.as_ref().map(|it| it.store_id));
+    assert_eq!(store.unwrap_or(1), 1, "the only range stays with its first leader");
+    assert!(second.kv::<RawPutResponse>("RawPut", put(&context, "k", "v")).await.region_error.is_some());
+    assert_eq!(through.kv::<RawPutResponse>("RawPut", put(&context, "k", vec![1; 5 << 20])).await, Default::default());
+    let read = one(&through, RAW_GET, get(&context, "k")).await;
+    assert_eq!(content::<RawGetResponse>(RAW_GET, &read).value.len(), 5 << 20);
+    let unknown = through.call::<RawGetResponse>("/tikvpb.Tikv/Nothing", get(&context, "k")).await;
+    assert_eq!(unknown.unwrap_err().code(), Code::Unimplemented);
+
+    let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let elsewhere = second.forwarding(&other.local_addr().unwrap().to_string());
+    let refused = elsewhere.call::<RawGetResponse>("/tikvpb.Tikv/RawGet", get(&context, "k")).await.unwrap_err();
+    assert!(refused.message().contains("no store of this cluster"), "{refused}");
+}

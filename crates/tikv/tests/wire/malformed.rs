@@ -77,7 +77,7 @@ async fn each_mistake_gets_its_own_error_and_the_connection_goes_on() {
         (RAW_PUT, "snappy", frame(1, &good), Code::Unimplemented, "use gzip"),
         ("/tikvpb.Tikv/Coprocessor", "identity", frame(0, &[]), Code::Unimplemented, "/tikvpb.Tikv/Coprocessor"),
         ("/tikvpb.Tikv/BatchCommands", "identity", frame(0, b"\xff"), Code::InvalidArgument, "malformed"),
-        ("/tikvpb.Tikv/BatchCommands", "identity", vec![0, 2, 0, 0, 0], Code::OutOfRange, "send less"),
+        ("/tikvpb.Tikv/BatchCommands", "identity", vec![0, 32, 0, 0, 0], Code::OutOfRange, "send less"),
         ("/pdpb.PD/Tso", "identity", frame(0, b"\x10\xff\xff\xff\xff\x0f"), Code::InvalidArgument, "131072"),
         ("/pdpb.PD/Tso", "identity", Vec::new(), Code::Ok, ""),
     ] {

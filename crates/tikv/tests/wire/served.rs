@@ -99,11 +99,24 @@ pub async fn until<T>(mut ask: impl AsyncFnMut() -> Option<T>) -> T {
 
 /// A gRPC client of one store.
 #[derive(Clone)]
-pub struct Wire(Channel);
+pub struct Wire(Channel, Option<String>);
 
 impl Wire {
     pub fn to(url: &str) -> Wire {
-        Wire(Channel::from_shared(url.to_owned()).unwrap().connect_lazy())
+        Wire(Channel::from_shared(url.to_owned()).unwrap().connect_lazy(), None)
+    }
+
+    /// The same connection, for calls that the store there is to forward to another address.
+    pub fn forwarding(&self, url: &str) -> Wire {
+        Wire(self.0.clone(), Some(url.trim_start_matches("http://").to_owned()))
+    }
+
+    fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        if let Some(host) = &self.1 {
+            request.metadata_mut().insert("tikv-forwarded-host", host.parse().unwrap());
+        }
+        request
     }
 
     async fn ready(&self) -> Grpc<Channel> {
@@ -118,7 +131,7 @@ impl Wire {
         request: impl Message + 'static,
     ) -> Result<A, Status> {
         let response =
-            self.ready().await.unary(Request::new(request), path.parse().unwrap(), ProstCodec::default()).await;
+            self.ready().await.unary(self.request(request), path.parse().unwrap(), ProstCodec::default()).await;
         response.map(tonic::Response::into_inner)
     }
 
@@ -135,7 +148,7 @@ impl Wire {
         path: &str,
     ) -> (mpsc::UnboundedSender<R>, Streaming<A>) {
         let (sender, mut receiver) = mpsc::unbounded_channel();
-        let requests = Request::new(futures_util::stream::poll_fn(move |context| receiver.poll_recv(context)));
+        let requests = self.request(futures_util::stream::poll_fn(move |context| receiver.poll_recv(context)));
         let responses = self.ready().await.streaming(requests, path.parse().unwrap(), ProstCodec::default()).await;
         (sender, responses.unwrap().into_inner())
     }

@@ -221,7 +221,7 @@ async fn a_store_with_the_last_replica_of_a_range_is_not_drained_in_vain() {
     cluster.kill(last);
     let status = cluster.terminal.until("", |status| status.to_string().contains("Most replicas are down")).await;
     assert!(!status.to_string().contains("ranges drain"), "{status}");
-    cluster.terminal.refuses(&format!("drain {last}"), "restore a backup into a new cluster").await;
+    cluster.terminal.refuses(&format!("drain {last}"), "run `kontiki ranges recover`").await;
     cluster.terminal.text("replicas 2").await;
     cluster.terminal.refuses(&format!("drain {}", last % 3 + 1), &format!("while store {last} is down")).await;
 }

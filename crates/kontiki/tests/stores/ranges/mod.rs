@@ -2,6 +2,7 @@
 
 mod backups;
 mod commands;
+mod recovery;
 mod web;
 
 use std::path::PathBuf;
