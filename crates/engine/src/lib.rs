@@ -165,8 +165,8 @@ pub use orders::{FIRST_STATE, NewGroup, NotCreated, Orders};
 pub use outbox::{Outbox, Scrub, Scrubbed};
 pub use requests::calls::QUESTIONS_MAX;
 pub use runtime::inbox::Inbox;
-#[cfg(unix)]
 pub use runtime::stop::hand_over;
+#[cfg(unix)]
 pub use runtime::threads::Runtime;
 pub use runtime::timings::{Histogram, HistogramSnapshot, Timings};
 pub use settings::Settings;

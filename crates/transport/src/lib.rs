@@ -112,6 +112,7 @@ mod report;
 mod screening;
 #[cfg(unix)]
 mod search;
+#[cfg(unix)]
 mod statistics;
 #[cfg(unix)]
 mod stream;
