@@ -3,6 +3,24 @@
 groups:
   - name: kontiki-sharded
     rules:
+      - alert: kontikiClusterDown
+        expr: |
+          min by (job) (kontiki_cluster_state{state="down"}) == 1
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "Writes fail, for all keys or for some."
+          description: "Job {{ $labels.job }}: every store that can be scraped says so. The first line of `kontiki ranges` says what to do."
+      - alert: kontikiClusterDegraded
+        expr: |
+          max by (job) (kontiki_cluster_state{state="degraded"}) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Writes work, but the cluster needs an operator."
+          description: "Job {{ $labels.job }}: the first line of `kontiki ranges` says what to do."
       - alert: kontikiStoreRefusesClients
         expr: |
           kontiki_store_refuses_clients == 1

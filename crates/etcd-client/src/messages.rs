@@ -57,6 +57,7 @@ pub enum MemberError<'a> {
     Alarm,
     /// Members have different histories. The text says how to go on.
     HistoryConflict(&'a str),
+    DiskHangs(&'a str),
     Other(&'a str),
 }
 
@@ -66,6 +67,7 @@ impl MemberError<'_> {
         let first_but_id = text.split_whitespace().find(|field| !field.starts_with("memberID:"));
         match text {
             "etcdserver: no leader" => MemberError::NoLeader,
+            "kontiki: the disk with this member's log does not respond" => MemberError::DiskHangs(text),
             _ if text.starts_with(HISTORY_CONFLICT) => MemberError::HistoryConflict(text),
             _ if first_but_id.is_some_and(|field| field.starts_with("alarm:")) => MemberError::Alarm,
             _ => MemberError::Other(text),

@@ -33,6 +33,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("kv", 1),
     ("raft", 0),
     ("sealed", 0),
+    ("verdict", 0),
     ("lsm", 1),
     ("world", 0),
     ("lincheck", 0),

@@ -63,6 +63,8 @@ pub struct StoreContext {
     pub found_damage: Notify,
     /// True while the log has no space for another segment.
     pub is_log_full: AtomicBool,
+    /// True while a write of the log takes far too long.
+    pub does_log_hang: AtomicBool,
     /// True if rows were deleted since somebody last looked. They give their space back only after a checkpoint.
     pub has_deleted: AtomicBool,
     /// What waits for a checkpoint with this generation.
@@ -151,6 +153,7 @@ impl StoreContext {
             stopped: Mutex::default(),
             found_damage: Notify::new(),
             is_log_full: AtomicBool::new(false),
+            does_log_hang: AtomicBool::new(false),
             has_deleted: AtomicBool::new(false),
             after_save: Mutex::default(),
         }

@@ -4,12 +4,13 @@
 //! request itself. A response is a `Result<Response, Error>`.
 //!
 //! An *inquiry* has another first byte, and asks for the [`Introduction`] of the store. That comes as the pairs of a response.
-//! A third first byte stands for a [rescue](kontiki_shards::rescue). To both, a store of an earlier release answers with [`Error::Invalid`].
+//! Two more first bytes stand for a [rescue](kontiki_shards::rescue) and a [`Checkup`]. To all three, a store of an earlier release answers with [`Error::Invalid`].
 
 use bytes::Bytes;
 use kontiki_shards::rescue::{Step, Survey};
 use kontiki_shards::{Error, Request, Response, StoreId};
 
+use crate::checkup::Checkup;
 use crate::grpc::Frame;
 use crate::introduction::Introduction;
 
@@ -20,8 +21,11 @@ const VERSION: u8 = 1;
 const INQUIRY: u8 = 0x80;
 /// The first byte of a request for a rescue.
 const RESCUE: u8 = 0x81;
+/// The first byte of a request for the [`Checkup`].
+const CHECKUP: u8 = 0x82;
 const INTRODUCTION: &str = "introduction";
 const PEER_URL: &str = "peer-url";
+const FINDINGS: &str = "checkup";
 const SURVEY: &str = "survey";
 
 /// Whom a request is for, as far as the sender knows. Another store may have taken over an address.
@@ -87,6 +91,26 @@ fn pair<'r>(response: &'r Response, wanted: &str) -> Option<&'r Bytes> {
 pub(crate) fn unpack_introduction(response: &Response) -> Option<Introduction> {
     let peer_url = pair(response, PEER_URL).map(|url| String::from_utf8_lossy(url).into_owned()).unwrap_or_default();
     Some(Introduction { peer_url, ..postcard::from_bytes(pair(response, INTRODUCTION)?).ok()? })
+}
+
+pub(crate) fn pack_checkup_request(to: Addressee) -> Frame {
+    let mut frame = Frame::with_capacity(32);
+    postcard::to_io(&(CHECKUP, to.cluster, to.store), frame.buffer()).expect("a vector grows");
+    frame
+}
+
+/// `None` if it is something else.
+pub(crate) fn unpack_checkup_request(bytes: &[u8]) -> Option<Addressee> {
+    let (cluster, store) = postcard::from_bytes(bytes.strip_prefix(&[CHECKUP])?).ok()?;
+    Some(Addressee { cluster, store })
+}
+
+pub(crate) fn pack_checkup(checkup: &Checkup) -> Response {
+    Response::Pairs(vec![(FINDINGS.into(), serde_json::to_vec(checkup).expect("it has only plain fields").into())])
+}
+
+pub(crate) fn unpack_checkup(response: &Response) -> Option<Checkup> {
+    serde_json::from_slice(pair(response, FINDINGS)?).ok()
 }
 
 /// Without a step, it asks for the survey.

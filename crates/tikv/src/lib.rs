@@ -5,6 +5,7 @@
 //! other processes.
 
 mod call;
+mod checkup;
 mod convert;
 mod endpoint;
 mod envelope;

@@ -8,8 +8,10 @@ use kontiki_etcd_client::messages::MemberError;
 use kontiki_etcd_client::names::Names;
 use kontiki_etcd_client::trouble::{Cause, Trouble, advice};
 use kontiki_store::HISTORY_CONFLICT;
+use kontiki_verdict::State;
 
 use super::facts::{Answer, Facts};
+use super::observation::{alone, observation};
 use super::report::{Finding, Report, Role, Row, Subject};
 
 /// Number of log entries that a member may be behind without a message, because the members do not respond at the same
@@ -52,9 +54,36 @@ pub fn judge(facts: &Facts) -> Report {
     findings.sort_by_key(|finding| finding.weight);
     let header = answered.values().filter_map(|status| status.header).next().unwrap_or_default();
     let term = answered.values().map(|status| status.raft_term).max().unwrap_or_default();
+    let sight = |member: &Member| answered.get(&member.id).copied().ok_or_else(|| trouble_with(member, facts));
+    let sightings: Vec<_> = members.iter().map(|member| (member, sight(member))).collect();
+    let is_alone = |answer: &&Answer| answer.status.as_ref().is_err_and(|trouble| trouble.cause == Cause::Alone);
+    let mut verdict =
+        kontiki_verdict::judge(&match facts.answers.iter().find(is_alone).filter(|_| answered.is_empty()) {
+            Some(answer) => alone(&answer.endpoint),
+            None => observation(&sightings, is_listed, &facts.quorum, &findings),
+        });
+    if let Some(conflict) = findings.iter().find(|finding| finding.id == "two-histories") {
+        // Whatever else is wrong, nothing may be started or replaced before that is decided.
+        verdict.action = format!("Members have different histories: {}.", conflict.advice);
+    }
     let spare = votes.spare().filter(|_| leader != 0 && !answered.values().any(is_in_conflict));
+    let spare = spare.and_then(|spare| {
+        if verdict.state == State::Down && writable == Some(true) { None } else { Some(verdict.spare.unwrap_or(spare)) }
+    });
     let Votes { voters, reachable, quorum, .. } = votes;
-    Report { cluster_id: header.cluster_id, leader, term, voters, reachable, quorum, spare, writable, rows, findings }
+    Report {
+        cluster_id: header.cluster_id,
+        leader,
+        term,
+        voters,
+        reachable,
+        quorum,
+        spare,
+        writable,
+        rows,
+        findings,
+        verdict,
+    }
 }
 
 /// The voters, and which of them can be reached.
@@ -406,7 +435,7 @@ fn own_words(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: 
                 // There are separate and more detailed findings for these.
                 MemberError::NoLeader | MemberError::Alarm => continue,
                 MemberError::HistoryConflict(text) => two_histories(&row.name, text),
-                MemberError::Other(text) => Finding::problem(
+                MemberError::DiskHangs(text) | MemberError::Other(text) => Finding::problem(
                     "member-error",
                     format!("{} reports: {text}", row.name),
                     "see its log for details. If the disk fails, replace the member and its disk",

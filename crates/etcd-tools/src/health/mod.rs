@@ -3,5 +3,6 @@
 
 pub mod facts;
 pub mod judge;
+mod observation;
 pub mod report;
 pub mod screen;

@@ -24,6 +24,7 @@ pub struct Report {
     pub rows: Vec<Row>,
     /// The most serious ones are first.
     pub findings: Vec<Finding>,
+    pub verdict: kontiki_verdict::Verdict,
 }
 
 /// One member.
@@ -164,6 +165,9 @@ impl Report {
         };
         Object::new()
             .with("healthy", self.healthy())
+            .with("state", self.verdict.state.word())
+            .with("consequence", self.verdict.consequence.as_str())
+            .with("action", self.verdict.action.as_str())
             .with("clusterID", format!("{:x}", self.cluster_id).as_str())
             .with("leader", format!("{:x}", self.leader).as_str())
             .with("raftTerm", self.term)

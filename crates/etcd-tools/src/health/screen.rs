@@ -1,6 +1,7 @@
 //! The result of `status` as text for people: one sentence, the members, and then the findings with advice.
 
 use kontiki_cli::output::gotext;
+use kontiki_verdict::State;
 
 use super::report::{Report, Role, Row, Weight};
 
@@ -15,7 +16,9 @@ pub fn draw(report: &Report, colours: bool) -> String {
         true => format!("{colour}{text}{PLAIN}"),
         false => text.to_string(),
     };
-    let mut text = if report.rows.is_empty() {
+    let mut text = if report.rows.is_empty() && report.verdict.state == State::Down {
+        format!("The cluster is {}. {}\n", paint(RED, "not healthy"), report.verdict)
+    } else if report.rows.is_empty() {
         format!("The state of the cluster is {}: no endpoint could be reached.\n", paint(YELLOW, "not known"))
     } else {
         let verdict = if report.healthy() {
@@ -25,7 +28,8 @@ pub fn draw(report: &Report, colours: bool) -> String {
         } else {
             format!("seems healthy, but {}", paint(YELLOW, "not everything could be checked"))
         };
-        format!("Cluster {:x} {verdict}.\n{}\n", report.cluster_id, bearing(report))
+        let first_aid = if report.has_problems() { format!(" {}", report.verdict) } else { String::new() };
+        format!("Cluster {:x} {verdict}.{first_aid}\n{}\n", report.cluster_id, bearing(report))
     };
     if !report.rows.is_empty() {
         text += "\n";

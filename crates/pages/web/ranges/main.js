@@ -37,20 +37,36 @@ const balance = el("button", { type: "button", class: "button", hidden: true, on
   page.change({ action: "balance", on: !balancing }, balancing ? "Balancing is off." : "Balancing is on.")
     .catch((error) => notify(sentence(error), { bad: true }));
 } });
-const verdict = el("section", { class: "verdict" }, el("div", { class: "row" }, el("div", { class: "space" }, title, summary), balance), findings);
+const action = el("p", { class: "action" });
+const verdict = el("section", { class: "verdict" }, el("div", { class: "row" }, el("div", { class: "space" }, title, action, summary), balance), findings);
 const parts = [createStores(page), createMap(page), createTable(page), createLocks()];
 const overview = el("div", { class: "overview", "data-empty": true }, verdict, ...parts.map((part) => part.element));
 
+/** @type {State["stores"]} */
+let elsewhere = [];
+
+/**
+ * @param {string} state healthy, degraded, down or unknown
+ * @param {string} consequence
+ * @param {string} advice commands are between backticks
+ */
+function show(state, consequence, advice) {
+  set(verdict, "data-state", state);
+  say(title, consequence);
+  document.title = `${state} · Kontiki`;
+  action.replaceChildren(...advice.split("`").map((text, place) => (place % 2 ? el("code", {}, text) : text)));
+}
+
 /** @param {State} state */
 function update(state) {
+  elsewhere = state.stores.filter((store) => store.up && store.id !== state.answered_by && /^https?:\/\//.test(store.client_url));
   const up = state.stores.filter((store) => store.up).length;
   const moving = state.moving ? `, ${state.moving.toLocaleString("en")} moving` : "";
   const placement = state.placement.leader ? ` Store ${state.placement.leader} leads placement.` : "";
   balancing = state.balancing;
   set(overview, "data-empty", false);
   set(overview, "data-old", false);
-  set(verdict, "data-weight", !state.healthy && "problem");
-  say(title, state.healthy ? "The cluster is healthy" : "The cluster needs attention");
+  show(state.verdict.state, state.healthy ? "The cluster is healthy" : state.verdict.consequence, state.verdict.action);
   say(summary, `${up} of ${count(state.stores.length, "store")} up, ${count(state.range_count, "range")}${moving}.${placement}`);
   say(balance, balancing ? "Stop balancing" : "Start balancing");
   balance.hidden = false;
@@ -76,8 +92,10 @@ async function refresh() {
   } catch (error) {
     if (mine !== round) return;
     set(overview, "data-old", true);
-    set(verdict, "data-weight", "problem");
-    say(title, "The state of the cluster is not known");
+    const others = elsewhere.length ? "This store does not answer. Open the page of another one:" : "";
+    show("unknown", "The state of the cluster is not known", others);
+    action.append(...elsewhere.flatMap(({ id, client_url }) => [" ", el("a", { href: `${client_url}/ui/` }, `store ${id}`)]));
+    redraw(findings, [], () => []);
     say(summary, `${sentence(error)} The page keeps asking.`);
   }
   if (!document.hidden) timer = setTimeout(refresh, PAUSE);

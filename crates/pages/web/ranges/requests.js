@@ -29,6 +29,8 @@
  *
  * @typedef {object} State
  * @property {boolean} healthy
+ * @property {{ state: string, consequence: string, action: string }} verdict
+ * @property {number} answered_by
  * @property {{ problem: boolean, what: string, advice: string }[]} findings
  * @property {{ leader: number | null }} placement
  * @property {number} range_count

@@ -1,19 +1,18 @@
 //! The commands that show the cluster: its state, its stores, its ranges and its keyspaces.
 
-use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::fmt::Write as _;
-use std::time::Duration;
 
 use kontiki_cli::Failure;
 use kontiki_cli::output::gotext::size;
 use kontiki_cli::output::table::Table;
-use kontiki_shards::{ClusterStatus, Placement, RangeInfo, Span, StoreId, StoreLoad, StoreState, StoreStatus};
+use kontiki_shards::{ClusterStatus, Placement, RangeInfo, Span, StoreId, StoreState, StoreStatus};
 use kontiki_tikv::operator::findings::{self, Finding, count};
+use kontiki_tikv::operator::health::Health;
 use kontiki_tikv::operator::json;
 use kontiki_tikv::operator::keys::{self, Form};
+use kontiki_verdict::{State, Verdict};
 use serde_json::{Value, json};
-use tokio::time::timeout;
 
 use super::answer::{Answer, cell};
 use super::args::KeyFlags;
@@ -21,38 +20,12 @@ use super::cluster::{Cluster, failed, printable, unexpected};
 
 /// The overview shows so many ranges, so that the findings stay on the screen.
 const OVERVIEW_RANGES: usize = 20;
-/// Without a quorum, the overview shows what one store knows after this time.
-const TIMEOUT: Duration = Duration::from_secs(5);
 
 pub async fn overview(cluster: &Cluster) -> Answer {
-    let (status, time_limit) = (&cluster.status, TIMEOUT.min(cluster.time_limit));
-    let (introductions, ranges, marks) = tokio::join!(
-        cluster.introductions(),
-        timeout(time_limit, cluster.client.ranges(Span::default())),
-        timeout(time_limit, cluster.settings(findings::marks())),
-    );
-    let ranges = ranges.ok().and_then(Result::ok).unwrap_or_default();
-    let marks = marks.ok().and_then(Result::ok);
-    let mut found = findings::with_marks(status, &ranges, marks.as_deref().unwrap_or_default());
-    if ranges.is_empty() {
-        found.insert(0, findings::no_ranges());
-    } else if marks.is_none() && !found.iter().any(|finding| finding.is_problem) {
-        found.insert(0, findings::unconfirmed());
-    }
-    // A new leader of placement counts a store as up for some seconds, even if it has never had a report of it.
-    let is_unheard = |store: &StoreStatus| store.load == StoreLoad::default() && store.replicas > 0;
-    for (store, _) in introductions.iter().filter(|(store, answer)| answer.is_none() && is_unheard(store)) {
-        let what = format!("Store {} does not answer, and has not reported to placement's new leader.", store.info.id);
-        found.insert(0, Finding::problem(what, "Start it if it is down, and look again in some seconds."));
-    }
-    // Several stores may have noticed the same.
-    let warnings: BTreeSet<_> =
-        introductions.into_iter().filter_map(|(_, answer)| answer).flat_map(|answer| answer.warnings).collect();
-    found.splice(..0, warnings.iter().map(|(what, advice)| Finding::problem(printable(what), printable(advice))));
-    let is_healthy = !found.iter().any(|finding| finding.is_problem);
-
-    let mut text = format!("{}\n", summary(status, is_healthy));
-    for Finding { is_problem, what, advice } in &found {
+    let health = Health::look(cluster.status.clone(), &cluster.client, &cluster.remote).await;
+    let Health { status, ranges, findings: found, verdict } = &health;
+    let mut text = format!("{}\n", summary(status, verdict));
+    for Finding { is_problem, what, advice } in found {
         let _ = write!(text, "\n{} {what}\n  do: {advice}\n", if *is_problem { "PROBLEM" } else { "NOTE" });
     }
     let _ = write!(text, "\n{}", store_table(status.stores.iter().filter(|store| is_member(store))));
@@ -62,24 +35,24 @@ pub async fn overview(cluster: &Cluster) -> Answer {
     if ranges.len() > OVERVIEW_RANGES {
         let _ = writeln!(text, "and {} more: see `kontiki ranges list`", ranges.len() - OVERVIEW_RANGES);
     }
-    let mut json = json::cluster(status, &found);
-    json["ranges"] = range_json(status, &ranges);
-    Answer::new(text, json).failing((!is_healthy).then(Failure::silent))
+    let mut json = health.json();
+    json["ranges"] = range_json(status, ranges);
+    Answer::new(text, json).failing((verdict.state != State::Healthy).then(Failure::silent))
 }
 
 fn is_member(store: &StoreStatus) -> bool {
     store.info.state != StoreState::Removed
 }
 
-fn summary(status: &ClusterStatus, is_healthy: bool) -> String {
+fn summary(status: &ClusterStatus, verdict: &Verdict) -> String {
     let members = status.stores.iter().filter(|store| is_member(store));
     let (up, all) = (members.clone().filter(|store| store.is_up).count(), members.count() as u64);
     let moving = if status.moving > 0 { format!(" ({} moving)", status.moving) } else { String::new() };
     let placement = status.placement.leader.map_or("no store".to_owned(), |leader| format!("store {leader}"));
     format!(
-        "Cluster {} is {}.\n{up} of {} up, {}{moving}, {placement} leads placement.",
+        "Cluster {} is {}\n{up} of {} up, {}{moving}, {placement} leads placement.",
         status.cluster,
-        if is_healthy { "healthy" } else { "not healthy" },
+        if verdict.state == State::Healthy { "healthy.".to_owned() } else { format!("not healthy. {verdict}") },
         count(all, "store"),
         count(status.ranges, "range"),
     )

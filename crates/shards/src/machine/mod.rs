@@ -443,6 +443,7 @@ impl StateMachine for Machine {
         self.replica.state().is_held_back = progress.applied < progress.commit;
         if self.replica.id == RangeId::PLACEMENT {
             self.shared.is_log_full.store(progress.low_space, Relaxed); // this group never sleeps
+            self.shared.does_log_hang.store(progress.disk_stalled, Relaxed);
         }
     }
 }

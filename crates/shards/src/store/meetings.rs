@@ -37,6 +37,17 @@ impl Store {
         warnings
     }
 
+    /// True if a majority of placement confirms its leader to this store within `limit`.
+    pub async fn reaches_placement(&self, limit: std::time::Duration) -> bool {
+        self.0.refresh_table(self.0.now() + limit).await.is_ok()
+    }
+
+    /// True while a write of the log takes far too long.
+    #[must_use]
+    pub fn does_disk_hang(&self) -> bool {
+        self.0.does_log_hang.load(Relaxed)
+    }
+
     /// Why this store refuses clients, if it does. It then only tells the state of its cluster.
     #[must_use]
     pub fn refusal(&self) -> Option<String> {

@@ -1,8 +1,8 @@
 //! What needs an operator's attention, and what to do about it.
 
 use kontiki_shards::{
-    ClusterStatus, Descriptor, ENCODED_KEYS_MARK, FOUNDING_MARK, RangeInfo, Setting, Span, StoreId, StoreState,
-    StoreStatus,
+    Closure, ClusterStatus, Descriptor, ENCODED_KEYS_MARK, FOUNDING_MARK, RangeInfo, Setting, Span, StoreId,
+    StoreState, StoreStatus,
 };
 
 pub use kontiki_shards::RESTORE_MARK;
@@ -56,10 +56,7 @@ pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], restoring: bool) -> Vec
         ));
     }
     if restoring {
-        found.push(Finding::problem(
-            "A restore has not finished, so keys are missing, and clients are refused.",
-            "If it is not running any more, repeat `kontiki ranges restore` with the same file.",
-        ));
+        found.push(closed(Closure::Restore));
     }
     let can_change = can_change && stuck.is_empty();
     let of_store = |store| [silence(store, can_change), fill(store), draining(store).filter(|_| can_change)];
@@ -75,6 +72,20 @@ pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], restoring: bool) -> Vec
     found
 }
 
+pub(super) fn closed(closure: Closure) -> Finding {
+    match closure {
+        Closure::Founding => Finding::problem(
+            "The cluster is new, and serves no keys until they have their replicas.",
+            "Wait a moment, and check that all stores of --join run. If one is gone for good, add another, or lower the \
+             number with `kontiki ranges replicas`.",
+        ),
+        _ => Finding::problem(
+            "A restore has not finished, so keys are missing, and clients are refused.",
+            "If it is not running any more, repeat `kontiki ranges restore` with the same file.",
+        ),
+    }
+}
+
 /// The settings that [`with_marks`] needs.
 #[must_use]
 pub fn marks() -> Span {
@@ -87,12 +98,7 @@ pub fn with_marks(cluster: &ClusterStatus, ranges: &[RangeInfo], marks: &[Settin
     let has = |mark: &[u8]| marks.iter().any(|setting| setting.key == mark);
     let mut found = of(cluster, ranges, has(RESTORE_MARK));
     if has(FOUNDING_MARK) {
-        let finding = Finding::problem(
-            "The cluster is new, and serves no keys until they have their replicas.",
-            "Wait a moment, and check that all stores of --join run. If one is gone for good, add another, or lower the \
-             number with `kontiki ranges replicas`.",
-        );
-        found.insert(0, finding);
+        found.insert(0, closed(Closure::Founding));
     }
     let begins_plain = |range: &&RangeInfo| !Span::new(range.descriptor.span.start.clone(), "").is_encoded();
     let plain: Vec<_> = ranges.iter().filter(begins_plain).collect();
@@ -137,14 +143,17 @@ fn silence(store: &StoreStatus, can_change: bool) -> Option<Finding> {
         is_problem: store.replicas > 0,
         what: format!("Store {id} is down: it has not reported for {}.", duration(store.silent_ms)),
         advice: if can_change {
-            format!("Start it again. If it is gone for good, run `kontiki ranges drain {id}` and then `remove {id}`.")
+            format!(
+                "Start it again. If its disk is lost, start it empty with --join and --replace {id}. If it is \
+                 gone for good, run `kontiki ranges drain {id}` and then `remove {id}`."
+            )
         } else {
             "Start it again. If it runs, placement cannot take its reports: see the problems above.".to_owned()
         },
     })
 }
 
-fn fill(store: &StoreStatus) -> Option<Finding> {
+pub(super) fn fill(store: &StoreStatus) -> Option<Finding> {
     let quota = store.load.quota.filter(|_| store.info.state != StoreState::Removed)?;
     let advice = "Raise its --quota-bytes, add a store, or delete data. What transactions have deleted or replaced keeps its \
                   space until `kontiki ranges gc`.";
@@ -176,7 +185,9 @@ fn replication(cluster: &ClusterStatus) -> Option<Finding> {
             "Add a store with `kontiki store --join`, or lower the number with `kontiki ranges replicas`.",
         ));
     }
-    (cluster.under_replicated > 0).then(|| {
+    // A store that is down has a finding of its own, and this only follows from it.
+    let is_any_down = cluster.stores.iter().any(|store| store.replicas > 0 && !store.is_up);
+    (cluster.under_replicated > 0 && !is_any_down).then(|| {
         Finding::problem(
             format!("There are fewer than {wanted} on stores that are up for {}.", count(cluster.under_replicated, "range")),
             "Wait: missing replicas are added, and those of a store that stays down are replaced if there is another store.",

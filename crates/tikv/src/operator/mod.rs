@@ -8,6 +8,8 @@
 //! - [`reshape`] splits and merges ranges.
 
 pub mod findings;
+#[doc(hidden)]
+pub mod health;
 pub mod holds;
 pub mod json;
 pub mod keys;

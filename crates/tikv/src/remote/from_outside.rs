@@ -5,10 +5,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::BoxFuture;
 use kontiki_shards::rescue::{Step, Survey};
-use kontiki_shards::{ClusterStatus, Error, Placement, Request, Response, Service, Standing, StoreId, StoreState};
+use kontiki_shards::{
+    ClusterStatus, Error, Placement, Request, Response, Service, Standing, StoreId, StoreInfo, StoreState,
+};
 use kontiki_tls::Connector;
 use tokio::time::Instant;
 
+use crate::checkup::Checkup;
 use crate::envelope::{self, Addressee};
 use crate::introduction::Introduction;
 use crate::remote::address::Address;
@@ -56,6 +59,31 @@ impl Remote {
     /// If no store answers there.
     pub async fn introduction(&self, joiner: Option<(u64, &str)>) -> Result<Introduction, Error> {
         let address = self.known().order[0].clone();
+        self.introduction_at(address, joiner).await
+    }
+
+    /// For a store that judges its cluster. It can be asked only for checkups.
+    pub(crate) fn without_endpoints(tls: Option<Arc<Connector>>) -> Remote {
+        Remote { pool: Pool::new(tls), known: Mutex::default() }
+    }
+
+    /// Asks a store how it is. One of an earlier release has only its warnings to tell.
+    pub(crate) async fn checkup(&self, cluster: u64, store: &StoreInfo) -> Result<Checkup, Error> {
+        let (address, to) =
+            (Address::parse(&store.client_url, false)?, Addressee { cluster: Some(cluster), store: Some(store.id) });
+        let request =
+            envelope::pack_checkup_request(to).finish().map_err(|it| Error::Invalid(it.message().to_owned()))?;
+        let checkup = match self.pool.send(&address, request, OPEN_TIMEOUT).await? {
+            Err(Error::Invalid(_)) => {
+                let Introduction { standing, warnings, .. } = self.introduction_at(address, None).await?;
+                (standing == Standing::Member(cluster)).then(|| Checkup { warnings, ..Checkup::default() })
+            }
+            response => envelope::unpack_checkup(&response?),
+        };
+        checkup.ok_or_else(|| Error::Unavailable(format!("store {} is not at its address", store.id)))
+    }
+
+    async fn introduction_at(&self, address: Address, joiner: Option<(u64, &str)>) -> Result<Introduction, Error> {
         let inquiry = envelope::pack_inquiry(joiner).finish().map_err(|it| Error::Invalid(it.message().to_owned()))?;
         let introduction = match self.pool.send(&address, inquiry, OPEN_TIMEOUT).await? {
             Ok(response) => envelope::unpack_introduction(&response),

@@ -15,6 +15,7 @@ use kontiki_shards::{Error, Response};
 use kontiki_tikv_api::kvrpcpb as pb;
 use tonic::Status;
 
+use crate::checkup::Checkup;
 use crate::envelope;
 use crate::grpc::{Frame, decode};
 use crate::introduction::Introduction;
@@ -138,6 +139,10 @@ async fn own_call(server: &Server, bytes: &[u8]) -> Result<Response, Error> {
             server.store.joined_by(&address, cluster);
         }
         return Ok(envelope::pack_introduction(&Introduction::of(&server.store)));
+    }
+    if let Some(to) = envelope::unpack_checkup_request(bytes) {
+        check_addressee(server, to)?;
+        return Ok(envelope::pack_checkup(&Box::pin(Checkup::of(&server.store, &server.client)).await));
     }
     if let Some((to, step)) = envelope::unpack_rescue(bytes) {
         check_addressee(server, to)?;

@@ -16,6 +16,7 @@ pub(crate) use method::Method;
 pub(crate) use share::{OpenRequests, Share};
 
 use crate::grpc::Budget;
+use crate::remote::Remote;
 
 /// Memory for the large requests and responses of all connections.
 const LARGE_REQUESTS_BYTES: usize = 512 << 20;
@@ -28,6 +29,8 @@ pub(crate) struct Server {
     pub(crate) client: Client,
     /// For connections to other stores.
     pub(crate) connector: Option<Arc<Connector>>,
+    /// Asks all stores how they are.
+    pub(crate) examiner: Remote,
     /// True if the console is served.
     pub(crate) console: bool,
     /// Counts and times of the calls.
@@ -46,6 +49,7 @@ impl Server {
         Server {
             store,
             client,
+            examiner: Remote::without_endpoints(connector.clone()),
             connector,
             console,
             calls,

@@ -1,16 +1,13 @@
 //! `/ui/`: the console and its data. The store searches and pages the ranges, so that the page stays quick with many.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
-use kontiki_shards::{Keyspace, Placement, RangeInfo, Span, StoreId};
-use kontiki_shards::{Request as StoreRequest, Response as StoreResponse};
+use kontiki_shards::{Keyspace, RangeInfo, Span, StoreId};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
-use tokio::time::timeout;
 
 use crate::operator::findings;
+use crate::operator::health::Health;
 use crate::operator::keys::{self, Form};
 use crate::operator::{json, locks};
 use crate::shared::Server;
@@ -21,8 +18,6 @@ use crate::web::{buttons, page};
 const PAGE: usize = 20;
 /// Largest number of locks that are shown.
 const LOCKS: u32 = 100;
-/// Without a quorum, the page shows what this store knows after this time.
-const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn respond(server: &Server, request: &Request<Bytes>) -> Result<Response<Bytes>, Refusal> {
     let path = request.uri().path().strip_prefix("/ui/");
@@ -82,21 +77,8 @@ impl Query {
 }
 
 async fn state(server: &Server, query: &Query) -> Result<Value, Refusal> {
-    let cluster = responses::cluster(&server.store).await?;
-    let mark = Placement::Settings(findings::marks());
-    let (ranges, mark) = tokio::join!(
-        timeout(QUORUM_TIMEOUT, server.client.ranges(Span::default())),
-        timeout(QUORUM_TIMEOUT, server.store.call(StoreRequest::Placement(mark))),
-    );
-    let ranges = ranges.ok().and_then(Result::ok).unwrap_or_default();
-    let marks = if let Ok(Ok(StoreResponse::Settings(_, marks))) = mark { marks } else { Vec::new() };
-    let mut found = findings::with_marks(&cluster, &ranges, &marks);
-    if ranges.is_empty() {
-        found.insert(0, findings::no_ranges());
-    }
-    let warnings = server.store.warnings();
-    found.splice(..0, warnings.iter().map(|warning| findings::Finding::problem(warning.what(), warning.advice())));
-    let mut state = json::cluster(&cluster, &found);
+    let health = Health::look(responses::cluster(&server.store).await?, &server.client, &server.examiner).await;
+    let (mut state, Health { status: cluster, ranges, .. }) = (health.json(), health);
 
     // The map has one number for each range: its leader, or 0 if it cannot have one.
     let leader = |range: &RangeInfo| {

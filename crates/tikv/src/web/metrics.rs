@@ -5,7 +5,9 @@ use std::fmt::Display;
 use kontiki_net::ConnectionCounters;
 use kontiki_net::metrics::{Process, Text};
 use kontiki_shards::{ClusterStatus, Counters, DiskStatus, Request, Response, Store, StoreState, StoreStatus, Warning};
+use kontiki_verdict::{State, Verdict};
 
+use crate::operator::health::Health;
 use crate::shared::Server;
 use crate::web::responses;
 
@@ -19,7 +21,9 @@ pub(super) async fn text(server: &Server) -> String {
     waiting(&mut text, false);
     warnings(&mut text, &server.store);
     if let Ok(status) = responses::cluster(&server.store).await {
-        cluster(&mut text, &status, &server.store);
+        let health = Box::pin(Health::look(status, &server.client, &server.examiner)).await;
+        cluster(&mut text, &health.status, &server.store);
+        verdict(&mut text, &health.verdict);
     }
     server.calls.write(&mut text);
     connections(&mut text, &server.connections);
@@ -148,7 +152,7 @@ fn cluster(text: &mut Text, cluster: &ClusterStatus, own: &Store) {
             }
         }
     };
-    each("up", "1 if a store has reported in the last few seconds.", &|store| Some(store.is_up.into()));
+    each("up", "1 if a store answers, or placement still hears it.", &|store| Some(store.is_up.into()));
     each("draining", "1 if a store is draining.", &|store| Some((store.info.state == StoreState::Draining).into()));
     each("replicas", "Replicas of ranges on a store.", &|store| Some(store.replicas));
     each("leaders", "Ranges that a store leads.", &|store| Some(store.leaders));
@@ -158,6 +162,14 @@ fn cluster(text: &mut Text, cluster: &ClusterStatus, own: &Store) {
         Some(own.space_of(store.info.id)?.available)
     });
     each("disk_capacity_bytes", "Size of that disk.", &|store| Some(own.space_of(store.info.id)?.capacity));
+}
+
+fn verdict(text: &mut Text, verdict: &Verdict) {
+    const NAME: &str = "kontiki_cluster_state";
+    text.family(NAME, "gauge", "1 for the state that the cluster has as this store sees it, as in `kontiki ranges`.");
+    for state in State::ALL {
+        text.sample(NAME, &[("state", state.word())], u8::from(state == verdict.state));
+    }
 }
 
 fn connections(text: &mut Text, counters: &ConnectionCounters) {

@@ -32,6 +32,9 @@ fn describe(case: &Case<'_>, found: &mut Found) {
         (Some(true), None) => "It accepts writes".to_owned(),
         (None, None) => "It is not known whether it accepts writes".to_owned(),
     };
+    if case.report.has_problems() {
+        found.examined.push(case.report.verdict.to_string());
+    }
     found.examined.push(format!(
         "Cluster {:x}, with {}. {state}.",
         report.cluster_id,

@@ -1,0 +1,73 @@
+//! Puts the reports of the members into the terms of the [verdict](kontiki_verdict).
+
+use kontiki_api::rpc::{Member, StatusResponse};
+use kontiki_etcd_client::messages::MemberError;
+use kontiki_etcd_client::trouble::{Cause, Trouble};
+use kontiki_verdict::{Condition, Group, Observation};
+
+use super::report::{Finding, Weight};
+
+const RECOVERY: &str = "the runbook \"Quorum lost\"";
+
+/// A member, and its status or why there is none.
+pub type Sighting<'a> = (&'a Member, Result<&'a StatusResponse, Option<&'a Trouble>>);
+
+/// `quorum` is the result of a confirmed read. `is_listed` is false if `members` are only those that have answered.
+pub fn observation(
+    members: &[Sighting<'_>],
+    is_listed: bool,
+    quorum: &Result<(), Trouble>,
+    findings: &[Finding],
+) -> Observation {
+    let member = |(member, status): &Sighting<'_>| {
+        let hangs = |error: &String| matches!(MemberError::read(error), MemberError::DiskHangs(_));
+        let condition = match status {
+            Ok(status) if status.errors.iter().any(hangs) => Condition::DiskHangs,
+            Ok(status) if status.leader == 0 => Condition::CutOff,
+            Ok(_) => Condition::Works,
+            Err(Some(trouble)) if trouble.cause == Cause::Alone => Condition::CutOff,
+            Err(Some(trouble)) if trouble.is_on_this_side() => Condition::Unchecked,
+            Err(_) => Condition::Silent,
+        };
+        let name = if member.name.is_empty() { format!("member {:x}", member.id) } else { member.name.clone() };
+        kontiki_verdict::Member { name, condition }
+    };
+    let group = Group {
+        voters: (0..members.len()).filter(|place| !members[*place].0.is_learner).collect(),
+        is_vital: true,
+        is_confirmed: quorum
+            .as_ref()
+            .map_or_else(|trouble| (!trouble.is_on_this_side()).then_some(false), |()| Some(true)),
+    };
+    let trouble = |finding: &Finding| kontiki_verdict::Trouble {
+        stops_writes: finding.id == "alarm-nospace",
+        what: sentence(&finding.what),
+        action: sentence(&finding.advice),
+    };
+    let problems = findings.iter().filter(|finding| finding.weight == Weight::Problem);
+    Observation {
+        members: members.iter().map(member).collect(),
+        groups: is_listed.then_some(group).into_iter().collect(),
+        troubles: problems.map(trouble).collect(),
+        recovery: RECOVERY.to_owned(),
+        ..Observation::default()
+    }
+}
+
+/// Names of members keep their case.
+fn sentence(text: &str) -> String {
+    let is_word = text.split(' ').next().is_some_and(|word| word.bytes().all(|letter| letter.is_ascii_lowercase()));
+    let (first, rest) = text.split_at(usize::from(is_word && !text.is_empty()));
+    format!("{}{rest}.", first.to_uppercase())
+}
+
+/// A member that has not reached a majority since its start tells nothing but that, not even who the others are.
+pub fn alone(endpoint: &str) -> Observation {
+    let members = [(endpoint, Condition::CutOff), ("the other members", Condition::Silent)];
+    Observation {
+        members: members.map(|(name, condition)| kontiki_verdict::Member { name: name.to_owned(), condition }).into(),
+        groups: vec![Group { voters: vec![0, 1], is_vital: true, is_confirmed: Some(false) }],
+        recovery: RECOVERY.to_owned(),
+        ..Observation::default()
+    }
+}

@@ -1,0 +1,188 @@
+//! The rules.
+
+use std::fmt;
+use std::time::Duration;
+
+use crate::observation::Condition::{self, Abandoned, CutOff, DiskHangs, Hidden, Silent, Unchecked, Works};
+use crate::observation::{Group, Observation};
+
+/// An older observation says nothing about the present.
+const AGE_MAX: Duration = Duration::from_secs(10);
+/// A sentence names at most so many members.
+const NAMED_MAX: usize = 4;
+
+/// The four states of a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    /// Nothing is wrong.
+    Healthy,
+    /// Writes work, but something needs an operator.
+    Degraded,
+    /// Writes fail, for all keys or for some.
+    Down,
+    /// Too little could be seen.
+    Unknown,
+}
+
+impl State {
+    /// All of them.
+    pub const ALL: [State; 4] = [State::Healthy, State::Degraded, State::Down, State::Unknown];
+
+    /// The word for programs.
+    #[must_use]
+    pub fn word(self) -> &'static str {
+        match self {
+            State::Healthy => "healthy",
+            State::Degraded => "degraded",
+            State::Down => "down",
+            State::Unknown => "unknown",
+        }
+    }
+}
+
+/// The health of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Verdict {
+    /// Its state.
+    pub state: State,
+    /// What that means for clients, as a sentence.
+    pub consequence: String,
+    /// What to do first. Empty for a healthy cluster.
+    pub action: String,
+    /// How many more members may fail, whichever they are, before writes stop. `None` if they have, or if it is not known.
+    pub spare: Option<usize>,
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}{}", self.consequence, if self.action.is_empty() { "" } else { " " }, self.action)
+    }
+}
+
+/// Judges a cluster.
+#[must_use]
+pub fn judge(seen: &Observation) -> Verdict {
+    let all: Vec<usize> = (0..seen.members.len()).collect();
+    let verdict = |state, consequence: &str, action: String, spare| Verdict {
+        state,
+        consequence: consequence.to_owned(),
+        action,
+        spare,
+    };
+    let unknown = |action: String| verdict(State::Unknown, "It is not known whether writes work.", action, None);
+    if seen.age > AGE_MAX {
+        return unknown(format!("Look again: the members were last asked {} s ago.", seen.age.as_secs()));
+    }
+    if seen.among(&all, &[Works, CutOff, DiskHangs]).is_empty() {
+        return unknown(
+            "No member answers: check the addresses and certificates, and that the members run.".to_owned(),
+        );
+    }
+    let stopped = || seen.groups.iter().filter(|group| seen.has_stopped(group));
+    if let Some(group) = stopped().find(|group| group.is_vital).or(stopped().next()) {
+        let is_total =
+            group.is_vital || stopped().count() == seen.groups.iter().filter(|group| !group.is_vital).count();
+        let consequence = if is_total { "Writes have stopped." } else { "Writes to some keys have stopped." };
+        return verdict(State::Down, consequence, seen.revival(group), None);
+    }
+    if let Some(trouble) = seen.troubles.iter().find(|trouble| trouble.stops_writes) {
+        return verdict(State::Down, &format!("Writes are refused. {}", trouble.what), trouble.action.clone(), None);
+    }
+    let spare_in = |group: &Group| seen.among(&group.voters, &[Works]).len().checked_sub(quorum(group));
+    let unchecked = seen.among(&all, &[Unchecked]);
+    if seen.groups.is_empty()
+        || !unchecked.is_empty() && seen.groups.iter().any(|it| it.is_confirmed.is_none() && spare_in(it).is_none())
+    {
+        return unknown("Not all members could be asked: check the addresses, certificates and users.".to_owned());
+    }
+    // `None` is the least, so one group with unseen voters makes the whole number unknown.
+    let spare =
+        seen.groups.iter().map(spare_in).min().flatten().filter(|_| seen.among(&all, &[Hidden, Unchecked]).is_empty());
+    let consequence = match spare {
+        None => "Writes work.".to_owned(),
+        Some(0) => "Writes work, but one more failure can stop them.".to_owned(),
+        Some(1) => "Writes work, and 1 more member may fail.".to_owned(),
+        Some(spare) => format!("Writes work, and {spare} more members may fail."),
+    };
+    let repair =
+        [Silent, DiskHangs, CutOff, Abandoned, Hidden].into_iter().find_map(|condition| seen.repair(&all, condition));
+    match (repair, seen.troubles.first()) {
+        (Some(action), _) => verdict(State::Degraded, &consequence, action, spare),
+        (None, Some(trouble)) => {
+            verdict(State::Degraded, &format!("{consequence} {}", trouble.what), trouble.action.clone(), spare)
+        }
+        (None, None) if unchecked.is_empty() => verdict(State::Healthy, &consequence, String::new(), spare),
+        (None, None) => {
+            let action = format!("Check why {} could not be asked.", seen.names(&unchecked, "and"));
+            verdict(State::Unknown, "Writes work, but not all members are known to be well.", action, None)
+        }
+    }
+}
+
+fn quorum(group: &Group) -> usize {
+    group.voters.len() / 2 + 1
+}
+
+impl Observation {
+    /// Those of these members that are in one of these conditions.
+    fn among(&self, members: &[usize], conditions: &[Condition]) -> Vec<usize> {
+        members.iter().copied().filter(|member| conditions.contains(&self.members[*member].condition)).collect()
+    }
+
+    fn has_stopped(&self, group: &Group) -> bool {
+        // A confirmed read shows that a majority is alive, even if it does not answer here. It shows nothing about disks.
+        let may_vote: &[Condition] = match group.is_confirmed {
+            Some(false) => return true,
+            Some(true) => &[Works, CutOff, Silent, Abandoned, Hidden, Unchecked],
+            None => &[Works, Hidden, Unchecked],
+        };
+        let hangs = !self.among(&group.voters, &[DiskHangs]).is_empty();
+        self.among(&group.voters, if hangs { &[Works, Hidden, Unchecked] } else { may_vote }).len() < quorum(group)
+    }
+
+    /// What gives a group its majority back. No change of members can, because that needs the majority.
+    fn revival(&self, group: &Group) -> String {
+        let absent = self.among(&group.voters, &[Silent, Abandoned, Hidden, Unchecked]);
+        let hanging = self.among(&group.voters, &[DiskHangs]);
+        let (needed, answering) = (quorum(group), group.voters.len() - absent.len());
+        if answering >= needed {
+            // Enough members run. Either their disks or their connections keep them from being a majority.
+            let running = self.among(&group.voters, &[Works, CutOff, DiskHangs]);
+            let network = || format!("Check the network between {}.", self.names(&running, "and"));
+            return self
+                .repair(&hanging, DiskHangs)
+                .filter(|_| answering - hanging.len() < needed)
+                .unwrap_or_else(network);
+        }
+        let start = match needed - answering {
+            missing if missing == absent.len() => self.names(&absent, "and"),
+            1 => self.names(&absent, "or"),
+            missing => format!("{missing} of {}", self.names(&absent, "and")),
+        };
+        format!("Start {start}. If the data is lost for good, use {}.", self.recovery)
+    }
+
+    /// What to do about those of these members that are in a condition, if there are any.
+    fn repair(&self, members: &[usize], condition: Condition) -> Option<String> {
+        let members = Some(self.among(members, &[condition])).filter(|members| !members.is_empty())?;
+        let names = self.names(&members, "and");
+        Some(match condition {
+            Silent => format!("Start {names}."),
+            DiskHangs => format!("Check the disk of {names}."),
+            CutOff => format!("Check the network between {names} and the others."),
+            Abandoned => format!("Add a member in the place of {names}, or wait if that is done."),
+            Hidden => format!("Check why {names} cannot be reached at the address for clients."),
+            Works | Unchecked => return None,
+        })
+    }
+
+    fn names(&self, members: &[usize], last_word: &str) -> String {
+        let mut names: Vec<String> =
+            members.iter().take(NAMED_MAX).map(|member| self.members[*member].name.clone()).collect();
+        names.extend((members.len() > NAMED_MAX).then(|| format!("{} more", members.len() - NAMED_MAX)));
+        match names.split_last() {
+            Some((last, others @ [_, ..])) => format!("{} {last_word} {last}", others.join(", ")),
+            _ => names.concat(),
+        }
+    }
+}

@@ -1,0 +1,14 @@
+//! The health of a cluster: one pure function, [`judge`], from an [`Observation`] to a [`Verdict`].
+//!
+//! Each product says what it has seen in these terms. The verdict names the consequence for clients, and one action that can work in
+//! that state. What follows from a cause is not named beside it: members without a leader are no news if the others are down.
+//!
+//! This crate is internal to the program `kontiki`: its items can change in any version.
+
+mod judge;
+mod observation;
+#[cfg(test)]
+mod tests;
+
+pub use judge::{State, Verdict, judge};
+pub use observation::{Condition, Group, Member, Observation, Trouble};

@@ -1,0 +1,68 @@
+//! What was seen of a cluster, and when.
+
+use std::time::Duration;
+
+/// What was seen of a cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Observation {
+    /// The time since the members were asked.
+    pub age: Duration,
+    /// The members that the cluster relies on. Empty if they are not known.
+    pub members: Vec<Member>,
+    /// Its Raft groups. Those with the same voters are one entry.
+    pub groups: Vec<Group>,
+    /// What else is wrong, the most serious first.
+    pub troubles: Vec<Trouble>,
+    /// The command that goes on after a majority is lost for good.
+    pub recovery: String,
+}
+
+/// A member of a cluster.
+#[derive(Clone, Debug)]
+pub struct Member {
+    /// What people call it, such as `m2` or `store 2`.
+    pub name: String,
+    /// What it has said, or that it has not.
+    pub condition: Condition,
+}
+
+/// The state of a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Condition {
+    /// It answers, and is in touch with a leader.
+    Works,
+    /// It answers, but is in touch with no leader.
+    CutOff,
+    /// It answers, but its log cannot be written. It still confirms reads.
+    DiskHangs,
+    /// It does not answer.
+    Silent,
+    /// It does not answer, and an operator has given it up.
+    Abandoned,
+    /// It does not answer at its address for clients, but other members hear it.
+    Hidden,
+    /// It could not be asked, for a reason on the side of the observer.
+    Unchecked,
+}
+
+/// Raft groups with the same voters.
+#[derive(Clone, Debug)]
+pub struct Group {
+    /// Their places in [`Observation::members`].
+    pub voters: Vec<usize>,
+    /// True if all writes need this group, and not only those to some keys.
+    pub is_vital: bool,
+    /// Whether a majority has confirmed a read, if that was tried.
+    pub is_confirmed: Option<bool>,
+}
+
+/// Something that is wrong, apart from the conditions of members.
+#[derive(Clone, Debug)]
+pub struct Trouble {
+    /// True if writes are refused for it.
+    pub stops_writes: bool,
+    /// What is the case, as a sentence.
+    pub what: String,
+    /// What to do, as a sentence.
+    pub action: String,
+}
