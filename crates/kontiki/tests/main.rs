@@ -19,6 +19,8 @@ mod doctor;
 mod etcd_files;
 mod faults;
 mod first_answers;
+#[cfg(target_os = "linux")]
+mod guarantees;
 mod import;
 mod ledger;
 mod lost_disks;

@@ -2,7 +2,7 @@
 //! and passes everything on. So a member can be cut off: then nothing arrives any more in either direction, and
 //! connections stay open, as if a cable had been unplugged.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -21,10 +21,16 @@ const HEAD_BYTES: usize = SENDER_AT + 8;
 pub struct Links(Arc<LinkState>);
 
 struct LinkState {
-    /// For each member, whether it is cut off.
-    cut: watch::Sender<Vec<bool>>,
+    cut: watch::Sender<Cuts>,
     /// The members by their IDs.
     ids: Mutex<HashMap<u64, usize>>,
+}
+
+struct Cuts {
+    /// For each member, whether it is cut off.
+    members: Vec<bool>,
+    /// Connections that the first member opens to the second one.
+    blocked: HashSet<(usize, usize)>,
 }
 
 /// The port of a running member. When this is dropped, the port and its connections are closed.
@@ -39,7 +45,8 @@ impl Drop for Door {
 impl Links {
     /// Connections between so many members.
     pub fn new(members: usize) -> Links {
-        Links(Arc::new(LinkState { cut: watch::channel(vec![false; members]).0, ids: Mutex::default() }))
+        let cuts = Cuts { members: vec![false; members], blocked: HashSet::new() };
+        Links(Arc::new(LinkState { cut: watch::channel(cuts).0, ids: Mutex::default() }))
     }
 
     /// Remembers the ID with which a member introduces itself.
@@ -49,12 +56,19 @@ impl Links {
 
     /// Cuts off a member, or connects it again.
     pub fn cut(&self, member: usize, cut: bool) {
-        self.0.cut.send_modify(|all| all[member] = cut);
+        self.0.cut.send_modify(|all| all.members[member] = cut);
+    }
+
+    /// Stops the connections that one member opens to another, as a firewall does, or lets them go on.
+    pub fn block(&self, from: usize, to: usize, blocks: bool) {
+        self.0.cut.send_modify(|all| {
+            _ = if blocks { all.blocked.insert((from, to)) } else { all.blocked.remove(&(from, to)) }
+        });
     }
 
     /// True if the member is cut off.
     pub fn is_cut(&self, member: usize) -> bool {
-        self.0.cut.borrow()[member]
+        self.0.cut.borrow().members[member]
     }
 
     /// Passes on what arrives at `port` to the member, which listens at `inner`.
@@ -105,15 +119,19 @@ async fn carry(mut caller: TcpStream, to: usize, inner: u16, shared: &LinkState)
 /// The way between two members, or to one if the other is not known.
 #[derive(Clone)]
 struct Way {
-    cut: watch::Receiver<Vec<bool>>,
+    cut: watch::Receiver<Cuts>,
     ends: [Option<usize>; 2],
 }
 
 impl Way {
     async fn until_open(&mut self) {
-        let ends = self.ends;
+        let ends @ [to, from] = self.ends;
+        let is_open = |cut: &Cuts| {
+            !ends.iter().flatten().any(|member| cut.members[*member])
+                && from.zip(to).is_none_or(|way| !cut.blocked.contains(&way))
+        };
         // An error means that the demo ends.
-        let _ = self.cut.wait_for(|cut| !ends.iter().flatten().any(|member| cut[*member])).await;
+        let _ = self.cut.wait_for(is_open).await;
     }
 }
 

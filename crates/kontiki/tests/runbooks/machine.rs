@@ -1,7 +1,5 @@
 //! Nights in which a member's machine causes the trouble: its disk, its clock or its certificates.
 
-use std::process::Command;
-
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
 use super::night::Night;
@@ -11,9 +9,7 @@ use super::page::Section;
 fn with_troubled_leader(settings: &str) -> Night {
     let mut night = Night::prepare(3, "http", settings);
     let library = night.path(0, "/trouble.so");
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/runbooks/trouble.c");
-    let built = Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library).output().unwrap();
-    assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
+    crate::support::build_trouble(&library);
     night.cluster.set_variable(0, "LD_PRELOAD", library);
     night.cluster.set_variable(0, "MACHINE", night.path(0, ""));
     night.start_all();

@@ -368,6 +368,13 @@ pub async fn http_get(port: u16, path: &str) -> std::io::Result<String> {
     Ok(String::from_utf8_lossy(&answer).into_owned())
 }
 
+/// Compiles `trouble.c`.
+pub fn build_trouble(library: &Path) {
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/support/trouble.c");
+    let built = Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(library).output().unwrap();
+    assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
+}
+
 /// The path of a key or certificate that openssl has made.
 pub fn openssl_file(name: &str) -> String {
     format!("{}/../tls/tests/openssl/{name}", env!("CARGO_MANIFEST_DIR"))

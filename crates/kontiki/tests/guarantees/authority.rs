@@ -1,0 +1,45 @@
+//! Certificates for members and clients.
+
+use std::path::Path;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+
+pub struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    /// Its own certificate.
+    pub pem: String,
+}
+
+fn pem(label: &str, der: &[u8]) -> String {
+    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", BASE64_STANDARD.encode(der))
+}
+
+fn parameters(name: &str, hosts: &[String]) -> (CertificateParams, KeyPair) {
+    let mut parameters = CertificateParams::new(hosts).unwrap();
+    parameters.distinguished_name.push(DnType::CommonName, name);
+    (parameters, KeyPair::generate().unwrap())
+}
+
+impl Authority {
+    pub fn new(name: &str) -> Authority {
+        let (mut parameters, key) = parameters(name, &[]);
+        parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let pem = pem("CERTIFICATE", parameters.self_signed(&key).unwrap().der());
+        Authority { issuer: Issuer::new(parameters, key), pem }
+    }
+
+    /// Writes `own.crt` and `own.key` for one address.
+    pub fn issue(&self, host: &str, dir: &Path) {
+        let (parameters, key) = parameters(host, &[host.to_owned()]);
+        let certificate = parameters.signed_by(&key, &self.issuer).unwrap();
+        replace(&dir.join("own.crt"), &pem("CERTIFICATE", certificate.der()));
+        replace(&dir.join("own.key"), &pem("PRIVATE KEY", &key.serialize_der()));
+    }
+}
+
+/// Replaces a file in one step, as tools for certificates do.
+pub fn replace(path: &Path, text: &str) {
+    std::fs::write(path.with_extension("new"), text).unwrap();
+    std::fs::rename(path.with_extension("new"), path).unwrap();
+}
