@@ -177,8 +177,9 @@ impl Observation {
     }
 
     fn names(&self, members: &[usize], last_word: &str) -> String {
-        let mut names: Vec<String> =
-            members.iter().take(NAMED_MAX).map(|member| self.members[*member].name.clone()).collect();
+        let mut names: Vec<String> = members.iter().map(|member| self.members[*member].name.clone()).collect();
+        names.sort_by_key(|name| (name.len(), name.clone())); // so that 9 comes before 10
+        names.truncate(NAMED_MAX);
         names.extend((members.len() > NAMED_MAX).then(|| format!("{} more", members.len() - NAMED_MAX)));
         match names.split_last() {
             Some((last, others @ [_, ..])) => format!("{} {last_word} {last}", others.join(", ")),

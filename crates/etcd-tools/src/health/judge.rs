@@ -319,6 +319,9 @@ fn unreachable(
     facts: &Facts,
     findings: &mut Vec<Finding>,
 ) {
+    // Removing a member needs the quorum.
+    let Votes { reachable, quorum, .. } = Votes::count(members, answered, facts, true);
+    let can_change = reachable >= quorum;
     for member in members.iter().filter(|member| !answered.contains_key(&member.id)) {
         // A member of another history has never told this one its addresses.
         if member.client_urls.is_empty() && answered.values().any(is_in_conflict) {
@@ -354,8 +357,12 @@ fn unreachable(
                     "{place} cannot be reached at {urls}: {}",
                     why.map_or("somebody else answers there", |trouble| &trouble.text)
                 ),
-                "start it with its data directory. If that is lost, remove the member with `ctl member remove` and \
-                 add a new one",
+                if can_change {
+                    "start it with its data directory. If that is lost, remove the member with `ctl member remove` and \
+                     add a new one"
+                } else {
+                    "start it with its data directory"
+                },
             )
             .about(member.id),
         });

@@ -165,9 +165,6 @@ impl Report {
         };
         Object::new()
             .with("healthy", self.healthy())
-            .with("state", self.verdict.state.word())
-            .with("consequence", self.verdict.consequence.as_str())
-            .with("action", self.verdict.action.as_str())
             .with("clusterID", format!("{:x}", self.cluster_id).as_str())
             .with("leader", format!("{:x}", self.leader).as_str())
             .with("raftTerm", self.term)
@@ -178,6 +175,9 @@ impl Report {
             .with("writable", self.writable)
             .with("members", Json::list(&self.rows, row))
             .with("findings", Json::list(&self.findings, finding))
+            .with("state", self.verdict.state.word())
+            .with("consequence", self.verdict.consequence.as_str())
+            .with("action", self.verdict.action.as_str())
             .into()
     }
 

@@ -39,10 +39,10 @@ export function judge({ members, trouble, alone, quorum }) {
   const leader = agreedLeader(there);
   const alarms = raised(there);
   const votes = count(members, there);
-  const writable = canWrite(alarms, quorum, leader !== "0" && votes.reachable >= votes.quorum);
+  const writable = canWrite(alarms, quorum, leader !== "0", votes.reachable >= votes.quorum);
   const findings = [
     ...withoutLeader(there, leader),
-    ...members.filter((member) => !member.status).map((member) => missing(member, there)),
+    ...members.filter((member) => !member.status).map((member) => missing(member, there, votes.reachable >= votes.quorum)),
     ...alarms.map((alarm) => alarmed(alarm, members)),
     ...versions(there),
     ...lagging(there, leader),
@@ -114,8 +114,8 @@ function withoutLeader(there, leader) {
   }] : [];
 }
 
-/** @param {Member} member @param {Member[]} there @returns {Finding} */
-function missing(member, there) {
+/** @param {Member} member @param {Member[]} there @param {boolean} canChange @returns {Finding} */
+function missing(member, there, canChange) {
   if (!member.clientUrls.length) {
     return {
       weight: "problem",
@@ -139,7 +139,8 @@ function missing(member, there) {
   return {
     weight: "problem",
     what: `${place} cannot be reached at ${urls}: ${member.trouble}`,
-    advice: "start it with its data directory. If that is lost, remove the member with `ctl member remove` and add a new one",
+    advice: "start it with its data directory" +
+      (canChange ? ". If that is lost, remove the member with `ctl member remove` and add a new one" : ""),
   };
 }
 
@@ -233,10 +234,11 @@ function count(members, there) {
   return { voters: voters.length, reachable, quorum: Math.floor(voters.length / 2) + 1, known };
 }
 
-/** @param {Alarm[]} alarms @param {boolean | null} quorum @param {boolean} led */
-function canWrite(alarms, quorum, led) {
+/** @param {Alarm[]} alarms @param {boolean | null} quorum @param {boolean} hasLeader @param {boolean} led */
+function canWrite(alarms, quorum, hasLeader, led) {
   if (alarms.some((alarm) => alarm.name === "NOSPACE")) return false;
-  return quorum ?? led;
+  // The last confirmed read may be older than the loss of the leader.
+  return hasLeader && (quorum ?? led);
 }
 
 /** @param {Votes} votes @param {boolean} writable @param {Member[]} there @returns {Finding[]} */
@@ -263,7 +265,8 @@ function bearing(members, leader, { voters, reachable, quorum, known }, writable
   const term = Math.max(...members.map((member) => member.status?.term ?? 0));
   const name = members.find((member) => member.id === leader)?.name ?? hex(leader);
   const led = leader === "0" ? "there is no leader" : `${name} leads at term ${term}`;
-  const left = known && leader !== "0" ? reachable - quorum : -1;
+  const cutOff = members.filter((member) => !member.learner && member.status?.leader === "0").length;
+  const left = known && leader !== "0" ? reachable - cutOff - quorum : -1;
   const bears = left < 0 ? (writable ? "it accepts writes" : "writes have stopped")
     : left === 0 ? "the loss of any voter stops writes"
     : `it survives the loss of ${left} more voter${left === 1 ? "" : "s"}`;

@@ -102,7 +102,7 @@ pub fn address(flag: &str, text: &str, tls: bool, cert: &str) -> Result<Url, Str
     match (scheme.to_ascii_lowercase().as_str(), tls) {
         ("" | "tikv", _) | ("http", false) | ("https", true) => {}
         ("http", true) => return Err(wrong(&format!("with --{cert} there is only TLS; write https:// or host:port"))),
-        ("https", false) => return Err(wrong(&format!("https needs --{cert} and its key"))),
+        ("https", false) => return Err(wrong(&format!("https needs --{cert} and its key, and no --allow-plaintext"))),
         _ => return Err(wrong("write host:port")),
     }
     let url = format!("{}://{rest}", if tls { "https" } else { "http" }).parse::<Url>();
