@@ -25,14 +25,17 @@ const CONSEQUENCES: &str = "Acknowledged writes may be lost, and a transaction m
 pub async fn run(cluster: &Cluster, lost: &BTreeSet<StoreId>, accepts_loss: bool) -> Result<Answer, Failure> {
     let surveys = surveys(cluster, lost).await?;
     let first = plan(&surveys, lost);
-    let losses: Vec<String> = first.stages.iter().flatten().filter_map(|step| loss(cluster, &surveys, step)).collect();
+    let mut losses: Vec<String> =
+        first.stages.iter().flatten().filter_map(|step| loss(cluster, &surveys, step)).collect();
+    if accepts_loss {
+        carry_out(cluster, lost, &mut losses).await?;
+    }
     let named = list(&lost.iter().copied().collect::<Vec<_>>());
     let mut text = match losses.is_empty() {
         true => format!("Nothing is lost without the stores {named}: placement and all ranges have their majority."),
         false => format!("Without the stores {named}:\n  {}\n{CONSEQUENCES}", losses.join("\n  ")),
     };
     if accepts_loss {
-        carry_out(cluster, lost).await?;
         text += &retire(cluster, lost).await?;
     } else {
         text += "\nNothing was changed. If these stores can be started again, do that instead. Otherwise make sure that they \
@@ -84,10 +87,12 @@ fn loss(cluster: &Cluster, surveys: &[Survey], (store, step): &(StoreId, Step)) 
     }
 }
 
-async fn carry_out(cluster: &Cluster, lost: &BTreeSet<StoreId>) -> Result<(), Failure> {
+/// The plan is made anew in each round, so this adds to `losses` what the first plan did not foresee.
+async fn carry_out(cluster: &Cluster, lost: &BTreeSet<StoreId>, losses: &mut Vec<String>) -> Result<(), Failure> {
     let (mut before, mut since, mut trouble) = (Plan::default(), Instant::now(), None);
     loop {
-        let now = plan(&surveys(cluster, lost).await?, lost);
+        let surveys = surveys(cluster, lost).await?;
+        let now = plan(&surveys, lost);
         let stage = now.stages.iter().position(|steps| !steps.is_empty());
         let steps = match stage {
             None if now.is_settled => return Ok(()),
@@ -97,6 +102,11 @@ async fn carry_out(cluster: &Cluster, lost: &BTreeSet<StoreId>) -> Result<(), Fa
             }
             None | Some(_) => &[],
         };
+        for text in steps.iter().filter_map(|step| loss(cluster, &surveys, step)) {
+            if !losses.contains(&text) {
+                losses.push(text);
+            }
+        }
         let done = join_all(steps.iter().map(|(store, step)| take(cluster, *store, step))).await;
         trouble = done.into_iter().find_map(Result::err).or(trouble);
         if now != before {
