@@ -22,6 +22,27 @@ groups:
         annotations:
           summary: "Prometheus receives no metrics from any member."
           description: "Most of the other alerts cannot fire in this state. Check that the members are running, that the scrape job lists their addresses, and that it has the certificates or the port that /metrics needs."
+      # These two are the verdict of `kontiki ctl status`. A member that is cut off takes the cluster for down, so all must agree on that.
+      - alert: kontikiClusterDown
+        expr: |
+          min by (job) (kontiki_cluster_state{job!="", state="down"}) == 1
+          and on (job) etcd_server_has_leader{job!=""}
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "Writes fail."
+          description: "Job {{ $labels.job }}: every member that can be scraped says so. The first line of `kontiki ctl status` says what to do."
+      - alert: kontikiClusterDegraded
+        expr: |
+          max by (job) (kontiki_cluster_state{job!="", state="degraded"}) == 1
+          and on (job) etcd_server_has_leader{job!=""}
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Writes work, but the cluster needs an operator."
+          description: "Job {{ $labels.job }}: the first line of `kontiki ctl status` says what to do."
       - alert: etcdMembersDown
         expr: |
           sum without (instance, pod) (kontiki:up{job!=""} == bool 0) > 0

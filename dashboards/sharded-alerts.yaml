@@ -5,7 +5,7 @@ groups:
     rules:
       - alert: kontikiClusterDown
         expr: |
-          min by (job) (kontiki_cluster_state{state="down"}) == 1
+          min by (job) (kontiki_cluster_state{state="down"}) == 1 unless on (job) etcd_server_has_leader
         for: 30s
         labels:
           severity: critical
@@ -14,7 +14,7 @@ groups:
           description: "Job {{ $labels.job }}: every store that can be scraped says so. The first line of `kontiki ranges` says what to do."
       - alert: kontikiClusterDegraded
         expr: |
-          max by (job) (kontiki_cluster_state{state="degraded"}) == 1
+          max by (job) (kontiki_cluster_state{state="degraded"}) == 1 unless on (job) etcd_server_has_leader
         for: 5m
         labels:
           severity: warning

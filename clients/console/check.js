@@ -8,7 +8,7 @@
 
 const assert = require('assert');
 const { chromium } = require('playwright-core');
-const { ctl, demo, member, until } = require('./programs.js');
+const { ctl, demo, inState, member, picture, three, until } = require('./programs.js');
 
 /** Opens a page. It must not have errors, except for members that do not respond. */
 async function open(browser, url) {
@@ -26,19 +26,16 @@ async function open(browser, url) {
 const card = (page, name) => page.locator('.place', { has: page.getByText(name, { exact: true }) });
 const role = async (page, name) => card(page, name).locator('.role').textContent();
 
-/** Waits until `kontiki ctl status` has a finding with these words, and the page the same findings in the same words. */
+/** Waits until `kontiki ctl status` has a verdict with these words, and the page the same one. */
 async function compare(page, cluster, expected) {
   let theirs, shown;
-  await until(`the finding "${expected}", and the same on the page`, async () => {
-    const report = JSON.parse(await ctl(cluster, 'status', '-w', 'json'));
-    shown = await page.locator('.findings li').evaluateAll(lines => lines.map(line => line.textContent.toLowerCase()));
-    // The page knows the alarms from each member, and needs no majority for them. A browser is not told why a connection fails.
-    theirs = report.findings.filter(finding => !finding.what.startsWith('the alarms could not be read'))
-      .map(({ what, advice }) => [what.replace(/(cannot be reached at \S+:\d+).*/, '$1'), advice.replaceAll('`', '')]);
-    const same = theirs.every(texts => shown.some(line => texts.every(text => line.includes(text.toLowerCase()))));
-    return same && theirs.length === shown.length && theirs.some(([what]) => what.includes(expected));
+  await until(`the verdict "${expected}", and the same on the page`, async () => {
+    const { state, consequence, action } = JSON.parse(await ctl(cluster, 'status', '-w', 'json', '--command-timeout=2s'));
+    theirs = `${state} ${consequence}${action}`.replaceAll('`', '');
+    shown = `${await page.locator('html').getAttribute('data-state')} ${await page.locator('.verdict').textContent()}`;
+    return theirs === shown && theirs.includes(expected);
   }, 60000).catch(error => {
-    throw new Error(`${error.message}\nctl: ${JSON.stringify(theirs, null, 1)}\npage: ${JSON.stringify(shown, null, 1)}`);
+    throw new Error(`${error.message}\nctl: ${theirs}\npage: ${shown}`);
   });
 }
 
@@ -53,32 +50,40 @@ const parts = {
       return leading.length === 1 && leading[0];
     });
     const first = await leader();
-    assert.strictEqual(await page.locator('h1').textContent(), 'The cluster is healthy');
+    await compare(page, cluster, 'healthy');
+    await picture(page, 'etcd-healthy');
     await page.getByRole('button', { name: `Kill ${first}` }).click();
     await until('the end of the old leader', async () => (await role(page, first)) === 'Down');
     const second = await leader();
     assert.notStrictEqual(second, first);
-    await compare(page, { endpoints: cluster.endpoints }, 'cannot be reached');
+    await compare(page, cluster, `Start ${first}.`);
+    await picture(page, 'etcd-degraded');
     await page.getByRole('button', { name: `Start ${first}` }).click();
     await until('the old leader as a follower', async () => (await role(page, first)) === 'Follower');
 
     await page.getByRole('button', { name: `Cut off ${second}` }).click();
     await until('a third leader', async () => ![second].includes(await leader()));
-    await compare(page, { endpoints: cluster.endpoints }, 'know no leader');
+    await compare(page, cluster, `Check the network between ${second} and`);
     await page.getByRole('button', { name: `Reconnect ${second}` }).click();
-    await until('a healthy cluster', async () => (await page.locator('h1').textContent()) === 'The cluster is healthy');
+    await inState(page, 'Healthy');
 
     await page.getByRole('button', { name: `Pause ${first}` }).click();
     await until('a halted member', async () => (await role(page, first)) === 'Paused');
     const others = names.filter(name => name !== first);
     await page.getByRole('button', { name: `Kill ${others[0]}` }).click();
-    await compare(page, { endpoints: cluster.endpoints }, 'nothing can be written');
+    await compare(page, cluster, 'Writes have stopped.Start');
+    await picture(page, 'etcd-down');
+    await page.getByRole('link', { name: 'Leases' }).click();
+    assert.match(await page.title(), /^Down/);
+    await page.getByRole('link', { name: 'Overview' }).click();
     await page.getByRole('button', { name: `Resume ${first}` }).click();
     await until('a leader again', leader);
 
     const stranger = await fetch(new URL(`demo/kill/${first}`, cluster.url), { method: 'POST' });
     assert.strictEqual(stranger.status, 401, 'without its key nobody can use the buttons');
     await cluster.end();
+    await inState(page, 'Unknown');
+    await picture(page, 'etcd-unknown');
     return page;
   },
 
@@ -102,7 +107,7 @@ const parts = {
     await page.getByText('The user or the password is wrong.').waitFor();
     await page.getByLabel('Password').fill('alice-password');
     await page.getByRole('button', { name: 'Log in' }).click();
-    await page.getByText('The cluster is healthy').waitFor();
+    await inState(page, 'Healthy');
 
     await page.getByRole('link', { name: 'Keys' }).click();
     await page.getByText('alice may read only a part of the keys:').waitFor();
@@ -123,11 +128,42 @@ const parts = {
     return page;
   },
 
+  async 'users and no majority'(browser) {
+    const members = await three();
+    await ctl(members[0], 'user', 'add', 'root:root-password');
+    await ctl(members[0], 'auth', 'enable');
+    await Promise.all(members.slice(1).map(one => one.end()));
+    const page = await open(browser, members[0].url);
+    await page.getByText('Start m1 or m2.').waitFor({ timeout: 8000 });
+    await page.getByLabel('User').fill('root');
+    await page.getByRole('button', { name: 'Log in' }).click();
+    await page.getByText('A login needs a majority').waitFor({ timeout: 1000 });
+    await members[0].end();
+    return page;
+  },
+
+  async 'plots show the time before the page was opened'(browser) {
+    const cluster = await member();
+    const page = await browser.newPage();
+    page.problems = [];
+    // Nobody waits an hour here, so the member's own sample stands for all.
+    await page.route('**/ui/history', async route => {
+      const [[, sample]] = await (await route.fetch()).json();
+      await route.fulfill({ json: Array.from({ length: 360 }, (_, n) => [3595 - 10 * n, { ...sample, writes: 700 * n }]) });
+    });
+    await page.goto(cluster.url);
+    await page.locator('.plot .edge', { hasText: '100/s' }).waitFor();
+    assert.match(await page.locator('.plot .line').first().getAttribute('d'), /^M\d\.\d /, 'the line begins at the left edge');
+    assert.match(await page.locator('.axis').first().textContent(), /^(\d\d:\d\d){3}$/);
+    await cluster.end();
+    return page;
+  },
+
   async 'what is not there'(browser) {
     const cluster = await member('--console=write');
     await ctl(cluster, 'put', 'greeting', 'hello');
     const page = await open(browser, cluster.url);
-    await page.getByText('The cluster is healthy').waitFor();
+    await inState(page, 'Healthy');
     // As after a sleep of the computer: the responses come too late, but that is not the member's fault.
     await page.evaluate(() => {
       const began = performance.now();

@@ -49,17 +49,37 @@ const freePort = () => new Promise(yes => {
   });
 });
 
-/** A cluster of one member with these flags. */
-async function member(...flags) {
-  const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'kontiki-console-'));
-  const [client, peer] = [`http://127.0.0.1:${await freePort()}`, `http://127.0.0.1:${await freePort()}`];
-  const running = start(['server', '--name=m0', `--data-dir=${directory}`, `--listen-client-urls=${client}`, `--advertise-client-urls=${client}`,
-    `--listen-peer-urls=${peer}`, `--initial-advertise-peer-urls=${peer}`, `--initial-cluster=m0=${peer}`, ...flags]);
+const freeUrl = async () => `http://127.0.0.1:${await freePort()}`;
+
+/** The member of a new cluster that has this place among its peer URLs. */
+async function memberOf(peers, place, flags) {
+  const [directory, client, peer] = [fs.mkdtempSync(path.join(os.tmpdir(), 'kontiki-console-')), await freeUrl(), peers[place]];
+  const running = start(['server', `--name=m${place}`, `--data-dir=${directory}`, `--listen-client-urls=${client}`, `--advertise-client-urls=${client}`,
+    `--listen-peer-urls=${peer}`, `--initial-advertise-peer-urls=${peer}`, `--initial-cluster=${peers.map((url, n) => `m${n}=${url}`)}`, ...flags]);
   await until('a member', () => running.output.includes('ready to serve client requests'));
   return { endpoints: client, url: `${client}/ui/`, async end() {
     await running.end();
     fs.rmSync(directory, { recursive: true });
   } };
+}
+
+/** A cluster of one member with these flags. */
+const member = async (...flags) => memberOf([await freeUrl()], 0, flags);
+
+/** The members of a cluster of three. */
+async function three() {
+  const peers = await Promise.all([0, 1, 2].map(freeUrl));
+  return Promise.all(peers.map((_, place) => memberOf(peers, place, [])));
+}
+
+/** Waits until a console shows a state. */
+const inState = (page, word) => page.locator('.bar .state', { hasText: word }).waitFor();
+
+/** Saves a picture of the page, if PICTURES names a folder. */
+async function picture(page, name) {
+  if (!process.env.PICTURES) return;
+  await sleep(5000); // until the notices are gone
+  await page.screenshot({ path: path.join(process.env.PICTURES, `${name}.png`) });
 }
 
 /** Runs a command of `kontiki ctl` and returns what it prints, whatever its exit code is. */
@@ -71,4 +91,4 @@ const ctl = ({ endpoints }, ...args) => new Promise((yes, no) => {
   child.stdin.end();
 });
 
-module.exports = { ctl, demo, member, until };
+module.exports = { ctl, demo, inState, member, picture, three, until };

@@ -6,20 +6,22 @@
 'use strict';
 
 const assert = require('assert');
-const { spawn } = require('child_process');
+const { execFile, spawn } = require('child_process');
 const path = require('path');
 const { chromium } = require('playwright-core');
-const { until } = require('./programs.js');
+const { inState, picture, until } = require('./programs.js');
 
-/** Starts four stores on free ports, and returns the address of their console. They end with this process. */
-function demo() {
-  const program = path.resolve(process.argv[2] ?? 'target/debug/kontiki');
-  const flags = ['--sharded', '--stores=4', '--port=0', '--no-tty', '--no-open', '--report-interval=50ms'];
+const program = path.resolve(process.argv[2] ?? 'target/debug/kontiki');
+
+/** Starts stores on free ports, and returns the addresses of the console at a store and at the demo. They end with this process. */
+async function demo(stores) {
+  const flags = ['--sharded', `--stores=${stores}`, '--port=0', '--no-tty', '--no-open', '--report-interval=50ms'];
   const child = spawn(program, ['demo', ...flags], { stdio: ['ignore', 'pipe', 'inherit'] });
   let output = '';
   child.stdout.on('data', text => { output += text; });
   process.on('exit', () => child.kill('SIGTERM'));
-  return until('the demo', () => /Console: (http\S+)\n/.exec(output)?.[1]);
+  const [, own, faults] = await until('the demo', () => /Console: (http\S+)\nFaults: +(\S+) /.exec(output));
+  return { own, faults, end: () => child.kill('SIGTERM') };
 }
 
 async function use(page) {
@@ -72,17 +74,66 @@ async function use(page) {
   await page.getByText('Store 4 is drained.').waitFor({ state: 'detached' });
 }
 
+/** `page` has the buttons of the demo, and `other` is the page of store 1. */
+async function outage(page, stores, other) {
+  const press = name => page.getByRole('button', { name, exact: true }).click();
+  const ranges = (...words) => new Promise(yes => execFile(program, ['ranges', '--endpoints', new URL(stores.own).host, ...words], yes));
+  await ranges('split', 'g', 'm', 't');
+  await page.goto(stores.faults);
+  await inState(page, 'Healthy');
+  await until('a busy range', async () => {
+    await ranges('put', 'n', 'hot');
+    return page.getByRole('button', { name: /^Busiest/ }).isVisible();
+  });
+  await page.getByRole('button', { name: /^Requests/ }).click();
+  await until('the busy range on top', async () => {
+    await ranges('put', 'n', 'hot');
+    return (await page.locator('.ranges tbody .bound').first().textContent()) === '"m"';
+  });
+  await page.evaluate(() => scrollTo(0, 0));
+  await picture(page, 'sharded-healthy');
+
+  await press('Cut off store3');
+  await page.getByText('Check the network between store 3 and the others.').waitFor();
+  await press('Reconnect store3');
+  await inState(page, 'Healthy');
+
+  await other.goto(stores.own);
+  await inState(other, 'Healthy');
+  await press('Kill store1');
+  await other.waitForURL(url => url.host !== new URL(stores.own).host);
+  for (const one of [page, other]) await one.getByText('Start store 1.', { exact: true }).waitFor();
+  await other.close();
+  await picture(page, 'sharded-degraded');
+
+  await press('Pause store2');
+  await page.getByText('Start store 1 or store 2.').waitFor();
+  await inState(page, 'Down');
+  assert.deepStrictEqual((await page.locator('.measure', { hasText: 'Leads' }).allTextContents()).filter(text => !text.startsWith('Leads0')), []);
+  await picture(page, 'sharded-down');
+  await press('Resume store2');
+  await press('Start store1');
+  await inState(page, 'Healthy');
+  stores.end();
+  await inState(page, 'Unknown');
+  await picture(page, 'sharded-unknown');
+}
+
 async function main() {
   const executablePath = process.env.CHROMIUM ?? '/usr/bin/chromium';
-  const [url, browser] = await Promise.all([demo(), chromium.launch({ executablePath, args: ['--no-sandbox'] })]);
+  const [four, browser] = await Promise.all([demo(4), chromium.launch({ executablePath, args: ['--no-sandbox'] })]);
   const [page, problems, began] = [await browser.newPage(), [], Date.now()];
   page.setDefaultTimeout(20000);
   page.on('pageerror', error => problems.push(error.message));
   page.on('console', message => {
     if (message.type() === 'error' && !message.text().startsWith('Failed to load resource')) problems.push(message.text());
   });
-  await page.goto(url);
+  await page.goto(four.own);
   await use(page);
+  await page.goto('about:blank');
+  four.end();
+  await page.setViewportSize({ width: 1280, height: 720 });
+  await outage(page, await demo(3), await browser.newPage());
   assert.deepStrictEqual(problems, []);
   console.log(`the console of a sharded store: ok, ${((Date.now() - began) / 1000).toFixed(1)} s`);
   await browser.close();

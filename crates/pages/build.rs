@@ -14,8 +14,9 @@ fn main() -> std::io::Result<()> {
             collect(&web.join(folder), below, &mut files)?;
         }
         if page == "ranges" {
-            // Both consoles have the same frame, and write numbers in the same way.
-            files.extend(["console.css", "format.js"].map(|name| (name.to_owned(), web.join("console").join(name))));
+            // Both consoles have the same frame, plots and buttons of the demo.
+            let shared = ["console.css", "demo.js", "format.js", "plot.js", "code.js", "verdict.js"];
+            files.extend(shared.map(|name| (name.to_owned(), web.join("console").join(name))));
         }
         files.sort();
         let _ = writeln!(table, "/// All files of the page.\npub static FILES: &[File] = &[");

@@ -27,6 +27,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("engine", 2),
     ("backups", 2),
     ("cli", 1),
+    ("etcd-health", 1),
     ("net", 1),
     ("log", 1),
     ("transport", 1),
@@ -72,7 +73,7 @@ fn arrows_point_down() {
 
 /// The crates of each product. All others are the foundation, the laboratory or the program.
 const PRODUCTS: [&[&str]; 3] = [
-    &["etcd-tools", "etcd-member", "etcd-client", "server", "store", "kv", "api", "etcd-files"],
+    &["etcd-tools", "etcd-member", "etcd-client", "etcd-health", "server", "store", "kv", "api", "etcd-files"],
     &["shards-tools", "tikv", "shards", "txn", "tikv-api"],
     &["embed"],
 ];

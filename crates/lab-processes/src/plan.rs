@@ -137,10 +137,16 @@ impl Plan {
         for (number, seat) in seats.iter_mut().enumerate() {
             seat.client_port = match port {
                 Some(port) if number == 0 && port != 0 => ports.exactly(port)?,
+                Some(port) if port != 0 => ports.near(port.checked_add(2 * number as u16))?,
                 _ => ports.near(Some(seat.client_port))?,
             };
         }
         Ok(Plan::checked(seats, before.filter(|_| port.is_none())))
+    }
+
+    /// The port for the demo's page: the one after those of the members, if their first one was chosen. Zero for any.
+    pub fn page_port(&self, port: Option<u16>) -> u16 {
+        port.filter(|port| *port != 0).and_then(|port| port.checked_add(2 * self.seats.len() as u16)).unwrap_or(0)
     }
 
     fn checked(seats: Vec<MemberPorts>, preferred: Option<u16>) -> Plan {

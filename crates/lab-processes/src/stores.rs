@@ -28,6 +28,7 @@ pub struct Stores {
     /// The flags that all stores get.
     flags: Vec<String>,
     running: Vec<Option<(Process, Option<Door>)>>,
+    paused: Vec<bool>,
     /// Set if the stores reach each other through this process, so that they can be cut off.
     links: Option<Links>,
     remote: Arc<Remote>,
@@ -43,6 +44,7 @@ impl Stores {
             seats: plan.seats.clone(),
             flags,
             running: plan.seats.iter().map(|_| None).collect(),
+            paused: vec![false; plan.seats.len()],
             links: None,
             remote: Arc::new(remote),
         })
@@ -129,6 +131,7 @@ impl Stores {
         let others = (0..self.count()).filter(|other| *other != store && !self.is_new(*other));
         flags.extend(others.map(|other| format!("--join={}", self.address(other))));
         flags.extend(self.flags.iter().cloned());
+        self.paused[store] = false;
         self.running[store] = Some((Process::start(&flags).map_err(failed)?, door));
         Ok(())
     }
@@ -151,6 +154,28 @@ impl Stores {
     pub fn cut(&self, store: usize, cut: bool) {
         let links = self.links.as_ref().expect("only stores with relays are cut off");
         links.cut(store, cut);
+    }
+
+    /// True if a store is cut off.
+    pub fn is_cut(&self, store: usize) -> bool {
+        self.links.as_ref().is_some_and(|links| links.is_cut(store))
+    }
+
+    /// Halts the process of a store, or lets it continue.
+    pub fn set_paused(&mut self, store: usize, is_paused: bool) {
+        if let Some((process, _)) = &self.running[store] {
+            if is_paused {
+                process.pause()
+            } else {
+                process.resume()
+            }
+            self.paused[store] = is_paused;
+        }
+    }
+
+    /// True if the process of a store is halted.
+    pub fn is_paused(&self, store: usize) -> bool {
+        self.paused[store] && self.running[store].is_some()
     }
 
     /// Ends all stores. They are killed, because none is left to take over, and all that they acknowledged is on disk.

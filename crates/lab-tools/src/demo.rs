@@ -28,7 +28,7 @@ mod sharded;
 
 use cluster::{Action, Cluster};
 use command::Command;
-use control::Control;
+use control::{Control, Page};
 use endings::Endings;
 use load::Load;
 use screen::Screen;
@@ -46,7 +46,7 @@ pub struct DemoArgs {
     /// The number of members: 1, 3 or 5 [default: 3, or as many as --data-dir has]
     #[arg(long, value_parser = members)]
     members: Option<usize>,
-    /// The port where the first member serves clients; the others use the ports after it [default: 2379, 22379, 32379,
+    /// The port where the first member serves clients; the others and the console use the ports after it [default: 2379, 22379, 32379,
     /// or free ones]
     #[arg(long)]
     port: Option<u16>,
@@ -131,7 +131,14 @@ fn start(args: &DemoArgs) -> Result<(), DemoError> {
     let ended = if args.sharded {
         let plan = Plan::find_stores(&directory, args.stores.map(usize::from).or(args.members), args.port)?;
         let (temporary, opens) = (temporary.is_some(), !args.no_open);
-        let demo = Sharded { directory: &directory, temporary, plan, ranges: args.ranges, opens };
+        let demo = Sharded {
+            directory: &directory,
+            temporary,
+            page_port: plan.page_port(args.port),
+            plan,
+            ranges: args.ranges,
+            opens,
+        };
         runtime()?.block_on(demo.play(screen))
     } else {
         let plan = Plan::find(&directory, args.members, args.port)?;
@@ -193,7 +200,7 @@ async fn play(args: &DemoArgs, place: DemoDirectory<'_>, mut screen: Screen) -> 
         cluster.end(!temporary).await;
         return Err(error);
     }
-    let mut control = Control::start(cluster.endpoints()).await;
+    let mut control = Control::start(Page::Members, cluster.endpoints(), plan.page_port(args.port)).await;
     control.show(cluster.rows());
     screen.introduce(&cluster, temporary, directory, plan.taken, control.url());
     if screen.is_lively() && !args.no_open {

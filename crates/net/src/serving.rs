@@ -22,6 +22,8 @@ use crate::settings::Settings;
 pub struct Serving {
     /// The tasks that accept connections. Each returns the connections that are still open.
     loops: JoinSet<JoinSet<()>>,
+    /// Tasks that end with the server.
+    tasks: JoinSet<()>,
     stop: watch::Sender<bool>,
     counters: Arc<ConnectionCounters>,
 }
@@ -53,6 +55,11 @@ impl Serving {
         let port = Port { tls: listener.tls, settings, service, counters: self.counters(), stopping: self.stopping() };
         self.loops.spawn(accept(listening, open, Arc::new(port)));
         Ok(())
+    }
+
+    /// Runs a task for as long as the server. Must be called in a tokio runtime.
+    pub fn run(&mut self, task: BoxFuture<'static, ()>) {
+        self.tasks.spawn(task);
     }
 
     /// Takes no new connections and calls, and waits up to `grace` for the running ones.

@@ -60,6 +60,9 @@ fn begin(store: Store, mut options: ServerOptions) -> Result<Serving, ServeError
                 .map_err(|source| ServeError::Listen { address, source })?;
         }
     }
+    serving.run(Box::pin(crate::web::health::offer(Arc::clone(&server))));
+    #[cfg(feature = "console")]
+    serving.run(Box::pin(crate::web::console::record(server)));
     Ok(serving)
 }
 

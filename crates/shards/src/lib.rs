@@ -14,6 +14,8 @@ mod codec;
 mod command;
 mod founding;
 mod greeting;
+#[doc(hidden)]
+pub mod health;
 mod lives;
 mod lock;
 mod machine;
@@ -37,6 +39,7 @@ mod upkeep;
 pub use api::*;
 pub use client::{Client, RawClient, Transaction, TxnError, TxnOptions};
 pub use founding::{NextStep, Standing};
+pub use health::findings;
 pub use machine::Machine;
 #[cfg(unix)]
 pub use node::{Contacts, LocalCluster, LocalService, Node, NodeError, NodeOptions, PeerTls, Waiting};

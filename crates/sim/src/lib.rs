@@ -73,6 +73,8 @@ mod swarm;
 mod trace;
 #[cfg(feature = "etcd")]
 mod variety;
+#[cfg(feature = "etcd")]
+mod verdicts;
 
 pub use clock::MemberClock;
 pub use cluster::{Cluster, Counts, FrameView, LinkView, MemberView};
@@ -99,6 +101,9 @@ pub use swarm::{Family, GroupsProfile, Plan, Profile, UnknownProfile};
 pub use trace::{Fingerprint, Journal, Line, Trace};
 #[cfg(feature = "etcd")]
 pub use variety::VariedSeeds;
+#[cfg(feature = "etcd")]
+#[doc(hidden)]
+pub use {etcd::verdict::try_etcd_verdict, shards::verdict::try_sharded_verdict};
 
 /// Runs the example in the README as a test.
 #[cfg(doctest)]

@@ -15,3 +15,4 @@ mod shrink;
 #[path = "../examples/bank/town.rs"]
 #[allow(dead_code, missing_docs, reason = "the example uses the rest")]
 mod town;
+mod verdicts;

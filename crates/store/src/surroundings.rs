@@ -75,6 +75,12 @@ pub trait Peers: Send + Sync + std::fmt::Debug {
 
     /// Closes all connections.
     fn shutdown(&self);
+
+    /// The real connections, if these are real.
+    #[doc(hidden)]
+    fn transport(&self) -> Option<&Transport> {
+        None
+    }
 }
 
 impl Peers for Transport {
@@ -89,5 +95,9 @@ impl Peers for Transport {
 
     fn shutdown(&self) {
         Transport::shutdown(self);
+    }
+
+    fn transport(&self) -> Option<&Transport> {
+        Some(self)
     }
 }

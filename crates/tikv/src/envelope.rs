@@ -10,9 +10,9 @@ use bytes::Bytes;
 use kontiki_shards::rescue::{Step, Survey};
 use kontiki_shards::{Error, Request, Response, StoreId};
 
-use crate::checkup::Checkup;
 use crate::grpc::Frame;
 use crate::introduction::Introduction;
+use kontiki_shards::health::Checkup;
 
 /// The path of the call.
 pub(crate) const PATH: &str = "/kontiki.Shards/Call";

@@ -5,7 +5,6 @@
 //! other processes.
 
 mod call;
-mod checkup;
 mod convert;
 mod endpoint;
 mod envelope;

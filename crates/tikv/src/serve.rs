@@ -59,6 +59,10 @@ pub async fn serve_with_limits(
 fn begin(store: Store, options: ServerOptions, limits: Limits) -> io::Result<Serving> {
     let mut serving = Serving::default();
     let server = Box::new(Server::new(store, options.connector, options.console, &serving));
+    #[cfg(feature = "console")]
+    if server.console {
+        serving.run(Box::pin(crate::web::console::record(server.store.clone(), Arc::clone(&server.timeline))));
+    }
     let listener = Listener { socket: ListenSocket::Tcp(options.listener), tls: options.tls };
     serving.listen(listener, endpoint::connection_settings(limits), Arc::default(), server)?;
     Ok(serving)

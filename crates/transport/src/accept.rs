@@ -26,7 +26,7 @@ async fn tell_members(shared: &TransportState, stream: Stream, address: Origin) 
     let told = shared.tell();
     let refusal = told.is_none().then(|| "this member is just starting; try again in a moment".to_owned());
     let mut bytes = Answer { identity: shared.identity, refusal, removed: false }.encode();
-    if let Some(told) = told {
+    for told in told.into_iter().flat_map(|list| [Some(list), shared.status()]).flatten() {
         bytes.extend((told.len() as u32).to_le_bytes());
         bytes.extend(crc32c::crc32c(&told).to_le_bytes());
         bytes.extend(told);

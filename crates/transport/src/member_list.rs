@@ -2,13 +2,15 @@
 //! identity yet.
 //!
 //! The layer above provides the answer, whose content has no meaning here. It follows the answer to the handshake: its
-//! length, its checksum, and its bytes. Then the connection ends.
+//! length, its checksum, and its bytes. The status of the member may follow in the same form; askers that do not want it
+//! never read it. Then the connection ends.
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_raft::NodeId;
 use kontiki_tls::Connector;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 
@@ -108,6 +110,19 @@ pub async fn is_peer_port(address: &str, connector: Option<&Connector>, time_lim
 pub(crate) async fn ask_on(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> Result<Bytes, AskFailure> {
     handshake::ask(&mut stream).await?;
     read(&mut stream).await
+}
+
+/// Sends the request on an open connection to this member, and returns its status. `None` if it sends none, as version 0.1.0 does.
+pub(crate) async fn ask_status_on(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    expected: (u64, NodeId),
+) -> Result<Option<Bytes>, AskFailure> {
+    let identity = handshake::ask(&mut stream).await?;
+    if (identity.cluster_id, identity.member_id) != expected {
+        return Err(AskError::Handshake("another member responds at its address".to_owned()).into());
+    }
+    read(&mut stream).await?;
+    Ok(read(&mut stream).await.ok())
 }
 
 async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Bytes, AskFailure> {

@@ -6,13 +6,15 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_raft::NodeId;
 use kontiki_tls::{Acceptor, Connector};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
 
 use crate::accept;
 use crate::connect::Dialer;
@@ -21,7 +23,7 @@ use crate::frame::{Class, Frame};
 use crate::handshake::Hello;
 use crate::link::Writer;
 use crate::listener::{Address, Listener, Listening, Origin};
-use crate::member_list::Tell;
+use crate::member_list::{AskError, Tell, ask_status_on};
 use crate::options::{Identity, Options};
 use crate::peer::{Peer, Task};
 use crate::report::{Deliver, Reporter, Tend, WarnLimit, lock};
@@ -64,6 +66,8 @@ pub(crate) struct TransportState {
     removed: RwLock<BTreeSet<NodeId>>,
     /// Provides the answer to requests for the list of members.
     tell: RwLock<Option<Tell>>,
+    /// Provides what follows that answer.
+    status: RwLock<Option<Tell>>,
     screening: RwLock<Option<Arc<dyn Screening>>>,
     /// The last stranger that has dialed.
     pub(crate) strangers: watch::Sender<Option<Stranger>>,
@@ -103,6 +107,7 @@ impl Transport {
             local_address: RwLock::default(),
             removed: RwLock::default(),
             tell: RwLock::default(),
+            status: RwLock::default(),
             screening: RwLock::default(),
             strangers: watch::Sender::default(),
             dials: AtomicU64::new(0),
@@ -214,6 +219,39 @@ impl Transport {
         *write(&self.shared.tell) = Some(tell);
     }
 
+    /// Sets what peers get from [`Transport::ask_status`]. This is for Kontiki's own crates, and may change.
+    #[doc(hidden)]
+    pub fn offer_status(&self, tell: Option<Tell>) {
+        *write(&self.shared.status) = tell;
+    }
+
+    /// Asks a peer for its status, at all its addresses at once. `None` if it offers none. This is for Kontiki's own crates, and may
+    /// change.
+    ///
+    /// # Errors
+    /// If it does not answer in time.
+    #[doc(hidden)]
+    pub async fn ask_status(&self, id: NodeId, time_limit: Duration) -> Result<Option<Bytes>, AskError> {
+        let mut attempts = JoinSet::new();
+        for address in self.shared.peer(id).map(|peer| peer.addresses()).unwrap_or_default() {
+            let shared = Arc::clone(&self.shared);
+            attempts.spawn(timeout(time_limit, async move {
+                let dialer = Dialer::new(shared.connector.as_deref(), shared.local_address());
+                let stream = dialer.connect(&address, time_limit).await?;
+                ask_status_on(stream, (shared.identity.cluster_id, id)).await.map_err(|failure| failure.error)
+            }));
+        }
+        let mut error = AskError::Timeout(time_limit);
+        while let Some(attempt) = attempts.join_next().await {
+            match attempt {
+                Ok(Ok(Ok(status))) => return Ok(status),
+                Ok(Ok(Err(reason))) => error = reason,
+                Ok(Err(_)) | Err(_) => {}
+            }
+        }
+        Err(error)
+    }
+
     /// Sets what looks at new connections. To see all dials, set it before any peer has an address.
     pub fn screen_with(&self, screening: Arc<dyn Screening>) {
         *write(&self.shared.screening) = Some(screening);
@@ -244,6 +282,7 @@ impl Transport {
         lock(&self.acceptors).clear();
         lock(&self.searches).clear();
         *write(&self.shared.tell) = None;
+        *write(&self.shared.status) = None;
         self.set_peers(Vec::new());
         *write(&self.shared.screening) = None;
         std::mem::take(&mut *write(&self.shared.guests)).values().for_each(|peer| peer.close());
@@ -330,6 +369,11 @@ impl TransportState {
     /// The answer to a request for the list of members, if there is one yet.
     pub(crate) fn tell(&self) -> Option<Bytes> {
         let tell = read(&self.tell).clone();
+        tell.map(|tell| tell())
+    }
+
+    pub(crate) fn status(&self) -> Option<Bytes> {
+        let tell = read(&self.status).clone();
         tell.map(|tell| tell())
     }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::observation::Condition::{self, Abandoned, CutOff, DiskHangs, Hidden, Silent, Unchecked, Works};
+use crate::observation::Condition::{self, Abandoned, CutOff, DiskFull, DiskHangs, Hidden, Silent, Unchecked, Works};
 use crate::observation::{Group, Observation};
 
 /// An older observation says nothing about the present.
@@ -40,6 +40,22 @@ impl State {
     }
 }
 
+/// The action of a verdict, for programs. It has the names of members.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Remedy {
+    /// Start so many of these members.
+    Start(usize, Vec<String>),
+    /// Repair the disks of these members.
+    Disks(Vec<String>),
+    /// Repair the network between these members.
+    NetworkBetween(Vec<String>),
+    /// Repair the network between these members and all others.
+    NetworkOf(Vec<String>),
+}
+
+/// An action, in words and for programs.
+type Action = (String, Option<Remedy>);
+
 /// The health of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Verdict {
@@ -49,6 +65,8 @@ pub struct Verdict {
     pub consequence: String,
     /// What to do first. Empty for a healthy cluster.
     pub action: String,
+    /// The same, if it is one of the usual ones.
+    pub remedy: Option<Remedy>,
     /// How many more members may fail, whichever they are, before writes stop. `None` if they have, or if it is not known.
     pub spare: Option<usize>,
 }
@@ -63,17 +81,19 @@ impl fmt::Display for Verdict {
 #[must_use]
 pub fn judge(seen: &Observation) -> Verdict {
     let all: Vec<usize> = (0..seen.members.len()).collect();
-    let verdict = |state, consequence: &str, action: String, spare| Verdict {
+    let verdict = |state, consequence: &str, (action, remedy): Action, spare| Verdict {
         state,
         consequence: consequence.to_owned(),
         action,
+        remedy,
         spare,
     };
-    let unknown = |action: String| verdict(State::Unknown, "It is not known whether writes work.", action, None);
+    let unknown =
+        |action: String| verdict(State::Unknown, "It is not known whether writes work.", (action, None), None);
     if seen.age > AGE_MAX {
         return unknown(format!("Look again: the members were last asked {} s ago.", seen.age.as_secs()));
     }
-    if seen.among(&all, &[Works, CutOff, DiskHangs]).is_empty() {
+    if seen.among(&all, &[Works, CutOff, DiskHangs, DiskFull]).is_empty() {
         return unknown(
             "No member answers: check the addresses and certificates, and that the members run.".to_owned(),
         );
@@ -86,7 +106,13 @@ pub fn judge(seen: &Observation) -> Verdict {
         return verdict(State::Down, consequence, seen.revival(group), None);
     }
     if let Some(trouble) = seen.troubles.iter().find(|trouble| trouble.stops_writes) {
-        return verdict(State::Down, &format!("Writes are refused. {}", trouble.what), trouble.action.clone(), None);
+        let remedy = seen.repair(&all, DiskFull).and_then(|(_, remedy)| remedy);
+        return verdict(
+            State::Down,
+            &format!("Writes are refused. {}", trouble.what),
+            (trouble.action.clone(), remedy),
+            None,
+        );
     }
     let spare_in = |group: &Group| seen.among(&group.voters, &[Works]).len().checked_sub(quorum(group));
     let unchecked = seen.among(&all, &[Unchecked]);
@@ -104,17 +130,18 @@ pub fn judge(seen: &Observation) -> Verdict {
         Some(1) => "Writes work, and 1 more member may fail.".to_owned(),
         Some(spare) => format!("Writes work, and {spare} more members may fail."),
     };
-    let repair =
-        [Silent, DiskHangs, CutOff, Abandoned, Hidden].into_iter().find_map(|condition| seen.repair(&all, condition));
+    let repair = [Silent, DiskHangs, DiskFull, CutOff, Abandoned, Hidden]
+        .into_iter()
+        .find_map(|condition| seen.repair(&all, condition));
     match (repair, seen.troubles.first()) {
         (Some(action), _) => verdict(State::Degraded, &consequence, action, spare),
         (None, Some(trouble)) => {
-            verdict(State::Degraded, &format!("{consequence} {}", trouble.what), trouble.action.clone(), spare)
+            verdict(State::Degraded, &format!("{consequence} {}", trouble.what), (trouble.action.clone(), None), spare)
         }
-        (None, None) if unchecked.is_empty() => verdict(State::Healthy, &consequence, String::new(), spare),
+        (None, None) if unchecked.is_empty() => verdict(State::Healthy, &consequence, Action::default(), spare),
         (None, None) => {
             let action = format!("Check why {} could not be asked.", seen.names(&unchecked, "and"));
-            verdict(State::Unknown, "Writes work, but not all members are known to be well.", action, None)
+            verdict(State::Unknown, "Writes work, but not all members are known to be well.", (action, None), None)
         }
     }
 }
@@ -136,21 +163,27 @@ impl Observation {
             Some(true) => &[Works, CutOff, Silent, Abandoned, Hidden, Unchecked],
             None => &[Works, Hidden, Unchecked],
         };
-        let hangs = !self.among(&group.voters, &[DiskHangs]).is_empty();
+        let hangs = !self.among(&group.voters, &[DiskHangs, DiskFull]).is_empty();
         self.among(&group.voters, if hangs { &[Works, Hidden, Unchecked] } else { may_vote }).len() < quorum(group)
     }
 
     /// What gives a group its majority back. No change of members can, because that needs the majority.
-    fn revival(&self, group: &Group) -> String {
+    fn revival(&self, group: &Group) -> Action {
         let absent = self.among(&group.voters, &[Silent, Abandoned, Hidden, Unchecked]);
-        let hanging = self.among(&group.voters, &[DiskHangs]);
+        let hanging = self.among(&group.voters, &[DiskHangs, DiskFull]);
         let (needed, answering) = (quorum(group), group.voters.len() - absent.len());
         if answering >= needed {
             // Enough members run. Either their disks or their connections keep them from being a majority.
-            let running = self.among(&group.voters, &[Works, CutOff, DiskHangs]);
-            let network = || format!("Check the network between {}.", self.names(&running, "and"));
+            let running = self.among(&group.voters, &[Works, CutOff, DiskHangs, DiskFull]);
+            let network = || {
+                (
+                    format!("Check the network between {}.", self.names(&running, "and")),
+                    Some(Remedy::NetworkBetween(self.list(&running))),
+                )
+            };
             return self
-                .repair(&hanging, DiskHangs)
+                .repair(&group.voters, DiskHangs)
+                .or_else(|| self.repair(&group.voters, DiskFull))
                 .filter(|_| answering - hanging.len() < needed)
                 .unwrap_or_else(network);
         }
@@ -159,25 +192,31 @@ impl Observation {
             1 => self.names(&absent, "or"),
             missing => format!("{missing} of {}", self.names(&absent, "and")),
         };
-        format!("Start {start}. If the data is lost for good, use {}.", self.recovery)
+        let words = format!("Start {start}. If the data is lost for good, use {}.", self.recovery);
+        (words, Some(Remedy::Start(needed - answering, self.list(&absent))))
     }
 
     /// What to do about those of these members that are in a condition, if there are any.
-    fn repair(&self, members: &[usize], condition: Condition) -> Option<String> {
+    fn repair(&self, members: &[usize], condition: Condition) -> Option<Action> {
         let members = Some(self.among(members, &[condition])).filter(|members| !members.is_empty())?;
-        let names = self.names(&members, "and");
+        let (names, list) = (self.names(&members, "and"), self.list(&members));
         Some(match condition {
-            Silent => format!("Start {names}."),
-            DiskHangs => format!("Check the disk of {names}."),
-            CutOff => format!("Check the network between {names} and the others."),
-            Abandoned => format!("Add a member in the place of {names}, or wait if that is done."),
-            Hidden => format!("Check why {names} cannot be reached at the address for clients."),
+            Silent => (format!("Start {names}."), Some(Remedy::Start(list.len(), list))),
+            DiskHangs => (format!("Check the disk of {names}."), Some(Remedy::Disks(list))),
+            DiskFull => (format!("Make room on the disk of {names}."), Some(Remedy::Disks(list))),
+            CutOff => (format!("Check the network between {names} and the others."), Some(Remedy::NetworkOf(list))),
+            Abandoned => (format!("Add a member in the place of {names}, or wait if that is done."), None),
+            Hidden => (format!("Check why {names} cannot be reached at the address for clients."), None),
             Works | Unchecked => return None,
         })
     }
 
+    fn list(&self, members: &[usize]) -> Vec<String> {
+        members.iter().map(|member| self.members[*member].name.clone()).collect()
+    }
+
     fn names(&self, members: &[usize], last_word: &str) -> String {
-        let mut names: Vec<String> = members.iter().map(|member| self.members[*member].name.clone()).collect();
+        let mut names = self.list(members);
         names.sort_by_key(|name| (name.len(), name.clone())); // so that 9 comes before 10
         names.truncate(NAMED_MAX);
         names.extend((members.len() > NAMED_MAX).then(|| format!("{} more", members.len() - NAMED_MAX)));

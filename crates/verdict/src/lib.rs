@@ -7,8 +7,10 @@
 
 mod judge;
 mod observation;
+mod size;
 #[cfg(test)]
 mod tests;
 
-pub use judge::{State, Verdict, judge};
+pub use judge::{Remedy, State, Verdict, judge};
 pub use observation::{Condition, Group, Member, Observation, Trouble};
+pub use size::size;

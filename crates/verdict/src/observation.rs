@@ -31,10 +31,12 @@ pub struct Member {
 pub enum Condition {
     /// It answers, and is in touch with a leader.
     Works,
-    /// It answers, but is in touch with no leader.
+    /// It answers, but hears no leader, or the leader does not hear it.
     CutOff,
     /// It answers, but its log cannot be written. It still confirms reads.
     DiskHangs,
+    /// It answers, but its disk is full. It goes on with a reserve for a while.
+    DiskFull,
     /// It does not answer.
     Silent,
     /// It does not answer, and an operator has given it up.

@@ -1,5 +1,7 @@
 //! Formats values as Go's standard library does, because etcdctl's output contains them.
 
+pub use kontiki_verdict::size;
+
 use std::fmt::Write;
 use std::time::Duration;
 
@@ -72,19 +74,6 @@ fn decimal(value: u128, unit: u128) -> String {
     let width = unit.ilog10() as usize;
     let text = format!("{}.{:0width$}", value / unit, value % unit);
     text.trim_end_matches('0').trim_end_matches('.').to_string()
-}
-
-/// A size in powers of 1000 with at most two digits of precision below ten: `25 kB`, `2.1 MB`.
-pub fn size(bytes: u64) -> String {
-    const NAMES: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
-    if bytes < 10 {
-        return format!("{bytes} B");
-    }
-    let exponent = (bytes.ilog10() / 3) as usize;
-    // One decimal is precise enough for a reader, and f64 can represent it.
-    let value = (bytes as f64 / 1000f64.powi(exponent as i32) * 10.0 + 0.5).floor() / 10.0;
-    let digits = if value < 10.0 { 1 } else { 0 };
-    format!("{value:.digits$} {}", NAMES[exponent])
 }
 
 fn push(text: &mut String, arguments: std::fmt::Arguments<'_>) {

@@ -9,7 +9,7 @@ const METRIC: &str = "process_resident_memory_bytes";
 
 /// The resident memory of a member in bytes.
 pub async fn resident(context: &Context, endpoint: &str) -> Result<u64, Failure> {
-    let page = context.http(endpoint, Request::get("/metrics", context.settings.command_timeout)).await;
+    let page = context.http(endpoint, Request::get("/metrics?verdict=no", context.settings.command_timeout)).await;
     let page = page.map_err(|why| Failure::error(format!("cannot read {endpoint}/metrics: {why}")))?;
     find(&page.body).ok_or_else(|| Failure::error(format!("{endpoint}/metrics does not contain {METRIC}")))
 }

@@ -8,7 +8,7 @@ use kontiki_cli::Failure;
 use kontiki_etcd_client::Context;
 
 use super::show::{Format, print};
-use crate::health::{facts, judge, screen};
+use crate::health::{facts, judge, report, screen};
 
 /// Collects the reports of the members, evaluates them, and prints the result. The exit code is 1 if something is wrong
 /// or not known.
@@ -21,8 +21,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
             let colours = stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
             screen::draw(&report, colours)
         }
-        Format::Json => format!("{}\n", report.json()),
-        Format::Table => report.table().draw(),
+        Format::Json => format!("{}\n", report::json(&report)),
+        Format::Table => report::table(&report).draw(),
         Format::Fields | Format::Protobuf => {
             return Err(Failure::feature("status is printed as simple, json or table"));
         }

@@ -4,43 +4,21 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use kontiki_api::rpc::{AlarmMember, Member, MemberListRequest, StatusRequest, StatusResponse};
+use kontiki_api::rpc::{MemberListRequest, StatusRequest, StatusResponse};
 use kontiki_etcd_client::Address;
 use kontiki_etcd_client::calls::{self, confirmed_read};
 use kontiki_etcd_client::trouble::Trouble;
 use kontiki_etcd_client::{Connection, Context};
+pub use kontiki_etcd_health::facts::{Answer, Facts};
+use kontiki_etcd_health::judge::LAG;
+use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
 /// Time after which the next endpoint is asked, too.
 const HEAD_START: Duration = Duration::from_millis(200);
 
-/// The collected reports.
-#[derive(Clone, Debug)]
-pub struct Facts {
-    /// The cluster's list of members, or why it could not be read.
-    pub members: Result<Vec<Member>, Trouble>,
-    /// The response from each address.
-    pub answers: Vec<Answer>,
-    /// The active alarms, or why they could not be read.
-    pub alarms: Result<Vec<AlarmMember>, Trouble>,
-    /// Whether a quorum confirmed a read.
-    pub quorum: Result<(), Trouble>,
-}
-
-/// The response from one address.
-#[derive(Clone, Debug)]
-pub struct Answer {
-    pub endpoint: String,
-    pub status: Result<StatusResponse, Trouble>,
-}
-
-impl Answer {
-    /// True if the response is from this address, in any spelling.
-    pub fn is_from(&self, url: &str) -> bool {
-        let place = |endpoint| Address::parse(endpoint).ok().map(|address| address.place);
-        self.endpoint == url || place(&self.endpoint).is_some_and(|own| Some(own) == place(url))
-    }
-}
+/// After one member has confirmed a read, the others have this long.
+const STRAGGLERS: Duration = Duration::from_secs(1);
 
 /// Asks the given endpoints and the client URLs of all members.
 pub async fn gather(context: &Context) -> Facts {
@@ -50,12 +28,45 @@ pub async fn gather(context: &Context) -> Facts {
     let list = async |member: &Connection| Ok(member.cluster().member_list(request).await?.into_inner().members);
     let members = first_answer(context, given.iter(), list).await;
     let urls = members.iter().flatten().flat_map(|member| &member.client_urls);
-    let endpoints = different(given.iter().chain(urls));
-    let answers = join_all(endpoints.iter().map(|endpoint| status_of(context, endpoint))).await;
+    let spellings: Vec<&String> = given.iter().chain(urls).collect();
+    let endpoints = different(spellings.iter().copied());
+    let answers = join_all(endpoints.iter().map(|endpoint| status_of(context, endpoint, &spellings))).await;
     let alive = || answers.iter().filter(|answer| answer.status.is_ok()).map(|answer| &answer.endpoint);
-    let (alarms, quorum) =
-        join(first_answer(context, alive(), calls::alarms), first_answer(context, alive(), confirmed_read)).await;
-    Facts { members, alarms: alarms.map(|answer| answer.alarms), quorum, answers }
+    let (alarms, (quorum, unheard)) =
+        join(first_answer(context, alive(), calls::alarms), reads(context, &answers)).await;
+    Facts { members, alarms: alarms.map(|answer| answer.alarms), quorum, unheard, answers }
+}
+
+/// Lets every member confirm a read. Returns whether one has, and the voters that could not do so soon after it.
+async fn reads(context: &Context, answers: &[Answer]) -> (Result<(), Trouble>, Vec<u64>) {
+    let alive = || answers.iter().filter_map(|answer| Some((&answer.endpoint, answer.status.as_ref().ok()?)));
+    let id = |status: &StatusResponse| status.header.unwrap_or_default().member_id;
+    // Learners refuse such reads, and a member that is behind must first apply what it lacks.
+    let front = alive().map(|(_, status)| status.raft_index).max().unwrap_or_default();
+    let can_tell =
+        |status: &&StatusResponse| !status.is_learner && front.saturating_sub(status.raft_applied_index) <= LAG;
+    let mut unheard: Vec<u64> = alive().map(|(_, status)| status).filter(can_tell).map(id).collect();
+    let read = async |(endpoint, status): (&String, _)| (id(status), context.ask_only(endpoint, &confirmed_read).await);
+    let mut attempts: FuturesUnordered<_> = alive().map(read).collect();
+    let (mut outcome, mut until) = (Err(Trouble::away("no member answers")), None);
+    loop {
+        let next = match until {
+            Some(until) => timeout_at(until, attempts.next()).await.ok().flatten(),
+            None => attempts.next().await,
+        };
+        let Some((member, result)) = next else { break };
+        if result.as_ref().err().is_none_or(Trouble::is_on_this_side) {
+            unheard.retain(|other| *other != member);
+        }
+        if outcome.is_err() {
+            until = result.is_ok().then(|| Instant::now() + STRAGGLERS);
+            outcome = result;
+        }
+    }
+    if outcome.is_err() {
+        unheard.clear(); // without a majority, the reads say nothing about single members
+    }
+    (outcome, unheard)
 }
 
 /// Asks one endpoint after the other until one responds. It does not wait long for members that hang.
@@ -80,9 +91,13 @@ async fn first_answer<'a, T>(
     outcome
 }
 
-async fn status_of(context: &Context, endpoint: &str) -> Answer {
+async fn status_of(context: &Context, endpoint: &str, spellings: &[&String]) -> Answer {
+    let place = |url| Address::parse(url).ok().map(|address| address.place);
+    let is_alias =
+        |url: &String| place(endpoint).is_some_and(|own| Address::parse(url).is_ok_and(|it| it.place == own));
+    let aliases = spellings.iter().copied().filter(|url| is_alias(url)).cloned().collect();
     let ask = async |member: &Connection| Ok(member.maintenance().status(StatusRequest {}).await?.into_inner());
-    Answer { endpoint: endpoint.to_string(), status: context.ask_only(endpoint, ask).await }
+    Answer { endpoint: endpoint.to_string(), aliases, status: context.ask_only(endpoint, ask).await }
 }
 
 /// Removes endpoints that are the same address in another spelling.

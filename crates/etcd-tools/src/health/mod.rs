@@ -2,7 +2,9 @@
 //! that makes a [`report`] of them, and its form on a [`screen`].
 
 pub mod facts;
-pub mod judge;
-mod observation;
 pub mod report;
 pub mod screen;
+#[cfg(test)]
+mod tests;
+
+pub use kontiki_etcd_health::judge;

@@ -40,7 +40,7 @@ pub fn draw(report: &Report, colours: bool) -> String {
         text += &if row.role == Role::Unreachable { paint(RED, &line) } else { line };
         text += "\n";
     }
-    for finding in &report.findings {
+    for finding in report.findings.iter().filter(|finding| !finding.follows) {
         let title = match finding.weight {
             Weight::Problem => paint(RED, "PROBLEM"),
             Weight::Unknown => paint(YELLOW, "NOT KNOWN"),

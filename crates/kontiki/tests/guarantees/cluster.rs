@@ -74,6 +74,8 @@ pub struct Member {
     pub tls: Tls,
     /// The ID, for a product that lets the operator choose it.
     pub number: u64,
+    /// The commit of the release that it runs, if it does not run today's build.
+    pub release: Option<&'static str>,
     /// Further words for its command.
     pub extra: Vec<String>,
     /// Has its data, its log, its certificates and the files of `trouble.c`.
@@ -96,6 +98,14 @@ impl Member {
 
     pub fn path(&self, name: &str) -> String {
         self.machine.join(name).display().to_string()
+    }
+
+    /// A program of its release. `clients/upgrade` builds them.
+    pub fn release(&self, name: &str) -> Option<Command> {
+        let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap();
+        let program = target.join(format!("clients/released/{name}-{}", self.release?));
+        assert!(program.exists(), "run `RELEASE={} clients/upgrade --only-build` first", self.release?);
+        Some(Command::new(program))
     }
 
     /// The flags for TLS that both stores have.
@@ -121,6 +131,13 @@ impl Cluster {
     /// Three members, each with an IP address of its own.
     pub fn of_three(driver: &'static dyn Driver) -> Cluster {
         Cluster::prepare(driver, 3).founded()
+    }
+
+    /// Three members of a release.
+    pub fn of_release(driver: &'static dyn Driver, release: &'static str) -> Cluster {
+        let mut cluster = Cluster::prepare(driver, 3);
+        cluster.members.iter_mut().for_each(|member| member.release = Some(release));
+        cluster.founded()
     }
 
     /// Members whose connections pass through [`Cluster::links`].
@@ -149,6 +166,7 @@ impl Cluster {
                 advertised_port: ports[1],
                 tls: Tls::Off,
                 number: at as u64 + 1,
+                release: None,
                 extra: Vec::new(),
                 machine,
                 process: None,

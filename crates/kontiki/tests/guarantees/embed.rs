@@ -68,8 +68,8 @@ fn command(cluster: &Cluster, at: usize, mode: &str) -> Command {
         "tls": format!("{:?}", member.tls),
         "mode": if is_founder(&at) { mode } else { "join" },
     });
-    let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", "guarantees::program::member", "--ignored", "--nocapture"]);
+    let mut command = member.release("member").unwrap_or_else(|| Command::new(std::env::current_exe().unwrap()));
+    command.args(["--exact", "guarantees::program::main", "--ignored", "--nocapture"]);
     command.env(SETTINGS, settings.to_string());
     command
 }

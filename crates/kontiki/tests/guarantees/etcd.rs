@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use kontiki_api::rpc::RangeRequest;
+use kontiki_api::rpc::{PutRequest, RequestOp, TxnRequest, request_op};
 use kontiki_tls::Connector;
 use kontiki_transport::Dialer;
 use prost::Message as _;
@@ -39,7 +40,8 @@ fn start_existing(cluster: &mut Cluster, at: usize) {
 
 impl Driver for Etcd {
     fn command(&self, cluster: &Cluster, at: usize) -> Command {
-        let (mut command, member) = (kontiki(), &cluster.members[at]);
+        let (mut command, member) =
+            (cluster.members[at].release("kontiki").unwrap_or_else(kontiki), &cluster.members[at]);
         let schemes: &[&str] = match member.tls {
             Tls::Off => &["http"],
             Tls::Optional => &["http", "https"],
@@ -106,8 +108,23 @@ impl Driver for Etcd {
     }
 
     fn hoard(&self, cluster: &Cluster, at: usize, key: &str) -> Box<dyn Send> {
-        let request = RangeRequest { key: key.to_owned().into(), ..RangeRequest::default() }.encode_to_vec();
-        hoard_over_grpc(&cluster.members[at].client_address(), "/etcdserverpb.KV/Range", vec![request], 20_000)
+        let range = RangeRequest { key: key.to_owned().into(), ..RangeRequest::default() };
+        let read = RequestOp { request: Some(request_op::Request::RequestRange(range.clone())) };
+        let put = PutRequest { key: "a-small".into(), ..PutRequest::default() };
+        let write = RequestOp { request: Some(request_op::Request::RequestPut(put)) };
+        let txn = |success| TxnRequest { success, ..TxnRequest::default() }.encode_to_vec();
+        // Each member gets another kind.
+        let (method, request) = match at {
+            0 => ("Range", range.encode_to_vec()),
+            1 => ("Txn", txn(vec![read])),
+            _ => ("Txn", txn(vec![read, write])),
+        };
+        hoard_over_grpc(
+            &cluster.members[at].client_address(),
+            &format!("/etcdserverpb.KV/{method}"),
+            vec![request],
+            20_000,
+        )
     }
 
     fn memory_mib(&self) -> u64 {

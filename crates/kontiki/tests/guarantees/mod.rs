@@ -45,3 +45,27 @@ for_all_products!(
     ring,
     greedy_client,
 );
+
+/// The releases are built from the history of the repository, which a copy of the sources lacks. `.ci/run` runs these tests.
+mod upgrade {
+    use super::{embed::Embed, etcd::Etcd, rows::upgrade, sharded::Sharded};
+
+    #[test]
+    #[ignore = "needs the builds of clients/upgrade"]
+    fn etcd() {
+        upgrade(&Etcd, "6782a7c");
+        upgrade(&Etcd, "e36a1c2");
+    }
+
+    #[test]
+    #[ignore = "needs the builds of clients/upgrade"]
+    fn sharded() {
+        upgrade(&Sharded, "e36a1c2");
+    }
+
+    #[test]
+    #[ignore = "needs the builds of clients/upgrade"]
+    fn embed() {
+        upgrade(&Embed, "e36a1c2");
+    }
+}

@@ -1,4 +1,6 @@
 //! A program on `kontiki-embed`: a map in three groups. A client sends one line, and gets one back.
+//!
+//! `clients/upgrade` also builds this file with a release of the library. Then it is no test, and what the release lacks is left out.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -6,7 +8,7 @@ use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
 
-use kontiki_embed::{Builder, Bytes, Group, GroupId, Node, NodeId, RestoreError, Snapshot, StateMachine, Tls};
+use kontiki_embed::{Builder, Bytes, Group, GroupId, Node, NodeId, RestoreError, Snapshot, StateMachine};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -41,11 +43,21 @@ fn describe(settings: &Value) -> Builder<Map> {
     let (id, machine) = (|id: &Value| NodeId(id.as_u64().unwrap()), Path::new(text("machine")));
     let mut builder =
         Node::builder(id(&settings["id"])).data_dir(machine.join("data")).groups((1..=GROUPS).map(GroupId));
-    builder = builder.listen(text("listen")).advertise(text("advertise"));
+    builder = builder.listen(text("listen"));
     for peer in settings["peers"].as_array().unwrap() {
         builder = builder.peer(id(&peer[0]), peer[1].as_str().unwrap());
     }
-    let tls = Tls::new(machine.join("own.crt"), machine.join("own.key"), machine.join("ca.crt"));
+    #[cfg(test)]
+    let builder = with_later_settings(builder, settings);
+    builder
+}
+
+#[cfg(test)]
+fn with_later_settings(mut builder: Builder<Map>, settings: &Value) -> Builder<Map> {
+    let text = |name: &str| settings[name].as_str().unwrap();
+    let machine = Path::new(text("machine"));
+    builder = builder.advertise(text("advertise"));
+    let tls = kontiki_embed::Tls::new(machine.join("own.crt"), machine.join("own.key"), machine.join("ca.crt"));
     builder = match text("tls") {
         "Optional" => builder.tls(tls.allow_plaintext()),
         "Required" => builder.tls(tls),
@@ -58,12 +70,14 @@ fn describe(settings: &Value) -> Builder<Map> {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "this is no test, but a member that the tests start"]
-async fn member() {
+#[cfg_attr(test, tokio::test(flavor = "multi_thread"), ignore = "this is no test, but a member that the tests start")]
+#[cfg_attr(not(test), tokio::main)]
+async fn main() {
     let Ok(settings) = std::env::var(SETTINGS) else { return };
     let settings: Value = serde_json::from_str(&settings).unwrap();
+    #[cfg(test)]
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    #[cfg(test)]
     if settings["mode"] == "inspect" {
         return describe(&settings).inspect(|_| Map::default()).await.unwrap().iter().for_each(|it| println!("{it}"));
     }
@@ -104,6 +118,7 @@ async fn respond(words: &[&str], groups: &[Group<Map>]) -> Result<String, Box<dy
         ["voters", group] => {
             return Ok(format!("{:?}", numbered(group).members()?.voters.iter().map(|id| id.0).collect::<Vec<_>>()));
         }
+        #[cfg(test)]
         ["replace", old, new, group] => numbered(group).replace(NodeId(old.parse()?), NodeId(new.parse()?)).await?,
         // The library has no clients but the program, so here the program is the greedy one.
         ["hoard", key] => {

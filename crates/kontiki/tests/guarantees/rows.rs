@@ -20,24 +20,31 @@ const OUTAGE_MAX: Duration = Duration::from_secs(5);
 /// Clients that write all the time, and must never fail or wait.
 struct Load {
     has_ended: Arc<AtomicBool>,
-    writers: Vec<JoinHandle<Result<String, String>>>,
+    writers: Vec<JoinHandle<Result<Vec<String>, String>>>,
 }
 
 impl Load {
     /// Writes at all members but one.
     fn beside(cluster: &Cluster, spared: usize) -> Load {
+        Load::trying(cluster, spared, 1)
+    }
+
+    /// The same with so many attempts for each write.
+    fn trying(cluster: &Cluster, spared: usize, attempts: usize) -> Load {
         let has_ended = Arc::new(AtomicBool::new(false));
         let writer = |at: usize, prefix: &str| {
             let (mut client, has_ended, name) = (cluster.client(at), Arc::clone(&has_ended), format!("{prefix}-{at}"));
             spawn(move || {
-                let mut keys = (0..).map(|number| format!("{name}-{spared}-{number}"));
-                loop {
-                    let key = keys.next().unwrap();
-                    client.put(&key, &key, NO_WAIT).map_err(|error| format!("{key}: {error}"))?;
-                    if has_ended.load(Relaxed) {
-                        return Ok(key);
-                    }
+                let mut keys = Vec::new();
+                while keys.is_empty() || !has_ended.load(Relaxed) {
+                    let key = format!("{name}-{spared}-{}", keys.len());
+                    let first = client.put(&key, &key, NO_WAIT);
+                    let last =
+                        (1..attempts).fold(first, |result, _| result.or_else(|_| client.put(&key, &key, NO_WAIT)));
+                    last.map_err(|error| format!("{key}: {error}"))?;
+                    keys.push(key);
                 }
+                Ok(keys)
             })
         };
         let others = cluster.running().into_iter().filter(|at| *at != spared);
@@ -46,13 +53,15 @@ impl Load {
         Load { has_ended, writers }
     }
 
+    /// Returns the keys that were written.
     #[track_caller]
-    fn end(self, cluster: &Cluster) {
+    fn end(self, cluster: &Cluster) -> Vec<String> {
         self.has_ended.store(true, Relaxed);
-        for writer in self.writers {
-            let key = writer.join().unwrap().unwrap();
-            assert_eq!(eventually(|| cluster.client(0).get(&key)), Some(key));
+        let written: Vec<_> = self.writers.into_iter().map(|writer| writer.join().unwrap().unwrap()).collect();
+        for key in written.iter().filter_map(|keys| keys.last()) {
+            assert_eq!(eventually(|| cluster.client(0).get(key)).as_ref(), Some(key));
         }
+        written.concat()
     }
 }
 
@@ -85,6 +94,27 @@ pub fn orderly_stop(product: Product) {
         cluster.restart(leader);
         load.end(&cluster);
     }
+}
+
+/// A release may lose requests when it stops as a leader, so here clients repeat them. They must never wait long.
+pub fn upgrade(product: Product, release: &'static str) {
+    let mut cluster = Cluster::of_release(product, release);
+    cluster.write(0, "kept");
+    let mut keys = Vec::new();
+    for at in cluster.all() {
+        let load = Load::trying(&cluster, at, 3);
+        cluster.stop(at);
+        cluster.members[at].release = None;
+        cluster.start(at);
+        cluster.until_serves(at);
+        keys.extend(load.end(&cluster));
+        // The versions must work together whichever is missing, so each leads the other.
+        assert_counts(&mut cluster, at, "kept");
+    }
+    cluster.all().for_each(|at| cluster.kill(at));
+    cluster.all().for_each(|at| cluster.start(at));
+    let mut client = cluster.client(2);
+    keys.iter().for_each(|key| assert_eq!(eventually(|| client.get(key)).as_ref(), Some(key)));
 }
 
 pub fn lost_disk(product: Product) {
@@ -259,7 +289,7 @@ fn assert_survives(cluster: &Cluster, name: &str, blocked: &[(usize, usize)], ma
     let outage = PREFIXES.map(writer).map(|writer| writer.join().unwrap()).into_iter().max().unwrap();
     assert!(outage < OUTAGE_MAX, "{name}: the outage has lasted {outage:?}");
     // Whatever notices the partition later must not begin another one.
-    sleep((began + OUTAGE_MAX * 2).saturating_duration_since(Instant::now()).min(OUTAGE_MAX));
+    sleep(OUTAGE_MAX);
     let again = Instant::now();
     PREFIXES.map(writer).into_iter().for_each(|writer| _ = writer.join().unwrap());
     assert!(again.elapsed() < OUTAGE_MAX, "{name}: a later outage has lasted {:?}", again.elapsed());

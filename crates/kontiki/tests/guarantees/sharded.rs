@@ -32,16 +32,20 @@ fn id_at(cluster: &Cluster, at: usize) -> Result<u64, String> {
 
 impl Driver for Sharded {
     fn command(&self, cluster: &Cluster, at: usize) -> Command {
-        let (mut command, member) = (kontiki(), &cluster.members[at]);
+        let (mut command, member) =
+            (cluster.members[at].release("kontiki").unwrap_or_else(kontiki), &cluster.members[at]);
         let all: Vec<_> = cluster.members.iter().map(|member| member.client_address()).collect();
+        // In the release, the store without this flag founds the cluster.
+        let joins = member.release.is_none() || at > 0;
+        let join = format!("--join={}", all[..if member.release.is_some() { 1 } else { all.len() }].join(","));
         command.arg("store").args(member.tls_flags()).args([
             format!("--data-dir={}", member.path("data")),
             format!("--listen={}", member.client_address()),
             format!("--peer-listen={}", member.listen_address()),
             format!("--peer-advertise={}", member.peer_address()),
-            format!("--join={}", all.join(",")),
-            "--memory-bytes=2MiB".to_owned(),
         ]);
+        command.args(member.release.is_none().then_some("--memory-bytes=2MiB"));
+        command.args(joins.then_some(join));
         command.args((member.tls == Tls::Optional).then_some("--allow-plaintext"));
         command
     }

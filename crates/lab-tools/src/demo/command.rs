@@ -17,6 +17,13 @@ leader        show which member is the leader
 table         show all members
 quit          end the demo, as Ctrl-C does";
 
+/// Which console the demo shows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Page {
+    Members,
+    Stores,
+}
+
 /// One command.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Command {

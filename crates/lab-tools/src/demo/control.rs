@@ -5,20 +5,23 @@
 //! browser do not know it.
 
 use std::convert::Infallible;
+use std::error::Error;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode, header};
-use http_body_util::Full;
+use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use serde_json::json;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::cluster::{Action, Row};
+pub use super::command::Page;
 use super::command::action;
 use crate::browser;
 
@@ -46,6 +49,7 @@ impl Order {
 }
 
 struct ControlState {
+    page: Page,
     /// `127.0.0.1:PORT`
     host: String,
     key: String,
@@ -55,19 +59,21 @@ struct ControlState {
 }
 
 impl Control {
-    /// Starts the server. Without a free port, there is no page.
-    pub async fn start(endpoints: Vec<String>) -> Control {
+    /// Starts the server at this port, or at another one if that is taken. Without a free port, there is no page.
+    pub async fn start(page: Page, endpoints: Vec<String>, port: u16) -> Control {
         let (sender, orders) = mpsc::channel(16);
         let (rows, shown) = watch::channel(Vec::new());
         let mut control = Control { url: None, orders, rows };
         let mut key = [0; 16];
-        let (Ok(listener), Ok(())) = (TcpListener::bind("127.0.0.1:0").await, getrandom::fill(&mut key)) else {
+        let places = [port, 0].map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)));
+        let (Ok(listener), Ok(())) = (TcpListener::bind(&places[..]).await, getrandom::fill(&mut key)) else {
             return control;
         };
         let Ok(address) = listener.local_addr() else { return control };
         let key = format!("{:032x}", u128::from_le_bytes(key));
         control.url = Some(format!("http://{address}/ui/#key={key}"));
-        let shared = Arc::new(ControlState { host: address.to_string(), key, endpoints, orders: sender, rows: shown });
+        let shared =
+            Arc::new(ControlState { page, host: address.to_string(), key, endpoints, orders: sender, rows: shown });
         tokio::spawn(accept(listener, shared));
         control
     }
@@ -123,6 +129,7 @@ async fn respond(shared: &ControlState, request: Request<Incoming>) -> Response<
     };
     let Some(demo) = path.strip_prefix("demo/") else {
         return match path {
+            _ if shared.page == Page::Stores => pass_on(shared, request).await,
             "settings" => {
                 let members = &shared.endpoints;
                 answer(StatusCode::OK, &json!({ "writes": true, "gateway": true, "demo": true, "members": members }))
@@ -142,6 +149,27 @@ async fn respond(shared: &ControlState, request: Request<Incoming>) -> Response<
         Some((action, member)) if request.method() == Method::POST => order(shared, action, member).await,
         _ => answer(StatusCode::NOT_FOUND, &json!({ "error": "there is nothing here" })),
     }
+}
+
+/// Passes a request to the store that can answer it best.
+async fn pass_on(shared: &ControlState, request: Request<Incoming>) -> Response<Bytes> {
+    let rows = shared.rows.borrow().clone();
+    let store = rows.iter().filter(|row| row.process.is_some() && !row.paused).min_by_key(|row| row.cut);
+    let exchange = async {
+        let address = store.ok_or("no store runs")?.client_url.trim_start_matches("http://");
+        let stream = TokioIo::new(TcpStream::connect(address).await?);
+        let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
+        tokio::spawn(connection);
+        let (head, body) = sender.send_request(request).await?.into_parts();
+        Ok::<_, Box<dyn Error + Send + Sync>>(Response::from_parts(head, body.collect().await?.to_bytes()))
+    };
+    let mut news = shared.rows.clone();
+    let is_halted = |row: &Row| row.paused && store.is_some_and(|store| store.name == row.name);
+    let response = tokio::select! {
+        response = exchange => response,
+        _ = news.wait_for(|rows| rows.iter().any(is_halted)) => Err("the store is paused".into()),
+    };
+    response.unwrap_or_else(|error| answer(StatusCode::BAD_GATEWAY, &json!({ "error": error.to_string() })))
 }
 
 async fn order(shared: &ControlState, action: Action, member: String) -> Response<Bytes> {

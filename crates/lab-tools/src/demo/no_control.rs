@@ -2,6 +2,8 @@
 
 use super::cluster::{Action, Row};
 
+pub use super::command::Page;
+
 /// Nothing.
 pub struct Control;
 
@@ -16,7 +18,7 @@ impl Order {
 }
 
 impl Control {
-    pub async fn start(_: Vec<String>) -> Control {
+    pub async fn start(_: Page, _: Vec<String>, _: u16) -> Control {
         Control
     }
 

@@ -1,14 +1,15 @@
 //! `kontiki demo --sharded`: a cluster of stores for TiKV's clients.
 
 use std::fmt::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use kontiki_shards::{ClusterStatus, StoreState};
 use kontiki_shards_tools::store::RangeArgs;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
-use super::cluster::Action;
+use super::cluster::{Action, Row};
 use super::command::{self, Command};
+use super::control::{Control, Page};
 use super::endings::Endings;
 use super::program;
 use super::screen::Screen;
@@ -20,6 +21,8 @@ const HELP: &str = "\
 kill N        kill store N
 stop N        let it stop cleanly
 start N       start it again with its data
+pause N       halt its process; resume N continues it
+cut N         cut it off from the other stores; heal N connects it again
 table         show all stores
 quit          end the demo, as Ctrl-C does";
 
@@ -28,6 +31,7 @@ pub struct Sharded<'d> {
     pub directory: &'d Path,
     pub temporary: bool,
     pub plan: Plan,
+    pub page_port: u16,
     pub ranges: RangeArgs,
     /// True if the console may be opened in a browser.
     pub opens: bool,
@@ -37,7 +41,7 @@ impl Sharded<'_> {
     /// Runs the demo until the user or a signal ends it.
     pub async fn play(&self, mut screen: Screen) -> Result<(), DemoError> {
         let mut endings = Endings::listen()?;
-        let mut stores = Stores::new(self.directory, &self.plan, self.ranges.words())?;
+        let mut stores = Stores::new(self.directory, &self.plan, self.ranges.words())?.with_relays();
         let started = tokio::select! {
             started = stores.start_all() => Some(started),
             () = endings.next() => None,
@@ -46,13 +50,14 @@ impl Sharded<'_> {
             stores.end().await;
             return started.unwrap_or(Ok(()));
         }
+        let mut control = Control::start(Page::Stores, Vec::new(), self.page_port).await;
+        control.show(rows(&stores));
         let table = table(&stores, stores.status().await.as_ref());
-        screen.say(&format!("\n{table}\n{}", self.introduction(&stores, screen.reads_commands())));
+        screen.say(&format!("\n{table}\n{}", self.introduction(&stores, control.url(), screen.reads_commands())));
         if screen.is_lively() && self.opens {
-            #[cfg(feature = "console")]
-            crate::browser::open(&console(&stores));
+            control.open_in_browser();
         }
-        attend(&mut stores, &mut screen, &mut endings).await;
+        attend(&mut stores, &mut control, &mut screen, &mut endings).await;
         screen.end("stopping …");
         stores.end().await;
         screen.say(if self.temporary { "stopped; the temporary data is deleted" } else { "stopped; the data is kept" });
@@ -60,7 +65,7 @@ impl Sharded<'_> {
     }
 
     /// The addresses, and what to try.
-    fn introduction(&self, stores: &Stores, reads_commands: bool) -> String {
+    fn introduction(&self, stores: &Stores, console: Option<&str>, reads_commands: bool) -> String {
         let (program, first) = (program::command(), stores.address(0));
         let endpoints = (0..stores.count()).map(|store| stores.address(store)).collect::<Vec<_>>().join(",");
         let mut text = String::new();
@@ -68,8 +73,9 @@ impl Sharded<'_> {
             let _ = writeln!(text, "Port {port} is used by another process, so store1 uses another port.\n");
         }
         let _ = writeln!(text, "Clients: tikv://{first}");
-        if cfg!(feature = "console") {
-            let _ = writeln!(text, "Console: {}", console(stores));
+        if let Some(url) = console {
+            let _ = writeln!(text, "Console: http://{first}/ui/");
+            let _ = writeln!(text, "Faults:  {url} (the console, with buttons that make stores fail)");
         }
         let fate = if self.temporary { "temporary, deleted at the end" } else { "kept for the next demo" };
         let _ = writeln!(text, "Data:    {} ({fate})", self.directory.display());
@@ -92,17 +98,29 @@ impl Sharded<'_> {
 /// The commands of `kontiki ranges` that the demo suggests.
 const COMMANDS: [&str; 4] = ["put greeting hello", "get greeting", "split m", "list"];
 
-fn console(stores: &Stores) -> String {
-    format!("http://{}/ui/", stores.address(0))
+/// The stores for the buttons of the page.
+fn rows(stores: &Stores) -> Vec<Row> {
+    let row = |store| Row {
+        name: stores.name(store).to_owned(),
+        role: "store",
+        term: 0,
+        client_url: format!("http://{}", stores.address(store)),
+        data_dir: PathBuf::new(),
+        process: stores.process(store),
+        paused: stores.is_paused(store),
+        cut: stores.is_cut(store),
+    };
+    (0..stores.count()).map(row).collect()
 }
 
 /// Shows the state and runs commands, until the demo should end.
-async fn attend(stores: &mut Stores, screen: &mut Screen, endings: &mut Endings) {
+async fn attend(stores: &mut Stores, control: &mut Control, screen: &mut Screen, endings: &mut Endings) {
     let mut commands = command::read_from_stdin(screen.reads_commands());
     let mut status = interval_at(Instant::now(), screen.status_interval());
     status.set_missed_tick_behavior(MissedTickBehavior::Delay);
     screen.prompt();
     while !screen.is_closed() {
+        control.show(rows(stores));
         tokio::select! {
             () = endings.next() => return,
             (store, reason) = stores.ended() => {
@@ -111,6 +129,13 @@ async fn attend(stores: &mut Stores, screen: &mut Screen, endings: &mut Endings)
                 screen.prompt();
             }
             _ = status.tick() => screen.status_text(&status_line(stores, stores.status().await.as_ref())),
+            order = control.next() => {
+                let done = act(stores, order.action, &order.member).await;
+                screen.end(&done);
+                screen.prompt();
+                control.show(rows(stores));
+                order.answer(Ok(done));
+            }
             Some(line) = commands.recv() => {
                 match Command::read(&line) {
                     Ok(Command::Quit) => return,
@@ -143,14 +168,19 @@ async fn act(stores: &mut Stores, action: Action, which: &str) -> String {
             stores.stop(store).await;
             "has stopped"
         }
-        (Action::Kill | Action::Stop, false) => "does not run",
+        (Action::Kill | Action::Stop | Action::Pause | Action::Resume, false) => "does not run",
         (Action::Start, true) => "runs already",
         (Action::Start, false) => match stores.start(store).await {
             Ok(()) => "is starting",
             Err(error) => return error.to_string(),
         },
-        (Action::Pause | Action::Resume | Action::Cut | Action::Heal, _) => {
-            return format!("this demo cannot do that. The commands are:\n{HELP}");
+        (Action::Pause | Action::Resume, true) => {
+            stores.set_paused(store, action == Action::Pause);
+            if action == Action::Pause { "is paused" } else { "continues" }
+        }
+        (Action::Cut | Action::Heal, _) => {
+            stores.cut(store, action == Action::Cut);
+            if action == Action::Cut { "is cut off from the others" } else { "is connected to the others again" }
         }
     };
     format!("{} {done}", stores.name(store))
@@ -167,6 +197,8 @@ fn table(stores: &Stores, status: Option<&ClusterStatus>) -> String {
         let state = match found.map(|found| (found.info.state, found.is_up)) {
             Some((StoreState::Removed, _)) => "removed",
             _ if process.is_none() => "stopped",
+            _ if stores.is_paused(store) => "paused",
+            _ if stores.is_cut(store) => "cut off",
             Some((StoreState::Draining, _)) => "draining",
             Some((StoreState::Serving, true)) => "up",
             Some((StoreState::Serving, false)) | None => "silent",

@@ -1,7 +1,7 @@
 //! A limit for the responses that wait in one connection, so that a client that does not read harms only itself.
 //!
 //! The length of a response is known only when it is there. So a read whose response finds no room drops it, waits for that much
-//! room, and runs again.
+//! room, and runs again. A write cannot run again, so its response has a reserve.
 
 use std::sync::Arc;
 
@@ -10,10 +10,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// A larger response may wait alone.
 const BYTES_MAX: usize = 32 << 20;
+const RESERVE_BYTES: usize = 128 << 20;
 
 /// The room for responses in a connection. Clones share it.
 #[derive(Clone, Debug)]
-pub struct Unsent(Arc<Semaphore>);
+pub struct Unsent(Arc<Semaphore>, Arc<Semaphore>);
 
 /// Room for one response, until this is dropped.
 #[derive(Debug, Default)]
@@ -21,7 +22,7 @@ pub struct Room(Option<OwnedSemaphorePermit>);
 
 impl Default for Unsent {
     fn default() -> Unsent {
-        Unsent(Arc::new(Semaphore::new(BYTES_MAX)))
+        Unsent(Arc::new(Semaphore::new(BYTES_MAX)), Arc::new(Semaphore::new(RESERVE_BYTES)))
     }
 }
 
@@ -36,6 +37,14 @@ impl Unsent {
             return Some(Room(None));
         }
         Arc::clone(&self.0).try_acquire_many_owned(bytes.min(BYTES_MAX) as u32).ok().map(|permit| Room(Some(permit)))
+    }
+
+    /// Room in the reserve, for a response that cannot be made again.
+    pub fn reserve(&self, bytes: usize) -> Option<Room> {
+        Arc::clone(&self.1)
+            .try_acquire_many_owned(bytes.min(RESERVE_BYTES) as u32)
+            .ok()
+            .map(|permit| Room(Some(permit)))
     }
 
     /// Responses get their room in the order in which they ask.

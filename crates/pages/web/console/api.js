@@ -161,6 +161,26 @@ export async function raft(address) {
 }
 
 /**
+ * The verdict of a member on its cluster.
+ *
+ * @param {string} address
+ * @param {string[]} running the members that answer this page
+ * @returns {Promise<import("./health.js").Report>}
+ */
+export async function report(address, running) {
+  const response = await request(address, `/ui/health?running=${running.join(",")}`, { headers: headers() });
+  const found = response.ok && parsed(response.text);
+  if (!found) throw new ApiError("refused", `status ${response.status}`);
+  return found;
+}
+
+/** What a member has counted in the last hour. Empty if it does not tell. @param {string} address */
+export async function past(address) {
+  const response = await request(address, "/ui/history", {}).catch(() => null);
+  return (response?.ok && parsed(response.text)) || [];
+}
+
+/**
  * Logs in. The token is valid at every member.
  *
  * @param {string} address

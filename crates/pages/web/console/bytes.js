@@ -34,15 +34,22 @@ export function toText(bytes) {
   }
 }
 
+/** What cannot be seen, changes the direction of the text, or looks like a space; and more marks on one letter than a language has. */
+const HIDDEN = /(?! )[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}\u2800]|(?<=\p{M}{3})\p{M}|^ | $|(?<= ) /gu;
+
 /**
- * A key for people, on one line. What cannot be printed is written as \x00.
+ * A key for people, on one line. What cannot be seen is written as \x00, and a backslash is doubled, so no key looks like another.
  *
  * @param {Bytes} bytes
+ * @param {number} [most] a longer key is shown by its beginning and its end
+ * @returns {string}
  */
-export function shown(bytes) {
-  const text = toText(bytes) ?? bytes.replace(/[\x80-\xff]/g, escaped);
-  // eslint-disable-next-line no-control-regex
-  return text.replace(/[\x00-\x1f\x7f]/g, escaped);
+export function shown(bytes, most = 160) {
+  const doubled = bytes.replaceAll("\\", "\\\\");
+  const text = toText(doubled) ?? doubled.replace(/[\x80-\xff]/g, escaped);
+  const letters = [...text.replace(HIDDEN, (character) => [...fromText(character)].map(escaped).join(""))];
+  if (letters.length <= most) return letters.join("");
+  return `${letters.slice(0, most * 0.7).join("")}…${letters.slice(-most * 0.2).join("")} (${bytes.length.toLocaleString("en")} bytes)`;
 }
 
 /** @param {string} character */

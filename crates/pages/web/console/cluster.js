@@ -1,6 +1,5 @@
 import { ApiError, call, raft, read, user } from "./api.js";
 import { figures } from "./figures.js";
-import { judge } from "./judge.js";
 import { memberError } from "./messages.js";
 
 /**
@@ -46,8 +45,6 @@ const PAUSE = 2000;
 const PAUSE_IN_DEMO = 1000;
 /** Members that respond later than this are shown with the next round. */
 const ROUND_MAX = 700;
-/** A read that a majority confirms may take this long. */
-const QUORUM_PATIENCE = 8000;
 
 /** @param {number} milliseconds */
 const sleep = (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds));
@@ -56,17 +53,10 @@ const sleep = (milliseconds) => new Promise((resolve) => setTimeout(resolve, mil
 export function createCluster(settings) {
   /** @type {Member[]} */
   let members = [];
-  /** Why the list of members is not known. */
-  let trouble = "";
-  /** True if a member responds, but has not reached a majority since it was started. */
-  let alone = false;
-  /** Whether a majority has confirmed a read; null while that is not known. @type {boolean | null} */
-  let quorum = null;
   /** @type {Set<() => void>} */
   const listeners = new Set();
   /** Changes whenever the questions begin or end. */
   let session = 0;
-  let asksQuorum = false;
 
   /** Addresses of members that respond, the best one first. */
   function addresses() {
@@ -107,19 +97,11 @@ export function createCluster(settings) {
       }, {
         id: one.ID, name: one.name ?? "", peerUrls: one.peerURLs ?? [], clientUrls: one.clientURLs ?? [], learner: !!one.isLearner,
       })).sort((/** @type {Member} */ a, /** @type {Member} */ b) => a.name.localeCompare(b.name, "en", { numeric: true }));
-      trouble = "";
-      alone = false;
       if (!settings.members && !members.some((member) => member.address === "")) await findOwn();
     } catch (error) {
-      if (error instanceof ApiError && error.kind === "slept") return;
-      trouble = error instanceof Error ? error.message : String(error);
-      if (error instanceof ApiError && error.kind === "login") return;
-      // Such a member reports its status and nothing else.
-      const asked = addresses().map((address) => call(address, "/v3/maintenance/status"));
-      alone = !members.length && await Promise.any(asked).then(() => true, () => false);
+      if (error instanceof ApiError && ["slept", "login"].includes(error.kind)) return;
     }
     await Promise.race([Promise.all(members.map(look)), sleep(ROUND_MAX)]);
-    confirm();
   }
 
   /** Finds out which member this page comes from. */
@@ -143,7 +125,7 @@ export function createCluster(settings) {
     if (!places.length) member.trouble = "it has no address for clients";
     for (const address of places) {
       try {
-        const [answer, metrics] = await Promise.all([call(address, "/v3/maintenance/status"), read(address, "/metrics")]);
+        const [answer, metrics] = await Promise.all([call(address, "/v3/maintenance/status"), read(address, "/metrics?verdict=no")]);
         if (answer.header.member_id !== member.id) throw new ApiError("refused", "another member responds at this address");
         member.status = status(answer);
         member.figures = figures(metrics.text, member.figures);
@@ -157,22 +139,6 @@ export function createCluster(settings) {
     }
     Object.assign(member, { status: null, figures: null, raft: null });
     if (member.address) member.address = null; // it may have moved
-  }
-
-  /** Lets a majority confirm a read, at any member. One such question at a time is enough. */
-  async function confirm() {
-    if (asksQuorum) return;
-    asksQuorum = true;
-    const asked = addresses().map(async (address) => {
-      const { ok } = await read(address, "/readyz/linearizable_read", QUORUM_PATIENCE);
-      if (!ok) throw new Error("not confirmed");
-    });
-    quorum = await Promise.any(asked).then(() => true, () => false);
-    asksQuorum = false;
-  }
-
-  function report() {
-    return judge({ members, trouble, alone, quorum });
   }
 
   async function start() {
@@ -190,9 +156,12 @@ export function createCluster(settings) {
     settings,
     ask,
     addresses,
-    report,
+    /** Where to ask about the cluster: at the members that respond, or else at all that are known. */
+    places() {
+      const known = members.flatMap((member) => member.clientUrls.filter((url) => url.startsWith("http")).slice(0, 1));
+      return members.some((member) => member.status) ? addresses() : [...new Set([...addresses(), ...known])];
+    },
     members: () => members,
-    trouble: () => trouble,
     /** What the leader knows of a member. @param {string} id */
     knownOf: (id) => members.flatMap((member) => member.raft?.followers ?? []).find((follower) => follower.id === id) ?? null,
     /**
@@ -221,7 +190,8 @@ export function createCluster(settings) {
     /** True if somebody must log in before anything can be seen. */
     async isLocked() {
       if (user()) return false;
-      const answer = await ask("/v3/auth/status").catch(() => null);
+      // Without a majority this has no answer, and the next question shows whether a login is needed.
+      const answer = await ask("/v3/auth/status", {}, 1000).catch(() => null);
       return !!answer?.enabled;
     },
   };

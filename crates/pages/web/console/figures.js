@@ -16,7 +16,6 @@ import { histogram, parse, since, total } from "./metrics.js";
  * @property {number} reads
  * @property {Histogram} sync
  * @property {Histogram} read
- * @property {Histogram} put empty, unless the members run with --metrics=extensive
  *
  * @typedef {ReturnType<typeof count>} Figures
  */
@@ -32,7 +31,7 @@ export function figures(text, before) {
 /**
  * @param {string} text
  * @param {number} at
- * @param {{ at: number, started: number, writes: number, reads: number, sync: Histogram, read: Histogram, put: Histogram } | null} before
+ * @param {{ at: number, started: number, writes: number, reads: number, sync: Histogram, read: Histogram } | null} before
  */
 function count(text, at, before) {
   const samples = parse(text);
@@ -55,7 +54,6 @@ function count(text, at, before) {
     sync: histogram(samples, "etcd_disk_wal_fsync_duration_seconds"),
     checkpoint: histogram(samples, "etcd_disk_backend_commit_duration_seconds"),
     read: histogram(samples, "etcd_server_range_duration_seconds", 'success="true"'),
-    put: histogram(samples, "grpc_server_handling_seconds", 'grpc_method="Put"'),
     elections: value("etcd_server_leader_changes_seen_total"),
     keys: value("etcd_debugging_mvcc_keys_total"),
     compacted: value("etcd_debugging_mvcc_compact_revision"),
@@ -85,6 +83,5 @@ function recent(now, before) {
     reads: now.reads - before.reads,
     sync: since(now.sync, before.sync),
     read: since(now.read, before.read),
-    put: since(now.put, before.put),
   };
 }

@@ -1,17 +1,17 @@
-import { merged } from "./metrics.js";
+import { past } from "./api.js";
+import { merged, since } from "./metrics.js";
 
 /**
- * What has happened since this page was opened: figures for the plots, and events in words.
+ * Figures for the plots, also from before this page was opened, and the events since then in words.
  *
  * @typedef {import("./metrics.js").Histogram} Histogram
  *
  * @typedef {object} Point
- * @property {number} at seconds
+ * @property {number} at seconds since 1970
  * @property {number | null} writes for each second; null if no member told it
  * @property {number | null} reads
  * @property {Histogram} sync
  * @property {Histogram} read
- * @property {Histogram} put
  * @property {number} term zero without a leader
  *
  * @typedef {{ at: Date, text: string, bad: boolean }} Happening
@@ -23,9 +23,44 @@ import { merged } from "./metrics.js";
  * @property {string} [ended] what to tell when it is no longer true
  */
 
-/** Ten minutes. */
-const POINTS_MAX = 600;
+/** Seconds for which points are kept. */
+const KEPT = 3600;
+/** Seconds between two samples of a member. */
+const INTERVAL = 10;
 const HAPPENINGS_MAX = 200;
+
+/** @typedef {import("./figures.js").Recent} Recent */
+
+/** @param {number} at @param {Recent[]} recents one of each member @param {number} term @returns {Point} */
+function pointOf(at, recents, term) {
+  // Every member applies all writes, but each read is served by one member.
+  const rates = recents.map((recent) => recent.writes / recent.seconds);
+  const reads = recents.reduce((sum, recent) => sum + recent.reads / recent.seconds, 0);
+  return {
+    at,
+    writes: rates.length ? Math.max(...rates) : null,
+    reads: rates.length ? reads : null,
+    sync: merged(recents.map((recent) => recent.sync)),
+    read: merged(recents.map((recent) => recent.read)),
+    term,
+  };
+}
+
+/**
+ * What a member has done from each sample of its counters to the next, with its age. The first is left out: after a start, a member
+ * counts the old entries that it applies again.
+ *
+ * @param {[number, any][]} samples
+ * @returns {[number, Recent & { term: number }][]}
+ */
+function differences(samples) {
+  const counted = (/** @type {Histogram} */ one) => ({ ...one, count: one.counts.reduce((sum, count) => sum + count, 0) });
+  return samples.slice(2).map(([age, now], place) => {
+    const [earlier, before] = samples[place + 1];
+    const [sync, read] = ["sync", "read"].map((name) => since(counted(now[name]), counted(before[name])));
+    return [age, { seconds: earlier - age, writes: now.writes - before.writes, reads: now.reads - before.reads, sync, read, term: now.term }];
+  });
+}
 
 /** @param {import("./cluster.js").Cluster} cluster */
 export function createHistory(cluster) {
@@ -67,21 +102,27 @@ export function createHistory(cluster) {
     before = now;
   }
 
+  /** Puts what the members remember before the first point. */
+  async function recall() {
+    const now = Date.now() / 1000;
+    /** @type {Map<number, (Recent & { term: number })[]>} */
+    const slots = new Map();
+    for (const samples of await Promise.all(cluster.addresses().map(past))) {
+      for (const [age, recent] of differences(samples)) {
+        const slot = Math.ceil(age / INTERVAL);
+        slots.set(slot, [...(slots.get(slot) ?? []), recent]);
+      }
+    }
+    const earlier = [...slots].map(([slot, recents]) => pointOf(now - slot * INTERVAL, recents, Math.max(...recents.map(({ term }) => term))));
+    points.unshift(...earlier.sort((a, b) => a.at - b.at));
+  }
+
   function add() {
-    const recents = cluster.members().flatMap((member) => member.figures?.recent ?? []);
-    // Every member applies all writes, but each read is served by one member.
-    const rates = recents.map((recent) => recent.writes / recent.seconds);
-    const reads = recents.reduce((sum, recent) => sum + recent.reads / recent.seconds, 0);
-    points.push({
-      at: performance.now() / 1000,
-      writes: rates.length ? Math.max(...rates) : null,
-      reads: rates.length ? reads : null,
-      sync: merged(recents.map((recent) => recent.sync)),
-      read: merged(recents.map((recent) => recent.read)),
-      put: merged(recents.map((recent) => recent.put)),
-      term: cluster.leader()?.status?.term ?? 0,
-    });
-    if (points.length > POINTS_MAX) points.shift();
+    if (!cluster.members().some((member) => member.status) && !points.length) return;
+    if (!points.length) recall();
+    const now = Date.now() / 1000;
+    points.push(pointOf(now, cluster.members().flatMap((member) => member.figures?.recent ?? []), cluster.leader()?.status?.term ?? 0));
+    points.splice(0, points.findIndex((point) => now - point.at <= KEPT));
     compare();
   }
 

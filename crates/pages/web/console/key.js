@@ -30,7 +30,7 @@ export function createKey({ cluster, writes }, key) {
   // Hidden until the key has been read: before, nobody knows whether it is empty.
   const content = el("div", { class: "known", hidden: true }, old, value.element, editor?.element,
     el("h3", {}, "History"), list, el("div", { class: "row" }, more, all, end));
-  const element = el("article", {}, el("h2", { class: "key-name" }, shown(key)), facts, content);
+  const element = el("article", {}, el("h2", { class: "key-name" }, shown(key, 20000)), facts, content);
   /** The newest first. @type {Version[]} */
   let versions = [];
   /** The one that is shown; null for the newest. @type {Version | null} */

@@ -41,7 +41,7 @@ export function createKeys(context, argument) {
   let pane = null;
   let scrolled = 0;
 
-  const field = el("input", { class: "field", type: "search", value: toText(prefix) ?? shown(prefix), spellcheck: "false", autocapitalize: "none", placeholder: "Beginning with …", "aria-label": "Beginning with" });
+  const field = el("input", { class: "field", type: "search", value: toText(prefix) ?? shown(prefix, Infinity), spellcheck: "false", autocapitalize: "none", placeholder: "Beginning with …", "aria-label": "Beginning with" });
   const total = el("p", { class: "muted small", role: "status" });
   const entries = el("ul", { class: "entries" });
   const more = el("button", { type: "button", class: "button", hidden: true, onclick: () => load() }, "Show more");

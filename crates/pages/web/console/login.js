@@ -4,17 +4,17 @@ import { ApiError, logIn } from "./api.js";
 /**
  * The form for users of the cluster.
  *
- * @param {import("./cluster.js").Cluster} cluster
+ * @param {import("./main.js").Context} context
  * @param {() => void} ondone
  * @returns {import("./main.js").View}
  */
-export function createLogin(cluster, ondone) {
+export function createLogin({ cluster, report }, ondone) {
   const name = el("input", { class: "field", id: "user", autocomplete: "username", autocapitalize: "none", spellcheck: "false", required: true });
   const password = el("input", { class: "field", id: "password", type: "password", autocomplete: "current-password" });
   const problem = el("p", { class: "problem", role: "alert" });
   const button = el("button", { class: "button main" }, "Log in");
   const form = el("form", { class: "login surface", onsubmit: submit },
-    el("h1", {}, "Log in"),
+    el("h2", {}, "Log in"),
     el("p", { class: "muted" }, "This cluster has users. You see what your roles may read."),
     el("label", { for: "user" }, "User"), name,
     el("label", { for: "password" }, "Password"), password,
@@ -23,6 +23,9 @@ export function createLogin(cluster, ondone) {
   /** @param {Event} event */
   async function submit(event) {
     event.preventDefault();
+    if (report()?.state === "down" && !report()?.confirmed) {
+      return say(problem, "A login needs a majority of the members. First do what is written above.");
+    }
     set(button, "disabled", true);
     say(problem, "");
     try {

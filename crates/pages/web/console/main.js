@@ -4,12 +4,14 @@ import { themeButton } from "./common/theme.js";
 import { logOut, user, whenLoginIsNeeded } from "./api.js";
 import { createCluster } from "./cluster.js";
 import { createDemo, keyOfDemo } from "./demo.js";
+import { followHealth } from "./health.js";
 import { createHistory } from "./history.js";
 import { createKeys } from "./keys.js";
 import { createLeases } from "./leases.js";
 import { createLogin } from "./login.js";
 import { createMember } from "./member.js";
 import { createOverview } from "./overview.js";
+import { createVerdict } from "./verdict.js";
 
 /**
  * What every view gets.
@@ -18,6 +20,7 @@ import { createOverview } from "./overview.js";
  * @property {import("./cluster.js").Cluster} cluster
  * @property {import("./history.js").History} history
  * @property {import("./demo.js").Demo | null} demo
+ * @property {() => import("./health.js").Report | null} report the last verdict, with its findings
  * @property {boolean} writes buttons may change the cluster
  *
  * @typedef {object} View
@@ -41,8 +44,11 @@ function address() {
   return { name: Object.hasOwn(VIEWS, name) ? name : "", argument };
 }
 
-/** @param {Context} context */
-function build(context) {
+/** @param {Omit<Context, "report">} parts */
+function build(parts) {
+  /** @type {import("./health.js").Report | null} */
+  let report = null;
+  const [context, verdict] = [{ ...parts, report: () => report }, createVerdict()];
   /** @type {View | null} */
   let view = null;
   let opened = "";
@@ -56,7 +62,7 @@ function build(context) {
     next.update?.();
   }
 
-  const entitle = () => { document.title = `${view?.title} – Kontiki console`; };
+  const entitle = () => verdict.entitle(`${view?.title} – Kontiki console`);
 
   function show() {
     const { name, argument } = address();
@@ -80,11 +86,12 @@ function build(context) {
     context.cluster.stop();
     logOut();
     tools();
-    open(createLogin(context.cluster, () => {
+    open(createLogin(context, () => {
       locked = false;
       context.cluster.start();
       show();
     }));
+    entitle();
   }
 
   const links = new Map(Object.entries(LINKS).map(([name, text]) => [name, el("a", { href: `#/${name}` }, text)]));
@@ -105,6 +112,10 @@ function build(context) {
     context.history.add();
     view?.update?.();
     entitle();
+  });
+  followHealth(context.cluster, (next) => {
+    report = next;
+    verdict.show(next);
   });
   return { show, lock };
 }

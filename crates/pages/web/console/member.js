@@ -18,7 +18,7 @@ import { content } from "./overview.js";
  */
 export function createMember({ cluster, demo, writes }, id) {
   const find = () => cluster.members().find((member) => member.id === id);
-  const heading = el("h1", {}, "Member");
+  const heading = el("h2", {}, "Member");
   const card = createCard();
   const place = el("div", { class: "place" }, card.element);
   /** @type {ReturnType<import("./demo.js").Demo["buttons"]> | null} */
@@ -92,6 +92,8 @@ function describe(member, cluster) {
   if (!status || !figures) return [...groups, ...seenByOthers(member, cluster)];
   const writes = (/** @type {import("./metrics.js").Histogram} */ of) =>
     of.count ? `${time(average(of))} on average, 99 % within ${time(within(of, 0.99))}` : "none yet";
+  const reason = member.raft?.noLeader ?? member.raft?.notCommitted;
+  if (reason) groups.push(["Raft", [[member.raft?.noLeader ? "No leader" : "No commits", reason]]]);
   groups.push(["Log and disk", [
     ["Committed", `entry ${whole(status.index)}`],
     ["Applied", `entry ${whole(status.applied)}`],

@@ -1,8 +1,8 @@
 import { createCard } from "./common/card.js";
 import { el, follow, say, set } from "./common/dom.js";
 import { icon } from "./common/icons.js";
-import { plain } from "./rich.js";
-import { clock, whole } from "./format.js";
+import { plain } from "./code.js";
+import { clock, hex, whole } from "./format.js";
 import { createNumbers } from "./numbers.js";
 import { createPlots } from "./plots.js";
 
@@ -17,8 +17,9 @@ const SHOWN_ENTRIES = 1000;
  * @param {import("./main.js").Context} context
  * @returns {import("./main.js").View}
  */
-export function createOverview({ cluster, history, demo, writes }) {
-  const verdict = createVerdict(cluster, writes);
+export function createOverview(context) {
+  const { cluster, history, demo } = context;
+  const findings = createFindings(context);
   const cards = el("div", { class: "cards" });
   /** @type {Map<string | number, Element>} */
   const known = new Map();
@@ -28,8 +29,8 @@ export function createOverview({ cluster, history, demo, writes }) {
   const plots = createPlots(history);
   const happenings = createHappenings(history);
   const element = el("div", { class: "overview" },
-    verdict.element, cards,
-    el("section", { "aria-labelledby": "speed" }, el("h2", { id: "speed" }, "Throughput and latency", plots.period), plots.element),
+    cards, findings.element,
+    el("section", { "aria-labelledby": "speed" }, el("h2", { id: "speed" }, "Throughput and latency", el("span", { class: "muted period" }, "up to the last hour")), plots.element),
     el("section", { "aria-labelledby": "numbers" }, el("h2", { id: "numbers" }, "Members"), numbers.element),
     el("section", { "aria-labelledby": "happened" }, el("h2", { id: "happened" }, "What has happened"), happenings.element));
 
@@ -46,7 +47,7 @@ export function createOverview({ cluster, history, demo, writes }) {
 
   async function update() {
     await demo?.look();
-    verdict.update();
+    findings.update();
     set(element, "data-empty", !cluster.members().length);
     follow(cards, known, cluster.members(), (member) => member.id, make, (_, member) => updates.get(member.id)?.(member));
     numbers.update();
@@ -56,6 +57,9 @@ export function createOverview({ cluster, history, demo, writes }) {
 
   return { element, title: "Overview", update };
 }
+
+/** True if another member is connected to it, so that it runs. @param {Member} member @param {import("./cluster.js").Cluster} cluster */
+const isConnected = (member, cluster) => cluster.members().some((other) => other.figures?.peers.get(hex(member.id))?.connected);
 
 /**
  * What the card of a member says.
@@ -70,7 +74,7 @@ export function content(member, cluster, seat) {
   const name = member.name || "Not started";
   const halted = seat && (seat.paused || !seat.process);
   if (!status || halted) {
-    const role = seat?.paused ? "paused" : member.wasReached || seat ? "down" : "unknown";
+    const role = seat?.paused ? "paused" : member.wasReached || seat || (member.trouble && !isConnected(member, cluster)) ? "down" : "unknown";
     const behind = role === "unknown" ? cluster.behind(member) : null;
     const note = role === "paused" ? "Its process is halted" : role === "down" ? "Does not respond"
       : !member.trouble ? "Waiting for its response"
@@ -85,7 +89,7 @@ export function content(member, cluster, seat) {
   const start = Math.max(0, front - SHOWN_ENTRIES);
   const part = (/** @type {number} */ index) => Math.max(0, index - start);
   const leads = status.leader === status.id;
-  const lost = status.leader === "0" ? "Knows no leader" : "";
+  const lost = status.leader === "0" ? "Knows no leader" : cluster.knownOf(member.id)?.active === false ? "The leader does not hear it" : "";
   const own = status.errors.map((error) => error.kind === "other" && error.warning).find(Boolean) || undefined;
   const warning = seat?.cut ? "Cut off from the others" : lost || own;
   return {
@@ -99,17 +103,13 @@ export function content(member, cluster, seat) {
 }
 
 /**
- * Is the cluster healthy? And if not: why, and what to do.
+ * What else the members have found, and what to do about it.
  *
- * @param {import("./cluster.js").Cluster} cluster
- * @param {boolean} writes
+ * @param {import("./main.js").Context} context
  */
-function createVerdict(cluster, writes) {
-  const picture = icon("check");
-  const title = el("span", {}, "Asking the members …");
-  const bearing = el("p", { class: "muted" });
-  const list = el("ul", { class: "findings" });
-  const why = el("section", { class: "why-not", "aria-labelledby": "why" }, el("h2", { id: "why" }, "Why?"), list);
+function createFindings({ cluster, report, writes }) {
+  const [heading, list] = [el("h2", { id: "why" }), el("ul", { class: "findings" })];
+  const element = el("section", { class: "why-not", "aria-labelledby": "why", hidden: true }, heading, list);
   const disarm = el("button", { type: "button", class: "button", onclick: async () => {
     await cluster.ask("/v3/maintenance/alarm", { action: "GET" }).then(({ alarms = [] }) =>
       Promise.all(alarms.map((/** @type {any} */ alarm) =>
@@ -122,25 +122,16 @@ function createVerdict(cluster, writes) {
     const isName = cluster.members().some((member) => member.name && text.startsWith(`${member.name} `));
     return isName ? text : text[0].toUpperCase() + text.slice(1);
   };
-  const element = el("div", { class: "verdict" }, el("div", { role: "status" }, el("h1", {}, picture, title), bearing), why);
 
   function update() {
-    if (!cluster.members().length && !cluster.trouble()) return;
-    const report = cluster.report();
-    const weight = report.findings[0]?.weight ?? "good";
-    set(element, "data-weight", report.healthy ? "good" : weight);
-    say(title, report.verdict);
-    say(bearing, report.bearing);
-    set(picture, "hidden", !report.healthy);
-    set(why, "hidden", !report.findings.length);
-    say(/** @type {Element} */ (why.firstElementChild), report.healthy ? "Worth knowing" : "Why?");
-    follow(list, known, report.findings, (finding) => finding.what + finding.reasons, (finding) => el("li", { "data-weight": finding.weight },
+    const findings = report()?.findings ?? [];
+    set(element, "hidden", !findings.length);
+    say(heading, report()?.state === "healthy" ? "Worth knowing" : "Details");
+    follow(list, known, findings, (finding) => finding.what + finding.advice, (finding) => el("li", { "data-weight": finding.weight },
       icon(finding.weight === "problem" ? "warning" : "help"),
       el("div", {}, el("p", { class: "what" }, `${sentence(finding.what)}.`),
-        ...(finding.reasons ?? []).map((reason) => el("p", { class: "reason" }, `${reason}.`)),
         el("p", { class: "muted" }, "What to do: ", ...plain(finding.advice), "."))));
-    const isAlarmed = report.findings.some((finding) => finding.isAlarm);
-    if (writes && isAlarmed) why.append(disarm);
+    if (writes && findings.some((finding) => finding.id.startsWith("alarm-"))) element.append(disarm);
     else disarm.remove();
   }
 

@@ -1,21 +1,24 @@
 import { el, say, set, svg } from "./common/dom.js";
 import { termClass } from "./common/words.js";
+import { clock } from "./format.js";
 
 /**
  * Lines over time. A strip under them has the colour of the term, so that one sees which leader there was.
  *
- * @typedef {{ at: number, term: number }} Moment
+ * @typedef {{ at: number, term?: number }} Moment `at` is in seconds since 1970
  */
 
 const WIDTH = 320;
 const HEIGHT = 96;
 const TOP = 14;
 const FLOOR = HEIGHT - 8;
+/** A line is broken if two values are further apart, in seconds. */
+const GAP = 35;
 /** Seconds that a plot shows: more and more of them, until it is full. */
-const SPANS = [60, 180, 600];
+const SPANS = [60, 180, 600, 1800, 3600];
 
 /** @param {Moment[]} moments */
-export function spanOf(moments) {
+function spanOf(moments) {
   const age = (moments.at(-1)?.at ?? 0) - (moments[0]?.at ?? 0);
   return SPANS.find((span) => age <= span) ?? SPANS[SPANS.length - 1];
 }
@@ -30,6 +33,7 @@ export function createPlot({ label, format, least, cut = false }) {
   const needle = svg("path", { class: "needle" });
   const edge = el("span", { class: "edge" });
   const reading = el("output", { class: "reading" });
+  const ticks = [0, 1, 2].map(() => el("span"));
   const drawing = svg("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, role: "img", "aria-label": label, preserveAspectRatio: "none" },
     svg("path", { class: "grid", d: `M0 ${TOP}H${WIDTH}M0 ${(TOP + FLOOR) / 2}H${WIDTH}M0 ${FLOOR}H${WIDTH}` }), ...lines, reigns, needle);
   const element = el("div", { class: "drawing", onpointermove: (/** @type {PointerEvent} */ event) => {
@@ -39,7 +43,7 @@ export function createPlot({ label, format, least, cut = false }) {
   }, onpointerleave: () => {
     pointed = null;
     point();
-  } }, drawing, edge, reading);
+  } }, drawing, edge, reading, el("div", { class: "axis" }, ...ticks));
 
   /** How many seconds ago the pointer is. @type {number | null} */
   let pointed = null;
@@ -52,7 +56,7 @@ export function createPlot({ label, format, least, cut = false }) {
     const place = pointed === null ? -1 : drawn.moments.findLastIndex((moment) => now - moment.at >= (pointed ?? 0));
     const values = drawn.series.map((values) => values[place] ?? null).filter((value) => value !== null);
     const ago = place < 0 ? 0 : Math.round(now - drawn.moments[place].at);
-    say(reading, values.length ? `${ago} s ago: ${values.map(format).join(", ")}` : "");
+    say(reading, values.length ? `${timeAt(now - ago)}: ${values.map(format).join(", ")}` : "");
     set(needle, "d", values.length ? `M${(WIDTH * (1 - ago / spanOf(drawn.moments))).toFixed(1)} ${TOP}V${FLOOR}` : null);
   }
 
@@ -68,6 +72,7 @@ export function createPlot({ label, format, least, cut = false }) {
     const y = (/** @type {number} */ value) => FLOOR - Math.min(1.04, value / top) * (FLOOR - TOP);
     lines.forEach((line, place) => set(line, "d", path(shown, (series[place] ?? []).slice(first), x, y)));
     say(edge, format(top));
+    ticks.forEach((tick, place) => say(tick, now ? timeAt(now - span * (1 - place / 2)).slice(0, span < 600 ? 8 : 5) : ""));
     drawReigns(shown, x);
     drawn = { moments, series };
     point();
@@ -78,6 +83,7 @@ export function createPlot({ label, format, least, cut = false }) {
     /** @type {{ term: number, from: number, to: number }[]} */
     const found = [];
     for (const { at, term } of shown) {
+      if (term === undefined) continue;
       const last = found.at(-1);
       if (last) last.to = at;
       if (last?.term !== term) found.push({ term, from: at, to: at });
@@ -94,6 +100,9 @@ export function createPlot({ label, format, least, cut = false }) {
 
   return { element, draw };
 }
+
+/** @param {number} at */
+const timeAt = (at) => clock(new Date(1000 * at));
 
 /** A round number that is not smaller. @param {number} value */
 function rounded(value) {
@@ -116,7 +125,7 @@ function path(moments, values, x, y) {
       return;
     }
     const at = x(moments[place].at).toFixed(1);
-    drawn += isDown ? `L${at} ${y(value).toFixed(1)}` : `M${at} ${y(value).toFixed(1)}h.1`;
+    drawn += isDown && moments[place].at - moments[place - 1].at < GAP ? `L${at} ${y(value).toFixed(1)}` : `M${at} ${y(value).toFixed(1)}h.1`;
     isDown = true;
   });
   return drawn;

@@ -1,7 +1,7 @@
 import { el, say } from "./common/dom.js";
 import { rate, time } from "./format.js";
 import { average, within } from "./metrics.js";
-import { createPlot, spanOf } from "./plot.js";
+import { createPlot } from "./plot.js";
 
 /**
  * Four small plots: how much the cluster does, and how long it takes.
@@ -21,15 +21,12 @@ export function createPlots(history) {
     latency("Reads take", "Time of reads at all members, including the confirmation by a majority", (point) => point.read),
   ];
   const element = el("div", { class: "plots" }, ...plots.map((plot) => plot.element));
-  const period = el("span", { class: "muted period" });
 
   function update() {
-    const minutes = spanOf(history.points) / 60;
-    say(period, minutes === 1 ? "the last minute" : `the last ${minutes} minutes`);
     plots.forEach((plot) => plot.update(history.points));
   }
 
-  return { element, period, update };
+  return { element, update };
 }
 
 /** @param {string} title @param {string} help @param {Element[]} values @param {Element} drawing */
@@ -64,7 +61,7 @@ function latency(title, help, value) {
   function update(points) {
     const averages = points.map((point) => average(value(point)));
     const bounds = points.map((point) => within(value(point), 0.99)).map((bound) => (bound === Infinity ? 10 : bound));
-    const last = points.findLastIndex((point) => value(point).count > 0);
+    const last = points.findLastIndex((point, place) => value(point).count > 0 && place >= points.length - LATELY);
     say(number, last < 0 ? "–" : time(averages[last]));
     say(most, `99 % within ${last < 0 ? "–" : time(within(value(points[last]), 0.99))}`);
     plot.draw(points, [averages, bounds]);

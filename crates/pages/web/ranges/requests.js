@@ -39,7 +39,7 @@
  * @property {boolean} balancing
  * @property {{ id: number, name: string }[]} keyspaces
  * @property {Store[]} stores without those that were removed
- * @property {{ ids: number[], leaders: number[] }} map all ranges in order; the leader is 0 if there is none
+ * @property {{ ids: number[], leaders: number[], loads: number[] }} map all ranges in order; the leader is 0 if there is none
  * @property {{ found: number, page: number, page_size: number, ranges: Range[] }} table
  *
  * @typedef {object} Lock
@@ -51,7 +51,7 @@
  * @property {string} state
  * @property {{ transaction: string, waited_ms: number }[]} waiters
  *
- * @typedef {{ search: string, store: number | null, page: number }} Query which ranges the table shows
+ * @typedef {{ search: string, store: number | null, page: number, sort: string }} Query which ranges the table shows
  *
  * @typedef {object} Page what every part of the page gets
  * @property {Query} query
@@ -69,15 +69,22 @@ async function ask(path, options) {
 }
 
 /** @param {Query} query @returns {Promise<State>} */
-export async function getState({ search, store, page }) {
-  const parameters = new URLSearchParams({ search, page: String(page) });
+export async function getState({ search, store, page, sort }) {
+  const parameters = new URLSearchParams({ search, sort, page: String(page) });
   if (store !== null) parameters.set("store", String(store));
-  const state = /** @type {State} */ (await ask(`./state?${parameters}`));
+  const state = /** @type {State} */ (await ask(`./state?${parameters}`, { signal: AbortSignal.timeout(8000) }));
   return { ...state, stores: state.stores.filter((one) => one.state !== "removed") };
 }
 
 /** @returns {Promise<{ locks: Lock[], more: boolean, silent_stores: number[] }>} */
 export const getLocks = () => ask("./locks");
+
+/** Samples with their ages in seconds. @returns {Promise<[number, { requests: number, bytes: number }][]>} */
+export const getHistory = () => ask("./history");
+
+/** The first of these stores that answers this browser. Its response cannot be read, but that there is one is enough. @param {Store[]} stores */
+export const firstAlive = (stores) => Promise.any(stores.map((store) =>
+  fetch(`${store.client_url}/livez`, { mode: "no-cors", cache: "no-store", signal: AbortSignal.timeout(2000) }).then(() => store))).catch(() => null);
 
 /** @param {object} change */
 export const postChange = (change) =>

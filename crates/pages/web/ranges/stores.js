@@ -23,8 +23,9 @@ function createMeter(name) {
   };
 }
 
-/** @param {import("./requests.js").Page} page @param {number} id */
-function createCard(page, id) {
+/** @param {import("./requests.js").Page} page @param {import("./demo.js").Demo | null} demo @param {number} id */
+function createCard(page, demo, id) {
+  const deeds = demo?.buttons(`store${id}`);
   let draining = false;
   const [word, address, load] = [el("span", { class: "store-state" }), el("p", { class: "muted small address" }), el("span")];
   const meters = ["Leads", "Replicas", "Data"].map(createMeter);
@@ -42,26 +43,31 @@ function createCard(page, id) {
   } });
   const element = el("li", { class: `surface store ${colour(id)}` },
     el("div", {}, el("div", { class: "row" }, el("h3", { class: "space" }, badge(id, `Store ${id}`)), word), address),
-    ...meters.map((meter) => meter.element), el("div", { class: "measure" }, el("span", { class: "muted" }, "Requests/s"), load), button);
+    ...meters.map((meter) => meter.element), el("div", { class: "measure" }, el("span", { class: "muted" }, "Requests/s"), load), button, deeds?.element);
 
-  /** @param {State} state @param {Store} store */
-  function update(state, store) {
+  /** @param {State} state @param {Store} store @param {boolean} isOld */
+  function update(state, store, isOld) {
     draining = store.draining;
     set(element, "data-down", !store.up);
-    say(word, store.state);
+    const seat = demo?.seat(`store${id}`);
+    say(word, isOld ? "not known" : seat?.paused ? "paused" : seat?.cut && store.up ? "cut off" : store.state);
+    set(element, "data-cut", !!seat?.cut);
+    deeds?.update();
+    // No store can be drained without placement.
+    set(button, "disabled", isOld || !state.placement.leader);
     say(address, store.client_url.replace("http://", ""));
     const ranges = whole(state.range_count);
     meters[0].update(`${whole(store.leaders)} of ${ranges}`, store.leaders, state.range_count);
     meters[1].update(`${whole(store.replicas)} of ${ranges}`, store.replicas, state.range_count);
-    meters[2].update(`${size(store.bytes)}${store.quota ? ` of ${size(store.quota)}` : ", no quota"}`, store.bytes, store.quota ?? 0);
+    meters[2].update(!store.up && !store.bytes ? "–" : `${size(store.bytes)}${store.quota ? ` of ${size(store.quota)}` : ", no quota"}`, store.bytes, store.quota ?? 0);
     say(load, store.up ? whole(store.requests_per_second) : "–");
     say(button, draining ? "Undrain" : "Drain");
   }
   return { element, update };
 }
 
-/** @param {import("./requests.js").Page} page */
-export function createStores(page) {
+/** @param {import("./requests.js").Page} page @param {import("./demo.js").Demo | null} demo */
+export function createStores(page, demo) {
   const list = el("ul", { class: "cards stores" });
   /** @type {Map<string | number, HTMLLIElement>} */
   const known = new Map();
@@ -69,13 +75,13 @@ export function createStores(page) {
   const cards = new WeakMap();
   return {
     element: el("section", {}, el("h2", {}, "Stores"), list),
-    /** @param {State} state */
-    update(state) {
+    /** @param {State} state @param {boolean} [isOld] */
+    update(state, isOld = false) {
       follow(list, known, state.stores, (store) => store.id, (store) => {
-        const card = createCard(page, store.id);
+        const card = createCard(page, demo, store.id);
         cards.set(card.element, card);
         return card.element;
-      }, (element, store) => cards.get(element)?.update(state, store));
+      }, (element, store) => cards.get(element)?.update(state, store, isOld));
     },
   };
 }

@@ -10,8 +10,11 @@ import { badge, redraw } from "./parts.js";
  * @typedef {import("./requests.js").Range} Range
  */
 
-/** The titles, and the classes of their columns. A narrow window leaves out those that are `wide`. */
-const COLUMNS = [["Range", ""], ["From", "bound"], ["To", "bound wide"], ["Leader", ""], ["Replicas", "wide"], ["Size", "wide amount"], ["Requests/s", "wide amount"]];
+/** The titles, the classes of their columns, and the orders that they stand for. A narrow window leaves out those that are `wide`. */
+const COLUMNS = [
+  ["Range", "", "id"], ["From", "bound", "keys"], ["To", "bound wide"], ["Leader", "", "leader"], ["Replicas", "wide"],
+  ["Size", "wide amount", "size"], ["Requests/s", "wide amount", "load"],
+];
 
 /** @param {Range} range @returns {(Node | string)[][]} */
 function cells(range) {
@@ -69,6 +72,8 @@ export function createTable(page) {
     redraw(store, ids, () => [el("option", { value: "" }, "All stores"), ...ids.map((id) => el("option", { value: id }, `Store ${id}`))]);
     if (store.value !== String(page.query.store ?? "")) store.value = String(page.query.store ?? "");
     say(position, found ? `${whole(first + 1)}–${whole(first + ranges.length)} of ${whole(found)}` : "No range found");
+    COLUMNS.forEach(([, , sort], column) =>
+      set(titles[column], "aria-sort", sort === page.query.sort && (["size", "load"].includes(sort) ? "descending" : "ascending")));
     set(previous, "disabled", first === 0);
     set(next, "disabled", first + pageSize >= found);
     follow(body, known, ranges, (range) => range.id, createRow, (row, range) => {
@@ -77,7 +82,8 @@ export function createTable(page) {
     });
   }
 
-  const titles = COLUMNS.map(([title, kind]) => el("th", { scope: "col", class: kind }, title));
+  const titles = COLUMNS.map(([title, kind, sort]) => el("th", { scope: "col", class: kind },
+    sort ? el("button", { type: "button", class: "sorts", onclick: () => page.show({ sort, page: 0 }) }, title) : title));
   const head = el("thead", {}, el("tr", {}, ...titles, el("th", { class: "change" }, el("span", { class: "for-readers" }, "Change"))));
   return {
     element: el("section", {}, el("h2", {}, "Ranges"), el("div", { class: "row filters" }, search, store, el("div", { class: "row" }, position, previous, next)),

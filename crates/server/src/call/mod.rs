@@ -6,6 +6,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Instant;
 
+use crate::services::txn::only_reads;
 use bytes::Bytes;
 use h2::RecvStream;
 use h2::server::SendResponse;
@@ -97,6 +98,8 @@ async fn handle(
     }
 }
 
+const RESPONSE_DROPPED: &str = "kontiki: the request was carried out, but its response was dropped, because this connection does not read its responses";
+
 async fn unary(
     server: &Arc<Server>,
     unsent: &Unsent,
@@ -109,19 +112,23 @@ async fn unary(
     let began = Instant::now();
     let work = async {
         let message = only_message(counters, &mut requests).await?;
-        let again = (method == Method::Range).then(|| message.clone());
+        let again = matches!(method, Method::Range | Method::Txn).then(|| message.clone());
         let response = dispatch::unary::<Binary>(server, method, message).await?;
         let bytes = match &response {
             UnaryResponse::Whole(message) => message.len(),
             UnaryResponse::Long(_) => LONG_ROOM_BYTES,
         };
-        match (unsent.room(bytes), again) {
-            (None, Some(message)) => {
+        if let Some(room) = unsent.room(bytes) {
+            return Ok((response, room));
+        }
+        match again.filter(|message| method == Method::Range || only_reads(message)) {
+            Some(message) => {
                 drop(response);
                 let room = unsent.until_room(bytes).await;
                 Ok((Box::pin(dispatch::unary::<Binary>(server, method, message)).await?, room))
             }
-            (room, _) => Ok((response, room.unwrap_or_default())),
+            // Clients take this code for an unknown outcome, and do not repeat the call.
+            None => Ok((response, unsent.reserve(bytes).ok_or_else(|| Status::unknown(RESPONSE_DROPPED))?)),
         }
     };
     let result = match within(terms.timeout, work).await {

@@ -7,6 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use kontiki_kv::{KeyRange, RangeRequest};
 use kontiki_net::metrics::Process;
 use kontiki_store::{BackupFigures, HistogramSnapshot, Statistics, Status, Store};
+use kontiki_verdict::State;
 use tonic::Code;
 
 use super::registry::HANDLING_BOUNDS;
@@ -21,14 +22,22 @@ pub(crate) struct Sources<'s> {
     pub(crate) store: &'s Store,
     pub(crate) versions: &'s Versions,
     pub(crate) features: &'s [Feature],
+    /// The state of the cluster, if it was asked for.
+    pub(crate) state: Option<State>,
 }
 
 /// Writes all metrics.
 pub(crate) fn render(sources: &Sources<'_>) -> String {
-    let Sources { metrics, store, versions, features } = *sources;
+    let Sources { metrics, store, versions, features, state } = *sources;
     let mut text = Text::default();
     let (status, statistics) = (store.status(), store.statistics());
     role(&mut text, &status);
+    if let Some(state) = state {
+        text.family("kontiki_cluster_state");
+        for one in State::ALL {
+            text.sample("kontiki_cluster_state", &[("state", one.word())], u8::from(one == state));
+        }
+    }
     build(&mut text, versions, features);
     proposals(&mut text, &status, &statistics);
     text.value("kontiki_history_conflict", store.history_conflict().map_or(0, |found| 1 + u8::from(found.isolated)));

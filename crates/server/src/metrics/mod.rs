@@ -33,7 +33,7 @@ pub(crate) struct Metrics {
     clients_unknown: [AtomicU64; 2],
     health: [AtomicU64; 2],
     checks: [[CheckCount; 4]; 2],
-    timed: Timed,
+    pub(crate) timed: Timed,
     /// Number of requests for `/metrics`.
     scrapes: AtomicU64,
     connections: Arc<ConnectionCounters>,
@@ -124,7 +124,7 @@ impl Metrics {
     }
 
     /// Number of range requests.
-    fn ranges(&self) -> u64 {
+    pub(crate) fn ranges(&self) -> u64 {
         [Method::Range, Method::RangeStream].iter().map(|method| self.call(*method).started.load(Relaxed)).sum()
     }
 

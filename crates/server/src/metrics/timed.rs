@@ -44,6 +44,18 @@ impl Timed {
         }
     }
 
+    /// The times of the reads that have succeeded.
+    #[cfg(feature = "console")]
+    pub(crate) fn reads(&self) -> kontiki_store::HistogramSnapshot {
+        let Histogram { bounds, counts, nanoseconds, .. } = &self.ranges[1];
+        let counts = counts.iter().map(|count| count.load(Relaxed)).collect();
+        kontiki_store::HistogramSnapshot {
+            bounds: bounds.to_vec(),
+            counts,
+            sum: nanoseconds.load(Relaxed) as f64 / 1e9,
+        }
+    }
+
     /// Writes the families.
     pub(crate) fn write(&self, text: &mut Text) {
         text.family(self.ranges[0].name);

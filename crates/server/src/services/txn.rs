@@ -85,6 +85,11 @@ fn within_limit(read: Result<TxnReply, Failure>) -> Result<Option<TxnReply>, Fai
     }
 }
 
+/// True if an encoded transaction can be carried out again.
+pub(crate) fn only_reads(message: &bytes::Bytes) -> bool {
+    <rpc::TxnRequest as prost::Message>::decode(message.clone()).is_ok_and(|request| Reads::of(&request) != Reads::No)
+}
+
 /// True if a transaction has a put or a deletion, at any depth.
 fn writes(request: &TxnRequest) -> bool {
     request.success.iter().chain(&request.failure).any(|operation| match operation {

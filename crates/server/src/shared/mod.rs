@@ -8,6 +8,7 @@ use std::sync::atomic::AtomicUsize;
 use std::time::{Duration, Instant};
 
 use kontiki_api::rpc::ResponseHeader;
+use kontiki_etcd_health::facts::Facts;
 use kontiki_kv::{Failure, Proposer};
 use kontiki_store::{Caller, Leadership, Store, StoreError};
 use tokio::sync::watch;
@@ -41,6 +42,11 @@ pub(crate) struct Server {
     pub(crate) hashes: Arc<Hashes>,
     /// Counts the use of keys while somebody asks for it.
     pub(crate) traffic: Arc<Traffic>,
+    /// What the members said when they were last asked.
+    pub(crate) facts: Arc<tokio::sync::Mutex<Option<(Instant, Facts)>>>,
+    /// Figures for the plots of the console.
+    #[cfg(feature = "console")]
+    pub(crate) timeline: Arc<kontiki_net::metrics::Timeline>,
     /// Becomes true when the server stops. Streams then end.
     pub(crate) stopping: watch::Receiver<bool>,
     leadership: watch::Receiver<Leadership>,
@@ -128,6 +134,9 @@ impl Server {
             turns,
             hashes,
             traffic: Arc::default(),
+            facts: Arc::default(),
+            #[cfg(feature = "console")]
+            timeline: Arc::default(),
             stopping,
             leadership,
             caught_up,

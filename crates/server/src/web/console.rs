@@ -2,22 +2,33 @@
 //! and `/metrics`, so these decide what a user may see. Only what is nowhere else is here.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, header};
+use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, Uri, header};
+use kontiki_api::rpc::{ResponseHeader, StatusResponse};
+use kontiki_etcd_health::facts::Answer;
+use kontiki_etcd_health::judge::judge;
+use kontiki_etcd_health::report::Finding;
 use kontiki_net::Body;
+use kontiki_net::metrics::Timeline;
 use kontiki_raft::{PaceKind, PeerStatus, RoleKind};
+use kontiki_store::HistogramSnapshot;
 use serde_json::{Value, json};
 use tonic::Status;
 
 use super::responses::{get_expected, json as json_response, text};
-use super::{gateway_error, page};
+use super::{gateway_error, health, page};
 use crate::access::{self, NoRequest};
 use crate::methods;
 use crate::options::Console;
 use crate::{grpc, shared::Server};
 
+/// A check of a token may wait for entries that cannot come without a majority.
+const ADMISSION_TIMEOUT: Duration = Duration::from_millis(200);
+
 /// Answers a request for `/ui` or below it.
-pub(super) async fn serve(server: &Arc<Server>, method: &Method, path: &str, headers: &HeaderMap) -> Response<Body> {
+pub(super) async fn serve(server: &Arc<Server>, method: &Method, uri: &Uri, headers: &HeaderMap) -> Response<Body> {
+    let path = uri.path();
     if method != Method::GET {
         return get_expected();
     }
@@ -29,6 +40,8 @@ pub(super) async fn serve(server: &Arc<Server>, method: &Method, path: &str, hea
             response
         }
         "/settings" => json_response(StatusCode::OK, settings(server).to_string()),
+        "/health" => json_response(StatusCode::OK, report(server, uri.query(), headers).await.to_string()),
+        "/history" => json_response(StatusCode::OK, server.timeline.json(Instant::now())),
         "/raft" => match raft(server, headers).await {
             Ok(status) => json_response(StatusCode::OK, status.to_string()),
             Err(status) => gateway_error::response(&status),
@@ -40,6 +53,62 @@ pub(super) async fn serve(server: &Arc<Server>, method: &Method, path: &str, hea
 /// What the page must know before it asks the cluster.
 fn settings(server: &Server) -> Value {
     json!({ "writes": server.settings.console == Console::Write, "gateway": server.settings.gateway })
+}
+
+/// The verdict, which everybody gets: without a majority nobody can log in. The findings are for those who may see the status.
+///
+/// The query `running=ID,ID` names members that answer the page. If they do not answer this member, they are cut off, and need no start.
+async fn report(server: &Arc<Server>, query: Option<&str>, headers: &HeaderMap) -> Value {
+    let mut facts = health::facts(server).await;
+    let running = query.and_then(|query| query.strip_prefix("running=")).unwrap_or_default();
+    let is_running = |id: u64| running.split(',').any(|named| named.parse() == Ok(id));
+    for member in facts.members.iter().flatten().filter(|member| is_running(member.id)) {
+        let is_silent = |answer: &&mut Answer| {
+            answer.endpoint == member.name && answer.status.as_ref().is_err_and(|why| !why.is_on_this_side())
+        };
+        if let Some(answer) = facts.answers.iter_mut().find(is_silent) {
+            let header = ResponseHeader { member_id: member.id, ..server.current_header() };
+            // Nothing is known about its log, so it does not count as behind.
+            answer.status =
+                Ok(StatusResponse { header: Some(header), raft_applied_index: u64::MAX, ..StatusResponse::default() });
+        }
+    }
+    let report = judge(&facts);
+    let caller = server.called(access::gateway_caller(grpc::token(headers)));
+    let admission =
+        tokio::time::timeout(ADMISSION_TIMEOUT, access::admit(&caller, methods::Method::Status, &NoRequest));
+    let may_see = matches!(admission.await, Ok(Ok(_)));
+    let finding =
+        |it: &Finding| json!({ "id": it.id, "weight": it.weight.word(), "what": it.what, "advice": it.advice });
+    let findings: Value = report.findings.iter().filter(|finding| may_see && !finding.follows).map(finding).collect();
+    let verdict = report.verdict;
+    json!({
+        "state": verdict.state.word(),
+        "consequence": verdict.consequence,
+        "action": verdict.action,
+        "confirmed": facts.quorum.is_ok(),
+        "findings": findings,
+    })
+}
+
+/// Keeps the counters that the page plots. They are all in `/metrics` as well.
+pub(crate) async fn record(server: Arc<Server>) {
+    let histogram = |it: HistogramSnapshot| json!({ "bounds": it.bounds, "counts": it.counts, "sum": it.sum });
+    if server.settings.console == Console::Off {
+        return;
+    }
+    loop {
+        let (statistics, leadership) = (server.store.statistics(), *server.store.leadership().borrow());
+        let sample = json!({
+            "writes": statistics.put_total + statistics.delete_total,
+            "reads": server.metrics.ranges(),
+            "sync": histogram(statistics.log_sync),
+            "read": histogram(server.metrics.timed.reads()),
+            "term": leadership.leader.map_or(0, |_| leadership.term),
+        });
+        server.timeline.push(Instant::now(), sample.to_string());
+        tokio::time::sleep(Timeline::INTERVAL).await;
+    }
 }
 
 /// Where the page may ask the other members.

@@ -1,11 +1,12 @@
 //! HTTP without gRPC: the JSON gateway, health, version, metrics and the console. HTTP/1.1 and HTTP/2 have the same routes.
 
 #[cfg(feature = "console")]
-mod console;
+pub(crate) mod console;
 mod debug;
 mod gateway;
 mod gateway_error;
 mod gateway_stream;
+pub(crate) mod health;
 mod json;
 #[cfg(feature = "console")]
 pub(crate) mod page;
@@ -20,6 +21,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
+use kontiki_etcd_health::judge::judge;
 use kontiki_net::{Body, gzip, metrics};
 
 use crate::arrival::ListenerKind;
@@ -62,7 +64,7 @@ async fn route(server: &Arc<Server>, listener_kind: ListenerKind, request: Reque
         (_, ListenerKind::Grpc) => {
             text(StatusCode::UNSUPPORTED_MEDIA_TYPE, "this port serves only gRPC (--listen-client-http-urls)\n")
         }
-        ("/metrics", _) => exposition_of(server, request.headers()),
+        ("/metrics", _) => exposition_of(server, request.headers(), request.uri().query()).await,
         ("/health", _) => probes::health(server, request.method(), request.uri().query().unwrap_or("")).await,
         ("/prestop", _) => probes::prestop(server, request.method()).await,
         ("/version", ListenerKind::Clients | ListenerKind::Http) => only_get(request.method(), || version(server)),
@@ -88,7 +90,7 @@ async fn route(server: &Arc<Server>, listener_kind: ListenerKind, request: Reque
         (path, ListenerKind::Clients | ListenerKind::Http)
             if server.settings.console != Console::Off && (path == "/ui" || path.starts_with("/ui/")) =>
         {
-            console::serve(server, request.method(), path, request.headers()).await
+            console::serve(server, request.method(), request.uri(), request.headers()).await
         }
         _ => not_found(),
     }
@@ -118,10 +120,15 @@ fn version(server: &Server) -> Response<Body> {
 }
 
 /// The metrics, compressed if the client accepts that, as Prometheus does.
-fn exposition_of(server: &Server, headers: &HeaderMap) -> Response<Body> {
+async fn exposition_of(server: &Server, headers: &HeaderMap, query: Option<&str>) -> Response<Body> {
+    // With a member down, the verdict takes a second. Who does not need it can leave it out.
+    let state = match query {
+        Some("verdict=no") => None,
+        _ => Some(judge(&Box::pin(health::facts(server)).await).verdict.state),
+    };
     let Server { metrics, store, settings, .. } = server;
     let (versions, features) = (&settings.versions, &settings.features);
-    let text = exposition::render(&Sources { metrics, store, versions, features });
+    let text = exposition::render(&Sources { metrics, store, versions, features, state });
     let packs = gzip::is_accepted(headers);
     let body = if packs { Body::from(Bytes::from(gzip::pack(text.as_bytes(), Vec::new()))) } else { Body::from(text) };
     let mut response = Response::new(body);

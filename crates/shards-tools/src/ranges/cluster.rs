@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use kontiki_cli::Failure;
 use kontiki_cli::probe;
+pub use kontiki_shards::health::printable;
 use kontiki_shards::{Client, ClusterStatus, Error, Placement, RangeId, RangeInfo, Request, Response, Service as _};
 use kontiki_shards::{Setting, Span, Standing, Steer, StoreId, StoreState, StoreStatus, TxnError};
 use kontiki_tikv::operator::findings::RESTORE_MARK;
@@ -204,11 +205,6 @@ impl KeyFlags {
             .filter(|span| !span.is_empty())
             .ok_or_else(|| Failure::arguments("END must come after START"))
     }
-}
-
-/// Messages of a store can have text from its clients.
-pub fn printable(text: &str) -> String {
-    text.replace(char::is_control, " ")
 }
 
 pub fn unexpected() -> Failure {

@@ -28,7 +28,9 @@ pub async fn run(cluster: &Cluster, lost: &BTreeSet<StoreId>, accepts_loss: bool
     let mut losses: Vec<String> =
         first.stages.iter().flatten().filter_map(|step| loss(cluster, &surveys, step)).collect();
     if accepts_loss {
-        carry_out(cluster, lost, &mut losses).await?;
+        // A second run no longer sees what the first has given up.
+        let note = |losses: &[String]| losses.iter().for_each(|loss| eprintln!("may be done already: {loss}"));
+        carry_out(cluster, lost, &mut losses).await.inspect_err(|_| note(&losses))?;
     }
     let named = list(&lost.iter().copied().collect::<Vec<_>>());
     let mut text = match losses.is_empty() {

@@ -6,9 +6,9 @@ use std::fmt::Write as _;
 use kontiki_cli::Failure;
 use kontiki_cli::output::gotext::size;
 use kontiki_cli::output::table::Table;
+use kontiki_shards::health::Health;
 use kontiki_shards::{ClusterStatus, Placement, RangeInfo, Span, StoreId, StoreState, StoreStatus};
 use kontiki_tikv::operator::findings::{self, Finding, count};
-use kontiki_tikv::operator::health::Health;
 use kontiki_tikv::operator::json;
 use kontiki_tikv::operator::keys::{self, Form};
 use kontiki_verdict::{State, Verdict};
@@ -22,7 +22,7 @@ use super::cluster::{Cluster, failed, printable, unexpected};
 const OVERVIEW_RANGES: usize = 20;
 
 pub async fn overview(cluster: &Cluster) -> Answer {
-    let health = Health::look(cluster.status.clone(), &cluster.client, &cluster.remote).await;
+    let health = Health::look(cluster.status.clone(), &cluster.client, &*cluster.remote).await;
     let Health { status, ranges, findings: found, verdict } = &health;
     let mut text = format!("{}\n", summary(status, verdict));
     for Finding { is_problem, what, advice } in found {
@@ -35,7 +35,7 @@ pub async fn overview(cluster: &Cluster) -> Answer {
     if ranges.len() > OVERVIEW_RANGES {
         let _ = writeln!(text, "and {} more: see `kontiki ranges list`", ranges.len() - OVERVIEW_RANGES);
     }
-    let mut json = health.json();
+    let mut json = json::health(&health);
     json["ranges"] = range_json(status, ranges);
     Answer::new(text, json).failing((verdict.state != State::Healthy).then(Failure::silent))
 }

@@ -178,6 +178,30 @@ impl Client {
         &*self.shared.clock
     }
 
+    /// A client that asks this store whatever any store can answer.
+    pub(crate) fn through(&self, store: StoreId) -> Client {
+        struct Through(Arc<dyn Service>, StoreId);
+        impl Service for Through {
+            fn call(
+                &self,
+                store: Option<StoreId>,
+                request: Request,
+            ) -> futures_util::future::BoxFuture<'_, Result<Response, Error>> {
+                self.0.call(store.or(Some(self.1)), request)
+            }
+        }
+        Client::new(Arc::new(Through(Arc::clone(&self.shared.service), store)), Arc::clone(&self.shared.clock))
+    }
+
+    pub(crate) fn now(&self) -> Duration {
+        self.clock().now()
+    }
+
+    /// Waits for a future, but not for longer than `timeout`.
+    pub(crate) async fn within<F: Future>(&self, timeout: Duration, future: F) -> Option<F::Output> {
+        kontiki_world::before(self.clock(), self.now() + timeout, future).await
+    }
+
     pub(super) fn backoff(&self) -> Backoff<'_> {
         Backoff::new(self.clock(), self.timeout)
     }

@@ -7,6 +7,8 @@ use kontiki_raft::NodeId;
 use kontiki_store::{StopReason, Store};
 use tokio::sync::watch;
 
+use crate::executor::Scope;
+
 /// The current process of each member, if it is running. Clones are the same directory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Directory(Arc<Mutex<BTreeMap<NodeId, Option<Resident>>>>);
@@ -16,6 +18,7 @@ pub(crate) struct Directory(Arc<Mutex<BTreeMap<NodeId, Option<Resident>>>>);
 struct Resident {
     store: Store,
     life: u64,
+    scope: Scope,
     failed: watch::Receiver<Option<StopReason>>,
     /// Dropped when the process ends.
     end: watch::Sender<()>,
@@ -27,6 +30,8 @@ pub(crate) struct Connection {
     pub(crate) store: Store,
     /// The number of the process, counted for each member.
     pub(crate) life: u64,
+    /// Tasks with this scope run in the process.
+    pub(crate) scope: Scope,
     end: watch::Receiver<()>,
 }
 
@@ -50,8 +55,8 @@ impl Directory {
     }
 
     /// The process of a member has started.
-    pub(crate) fn began(&self, member: NodeId, life: u64, store: Store) {
-        let resident = Resident { failed: store.failed(), store, life, end: watch::Sender::new(()) };
+    pub(crate) fn began(&self, member: NodeId, life: u64, scope: Scope, store: Store) {
+        let resident = Resident { failed: store.failed(), store, life, scope, end: watch::Sender::new(()) };
         let former = self.lock().insert(member, Some(resident));
         drop(former); // the end of this process may not have been reported
     }
@@ -73,7 +78,12 @@ impl Directory {
     pub(crate) fn connect(&self, member: NodeId) -> Option<Connection> {
         let directory = self.lock();
         let resident = directory.get(&member)?.as_ref()?;
-        Some(Connection { store: resident.store.clone(), life: resident.life, end: resident.end.subscribe() })
+        Some(Connection {
+            store: resident.store.clone(),
+            life: resident.life,
+            scope: resident.scope,
+            end: resident.end.subscribe(),
+        })
     }
 
     /// All members that have ever had a process, sorted.

@@ -15,6 +15,7 @@ mod replay;
 mod requests;
 mod subject;
 mod subscription;
+pub(crate) mod verdict;
 mod witness;
 mod words;
 mod workload;

@@ -21,7 +21,7 @@ use super::directory::Directory;
 use super::probe::Probe;
 use super::workload::Mix;
 use super::{Content, Recorder};
-use crate::executor::Spawner;
+use crate::executor::{Scope, Spawner};
 use crate::marks::SharedMarks;
 use crate::observation::{End, Violation};
 use crate::subject::{Birth, Process, StartFailure, Subject};
@@ -44,7 +44,7 @@ const SPREAD: u64 = 0x9e37_79b9;
 #[derive(Debug)]
 pub struct EtcdSubject {
     mix: Mix,
-    directory: Directory,
+    pub(super) directory: Directory,
     recorder: Recorder,
     committed: Committed,
     memory: BoundedMemory,
@@ -127,7 +127,7 @@ impl Subject for EtcdSubject {
         self.recorder.history().lives.push((member, birth.spawner.now()));
         (self.settings, self.log) = (birth.settings, birth.log);
         let opened = open(&birth, options(&birth, self.mix.watch))?;
-        Ok(process(&self.directory, member, birth.life, opened))
+        Ok(process(&self.directory, member, (birth.life, birth.scope), opened))
     }
 
     fn gives_up(&self, member: NodeId) -> Option<String> {
@@ -262,13 +262,18 @@ pub(super) fn open(birth: &Birth, options: Options) -> Result<Opened, StartFailu
 }
 
 /// Lets a member run.
-pub(super) fn process(directory: &Directory, member: NodeId, life: u64, opened: Opened) -> Process<StoreMachine> {
+pub(super) fn process(
+    directory: &Directory,
+    member: NodeId,
+    (life, scope): (u64, Scope),
+    opened: Opened,
+) -> Process<StoreMachine> {
     let parts = opened.assemble(Arc::new(Nobody), Arc::default());
     let waits_for_space = parts.hold();
     // The other parts are dropped here. One of them would let a thread wait until a full disk has space, which is
     // impossible with a single thread.
     let MemberParts { engine, inbox, store, tasks, timings, .. } = parts;
-    directory.began(member, life, store);
+    directory.began(member, life, scope, store);
     Process {
         engine,
         inbox,

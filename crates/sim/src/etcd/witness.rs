@@ -32,7 +32,7 @@ impl Subject for EtcdWitness {
         // With its name, a member notices the directory of another one.
         let given = Given { name: true, ..Given::default() };
         let opened = open(&birth, Options { given, ..options(&birth, WatchBounds::default()) })?;
-        Ok(process(&self.directory, birth.member, birth.life, opened))
+        Ok(process(&self.directory, birth.member, (birth.life, birth.scope), opened))
     }
 
     fn gives_up(&self, member: NodeId) -> Option<String> {

@@ -129,6 +129,23 @@ impl Mix {
         }
     }
 
+    pub(crate) fn without_clients(seed: u64) -> Mix {
+        let calm = Mix::calm(seed);
+        Mix {
+            keys: 0,
+            own: 0,
+            ranges: 0,
+            txns: 0,
+            watches: 0,
+            leases: 0,
+            locks: 0,
+            elections: 0,
+            compactors: 0,
+            admins: 0,
+            ..calm
+        }
+    }
+
     /// Many more clients, requests and bytes.
     #[must_use]
     pub fn storm(seed: u64) -> Mix {

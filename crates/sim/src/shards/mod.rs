@@ -16,6 +16,7 @@ pub(crate) mod mistakes;
 mod scaling;
 mod site;
 mod subject;
+pub(crate) mod verdict;
 mod watch;
 mod wire;
 

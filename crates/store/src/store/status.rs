@@ -75,6 +75,13 @@ impl Store {
         }
     }
 
+    /// The connections to the other members, on which they ask each other for their status.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn transport(&self) -> Option<&kontiki_transport::Transport> {
+        self.0.peers.transport()
+    }
+
     /// The name of the history that this member belongs to. `None` for a moment after a founding, and until a member of
     /// this version has led a cluster that an older one founded.
     #[must_use]

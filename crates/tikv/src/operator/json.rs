@@ -1,6 +1,8 @@
 //! The cluster as JSON. Timestamps and the ID of the cluster are strings, because many readers round such large numbers.
 
+use kontiki_shards::health::Health;
 use kontiki_shards::{ClusterStatus, Keyspace, RangeInfo, StoreState, StoreStatus};
+use kontiki_verdict::State;
 use serde_json::{Value, json};
 
 use crate::operator::findings::{Finding, has_majority, range_state, store_state};
@@ -26,6 +28,21 @@ pub fn cluster(cluster: &ClusterStatus, findings: &[Finding]) -> Value {
         "keyspaces": cluster.keyspaces,
         "stores": cluster.stores.iter().map(store).collect::<Value>(),
     })
+}
+
+/// The same with its verdict.
+#[doc(hidden)]
+#[must_use]
+pub fn health(health: &Health) -> Value {
+    let (mut json, verdict) = (cluster(&health.status, &health.findings), &health.verdict);
+    json["healthy"] = (verdict.state == State::Healthy).into();
+    json["verdict"] = json!({
+        "state": verdict.state.word(),
+        "consequence": verdict.consequence,
+        "action": verdict.action,
+        "spare": verdict.spare,
+    });
+    json
 }
 
 /// A store.

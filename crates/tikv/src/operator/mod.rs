@@ -7,9 +7,8 @@
 //! - [`json`] writes all of it for programs;
 //! - [`reshape`] splits and merges ranges.
 
-pub mod findings;
-#[doc(hidden)]
-pub mod health;
+pub use kontiki_shards::findings;
+
 pub mod holds;
 pub mod json;
 pub mod keys;

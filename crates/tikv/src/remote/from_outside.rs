@@ -11,12 +11,12 @@ use kontiki_shards::{
 use kontiki_tls::Connector;
 use tokio::time::Instant;
 
-use crate::checkup::Checkup;
 use crate::envelope::{self, Addressee};
 use crate::introduction::Introduction;
 use crate::remote::address::Address;
 use crate::remote::connection::{Lost, OPEN_TIMEOUT};
 use crate::remote::pool::{CALL_TIMEOUT, Pool};
+use kontiki_shards::health::{Checkup, Examiner};
 
 /// A [`Service`] over the network. It connects when a store is first needed, within a tokio runtime.
 ///
@@ -68,7 +68,7 @@ impl Remote {
     }
 
     /// Asks a store how it is. One of an earlier release has only its warnings to tell.
-    pub(crate) async fn checkup(&self, cluster: u64, store: &StoreInfo) -> Result<Checkup, Error> {
+    async fn checkup(&self, cluster: u64, store: &StoreInfo) -> Result<Checkup, Error> {
         let (address, to) =
             (Address::parse(&store.client_url, false)?, Addressee { cluster: Some(cluster), store: Some(store.id) });
         let request =
@@ -211,6 +211,16 @@ impl Known {
                 Ok(_) | Err(_) => drop(self.stores.remove(&store.id)),
             }
         }
+    }
+}
+
+impl Examiner for Remote {
+    fn examine<'a>(
+        &'a self,
+        cluster: u64,
+        store: &'a StoreInfo,
+    ) -> futures_util::future::BoxFuture<'a, Option<Checkup>> {
+        Box::pin(async move { self.checkup(cluster, store).await.ok() })
     }
 }
 

@@ -15,7 +15,6 @@ use kontiki_shards::{Error, Response};
 use kontiki_tikv_api::kvrpcpb as pb;
 use tonic::Status;
 
-use crate::checkup::Checkup;
 use crate::envelope;
 use crate::grpc::{Frame, decode};
 use crate::introduction::Introduction;
@@ -23,6 +22,7 @@ use crate::services::keys::{at_range, whole};
 use crate::services::outcome::Outcome;
 use crate::services::placement::{members, regions, safe_points};
 use crate::shared::{Method, Server, Share};
+use kontiki_shards::health::Checkup;
 
 /// Answers one request, and counts it. The code of the error is `Unknown` if, and only if, a request for a region may
 /// have taken effect.

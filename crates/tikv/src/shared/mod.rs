@@ -33,6 +33,9 @@ pub(crate) struct Server {
     pub(crate) examiner: Remote,
     /// True if the console is served.
     pub(crate) console: bool,
+    /// Figures for the plots of the console.
+    #[cfg(feature = "console")]
+    pub(crate) timeline: Arc<kontiki_net::metrics::Timeline>,
     /// Counts and times of the calls.
     pub(crate) calls: Calls,
     /// Memory for large requests and responses.
@@ -52,6 +55,8 @@ impl Server {
             examiner: Remote::without_endpoints(connector.clone()),
             connector,
             console,
+            #[cfg(feature = "console")]
+            timeline: Arc::default(),
             calls,
             budget,
             connections: serving.counters(),

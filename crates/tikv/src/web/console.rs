@@ -1,18 +1,22 @@
 //! `/ui/`: the console and its data. The store searches and pages the ranges, so that the page stays quick with many.
 
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Instant;
+
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
-use kontiki_shards::{Keyspace, RangeInfo, Span, StoreId};
+use kontiki_net::metrics::Timeline;
+use kontiki_shards::{Keyspace, RangeInfo, Span, Store, StoreId};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
-use crate::operator::findings;
-use crate::operator::health::Health;
 use crate::operator::keys::{self, Form};
 use crate::operator::{json, locks};
 use crate::shared::Server;
 use crate::web::responses::{self, Refusal, expect};
 use crate::web::{buttons, page};
+use kontiki_shards::health::Health;
 
 /// Ranges on one page of the table.
 const PAGE: usize = 20;
@@ -32,9 +36,26 @@ pub(super) async fn respond(server: &Server, request: &Request<Bytes>) -> Result
             let cluster = responses::cluster(&server.store).await?;
             json::locks(&locks::report(&server.client, &cluster, Span::default(), LOCKS).await?, &cluster.keyspaces)
         }
-        Some(file) => return page::file(file),
+        Some("history") => {
+            return Ok(responses::typed(StatusCode::OK, "application/json", server.timeline.json(Instant::now())));
+        }
+        Some(file) => return page::file(file, &server.store.stores().borrow()),
     };
     Ok(responses::json(StatusCode::OK, &body))
+}
+
+/// Keeps the figures that the page plots. Without a majority of placement they are old, and left out.
+pub(crate) async fn record(store: Store, timeline: Arc<Timeline>) {
+    loop {
+        if store.reaches_placement(Timeline::INTERVAL / 2).await
+            && let Ok(cluster) = responses::cluster(&store).await
+        {
+            let loads = || cluster.stores.iter().filter(|store| store.is_up).map(|store| &store.load);
+            let (requests, bytes): (u64, u64) = (loads().map(|it| it.requests).sum(), loads().map(|it| it.bytes).sum());
+            timeline.push(Instant::now(), json!({ "requests": requests, "bytes": bytes }).to_string());
+        }
+        tokio::time::sleep(Timeline::INTERVAL).await;
+    }
 }
 
 /// Which ranges the table shows.
@@ -43,6 +64,18 @@ struct Query {
     search: String,
     store: Option<StoreId>,
     page: usize,
+    sort: Sort,
+}
+
+/// The order of the table. Amounts begin with the largest, and a range without a leader comes first.
+#[derive(Debug, Default, PartialEq, Eq)]
+enum Sort {
+    #[default]
+    Keys,
+    Id,
+    Leader,
+    Size,
+    Load,
 }
 
 impl Query {
@@ -54,6 +87,16 @@ impl Query {
                 "search" => query.search = percent_decode_str(&value.replace('+', " ")).decode_utf8_lossy().into(),
                 "store" => query.store = Some(StoreId(value.parse().map_err(wrong)?)),
                 "page" => query.page = value.parse().map_err(wrong)?,
+                "sort" => {
+                    query.sort = match value {
+                        "keys" => Sort::Keys,
+                        "id" => Sort::Id,
+                        "leader" => Sort::Leader,
+                        "size" => Sort::Size,
+                        "load" => Sort::Load,
+                        _ => return Err(Refusal::invalid("`sort` must be keys, id, leader, size or load")),
+                    }
+                }
                 _ => {}
             }
         }
@@ -72,22 +115,28 @@ impl Query {
                     || key.as_ref().is_some_and(|key| descriptor.span.contains(key))
                     || keys::bound_name(&descriptor.span.start, keyspaces, "").contains(&self.search))
         };
-        ranges.iter().filter(is_found).collect()
+        let mut found: Vec<_> = ranges.iter().filter(is_found).collect();
+        match self.sort {
+            Sort::Keys => {}
+            Sort::Id => found.sort_by_key(|range| range.descriptor.id),
+            Sort::Leader => found.sort_by_key(|range| range.leader),
+            Sort::Size => found.sort_by_key(|range| Reverse(range.bytes)),
+            Sort::Load => found.sort_by_key(|range| Reverse(range.load)),
+        }
+        found
     }
 }
 
 async fn state(server: &Server, query: &Query) -> Result<Value, Refusal> {
     let health = Health::look(responses::cluster(&server.store).await?, &server.client, &server.examiner).await;
-    let (mut state, Health { status: cluster, ranges, .. }) = (health.json(), health);
+    let (mut state, Health { status: cluster, ranges, .. }) = (json::health(&health), health);
 
-    // The map has one number for each range: its leader, or 0 if it cannot have one.
-    let leader = |range: &RangeInfo| {
-        let leader = range.leader.filter(|_| findings::has_majority(&cluster, &range.descriptor));
-        leader.filter(|leader| findings::is_up(&cluster, *leader)).map_or(0, |leader| leader.0)
-    };
+    // The map has three numbers for each range. Its leader is 0 if it has none.
+    let leader = |range: &RangeInfo| range.leader.map_or(0, |leader| leader.0);
     state["map"] = json!({
         "ids": ranges.iter().map(|range| range.descriptor.id.0).collect::<Value>(),
         "leaders": ranges.iter().map(leader).collect::<Value>(),
+        "loads": ranges.iter().map(|range| range.load).collect::<Value>(),
     });
     let selected = query.select(&ranges, &cluster.keyspaces);
     let page = query.page.min(selected.len().saturating_sub(1) / PAGE);
@@ -108,13 +157,14 @@ mod tests {
         let range = |id, start: &'static str, end: &'static str, store| {
             let (span, voters) = (Span::new(start, end).encoded(), vec![StoreId(store)]);
             let descriptor = Descriptor { id: RangeId(id), span, voters, ..Descriptor::default() };
-            RangeInfo { descriptor, ..RangeInfo::default() }
+            RangeInfo { descriptor, load: id % 9, ..RangeInfo::default() }
         };
         let ranges = [range(2, "", "user a", 1), range(7, "user a", "user m", 1), range(9, "user m", "", 2)];
         let found = |text: &str| -> Vec<u64> {
             Query::read(text).unwrap().select(&ranges, &[]).iter().map(|range| range.descriptor.id.0).collect()
         };
         assert_eq!(found("page=3"), [2, 7, 9]);
+        assert_eq!(found("sort=load"), [7, 2, 9]);
         assert_eq!(found("search=user+k"), [7]);
         assert_eq!(found("search=%20m"), [2, 9]);
         assert_eq!(found("search=9&store=2"), [9]);

@@ -7,9 +7,9 @@ use kontiki_net::metrics::{Process, Text};
 use kontiki_shards::{ClusterStatus, Counters, DiskStatus, Request, Response, Store, StoreState, StoreStatus, Warning};
 use kontiki_verdict::{State, Verdict};
 
-use crate::operator::health::Health;
 use crate::shared::Server;
 use crate::web::responses;
+use kontiki_shards::health::Health;
 
 /// All metrics. What cannot be read at the moment is left out.
 pub(super) async fn text(server: &Server) -> String {

@@ -8,7 +8,7 @@
 #[cfg(feature = "console")]
 mod buttons;
 #[cfg(feature = "console")]
-mod console;
+pub(crate) mod console;
 mod guard;
 mod metrics;
 #[cfg(feature = "console")]

@@ -2,18 +2,19 @@
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
+use kontiki_shards::StoreInfo;
 
 use crate::web::responses::{self, Refusal};
 
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; \
-                      base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
-
-/// A file of the console. An empty path is the page itself.
-pub(super) fn file(path: &str) -> Result<Response<Bytes>, Refusal> {
+/// A file of the console. An empty path is the page itself, which may look for other `stores` when its own has ended.
+pub(super) fn file(path: &str, stores: &[StoreInfo]) -> Result<Response<Bytes>, Refusal> {
     let file = kontiki_pages::find(kontiki_pages::ranges::FILES, path).ok_or_else(Refusal::not_found)?;
     let mut response = responses::typed(StatusCode::OK, file.content_type(), file.bytes);
+    let policy = kontiki_net::page_policy(&stores.iter().map(|store| store.client_url.clone()).collect::<Vec<_>>());
+    response
+        .headers_mut()
+        .insert(header::CONTENT_SECURITY_POLICY, policy.try_into().map_err(|_| Refusal::unexpected())?);
     for (name, value) in [
-        (header::CONTENT_SECURITY_POLICY, POLICY),
         (header::X_FRAME_OPTIONS, "DENY"),
         (header::REFERRER_POLICY, "no-referrer"),
         (HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),

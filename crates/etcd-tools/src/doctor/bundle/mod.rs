@@ -183,7 +183,8 @@ fn of_cluster(cluster: &Cluster, harmless: &Harmless) -> Vec<(String, String)> {
         Err(trouble) => json!({ "endpoint": answer.endpoint, "error": trouble.text }),
     });
     let members = json!({ "members": cluster.facts.members.as_ref().ok(), "endpoints": Value::from_iter(answers) });
-    let status = serde_json::from_str(&judge(&cluster.facts).json().to_string()).unwrap_or_default();
+    let status =
+        serde_json::from_str(&crate::health::report::json(&judge(&cluster.facts)).to_string()).unwrap_or_default();
     let mut files = vec![
         ("status.json".to_owned(), format!("{}\n", harmless.json(&status))),
         ("members.json".to_owned(), format!("{:#}\n", harmless.json(&members))),

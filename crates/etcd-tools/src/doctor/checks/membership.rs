@@ -73,6 +73,7 @@ fn adopt(case: &Case<'_>, finding: &report::Finding, found: &mut Found) {
         }
         // There are more precise findings for these.
         "versions-differ" => return,
+        "no-leader" if finding.follows => return,
         "member-error" if has("kontiki_disk_full") || has("kontiki_disk_stalled") => return,
         "no-quorum" if case.report.voters > 0 => Finding::new(id, what, REGAIN_QUORUM),
         "member-down" | "member-never-started" => missing(case, finding),

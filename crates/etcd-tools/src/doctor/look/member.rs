@@ -70,7 +70,9 @@ pub async fn visit(context: &Context, answer: &Answer, connection: Option<&Conne
 }
 
 async fn observe(context: &Context, endpoint: &str) -> Result<Observed, String> {
-    let read = async || match context.http(endpoint, Request::get("/metrics", context.settings.command_timeout)).await?
+    let read = async || match context
+        .http(endpoint, Request::get("/metrics?verdict=no", context.settings.command_timeout))
+        .await?
     {
         response if response.status == 200 => Ok((Metrics { text: response.body }, response.clock)),
         response => Err(format!("/metrics has the status {}", response.status)),

@@ -208,6 +208,12 @@ pub(super) static PROCESS: &[MetricFamily] = &[
 
 pub(super) static OURS: &[MetricFamily] = &[
     same(
+        "kontiki_cluster_state",
+        Gauge,
+        &["state"],
+        "1 for the state that the cluster has as this member sees it, as in `kontiki ctl status`.",
+    ),
+    same(
         "kontiki_disk_full",
         Gauge,
         &[],

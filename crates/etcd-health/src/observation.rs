@@ -1,29 +1,29 @@
 //! Puts the reports of the members into the terms of the [verdict](kontiki_verdict).
 
 use kontiki_api::rpc::{Member, StatusResponse};
-use kontiki_etcd_client::messages::MemberError;
-use kontiki_etcd_client::trouble::{Cause, Trouble};
 use kontiki_verdict::{Condition, Group, Observation};
 
+use super::facts::Facts;
+use super::messages::MemberError;
 use super::report::{Finding, Weight};
+use super::trouble::{Cause, Trouble};
 
 const RECOVERY: &str = "the runbook \"Quorum lost\"";
 
 /// A member, and its status or why there is none.
 pub type Sighting<'a> = (&'a Member, Result<&'a StatusResponse, Option<&'a Trouble>>);
 
-/// `quorum` is the result of a confirmed read. `is_listed` is false if `members` are only those that have answered.
-pub fn observation(
-    members: &[Sighting<'_>],
-    is_listed: bool,
-    quorum: &Result<(), Trouble>,
-    findings: &[Finding],
-) -> Observation {
+/// `is_listed` is false if `members` are only those that have answered.
+pub fn observation(members: &[Sighting<'_>], is_listed: bool, facts: &Facts, findings: &[Finding]) -> Observation {
+    let is_full = |status: &StatusResponse| {
+        status.errors.iter().any(|error| matches!(MemberError::read(error), MemberError::DiskFull(_)))
+    };
     let member = |(member, status): &Sighting<'_>| {
         let hangs = |error: &String| matches!(MemberError::read(error), MemberError::DiskHangs(_));
         let condition = match status {
             Ok(status) if status.errors.iter().any(hangs) => Condition::DiskHangs,
-            Ok(status) if status.leader == 0 => Condition::CutOff,
+            Ok(status) if is_full(status) => Condition::DiskFull,
+            Ok(status) if status.leader == 0 || facts.unheard.contains(&member.id) => Condition::CutOff,
             Ok(_) => Condition::Works,
             Err(Some(trouble)) if trouble.cause == Cause::Alone => Condition::CutOff,
             Err(Some(trouble)) if trouble.is_on_this_side() => Condition::Unchecked,
@@ -35,7 +35,8 @@ pub fn observation(
     let group = Group {
         voters: (0..members.len()).filter(|place| !members[*place].0.is_learner).collect(),
         is_vital: true,
-        is_confirmed: quorum
+        is_confirmed: facts
+            .quorum
             .as_ref()
             .map_or_else(|trouble| (!trouble.is_on_this_side()).then_some(false), |()| Some(true)),
     };
@@ -44,11 +45,19 @@ pub fn observation(
         what: sentence(&finding.what),
         action: sentence(&finding.advice),
     };
+    // Such a leader refuses writes until another member has taken over.
+    let full_leader =
+        members.iter().find(|(member, status)| status.is_ok_and(|it| it.leader == member.id && is_full(it)));
+    let refusal = full_leader.map(|(member, _)| kontiki_verdict::Trouble {
+        stops_writes: true,
+        what: format!("The disk of {}, the leader, is full.", member.name),
+        action: "Make room on it.".to_owned(),
+    });
     let problems = findings.iter().filter(|finding| finding.weight == Weight::Problem);
     Observation {
         members: members.iter().map(member).collect(),
         groups: is_listed.then_some(group).into_iter().collect(),
-        troubles: problems.map(trouble).collect(),
+        troubles: refusal.into_iter().chain(problems.map(trouble)).collect(),
         recovery: RECOVERY.to_owned(),
         ..Observation::default()
     }

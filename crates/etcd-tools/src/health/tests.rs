@@ -1,12 +1,12 @@
 #![allow(clippy::unwrap_used)]
-use kontiki_api::rpc::{AlarmMember, ResponseHeader};
-
-use super::super::facts::Answer;
-use super::super::report::Weight;
-use super::super::screen;
+use kontiki_api::rpc::{AlarmMember, AlarmType, Member, ResponseHeader, StatusResponse};
 use kontiki_etcd_client::messages::Refusal;
+use kontiki_etcd_client::trouble::Trouble;
 
-use super::*;
+use super::facts::{Answer, Facts};
+use super::judge::judge;
+use super::report::{Report, Role, Weight, json};
+use super::screen;
 
 fn member(id: u64) -> Member {
     Member {
@@ -31,20 +31,30 @@ fn answer(id: u64, change: impl Fn(&mut StatusResponse)) -> Answer {
         ..Default::default()
     };
     change(&mut status);
-    Answer { endpoint: format!("http://c:{id}"), status: Ok(status) }
+    Answer { endpoint: format!("http://c:{id}"), aliases: Vec::new(), status: Ok(status) }
 }
 
 fn gone(id: u64) -> Answer {
-    Answer { endpoint: format!("http://c:{id}"), status: Err(Trouble::away("Connection refused")) }
+    Answer { endpoint: format!("http://c:{id}"), aliases: Vec::new(), status: Err(Trouble::away("Connection refused")) }
 }
 
 /// Asked without what it takes to be let in.
 fn locked(id: u64) -> Answer {
-    Answer { endpoint: format!("http://c:{id}"), status: Err(Trouble::settings("it wants a certificate")) }
+    Answer {
+        endpoint: format!("http://c:{id}"),
+        aliases: Vec::new(),
+        status: Err(Trouble::settings("it wants a certificate")),
+    }
 }
 
 fn facts(answers: Vec<Answer>) -> Facts {
-    Facts { members: Ok((1..=3).map(member).collect()), answers, alarms: Ok(Vec::new()), quorum: Ok(()) }
+    Facts {
+        members: Ok((1..=3).map(member).collect()),
+        answers,
+        alarms: Ok(Vec::new()),
+        quorum: Ok(()),
+        unheard: Vec::new(),
+    }
 }
 
 fn well() -> Facts {
@@ -70,7 +80,7 @@ fn a_cluster_that_is_well() {
          \x20 m3  0000000000000003  follower     3.7.1  1.0 MB  applied 100  http://c:3\n"
     );
     assert!(screen::draw(&report, true).contains("\x1b[32mhealthy\x1b[0m"));
-    assert!(report.json().to_string().starts_with("{\"healthy\":true,\"clusterID\":\"7\",\"leader\":\"1\","));
+    assert!(json(&report).to_string().starts_with("{\"healthy\":true,\"clusterID\":\"7\",\"leader\":\"1\","));
 }
 
 #[test]
@@ -90,13 +100,23 @@ fn a_majority_is_gone() {
     let problems = problems(&report);
     assert!(problems.contains(&"there is no leader"), "{problems:?}");
     assert!(problems.contains(&"1 of 3 voters answer, 2 are needed: nothing can be written"), "{problems:?}");
-    assert!(screen::draw(&report, false).contains("writes have stopped"));
+    let text = screen::draw(&report, false);
+    assert!(
+        text.contains("Writes have stopped. Start m2 or m3.") && !text.contains("PROBLEM there is no leader"),
+        "{text}"
+    );
 }
 
 /// Facts where no endpoint could be reached.
 fn nothing(answer: Answer) -> Facts {
     let why = answer.status.clone().unwrap_err();
-    Facts { members: Err(why.clone()), answers: vec![answer], alarms: Err(why.clone()), quorum: Err(why) }
+    Facts {
+        members: Err(why.clone()),
+        answers: vec![answer],
+        alarms: Err(why.clone()),
+        quorum: Err(why),
+        unheard: Vec::new(),
+    }
 }
 
 #[test]
@@ -131,7 +151,7 @@ fn what_the_command_line_lacks_says_nothing_about_the_cluster() {
         text.contains("seems healthy, but not everything could be checked") && text.contains("it accepts writes"),
         "{text}"
     );
-    assert!(report.json().to_string().contains("\"writable\":true"));
+    assert!(json(&report).to_string().contains("\"writable\":true"));
 }
 
 #[test]
@@ -198,8 +218,11 @@ fn alarms_clusters_and_new_members() {
 
 #[test]
 fn the_reason_is_found_at_an_endpoint_in_another_spelling() {
-    let report =
-        judge(&facts(vec![answer(1, |_| ()), answer(2, |_| ()), Answer { endpoint: "c:3".into(), ..gone(3) }]));
+    let report = judge(&facts(vec![
+        answer(1, |_| ()),
+        answer(2, |_| ()),
+        Answer { endpoint: "c:3".into(), aliases: vec!["http://c:3".into()], ..gone(3) },
+    ]));
     assert!(report.findings[0].what.ends_with("Connection refused"), "{:?}", report.findings);
 }
 
@@ -208,4 +231,9 @@ fn two_members_that_were_both_forced_to_go_on_alone_are_a_problem() {
     let answers = vec![answer(1, |_| ()), answer(2, |status| status.leader = 2)];
     let report = judge(&Facts { members: Ok(vec![member(1)]), ..facts(answers) });
     assert!(problems(&report)[0].starts_with("members 1 and 2 each lead a cluster"), "{:?}", report.findings);
+}
+
+#[test]
+fn the_store_and_its_readers_have_the_same_mark_for_two_histories() {
+    assert_eq!(kontiki_etcd_client::messages::HISTORY_CONFLICT, kontiki_store::HISTORY_CONFLICT);
 }

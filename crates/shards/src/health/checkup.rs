@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use kontiki_shards::{Client, Error, Request, Store, StoreId, StoreState, Warning};
+use crate::{Client, Error, Request, Store, StoreId, StoreState, Warning};
+use futures_util::future::{join, join_all};
 use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
 
 /// Time limit for each of its questions. They are asked at the same time.
 const TIMEOUT: Duration = Duration::from_millis(900);
@@ -15,34 +14,36 @@ const TRIED_MAX: usize = 4;
 /// The state of a store at this moment. New fields are added with a default, because it travels as JSON.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Checkup {
-    pub(crate) is_cut_off: bool,
-    pub(crate) does_disk_hang: bool,
+pub struct Checkup {
+    pub is_cut_off: bool,
+    pub does_disk_hang: bool,
+    pub is_disk_full: bool,
     /// Why it refuses writes, and what to do.
-    pub(crate) refusal: Option<(String, String)>,
+    pub refusal: Option<(String, String)>,
     /// Its warnings: what is the case, and what to do.
-    pub(crate) warnings: Vec<(String, String)>,
+    pub warnings: Vec<(String, String)>,
     /// Stores whose ports for clients it cannot reach.
-    pub(crate) misses: Vec<StoreId>,
+    pub misses: Vec<StoreId>,
 }
 
 impl Checkup {
-    pub(crate) async fn of(store: &Store, client: &Client) -> Checkup {
+    pub async fn of(store: &Store, client: &Client) -> Checkup {
         let stores = store.stores().borrow().clone();
         let mut others: Vec<_> =
             stores.iter().filter(|it| it.state != StoreState::Removed && it.id != store.id()).map(|it| it.id).collect();
         others.sort_by_key(|other| (*other < store.id(), *other));
         let misses = async |other: &StoreId| {
-            let response = timeout(TIMEOUT, client.call_store(*other, Request::Waits)).await;
-            matches!(response, Err(_) | Ok(Err(Error::Unavailable(_) | Error::Unknown(_)))).then_some(*other)
+            let response = client.within(TIMEOUT, client.call_store(*other, Request::Waits)).await;
+            matches!(response, None | Some(Err(Error::Unavailable(_) | Error::Unknown(_)))).then_some(*other)
         };
         let (reaches_placement, misses) =
-            tokio::join!(store.reaches_placement(TIMEOUT), join_all(others.iter().take(TRIED_MAX).map(misses)));
+            join(store.reaches_placement(TIMEOUT), join_all(others.iter().take(TRIED_MAX).map(misses))).await;
         let (warnings, words) = (store.warnings(), |warning: &Warning| (warning.what(), warning.advice()));
         let refuses = |warning: &&Warning| matches!(warning, Warning::DiskFull { .. } | Warning::RefusesClients { .. });
         Checkup {
             is_cut_off: !reaches_placement,
             does_disk_hang: store.does_disk_hang(),
+            is_disk_full: warnings.contains(&Warning::DiskFull { store: store.id() }),
             refusal: warnings.iter().find(refuses).map(words),
             warnings: warnings.iter().map(words).collect(),
             misses: misses.into_iter().flatten().collect(),

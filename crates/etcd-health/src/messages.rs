@@ -1,8 +1,10 @@
 //! Turns the fixed messages of servers into types. In etcd's protocol many errors differ only in their text, which clients
 //! are meant to compare. No other code of the commands looks at these texts.
 
-use kontiki_store::HISTORY_CONFLICT;
 use tonic::Status;
+
+/// Begins what a member says about members of another history.
+pub const HISTORY_CONFLICT: &str = "HISTORY CONFLICT";
 
 /// An error of a call that a command treats in a special way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +52,7 @@ impl Refusal {
     }
 }
 
-/// One of the errors in the status of a member. The console reads them in the same way (`console/messages.js`).
+/// One of the errors in the status of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberError<'a> {
     NoLeader,
@@ -58,6 +60,7 @@ pub enum MemberError<'a> {
     /// Members have different histories. The text says how to go on.
     HistoryConflict(&'a str),
     DiskHangs(&'a str),
+    DiskFull(&'a str),
     Other(&'a str),
 }
 
@@ -68,6 +71,7 @@ impl MemberError<'_> {
         match text {
             "etcdserver: no leader" => MemberError::NoLeader,
             "kontiki: the disk with this member's log does not respond" => MemberError::DiskHangs(text),
+            "kontiki: a disk of this member is full" => MemberError::DiskFull(text),
             _ if text.starts_with(HISTORY_CONFLICT) => MemberError::HistoryConflict(text),
             _ if first_but_id.is_some_and(|field| field.starts_with("alarm:")) => MemberError::Alarm,
             _ => MemberError::Other(text),

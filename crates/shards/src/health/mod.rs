@@ -1,24 +1,32 @@
 //! The health of a sharded cluster, as `kontiki ranges`, the console and the metrics show it. Every store is asked, because what
 //! placement knows is seconds old, and without its majority it knows nothing.
 
+#![allow(missing_docs)]
+
+mod checkup;
+pub mod findings;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use futures_util::future::join_all;
-use kontiki_shards::{Client, Closure, ClusterStatus, Placement, RangeInfo, Request, Response, Setting, Span};
-use kontiki_shards::{StoreId, StoreLoad, StoreState, StoreStatus};
-use kontiki_verdict::{Condition, Group, Member, Observation, State, Trouble, Verdict, judge};
-use serde_json::{Value, json};
-use tokio::time::timeout;
+use crate::{Client, Closure, ClusterStatus, Placement, RangeInfo, Request, Response, Setting, Span};
+use crate::{StoreId, StoreInfo, StoreLoad, StoreState, StoreStatus};
+use futures_util::future::{BoxFuture, join_all, join3};
+use kontiki_verdict::{Condition, Group, Member, Observation, Trouble, Verdict, judge};
 
-use crate::checkup::Checkup;
-use crate::operator::findings::{self, Finding};
-use crate::remote::Remote;
+pub use checkup::Checkup;
+use findings::Finding;
 
 /// Longest wait for a store. It takes up to a second for its own questions.
 const TIMEOUT: Duration = Duration::from_millis(1_500);
 /// A store that runs has been heard within this time: its report takes up to a second, and so does the news of it.
 const HEARD_MS: u64 = 2_200;
+
+/// Reaches stores for their checkups.
+pub trait Examiner: Sync {
+    /// The checkup of a store of this cluster, if it answers.
+    fn examine<'a>(&'a self, cluster: u64, store: &'a StoreInfo) -> BoxFuture<'a, Option<Checkup>>;
+}
 
 /// The cluster as it is now.
 #[derive(Debug)]
@@ -34,47 +42,43 @@ pub struct Health {
 
 impl Health {
     /// Asks all stores of `status`.
-    pub async fn look(mut status: ClusterStatus, client: &Client, remote: &Remote) -> Health {
-        let began = Instant::now();
+    pub async fn look(mut status: ClusterStatus, client: &Client, examiner: &dyn Examiner) -> Health {
+        let began = client.now();
+        let elapsed = || client.now() - began;
         let ask = async |store: &StoreStatus| {
-            let checkup = timeout(TIMEOUT, remote.checkup(status.cluster, &store.info)).await;
-            Some((store.info.id, checkup.ok()?.ok()?))
+            let checkup = client.within(TIMEOUT, examiner.examine(status.cluster, &store.info)).await;
+            Some((store.info.id, checkup??))
         };
         let present = status.stores.iter().filter(|store| store.info.state != StoreState::Removed);
-        let (checkups, ranges, marks) = tokio::join!(
-            join_all(present.map(ask)),
-            timeout(2 * TIMEOUT, client.ranges(Span::default())),
-            timeout(TIMEOUT, client.call(Request::Placement(Placement::Settings(findings::marks())))),
-        );
-        let checkups: BTreeMap<StoreId, Checkup> = checkups.into_iter().flatten().collect();
-        let mut ranges = ranges.ok().and_then(Result::ok).unwrap_or_default();
-        let marks = if let Ok(Ok(Response::Settings(_, marks))) = marks { Some(marks) } else { None };
-        let is_confirmed = marks.is_some() || checkups.values().any(|checkup| !checkup.is_cut_off);
-        if is_confirmed && status.stores.iter().any(|store| store.is_up && !checkups.contains_key(&store.info.id)) {
+        let checkups: BTreeMap<StoreId, Checkup> = join_all(present.map(ask)).await.into_iter().flatten().collect();
+        // Any other store may hang, or know only what was true before it was cut off.
+        let best = checkups.iter().min_by_key(|(id, it)| (it.is_cut_off, it.does_disk_hang, **id != status.store));
+        let client = &best.map_or_else(|| client.clone(), |(id, _)| client.through(*id));
+        let is_reached = best.is_some_and(|(_, checkup)| !checkup.is_cut_off);
+        if is_reached && status.stores.iter().any(|store| store.is_up && !checkups.contains_key(&store.info.id)) {
             // Only the next report shows whether such a store has just ended, or still runs.
-            tokio::time::sleep(Duration::from_millis(HEARD_MS).saturating_sub(began.elapsed())).await;
-            if let Ok(Ok(Response::Cluster(now))) =
-                timeout(TIMEOUT, client.call(Request::Placement(Placement::Cluster))).await
-            {
-                status = *now;
-            }
+            client
+                .within(Duration::from_millis(HEARD_MS).saturating_sub(elapsed()), std::future::pending::<()>())
+                .await;
         }
+        let timeout = if is_reached { 2 * TIMEOUT } else { TIMEOUT / 2 };
+        let (now, ranges, marks) = join3(
+            client.within(timeout, client.call(Request::Placement(Placement::Cluster))),
+            client.within(timeout, client.ranges(Span::default())),
+            client.within(timeout, client.call(Request::Placement(Placement::Settings(findings::marks())))),
+        )
+        .await;
+        if let Some(Ok(Response::Cluster(now))) = now {
+            status = ClusterStatus { store: status.store, ..*now };
+        }
+        let mut ranges = ranges.and_then(Result::ok).unwrap_or_default();
+        let marks = if let Some(Ok(Response::Settings(_, marks))) = marks { Some(marks) } else { None };
+        let is_confirmed = marks.is_some() || is_reached;
         correct(&mut status, &mut ranges, &checkups, is_confirmed);
         let mut health =
-            conclude(status, ranges, &checkups, marks.as_deref().unwrap_or_default(), is_confirmed, began.elapsed());
+            conclude(status, ranges, &checkups, marks.as_deref().unwrap_or_default(), is_confirmed, elapsed());
         health.findings.sort_by_key(|finding| !finding.is_problem);
         health
-    }
-
-    /// The cluster with its stores and its verdict, but without its ranges.
-    #[must_use]
-    pub fn json(&self) -> Value {
-        let (mut json, Verdict { state, consequence, action, spare }) =
-            (super::json::cluster(&self.status, &self.findings), &self.verdict);
-        json["healthy"] = (*state == State::Healthy).into();
-        json["verdict"] =
-            json!({ "state": state.word(), "consequence": consequence, "action": action, "spare": spare });
-        json
     }
 }
 
@@ -93,8 +97,14 @@ fn correct(
             (store.leaders, store.load.requests) = (0, 0);
         }
     }
-    for range in ranges {
-        range.leader.take_if(|leader| !findings::is_up(status, *leader));
+    for range in ranges.iter_mut() {
+        range
+            .leader
+            .take_if(|leader| !findings::is_up(status, *leader) || !findings::has_majority(status, &range.descriptor));
+    }
+    // Placement remembers the last leader of each range, also if that cannot lead any more.
+    for store in status.stores.iter_mut().filter(|_| !ranges.is_empty() || !is_confirmed) {
+        store.leaders = ranges.iter().filter(|range| range.leader == Some(store.info.id)).count() as u64;
     }
     status.placement.leader.take_if(|_| !is_confirmed);
 }
@@ -114,6 +124,7 @@ fn conclude(
     let stores: Vec<&StoreStatus> = status.stores.iter().filter(is_needed).collect();
     let condition = |store: &StoreStatus| match checkups.get(&store.info.id) {
         Some(checkup) if checkup.does_disk_hang => Condition::DiskHangs,
+        Some(checkup) if checkup.is_disk_full => Condition::DiskFull,
         Some(checkup) if checkup.is_cut_off => Condition::CutOff,
         Some(_) => Condition::Works,
         None if store.is_up => Condition::Hidden,
@@ -130,13 +141,18 @@ fn conclude(
         is_confirmed: None,
     }));
 
+    if ranges.is_empty() && is_confirmed {
+        groups.clear(); // any range may lack its majority
+    }
+
     // Several stores may have noticed the same.
     let warnings: BTreeSet<_> = checkups.values().flat_map(|checkup| &checkup.warnings).collect();
     let mut found: Vec<Finding> =
         warnings.into_iter().map(|(what, advice)| Finding::problem(printable(what), printable(advice))).collect();
     found.extend(stores.iter().filter_map(|store| of_store(store, condition(store), checkups, is_confirmed)));
     let mut others = findings::with_marks(&status, &ranges, marks);
-    if ranges.is_empty() {
+    // Both only follow from a placement without a majority, which has a finding of its own.
+    if ranges.is_empty() && findings::has_majority(&status, &status.placement.descriptor) {
         others.insert(0, findings::no_ranges());
     } else if !is_confirmed && !others.iter().any(|finding| finding.is_problem) {
         others.insert(0, findings::unconfirmed());
@@ -200,6 +216,7 @@ fn of_store(
 }
 
 /// Text from another process cannot move the cursor of a terminal.
-fn printable(text: &str) -> String {
+#[must_use]
+pub fn printable(text: &str) -> String {
     text.replace(char::is_control, " ")
 }

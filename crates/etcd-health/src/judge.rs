@@ -3,20 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kontiki_api::rpc::{AlarmMember, AlarmType, Member, StatusResponse};
-use kontiki_cli::output::gotext;
-use kontiki_etcd_client::messages::MemberError;
-use kontiki_etcd_client::names::Names;
-use kontiki_etcd_client::trouble::{Cause, Trouble, advice};
-use kontiki_store::HISTORY_CONFLICT;
 use kontiki_verdict::State;
 
 use super::facts::{Answer, Facts};
+use super::messages::{HISTORY_CONFLICT, MemberError};
+use super::names::Names;
 use super::observation::{alone, observation};
 use super::report::{Finding, Report, Role, Row, Subject};
+use super::trouble::{Cause, Trouble, advice};
 
 /// Number of log entries that a member may be behind without a message, because the members do not respond at the same
 /// moment.
-const LAG: u64 = 1_000;
+pub const LAG: u64 = 1_000;
 /// Percentage of the quota from which on a member is reported as nearly full.
 const NEARLY_FULL: i64 = 80;
 
@@ -47,11 +45,13 @@ pub fn judge(facts: &Facts) -> Report {
     versions(&rows, &mut findings);
     lagging(&rows, leader, &mut findings);
     own_words(&rows, &answered, &mut findings);
+    unheard(&rows, &answered, facts, &mut findings);
     space(&rows, &answered, &mut findings);
     let votes = Votes::count(&members, &answered, facts, is_listed);
     let writable = writable(facts, leader != 0 && votes.reachable >= votes.quorum);
     findings.extend(votes.finding(writable));
     findings.sort_by_key(|finding| finding.weight);
+    fold(&mut findings);
     let header = answered.values().filter_map(|status| status.header).next().unwrap_or_default();
     let term = answered.values().map(|status| status.raft_term).max().unwrap_or_default();
     let sight = |member: &Member| answered.get(&member.id).copied().ok_or_else(|| trouble_with(member, facts));
@@ -60,7 +60,7 @@ pub fn judge(facts: &Facts) -> Report {
     let mut verdict =
         kontiki_verdict::judge(&match facts.answers.iter().find(is_alone).filter(|_| answered.is_empty()) {
             Some(answer) => alone(&answer.endpoint),
-            None => observation(&sightings, is_listed, &facts.quorum, &findings),
+            None => observation(&sightings, is_listed, facts, &findings),
         });
     if let Some(conflict) = findings.iter().find(|finding| finding.id == "two-histories") {
         // Whatever else is wrong, nothing may be started or replaced before that is decided.
@@ -168,7 +168,7 @@ fn not_asked(answer: &Answer) -> Option<Finding> {
             format!("{} is a store of a sharded cluster, and this command is for the etcd store", answer.endpoint),
             way_out(trouble),
         ),
-        Cause::Name | Cause::Settings | Cause::Refused(_) | Cause::LoginTimeout => {
+        Cause::Name | Cause::Settings | Cause::Refused(_) | Cause::LoginTimeout | Cause::Unseen => {
             Finding::unknown(Subject::Status, what, way_out(trouble))
         }
     })
@@ -190,6 +190,7 @@ fn way_out(trouble: &Trouble) -> String {
         Cause::ShardedStore => {
             "`kontiki ranges` with the same --endpoints shows the health of a sharded cluster".to_string()
         }
+        Cause::Unseen => "ask it with `kontiki ctl status`".to_string(),
         Cause::Name => "use a name that this machine can resolve, or an IP address".to_string(),
         Cause::Alone => OTHERS_MISSING.to_string(),
         Cause::OtherHistory => KEEP_BOTH.to_string(),
@@ -358,8 +359,7 @@ fn unreachable(
                     why.map_or("somebody else answers there", |trouble| &trouble.text)
                 ),
                 if can_change {
-                    "start it with its data directory. If that is lost, remove the member with `ctl member remove` and \
-                     add a new one"
+                    "start it with its data directory. If that is lost, replace the member with `ctl member replace`"
                 } else {
                     "start it with its data directory"
                 },
@@ -434,6 +434,17 @@ fn lagging(rows: &[Row], leader: u64, findings: &mut Vec<Finding>) {
     }
 }
 
+fn unheard(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, facts: &Facts, findings: &mut Vec<Finding>) {
+    // What a member says about itself has a finding already.
+    let notices_nothing =
+        |row: &&Row| answered.get(&row.id).is_some_and(|status| status.leader != 0 && status.errors.is_empty());
+    for row in rows.iter().filter(|row| facts.unheard.contains(&row.id)).filter(notices_nothing) {
+        let what = format!("{} hears the leader, but gets no response from it", row.name);
+        let advice = "check the network from this member to the peer URLs of the others, and the speed of its disk";
+        findings.push(Finding::problem("member-cut-off", what, advice).about(row.id));
+    }
+}
+
 fn own_words(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<Finding>) {
     for row in rows {
         let Some(status) = answered.get(&row.id) else { continue };
@@ -442,11 +453,13 @@ fn own_words(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: 
                 // There are separate and more detailed findings for these.
                 MemberError::NoLeader | MemberError::Alarm => continue,
                 MemberError::HistoryConflict(text) => two_histories(&row.name, text),
-                MemberError::DiskHangs(text) | MemberError::Other(text) => Finding::problem(
-                    "member-error",
-                    format!("{} reports: {text}", row.name),
-                    "see its log for details. If the disk fails, replace the member and its disk",
-                ),
+                MemberError::DiskHangs(text) | MemberError::DiskFull(text) | MemberError::Other(text) => {
+                    Finding::problem(
+                        "member-error",
+                        format!("{} reports: {text}", row.name),
+                        "see its log for details. If the disk fails, replace the member and its disk",
+                    )
+                }
             };
             findings.push(finding.about(row.id));
         }
@@ -457,7 +470,7 @@ fn space(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: &mut
     for row in rows.iter().filter(|row| answered.contains_key(&row.id) && row.quota > 0) {
         let percent = row.db_size.saturating_mul(100) / row.quota;
         if percent >= NEARLY_FULL {
-            let size = |bytes: i64| gotext::size(u64::try_from(bytes).unwrap_or_default());
+            let size = |bytes: i64| kontiki_verdict::size(u64::try_from(bytes).unwrap_or_default());
             findings.push(Finding::note(
                 "quota-nearly-full",
                 format!("{} has used {percent}% of its quota ({} of {})", row.name, size(row.db_size), size(row.quota)),
@@ -501,5 +514,16 @@ fn alarms(facts: &Facts, members: &[Member], findings: &mut Vec<Finding>) {
     }
 }
 
-#[cfg(test)]
-mod tests;
+/// Marks what only follows from members that are down, or from a missing majority.
+fn fold(findings: &mut [Finding]) {
+    let has = |id| findings.iter().any(|finding| finding.id == id);
+    let (lacks_quorum, lacks_member) = (has("no-quorum"), has("member-down") || has("member-never-started"));
+    let lacks_leader = has("no-leader");
+    for finding in findings {
+        finding.follows = match finding.id {
+            "no-leader" | "member-cut-off" => lacks_quorum,
+            "quorum-at-risk" => lacks_member,
+            _ => finding.gap == Some(Subject::Alarms) && (lacks_quorum || lacks_leader),
+        };
+    }
+}

@@ -1,11 +1,11 @@
 //! What needs an operator's attention, and what to do about it.
 
-use kontiki_shards::{
+use crate::{
     Closure, ClusterStatus, Descriptor, ENCODED_KEYS_MARK, FOUNDING_MARK, RangeInfo, Setting, Span, StoreId,
     StoreState, StoreStatus,
 };
 
-pub use kontiki_shards::RESTORE_MARK;
+pub use crate::RESTORE_MARK;
 
 /// Something that an operator should know.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -260,7 +260,7 @@ pub fn duration(millis: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use kontiki_shards::StoreInfo;
+    use crate::StoreInfo;
 
     use super::*;
 

@@ -1,0 +1,15 @@
+//! The health of a cluster of the etcd store. `ctl status` and the doctor collect the [`facts`] from outside, and a member collects them
+//! for its console and its metrics. All of them get their [`report`] from the same [`judge`].
+//!
+//! [`messages`] and [`trouble`] turn what members and connections say into types, and [`names`] has the flags that advice mentions.
+//!
+//! This crate is internal to the program `kontiki`: its items can change in any version.
+#![allow(missing_docs)]
+
+pub mod facts;
+pub mod judge;
+pub mod messages;
+pub mod names;
+mod observation;
+pub mod report;
+pub mod trouble;

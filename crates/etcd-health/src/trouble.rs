@@ -1,0 +1,184 @@
+//! Why a member cannot be used: a text that says what to do, and a cause that decides whether to try again.
+
+use std::error::Error;
+use std::io::{self, ErrorKind::BrokenPipe, ErrorKind::ConnectionReset, ErrorKind::UnexpectedEof};
+
+use crate::messages::Refusal;
+use crate::names::Names;
+
+/// Why an endpoint cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
+pub struct Trouble {
+    /// What is wrong and, if the settings are the reason, what to change.
+    pub text: String,
+    /// The kind of reason.
+    pub cause: Cause,
+}
+
+/// The kinds of reasons.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// The member does not respond or cannot do its work. It may be down, and may come back soon.
+    Away,
+    /// The member is running, but does not serve clients before it has reached a majority of its cluster.
+    Alone,
+    /// The member is running, but serves nothing because the others have another history. The text says what to do.
+    OtherHistory,
+    /// The name of the endpoint cannot be resolved. That may change soon if names are created together with members.
+    Name,
+    /// The settings do not fit the server, so trying again does not help.
+    Settings,
+    /// The member requires a login, or does not permit the request.
+    Refused(Option<Refusal>),
+    /// The member does not respond to the login, for which it needs a quorum.
+    LoginTimeout,
+    /// It is not a member, but a store of a sharded cluster.
+    ShardedStore,
+    /// A member that asks cannot find it out, although the one that it asks may be well.
+    Unseen,
+}
+
+impl Trouble {
+    /// The member does not respond.
+    pub fn away(text: impl Into<String>) -> Trouble {
+        Trouble { text: text.into(), cause: Cause::Away }
+    }
+
+    /// The connection was accepted, and ended before the first response. Two of the reasons pass, so trying again may help.
+    pub fn closed() -> Trouble {
+        Trouble::away(
+            "a server listens there, but closes the connection without a response. Either the member behind it is not running \
+             yet, or it has too many connections, as its log would say, or this is the port for other members. Clients \
+             usually connect to port 2379",
+        )
+    }
+
+    /// The member is waiting for the other members.
+    pub fn alone() -> Trouble {
+        let text = "the member is running, but has not reached a majority of its cluster since it started. Until \
+                    then, it does not serve clients";
+        Trouble { text: text.into(), cause: Cause::Alone }
+    }
+
+    /// The member has another history than the others.
+    pub fn other_history(text: impl Into<String>) -> Trouble {
+        Trouble { text: text.into(), cause: Cause::OtherHistory }
+    }
+
+    /// The endpoint is a store of a sharded cluster.
+    pub fn sharded_store() -> Trouble {
+        let text =
+            "this is a store of a sharded cluster, which `kontiki ranges` operates. This command is for the etcd store";
+        Trouble { text: text.into(), cause: Cause::ShardedStore }
+    }
+
+    /// The name cannot be resolved.
+    pub fn name(text: impl Into<String>) -> Trouble {
+        Trouble { text: text.into(), cause: Cause::Name }
+    }
+
+    /// The settings are wrong.
+    pub fn settings(text: impl Into<String>) -> Trouble {
+        Trouble { text: text.into(), cause: Cause::Settings }
+    }
+
+    /// The member refuses the request.
+    pub fn refused(text: impl Into<String>, refusal: Refusal) -> Trouble {
+        Trouble { text: text.into(), cause: Cause::Refused(Some(refusal)) }
+    }
+
+    /// Finds the trouble that caused an error of a new connection.
+    pub fn of(error: &(dyn Error + 'static)) -> Trouble {
+        let mut cause = error;
+        loop {
+            if let Some(trouble) = cause.downcast_ref::<Trouble>() {
+                return trouble.clone();
+            }
+            let system = cause.downcast_ref::<io::Error>();
+            // Which of these a closed connection gives depends on TLS, and on who is faster.
+            if system.is_some_and(|error| matches!(error.kind(), UnexpectedEof | BrokenPipe | ConnectionReset)) {
+                return Trouble::closed();
+            }
+            // `io::Error::source` skips the error that the `io::Error` was made from.
+            let inner = system.and_then(io::Error::get_ref);
+            let deeper: Option<&(dyn Error + 'static)> = match inner {
+                Some(inner) => Some(inner),
+                None => cause.source(),
+            };
+            match deeper {
+                Some(deeper) => cause = deeper,
+                None => return Trouble::away(cause.to_string()),
+            }
+        }
+    }
+
+    /// True if trying again cannot help.
+    pub fn is_lasting(&self) -> bool {
+        match self.cause {
+            Cause::Settings | Cause::Refused(_) | Cause::LoginTimeout | Cause::ShardedStore | Cause::Unseen => true,
+            Cause::Away | Cause::Alone | Cause::OtherHistory | Cause::Name => false,
+        }
+    }
+
+    /// True if the reason is on the client's side and says nothing about the member.
+    pub fn is_on_this_side(&self) -> bool {
+        match self.cause {
+            Cause::Settings
+            | Cause::Name
+            | Cause::Refused(_)
+            | Cause::LoginTimeout
+            | Cause::ShardedStore
+            | Cause::Unseen => true,
+            Cause::Away | Cause::Alone | Cause::OtherHistory => false,
+        }
+    }
+}
+
+impl From<Trouble> for io::Error {
+    fn from(trouble: Trouble) -> io::Error {
+        io::Error::other(trouble)
+    }
+}
+
+/// What to do after a refusal, if the server's own text does not say it.
+pub fn advice(refusal: Refusal, names: Names) -> Option<String> {
+    let user = names.flag("user");
+    match refusal {
+        Refusal::UserEmpty => {
+            Some(format!("Authentication is enabled in this cluster: log in with {user}, as NAME:PASSWORD."))
+        }
+        Refusal::WrongPassword => {
+            Some(format!("Check {user} and {}.", names.flag("password")))
+        }
+        Refusal::InvalidToken => {
+            let token = names.known("auth-jwt-token").map(|token| format!(", or give a new {token}"));
+            Some(format!("The token is unknown or has expired: log in with {user}{}.", token.unwrap_or_default()))
+        }
+        Refusal::PermissionDenied => {
+            Some(format!("Log in as a user whose roles allow this ({user}); `user get NAME --detail` lists them."))
+        }
+        Refusal::UnhealthyCluster => Some(
+            "Nothing was changed, because the members that are up might not be a majority afterwards. `kontiki ctl status` \
+             shows which are down: start or remove those first. A member counts five seconds after its start."
+                .to_owned(),
+        ),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_trouble_is_found_behind_other_errors() {
+        let trouble = Trouble::settings("no");
+        let error = io::Error::other(io::Error::from(trouble.clone()));
+        assert_eq!(Trouble::of(&error), trouble);
+        assert_eq!(Trouble::of(&io::Error::other("gone")), Trouble::away("gone"));
+        for kind in [UnexpectedEof, BrokenPipe, ConnectionReset] {
+            assert_eq!(Trouble::of(&io::Error::new(kind, "closed")), Trouble::closed());
+        }
+    }
+}

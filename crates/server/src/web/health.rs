@@ -1,0 +1,114 @@
+//! The health of the whole cluster, for the console and the metrics. This member asks the others at their ports for members, which
+//! needs no login, and judges by the rules of `kontiki ctl status`.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use kontiki_api::rpc::{AlarmMember, AlarmType, Member, StatusResponse};
+use kontiki_etcd_health::facts::{Answer, Facts};
+use kontiki_etcd_health::trouble::{Cause, Trouble};
+use kontiki_kv::Alarm;
+use kontiki_raft::NodeId;
+use prost::Message as _;
+
+use crate::convert;
+use crate::services::maintenance::status;
+use crate::shared::Server;
+
+/// Longest wait for another member, and for a majority.
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// Facts that are younger are used again, so that no number of pages and scrapes becomes a load for the cluster.
+const FRESH: Duration = Duration::from_millis(300);
+
+/// What a member tells the others.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Told {
+    #[prost(message, optional, tag = "1")]
+    status: Option<StatusResponse>,
+    /// The members that it does not hear, if it leads.
+    #[prost(uint64, repeated, tag = "2")]
+    unheard: Vec<u64>,
+}
+
+/// Lets the other members ask this one, until the future is dropped.
+pub(crate) async fn offer(server: Arc<Server>) {
+    let Some(transport) = server.store.transport() else { return };
+    loop {
+        // The answer must be there at once, but only the engine's next turn can say whom it hears.
+        let (server, unheard) = (Arc::downgrade(&server), unheard(&server).await); // weak, because the server holds the transport
+        let tell = move || {
+            Told { status: server.upgrade().map(|it| status(&it)), unheard: unheard.clone() }.encode_to_vec().into()
+        };
+        transport.offer_status(Some(Arc::new(tell)));
+        tokio::time::sleep(FRESH).await;
+    }
+}
+
+async fn unheard(server: &Server) -> Vec<u64> {
+    let leads = server.store.leadership().borrow().is_leader;
+    let raft = if leads { server.store.raft_status().await } else { None };
+    raft.into_iter().flat_map(|raft| raft.peers).filter(|peer| !peer.active).map(|peer| peer.id.0).collect()
+}
+
+/// What the members say now.
+pub(super) async fn facts(server: &Server) -> Facts {
+    let mut last = server.facts.lock().await;
+    if let Some((_, facts)) = last.as_ref().filter(|(at, _)| at.elapsed() < FRESH) {
+        return facts.clone();
+    }
+    let facts = gather(server).await;
+    last.insert((Instant::now(), facts)).1.clone()
+}
+
+async fn gather(server: &Server) -> Facts {
+    let mut members: Vec<Member> = server.store.members().into_iter().map(convert::member).collect();
+    // The findings name the addresses that were asked. A member without client URLs was never started.
+    members.iter_mut().filter(|it| !it.client_urls.is_empty()).for_each(|it| it.client_urls.clone_from(&it.peer_urls));
+    let others = members.iter().filter(|member| member.id != server.current_header().member_id);
+    let ask = async |member| (member, told_by(server, member).await);
+    let read = tokio::time::timeout(TIMEOUT, server.store.read_barrier());
+    let (told, read, mut unheard) = tokio::join!(join_all(others.map(ask)), read, unheard(server));
+    // The first answer decides which cluster is meant.
+    let mut answers =
+        vec![Answer { endpoint: server.store.name().to_owned(), aliases: Vec::new(), status: Ok(status(server)) }];
+    for (member, told) in told {
+        unheard.extend(told.iter().flat_map(|told| &told.unheard));
+        let status =
+            told.and_then(|told| told.status.ok_or_else(|| unseen("it is starting, or runs an earlier version")));
+        answers.push(Answer::of(member, status));
+    }
+    let is_cut_off = unheard.contains(&server.current_header().member_id);
+    let is_led = |answer: &Answer| answer.status.as_ref().is_ok_and(|status| status.leader != 0);
+    let quorum = match read {
+        Ok(Ok(())) => Ok(()),
+        // This member is the one that is cut off, so its read says nothing about the others.
+        _ if (is_cut_off || !is_led(&answers[0])) && answers.iter().any(is_led) => {
+            Err(unseen("this member is cut off"))
+        }
+        _ => Err(Trouble::away("no majority confirms a read")),
+    };
+    let alarm = |(member_id, alarm)| {
+        let alarm = if alarm == Alarm::NoSpace { AlarmType::Nospace } else { AlarmType::Corrupt };
+        AlarmMember { member_id, alarm: alarm.into() }
+    };
+    let alarms = server.store.reader().alarms().map_err(|error| unseen(&error.to_string()));
+    Facts {
+        members: Ok(members),
+        answers,
+        alarms: alarms.map(|all| all.into_iter().map(alarm).collect()),
+        quorum,
+        unheard,
+    }
+}
+
+async fn told_by(server: &Server, member: &Member) -> Result<Told, Trouble> {
+    let transport = server.store.transport().ok_or_else(|| unseen("this member has no connections"))?;
+    let told = transport.ask_status(NodeId(member.id), TIMEOUT).await;
+    let told = told.map_err(|error| Trouble::away(error.to_string()))?;
+    Ok(told.and_then(|bytes| Told::decode(bytes).ok()).unwrap_or_default())
+}
+
+fn unseen(text: &str) -> Trouble {
+    Trouble { text: text.to_owned(), cause: Cause::Unseen }
+}

@@ -1,0 +1,143 @@
+//! The etcd store for the [trial of the verdict](crate::verdicts).
+
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, join_all, select_ok};
+use kontiki_api::rpc::{AlarmMember, AlarmType, Member, ResponseHeader, StatusResponse};
+use kontiki_etcd_health::facts::{Answer, Facts};
+use kontiki_etcd_health::judge::judge;
+use kontiki_etcd_health::trouble::Trouble;
+use kontiki_kv::{Alarm, Command};
+use kontiki_raft::NodeId;
+use kontiki_store::Store;
+use kontiki_verdict::Verdict;
+
+use super::directory::Directory;
+use super::requests::put;
+use super::{EtcdSubject, Mix};
+use crate::cluster::Cluster;
+use crate::executor::Spawner;
+use crate::observation::Violation;
+use crate::swarm::Plan;
+use crate::verdicts::{self, Product, VALUE, WRITE_TIMEOUT};
+
+const TIMEOUT: Duration = Duration::from_secs(1);
+const ATTEMPT: Duration = Duration::from_millis(300);
+
+#[derive(Clone)]
+struct Members {
+    directory: Directory,
+    spawner: Spawner,
+    ids: Vec<NodeId>,
+}
+
+/// Tries the verdict on three or five members. Returns how many verdicts were checked.
+///
+/// # Errors
+/// The first verdict that is wrong, or whose advice does not help.
+pub fn try_etcd_verdict(seed: u64) -> Result<usize, Violation> {
+    let subject = EtcdSubject::new(Mix::without_clients(seed));
+    let directory = subject.directory.clone();
+    let mut cluster = Cluster::new(Plan::calm(seed, 3 + seed % 2 * 2), subject, Vec::new())?;
+    cluster.run_for(Duration::from_secs(5))?;
+    let members = Members { directory, spawner: cluster.spawner().clone(), ids: cluster.ids() };
+    let outcome = verdicts::run(&mut cluster, &members);
+    cluster.drop_tasks();
+    outcome
+}
+
+impl Members {
+    /// Makes a call in the process of a member, so that it pauses and ends with it.
+    async fn call<T: Send + 'static, F: Future<Output = Option<T>> + Send + 'static>(
+        &self,
+        member: NodeId,
+        timeout: Duration,
+        call: impl FnOnce(Store) -> F,
+    ) -> Result<T, Trouble> {
+        let connection = self.directory.connect(member).ok_or_else(|| Trouble::away("connection refused"))?;
+        let ((respond, response), call) = (tokio::sync::oneshot::channel(), call(connection.store));
+        self.spawner.spawn_in(connection.scope, Box::pin(async move { drop(respond.send(call.await)) }));
+        let response = self.spawner.timeout(timeout, response).await;
+        response.and_then(Result::ok).flatten().ok_or_else(|| Trouble::away("no response"))
+    }
+}
+
+impl Product for Members {
+    fn judge(&self) -> BoxFuture<'static, Verdict> {
+        let this = self.clone();
+        Box::pin(async move {
+            let member = |id: &NodeId| Member {
+                id: id.0,
+                name: this.name(*id),
+                client_urls: vec![this.name(*id)],
+                ..Member::default()
+            };
+            let members: Vec<Member> = this.ids.iter().map(member).collect();
+            let ask = async |member| {
+                Answer::of(member, this.call(NodeId(member.id), TIMEOUT, async |store| Some(status(&store))).await)
+            };
+            let answers = join_all(members.iter().map(ask)).await;
+            let read = |id: &NodeId| {
+                Box::pin(
+                    this.call(*id, TIMEOUT, async |store| store.read_barrier().await.ok().map(|()| alarms(&store))),
+                )
+            };
+            let reads = join_all(this.ids.iter().map(read)).await;
+            let alarms = reads.iter().find(|read| read.is_ok()).unwrap_or(&reads[0]).clone();
+            let failed = this.ids.iter().zip(&reads).filter(|(_, read)| read.is_err() && alarms.is_ok());
+            let unheard = failed.map(|(id, _)| id.0).collect();
+            judge(&Facts { members: Ok(members), answers, quorum: alarms.clone().map(drop), alarms, unheard }).verdict
+        })
+    }
+
+    fn write(&self) -> BoxFuture<'static, bool> {
+        let this = self.clone();
+        Box::pin(async move {
+            let until = this.spawner.now() + WRITE_TIMEOUT;
+            while this.spawner.now() < until {
+                let write =
+                    async |store: Store| store.propose(Command::Put(put("key".into(), VALUE.into(), 0))).await.ok();
+                if select_ok(this.ids.iter().map(|id| Box::pin(this.call(*id, ATTEMPT, write)))).await.is_ok() {
+                    return true;
+                }
+                this.spawner.sleep(ATTEMPT).await;
+            }
+            false
+        })
+    }
+
+    fn is_full(&self, member: NodeId) -> bool {
+        self.directory.connect(member).is_some_and(|connection| connection.store.statistics().low_space)
+    }
+
+    fn groups(&self) -> Vec<Vec<NodeId>> {
+        vec![self.ids.clone()]
+    }
+
+    fn name(&self, member: NodeId) -> String {
+        format!("m{}", member.0)
+    }
+}
+
+fn status(store: &Store) -> StatusResponse {
+    let status = store.status();
+    StatusResponse {
+        header: Some(ResponseHeader {
+            cluster_id: status.cluster_id,
+            member_id: status.member_id,
+            ..ResponseHeader::default()
+        }),
+        leader: status.leader.unwrap_or(0),
+        raft_term: status.term,
+        raft_index: status.raft_index,
+        raft_applied_index: status.applied_index,
+        errors: status.errors,
+        ..StatusResponse::default()
+    }
+}
+
+fn alarms(store: &Store) -> Vec<AlarmMember> {
+    let kind = |alarm| if alarm == Alarm::NoSpace { AlarmType::Nospace } else { AlarmType::Corrupt };
+    let all = store.reader().alarms().unwrap_or_default();
+    all.into_iter().map(|(member_id, alarm)| AlarmMember { member_id, alarm: kind(alarm).into() }).collect()
+}

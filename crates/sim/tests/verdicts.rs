@@ -1,0 +1,25 @@
+//! The verdict on a cluster's health agrees with the truth, and its advice heals. `SEEDS=N` tries more seeds.
+
+use kontiki_sim::{Violation, try_etcd_verdict, try_sharded_verdict};
+
+fn holds(usual: u64, trial: fn(u64) -> Result<usize, Violation>) {
+    let seeds = std::env::var("SEEDS").map_or(usual, |seeds| seeds.parse().unwrap());
+    let mut failures = Vec::new();
+    for seed in 0..seeds {
+        match trial(seed) {
+            Ok(checked) => assert!(checked >= 8, "seed {seed} has checked only {checked} verdicts"),
+            Err(violation) => failures.push(format!("seed {seed}: {violation}")),
+        }
+    }
+    assert!(failures.is_empty(), "{} of {seeds} seeds:\n{}", failures.len(), failures.join("\n"));
+}
+
+#[test]
+fn etcd() {
+    holds(20, try_etcd_verdict);
+}
+
+#[test]
+fn sharded() {
+    holds(6, try_sharded_verdict);
+}
