@@ -417,6 +417,10 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
         self.replica.exclude();
     }
 
+    fn repeats_lost_commands(&self) -> bool {
+        true
+    }
+
     fn history_guard(&self) -> HistoryGuard {
         HistoryGuard::Full { origin: 0 }
     }

@@ -35,6 +35,7 @@ use crate::machine::{Progress, StateMachine};
 use crate::replica::Replica;
 use crate::replica::sending::Sending;
 use crate::requests::calls::Calls;
+use crate::requests::forwarded::Forwarded;
 use crate::requests::reads::Reads;
 use crate::shared::TurnContext;
 use crate::sleep::{Agreement, Reliance};
@@ -58,6 +59,8 @@ pub(crate) struct Group<S: StateMachine> {
     change_refusal: Option<ChangeRefusal>,
     /// The change of membership that this leader is making.
     change: Option<Change>,
+    /// Proposals that are repeated if their leader is replaced. Most of many groups have none.
+    forwarded: Option<Box<Forwarded>>,
     reads: Reads,
     calls: Calls,
     lag: Lag,
@@ -97,6 +100,7 @@ impl<S: StateMachine> Group<S> {
             refusal: None,
             change_refusal: None,
             change: None,
+            forwarded: None,
             reads: Reads::new(replica.next_read),
             calls: Calls::default(),
             lag: Lag::default(),
@@ -154,6 +158,7 @@ impl<S: StateMachine> Group<S> {
     pub fn tick(&mut self, shared: &mut TurnContext) -> Result<(), EngineError> {
         self.reads.retry();
         self.replica.parked.forget_older(shared.now.saturating_sub(shared.settings.parked_patience));
+        self.tend_forwarded(shared);
         // A member cannot be elected while its disk hangs, so it does not stand for election.
         if shared.crowded && self.seeks_leader() {
             self.node.await_election();
@@ -481,6 +486,7 @@ impl<S: StateMachine> Group<S> {
         for entry in entries {
             self.replica.replay_bytes += entry.payload.len() as u64 + 32;
             self.replica.applied = LogPosition { term: entry.term, index: entry.index };
+            self.settle_forwarded(shared, entry.term, &entry.payload);
             let mut entry = entries::decode_committed(id, &entry)?;
             entry.configuration = entry.configuration.map(|members| shared.configurations.share(&members));
             if entry.command.is_some() {

@@ -282,6 +282,12 @@ pub trait StateMachine: Send + 'static {
         HistoryGuard::Off
     }
 
+    /// True if the engine should propose a command again that was lost with the leader to which it was forwarded. It is never applied
+    /// twice. Commands must differ in their first bytes, as for [`StateMachine::refused`].
+    fn repeats_lost_commands(&self) -> bool {
+        false
+    }
+
     /// The members that belong to another history have changed. `None` if there are none any more.
     fn history_conflict(&mut self, _conflict: Option<&HistoryConflict>) {}
 

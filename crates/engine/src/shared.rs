@@ -10,6 +10,7 @@ use kontiki_transport::Frame;
 
 use crate::disk::room::Room;
 use crate::disk::stall::Stall;
+use crate::requests::forwarded::{Binders, Header};
 use crate::settings::Settings;
 use crate::transfer::PartJob;
 
@@ -41,6 +42,8 @@ pub(crate) struct TurnContext {
     pub crowded: bool,
     /// Until this time the process is about to stop, and accepts no leadership.
     pub leaves_until: Duration,
+    /// The processes that know bound proposals.
+    pub binders: Binders,
     /// Configurations that many groups have.
     pub configurations: Configurations,
 }
@@ -74,6 +77,13 @@ impl TurnContext {
     /// Number of snapshots that this process is sending, of all groups.
     pub fn transfers(&self) -> usize {
         Arc::strong_count(&self.transfers) - 1
+    }
+
+    /// Finds out whether a process knows bound proposals, unless that is known or under way.
+    pub fn ask_if_it_binds(&mut self, id: NodeId) {
+        if self.binders.asks(id, self.now) {
+            self.send(id, Header::Question.frame(Vec::new()));
+        }
     }
 
     pub fn send(&mut self, to: NodeId, frame: Frame) {

@@ -536,6 +536,10 @@ impl StateMachine for StoreMachine {
         }
     }
 
+    fn repeats_lost_commands(&self) -> bool {
+        true
+    }
+
     fn history_guard(&self) -> HistoryGuard {
         HistoryGuard::Full { origin: self.options.origin }
     }

@@ -14,7 +14,8 @@ use crate::event::Event;
 use crate::history::note::Note;
 use crate::machine::StateMachine;
 use crate::mending::respond::RepairRequest;
-use crate::requests::proposals::Proposals;
+use crate::requests::forwarded::Header;
+use crate::requests::proposals::{Proposals, Sender};
 use crate::sleep::PROCESS;
 use crate::transfer::{PartAck, ReceivedPart};
 
@@ -107,6 +108,9 @@ impl<S: StateMachine> Engine<S> {
             }
             Received::Connected(peer) => {
                 self.suspects.remove(&peer);
+                if self.shared.binders.forget(peer) {
+                    self.shared.ask_if_it_binds(peer);
+                }
                 self.mending.values_mut().for_each(|mending| mending.connected(&self.shared, peer));
                 if let Some(sleep) = &mut self.sleep {
                     sleep.elections.connected(peer);
@@ -132,6 +136,9 @@ impl<S: StateMachine> Engine<S> {
                 return self.receive_note(from, body);
             }
         }
+        if let Frame::Forward { group: PROCESS, payloads } = frame {
+            return self.receive_bound(from, payloads, proposals);
+        }
         if !self.admits(from, &frame) {
             return Ok(());
         }
@@ -146,7 +153,9 @@ impl<S: StateMachine> Engine<S> {
                     Ok(())
                 }
             },
-            Frame::Forward { group, payloads } => self.receive_forwarded(from, group, payloads, proposals),
+            Frame::Forward { group, payloads } => {
+                self.receive_forwarded(Sender { member: from, term: None }, group, payloads, proposals)
+            }
             Frame::Refused { group, reason, payloads } => self.with(group, |group, _| {
                 group.refused(reason, payloads);
                 Ok(())
@@ -175,15 +184,36 @@ impl<S: StateMachine> Engine<S> {
         }
     }
 
+    /// Handles a frame about [bound proposals](crate::requests::forwarded).
+    fn receive_bound(
+        &mut self,
+        from: NodeId,
+        mut payloads: Vec<Bytes>,
+        proposals: &mut BTreeMap<GroupId, Proposals>,
+    ) -> Result<(), EngineError> {
+        match payloads.first().and_then(|first| Header::decode(first)) {
+            Some(Header::Question) => self.shared.send(from, Header::Answer.frame(Vec::new())),
+            Some(Header::Answer) => self.shared.binders.insert(from),
+            // A frame that is not admitted may be delivered later, and would then have lost its term. So that one is empty.
+            Some(Header::Bound(group, term)) if self.admits(from, &Frame::Forward { group, payloads: Vec::new() }) => {
+                payloads.remove(0);
+                return self.receive_forwarded(Sender { member: from, term: Some(term) }, group, payloads, proposals);
+            }
+            Some(Header::Bound(..)) | None => {}
+        }
+        Ok(())
+    }
+
     /// Handles proposals that another member forwards. A leader takes them together with its own proposals of this
     /// turn; any other member forwards them again.
     fn receive_forwarded(
         &mut self,
-        from: NodeId,
+        sender: Sender,
         group: GroupId,
         mut payloads: Vec<Bytes>,
         proposals: &mut BTreeMap<GroupId, Proposals>,
     ) -> Result<(), EngineError> {
+        let from = sender.member;
         self.with(group, |group, shared| {
             let before = payloads.len();
             payloads.retain(|payload| group.accepts(payload));
@@ -192,11 +222,11 @@ impl<S: StateMachine> Engine<S> {
                 tracing::warn!(%from, dropped, "dropped forwarded proposals that this version cannot read");
             }
             if group.node().leader() == Some(shared.id) {
-                proposals.entry(group.id()).or_default().extend(from, payloads);
+                proposals.entry(group.id()).or_default().extend(sender, payloads);
                 return Ok(());
             }
             let mut passed_on = Proposals::default();
-            passed_on.extend(from, payloads);
+            passed_on.extend(sender, payloads);
             group.propose(shared, passed_on, Some(from))
         })
     }

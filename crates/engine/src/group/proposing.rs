@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use kontiki_raft::planted::planted;
-use kontiki_raft::{Input, NodeId, Refusal, RoleKind};
+use kontiki_raft::{Input, NodeId, Refusal, RoleKind, Term};
 use kontiki_transport::Frame;
 
 use crate::bug;
@@ -13,6 +13,7 @@ use crate::group::Group;
 use crate::group::entries::Payloads;
 use crate::machine::StateMachine;
 use crate::not_taken::NotTaken;
+use crate::requests::forwarded::Header;
 use crate::requests::proposals::Proposals;
 use crate::shared::TurnContext;
 
@@ -25,9 +26,10 @@ impl<S: StateMachine> Group<S> {
     pub fn propose(
         &mut self,
         shared: &mut TurnContext,
-        proposals: Proposals,
+        mut proposals: Proposals,
         not_to: Option<NodeId>,
     ) -> Result<(), EngineError> {
+        proposals.keep_for((self.node.role() == RoleKind::Leader).then(|| self.node.term()));
         if self.node.role() != RoleKind::Leader {
             match self.reachable_leader(shared).filter(|leader| Some(*leader) != not_to) {
                 Some(leader) => self.forward(shared, leader, proposals),
@@ -79,19 +81,57 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// Sends proposals to the leader, in frames of limited size.
-    fn forward(&self, shared: &mut TurnContext, leader: NodeId, proposals: Proposals) {
+    fn forward(&mut self, shared: &mut TurnContext, leader: NodeId, proposals: Proposals) {
+        let (group, term) = (self.replica.id, self.node.term());
+        let kept_bytes = self.forwarded.as_ref().map_or(0, |forwarded| forwarded.bytes());
+        let is_bound = self.replica.machine.repeats_lost_commands()
+            && shared.binders.contains(leader)
+            && proposals.are_own()
+            && kept_bytes + proposals.bytes() <= shared.settings.parked_bytes_max;
+        if is_bound {
+            let forwarded = self.forwarded.get_or_insert_default();
+            proposals.payloads().iter().for_each(|payload| forwarded.keep(shared.now, term, payload));
+        }
+        let frame = |payloads| {
+            if is_bound { Header::Bound(group, term).frame(payloads) } else { Frame::Forward { group, payloads } }
+        };
         let (mut part, mut bytes) = (Vec::new(), 0);
         for (_, payload) in proposals {
             if bytes > FORWARD_BYTES {
                 let payloads = if planted(bug::FORWARDED_TWICE) { part.clone() } else { std::mem::take(&mut part) };
-                shared.send(leader, Frame::Forward { group: self.replica.id, payloads });
+                shared.send(leader, frame(payloads));
                 bytes = 0;
             }
             bytes += payload.len();
             part.push(payload);
         }
         if !part.is_empty() {
-            shared.send(leader, Frame::Forward { group: self.replica.id, payloads: part });
+            shared.send(leader, frame(part));
+        }
+    }
+
+    /// An entry is being applied. If it is the first of its term, the proposals that are bound to earlier terms were lost.
+    #[inline]
+    pub(super) fn settle_forwarded(&mut self, shared: &mut TurnContext, term: Term, payload: &Bytes) {
+        let Some(forwarded) = &mut self.forwarded else { return };
+        forwarded.settle(payload);
+        let mut lost = Proposals::default();
+        forwarded.lost_before(term).into_iter().for_each(|payload| lost.push(None, payload));
+        if !lost.is_empty() {
+            self.replica.park(shared, lost);
+        }
+    }
+
+    /// Called with each tick.
+    pub(super) fn tend_forwarded(&mut self, shared: &mut TurnContext) {
+        if let Some(forwarded) = &mut self.forwarded {
+            forwarded.forget_older(shared.now.saturating_sub(shared.settings.parked_patience));
+        }
+        self.forwarded.take_if(|forwarded| forwarded.is_empty());
+        if let Some(leader) =
+            self.node.leader().filter(|id| *id != shared.id && self.replica.machine.repeats_lost_commands())
+        {
+            shared.ask_if_it_binds(leader);
         }
     }
 
@@ -123,6 +163,8 @@ impl<S: StateMachine> Group<S> {
 
     /// The leader has refused proposals that this replica forwarded.
     pub fn refused(&mut self, reason: u8, heads: Vec<Bytes>) {
+        // Its client is told that it has no effect, so it must not be repeated.
+        self.forwarded.iter_mut().for_each(|forwarded| heads.iter().for_each(|head| forwarded.settle(head)));
         heads.into_iter().for_each(|head| self.replica.machine.refused(head, NotTaken::of_code(reason)));
     }
 }

@@ -128,6 +128,7 @@ impl<S: StateMachine> Group<S> {
     pub fn has_waiting_work(&self) -> bool {
         !self.replica.machine.may_sleep()
             || !self.replica.parked.is_empty()
+            || self.forwarded.as_ref().is_some_and(|forwarded| !forwarded.is_empty())
             || !self.reads.is_empty()
             || !self.calls.is_empty()
             || !self.wanted.is_empty()

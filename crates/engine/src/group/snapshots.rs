@@ -129,6 +129,7 @@ impl<S: StateMachine> Group<S> {
     }
 
     pub(super) fn install(&mut self, shared: &mut TurnContext, meta: &SnapshotMeta) -> Result<(), EngineError> {
+        self.forwarded = None; // the snapshot may contain them
         // The state comes first. A crash before the log is reset leaves a state that is newer than the log, which the
         // next start handles.
         self.replica.install(meta)?;

@@ -4,24 +4,23 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_raft::NodeId;
 use kontiki_raft::planted::planted;
 
 use crate::bug;
-use crate::requests::proposals::Proposals;
+use crate::requests::proposals::{Proposals, Sender};
 use crate::shared::TurnContext;
 
-/// Waiting proposals in the order of their arrival, up to a limit in bytes. They were not sent anywhere before, so
+/// Waiting proposals in the order of their arrival, up to a limit in bytes. They are in no log and on no way to one, so
 /// proposing them later cannot apply one twice.
 #[derive(Debug, Default)]
 pub struct Parked {
-    payloads: VecDeque<(Duration, Option<NodeId>, Bytes)>,
+    payloads: VecDeque<(Duration, Option<Sender>, Bytes)>,
     bytes: u64,
 }
 
 impl Parked {
     /// Keeps a proposal. Returns it if that would exceed `bytes_max`.
-    fn push(&mut self, now: Duration, from: Option<NodeId>, payload: Bytes, bytes_max: u64) -> Option<Bytes> {
+    fn push(&mut self, now: Duration, from: Option<Sender>, payload: Bytes, bytes_max: u64) -> Option<Bytes> {
         let bytes = payload.len() as u64;
         if self.bytes + bytes > bytes_max && !planted(bug::PARKED_WITHOUT_LIMIT) {
             return Some(payload);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use kontiki_raft::{GroupId, NodeId};
+use kontiki_raft::{GroupId, NodeId, Term};
 use kontiki_transport::{Frame, REFUSED_HEAD_BYTES};
 
 use crate::machine::StateMachine;
@@ -13,22 +13,30 @@ use crate::shared::TurnContext;
 /// Limit for the refused proposals in one frame.
 const NAMED_MAX: usize = 10_000;
 
+/// The member that has forwarded a proposal.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sender {
+    pub member: NodeId,
+    /// The only term in which the proposal may be appended, if it is [bound](super::forwarded).
+    pub term: Option<Term>,
+}
+
 /// Proposals in order, each with the member that forwarded it; `None` for this member's own.
 #[derive(Debug, Default)]
 pub(crate) struct Proposals {
     payloads: Vec<Bytes>,
-    from: Vec<Option<NodeId>>,
+    from: Vec<Option<Sender>>,
 }
 
 impl Proposals {
     /// Adds a proposal.
-    pub fn push(&mut self, from: Option<NodeId>, payload: Bytes) {
+    pub fn push(&mut self, from: Option<Sender>, payload: Bytes) {
         self.payloads.push(payload);
         self.from.push(from);
     }
 
     /// Adds proposals that a member forwarded.
-    pub fn extend(&mut self, from: NodeId, payloads: Vec<Bytes>) {
+    pub fn extend(&mut self, from: Sender, payloads: Vec<Bytes>) {
         payloads.into_iter().for_each(|payload| self.push(Some(from), payload));
     }
 
@@ -48,6 +56,22 @@ impl Proposals {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.payloads.is_empty()
+    }
+
+    /// Drops the proposals that are bound to another term than this one, in which this replica leads. Their senders repeat them.
+    pub fn keep_for(&mut self, led: Option<Term>) {
+        let is_kept = |from: &Option<Sender>| from.and_then(|from| from.term).is_none_or(|term| Some(term) == led);
+        if !self.from.iter().all(is_kept) {
+            std::mem::take(self)
+                .into_iter()
+                .filter(|(from, _)| is_kept(from))
+                .for_each(|(from, payload)| self.push(from, payload));
+        }
+    }
+
+    /// True if all are this member's own.
+    pub fn are_own(&self) -> bool {
+        self.from.iter().all(Option::is_none)
     }
 
     /// Removes and returns the proposals for which `wanted` is true.
@@ -76,7 +100,7 @@ pub(crate) fn refuse<S: StateMachine>(
         match from {
             None => machine.refused(payload, why),
             // A copy, so that the rest of the received data can be freed.
-            Some(member) => heads.entry(member).or_default().push(head(&payload)),
+            Some(Sender { member, .. }) => heads.entry(member).or_default().push(head(&payload)),
         }
     }
     for (member, heads) in heads {
@@ -91,8 +115,8 @@ fn head(payload: &Bytes) -> Bytes {
 }
 
 impl IntoIterator for Proposals {
-    type Item = (Option<NodeId>, Bytes);
-    type IntoIter = std::iter::Zip<std::vec::IntoIter<Option<NodeId>>, std::vec::IntoIter<Bytes>>;
+    type Item = (Option<Sender>, Bytes);
+    type IntoIter = std::iter::Zip<std::vec::IntoIter<Option<Sender>>, std::vec::IntoIter<Bytes>>;
 
     fn into_iter(self) -> Self::IntoIter {
         self.from.into_iter().zip(self.payloads)

@@ -132,3 +132,46 @@ fn a_turn_takes_a_limited_number_of_messages_and_keeps_the_order_of_the_rest() {
     assert!(!engine.turn(now, events(4_100..4_110), desk).unwrap());
     assert!(rig.ledger(1).answers.iter().map(|(id, _)| *id).eq(0..4_110));
 }
+
+/// Member 2 repeats what is lost, and has asked the leader whether it may.
+fn repeating() -> Rig {
+    let mut rig = Rig::new(3, |_| ());
+    rig.ledger_mut(2).repeats = true;
+    rig.pass(ms(50));
+    rig
+}
+
+#[test]
+fn a_proposal_that_is_lost_with_its_leader_is_repeated_and_a_late_copy_is_dropped() {
+    let mut rig = repeating();
+    rig.isolate(1);
+    rig.propose(2, [payload(1, 50)]);
+    let late = rig.frames(2, 1, |frame| matches!(frame, Frame::Forward { .. }).then(|| frame.clone())).pop().unwrap();
+    rig.until(|rig| rig.marks(3) == [1]);
+    rig.heal();
+    rig.until(|rig| rig.marks(1) == [1]);
+    (1..=3).for_each(|to| rig.deliver(if to == 2 { 3 } else { 2 }, to, late.clone()));
+    rig.pass(ms(500));
+    assert_eq!(rig.marks(2), [1]);
+}
+
+#[test]
+fn a_proposal_that_the_next_leader_has_is_not_repeated() {
+    let mut rig = repeating();
+    rig.lose(|from, to, _| (from, to) == (1, 2) || (from, to) == (3, 1));
+    rig.propose(2, [payload(1, 50)]);
+    rig.isolate(1);
+    rig.until(|rig| !rig.marks(2).is_empty());
+    rig.pass(ms(500));
+    assert_eq!(rig.marks(2), [1]);
+}
+
+#[test]
+fn a_leader_of_an_earlier_version_gets_plain_proposals() {
+    let mut rig = Rig::new(3, |_| ());
+    rig.lose(|_, _, frame| frame.group() != GROUP);
+    rig.ledger_mut(2).repeats = true;
+    rig.pass(ms(50));
+    rig.propose(2, [payload(1, 50)]);
+    assert_eq!(rig.marks(2), [1]);
+}

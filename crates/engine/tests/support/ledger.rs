@@ -66,6 +66,8 @@ pub struct Ledger {
     pub status: Option<Status>,
     /// True if this replica of a new group leads without an election.
     pub leads_first_term: bool,
+    /// True if commands that were lost with their leader are repeated.
+    pub repeats: bool,
 }
 
 impl Content {
@@ -153,12 +155,17 @@ impl Ledger {
             wants_status: false,
             status: None,
             leads_first_term: false,
+            repeats: false,
         }
     }
 }
 
 impl StateMachine for Ledger {
     type CheckpointDone = Content;
+
+    fn repeats_lost_commands(&self) -> bool {
+        self.repeats
+    }
 
     fn checkpointed(&self) -> SnapshotMeta {
         self.saved.meta.clone()

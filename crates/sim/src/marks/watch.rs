@@ -89,6 +89,8 @@ impl Marks {
     fn sent(&mut self, from: NodeId, to: NodeId, frame: &Frame) {
         match frame {
             Frame::Raft { group, message, .. } => self.said(*group, from, to, message),
+            // With the reserved group, the first payload is a header.
+            Frame::Forward { group, payloads } if group.0 == u64::MAX && payloads.len() == 1 => {}
             Frame::Forward { payloads, .. } => {
                 self.reach("proposal forwarded");
                 if payloads.iter().map(|payload| payload.len()).sum::<usize>() > LARGE_FORWARD {
