@@ -25,6 +25,8 @@ pub struct Metrics {
     pub repairing: usize,
     /// Groups with members of another history. Anything above zero deserves an alert.
     pub in_conflict: usize,
+    /// Groups that do not count this node as a member: it was removed, or has lost its disk. This deserves an alert.
+    pub excluded: usize,
     /// True if the data directory was deleted, moved or replaced while the node runs. This deserves an alert, too.
     pub files_gone: bool,
     /// Entries that are committed, and not yet applied here.
@@ -48,6 +50,7 @@ impl Metrics {
             metrics.without_leader += usize::from(status.leader.is_none());
             metrics.repairing += usize::from(status.repairing);
             metrics.in_conflict += usize::from(status.in_conflict);
+            metrics.excluded += usize::from(status.excluded);
             metrics.unapplied += status.committed.0.saturating_sub(status.applied.0);
             metrics.commands += commands;
             active.extend((commands > 0).then_some((replica.id, commands)));

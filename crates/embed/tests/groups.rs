@@ -78,7 +78,9 @@ async fn a_replica_moves_to_another_node() {
     old.add_learner(NodeId(2)).await.unwrap();
     old.promote(NodeId(2)).await.unwrap();
     old.transfer(NodeId(2)).await.unwrap();
+    assert_eq!(nodes[0].metrics().excluded, 0);
     new.remove(NodeId(1)).await.unwrap();
+    until("the metric shows the removal", || nodes[0].metrics().excluded == 1).await;
     nodes[0].remove_group(id).await.unwrap();
     assert_eq!(add(&new, 1).await, Ok(43));
     assert_eq!(nodes.iter().map(|node| node.groups().len()).collect::<Vec<_>>(), [1, 2, 1]);

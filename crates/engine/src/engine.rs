@@ -116,7 +116,7 @@ impl<S: StateMachine> Engine<S> {
             away: BTreeSet::new(),
             crowded: false,
             leaves_until: Duration::ZERO,
-            binders: crate::requests::forwarded::Binders::default(),
+            binders: crate::forwarded::Binders::default(),
             configurations: Configurations::default(),
         };
         Engine {

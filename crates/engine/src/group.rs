@@ -26,6 +26,7 @@ use kontiki_transport::Frame;
 
 use crate::disk::lag::Lag;
 use crate::error::EngineError;
+use crate::forwarded::Forwarded;
 use crate::group::changes::Change;
 use crate::group::checkpoints::Unsaved;
 use crate::group::entries::{NO_PAYLOADS, Payloads, Sizes};
@@ -35,7 +36,6 @@ use crate::machine::{Progress, StateMachine};
 use crate::replica::Replica;
 use crate::replica::sending::Sending;
 use crate::requests::calls::Calls;
-use crate::requests::forwarded::Forwarded;
 use crate::requests::reads::Reads;
 use crate::shared::TurnContext;
 use crate::sleep::{Agreement, Reliance};

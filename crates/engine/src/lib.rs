@@ -129,6 +129,7 @@ mod engine;
 mod entry;
 mod error;
 mod event;
+mod forwarded;
 mod group;
 mod held;
 mod history;

@@ -10,7 +10,7 @@ use kontiki_transport::Frame;
 
 use crate::disk::room::Room;
 use crate::disk::stall::Stall;
-use crate::requests::forwarded::{Binders, Header};
+use crate::forwarded::{Binders, Header};
 use crate::settings::Settings;
 use crate::transfer::PartJob;
 

@@ -148,15 +148,21 @@ impl Context {
         let endpoints = &self.settings.endpoints;
         let deadline = Instant::now() + self.dial_timeout();
         loop {
-            let mut troubles = Vec::new();
+            let (mut troubles, mut last_resort) = (Vec::new(), None);
             for step in 0..endpoints.len() {
                 let position = (first + step) % endpoints.len();
                 match self.dial(&endpoints[position]).await {
+                    Ok(connection) if endpoints.len() > 1 && !is_promising(&connection).await => {
+                        last_resort.get_or_insert(connection.at(position));
+                    }
                     Ok(connection) => {
                         return self.log_in(connection.at(position)).await.map_err(|(failure, _)| failure);
                     }
                     Err(trouble) => troubles.push((endpoints[position].as_str(), trouble)),
                 }
+            }
+            if let Some(connection) = last_resort {
+                return self.log_in(connection).await.map_err(|(failure, _)| failure);
             }
             let is_hopeless = troubles.iter().all(|(_, trouble)| trouble.is_lasting());
             if is_hopeless || Instant::now() + RETRY_PAUSE >= deadline {
@@ -326,6 +332,14 @@ impl Context {
             }
         }
     }
+}
+
+/// False for a member that hangs or knows no leader. The system accepts connections also for a process that is halted.
+async fn is_promising(connection: &Connection) -> bool {
+    let mut member = connection.maintenance();
+    let status = tokio::time::timeout(Duration::from_secs(1), member.status(kontiki_api::rpc::StatusRequest {})).await;
+    // A refusal is a sign of life.
+    status.is_ok_and(|status| status.ok().is_none_or(|status| status.into_inner().leader != 0))
 }
 
 /// Explains why the first call on a new connection failed.

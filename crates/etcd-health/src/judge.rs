@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kontiki_api::rpc::{AlarmMember, AlarmType, Member, StatusResponse};
-use kontiki_verdict::State;
+use kontiki_verdict::{Remedy, State};
 
 use super::facts::{Answer, Facts};
 use super::messages::{HISTORY_CONFLICT, MemberError};
 use super::names::Names;
-use super::observation::{alone, observation};
+use super::observation::{alone, observation, sentence};
 use super::report::{Finding, Report, Role, Row, Subject};
 use super::trouble::{Cause, Trouble, advice};
 
@@ -21,6 +21,10 @@ const NEARLY_FULL: i64 = 80;
 /// What to do if a member is running but reaches too few others.
 const OTHERS_MISSING: &str = "start the other members with their data directories, and check that members can reach \
                               each other at their peer URLs. The log of this member names those that it cannot reach";
+
+const FREE_SPACE: &str = "free space (`ctl del`, `ctl compaction`, `ctl defrag`) or raise --quota-backend-bytes, then run `ctl alarm disarm`";
+
+const PEER_CERTIFICATES: &str = "correct the certificates between the members (--peer-cert-file, --peer-trusted-ca-file), and restart none before that";
 
 /// What to do first if members have different histories.
 const KEEP_BOTH: &str = "delete nothing, and decide which history is to go on. `kontiki dump` shows what is in the data \
@@ -62,6 +66,12 @@ pub fn judge(facts: &Facts) -> Report {
             Some(answer) => alone(&answer.endpoint),
             None => observation(&sightings, is_listed, facts, &findings),
         });
+    let is_about_tls = |error: &String| matches!(MemberError::read(error), MemberError::PeerTls(_));
+    if answered.values().any(|status| status.errors.iter().any(is_about_tls))
+        && matches!(verdict.remedy, Some(Remedy::NetworkOf(_) | Remedy::NetworkBetween(_)))
+    {
+        verdict.action = sentence(PEER_CERTIFICATES);
+    }
     if let Some(conflict) = findings.iter().find(|finding| finding.id == "two-histories") {
         // Whatever else is wrong, nothing may be started or replaced before that is decided.
         verdict.action = format!("Members have different histories: {}.", conflict.advice);
@@ -143,6 +153,7 @@ fn writable(facts: &Facts, is_led: bool) -> Option<bool> {
     match &facts.quorum {
         _ if facts.answers.iter().all(|answer| answer.status.is_err()) => None,
         _ if facts.alarms.iter().flatten().any(is_full) => Some(false),
+        _ if statuses(facts).any(|status| (1..=status.db_size).contains(&status.db_size_quota)) => Some(false),
         // A read can be confirmed among members that refuse all clients.
         Ok(()) if statuses(facts).all(|status| is_in_conflict(&status)) => None,
         Ok(()) => Some(true),
@@ -358,7 +369,9 @@ fn unreachable(
                     "{place} cannot be reached at {urls}: {}",
                     why.map_or("somebody else answers there", |trouble| &trouble.text)
                 ),
-                if can_change {
+                if why.is_some_and(|trouble| trouble.cause == Cause::Alone) {
+ "check that it can reach the others at their peer URLs, and the certificates. Its log says why it cannot"
+ } else if can_change {
                     "start it with its data directory. If that is lost, replace the member with `ctl member replace`"
                 } else {
                     "start it with its data directory"
@@ -453,6 +466,9 @@ fn own_words(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: 
                 // There are separate and more detailed findings for these.
                 MemberError::NoLeader | MemberError::Alarm => continue,
                 MemberError::HistoryConflict(text) => two_histories(&row.name, text),
+                MemberError::PeerTls(text) => {
+                    Finding::problem("member-error", format!("{} reports: {text}", row.name), PEER_CERTIFICATES)
+                }
                 MemberError::DiskHangs(text) | MemberError::DiskFull(text) | MemberError::Other(text) => {
                     Finding::problem(
                         "member-error",
@@ -469,8 +485,17 @@ fn own_words(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: 
 fn space(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<Finding>) {
     for row in rows.iter().filter(|row| answered.contains_key(&row.id) && row.quota > 0) {
         let percent = row.db_size.saturating_mul(100) / row.quota;
-        if percent >= NEARLY_FULL {
-            let size = |bytes: i64| kontiki_verdict::size(u64::try_from(bytes).unwrap_or_default());
+        let size = |bytes: i64| kontiki_verdict::size(u64::try_from(bytes).unwrap_or_default());
+        // The alarm is raised only by the next write, which is refused.
+        if row.db_size >= row.quota && !findings.iter().any(|finding| finding.id == "alarm-nospace") {
+            let what = format!(
+                "{} is over its quota ({} of {}), so the next write raises the alarm NOSPACE",
+                row.name,
+                size(row.db_size),
+                size(row.quota)
+            );
+            findings.push(Finding::problem("alarm-nospace", what, FREE_SPACE).about(row.id));
+        } else if percent >= NEARLY_FULL {
             findings.push(Finding::note(
                 "quota-nearly-full",
                 format!("{} has used {percent}% of its quota ({} of {})", row.name, size(row.db_size), size(row.quota)),
@@ -496,12 +521,9 @@ fn alarms(facts: &Facts, members: &[Member], findings: &mut Vec<Finding>) {
         let name = members.iter().find(|member| member.id == alarm.member_id).map(|member| member.name.clone());
         let name = name.unwrap_or_else(|| format!("{:x}", alarm.member_id));
         let (id, what, advice) = match alarm.alarm() {
-            AlarmType::Nospace => (
-                "alarm-nospace",
-                format!("alarm NOSPACE at {name}: only reads and deletions are served"),
-                "free space (`ctl del`, `ctl compaction`, `ctl defrag`) or raise --quota-backend-bytes, then run `ctl \
-                 alarm disarm`",
-            ),
+            AlarmType::Nospace => {
+                ("alarm-nospace", format!("alarm NOSPACE at {name}: only reads and deletions are served"), FREE_SPACE)
+            }
             AlarmType::Corrupt => (
                 "alarm-corrupt",
                 format!("alarm CORRUPT at {name}: its data differs from that of the other members"),

@@ -6,6 +6,9 @@ use tonic::Status;
 /// Begins what a member says about members of another history.
 pub const HISTORY_CONFLICT: &str = "HISTORY CONFLICT";
 
+/// Begins what a member says about a peer that does not accept its certificate, or the reverse.
+pub const PEER_TLS: &str = "kontiki: TLS refuses new connections";
+
 /// An error of a call that a command treats in a special way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
@@ -61,6 +64,7 @@ pub enum MemberError<'a> {
     HistoryConflict(&'a str),
     DiskHangs(&'a str),
     DiskFull(&'a str),
+    PeerTls(&'a str),
     Other(&'a str),
 }
 
@@ -72,6 +76,7 @@ impl MemberError<'_> {
             "etcdserver: no leader" => MemberError::NoLeader,
             "kontiki: the disk with this member's log does not respond" => MemberError::DiskHangs(text),
             "kontiki: a disk of this member is full" => MemberError::DiskFull(text),
+            _ if text.starts_with(PEER_TLS) => MemberError::PeerTls(text),
             _ if text.starts_with(HISTORY_CONFLICT) => MemberError::HistoryConflict(text),
             _ if first_but_id.is_some_and(|field| field.starts_with("alarm:")) => MemberError::Alarm,
             _ => MemberError::Other(text),

@@ -64,7 +64,7 @@ pub fn observation(members: &[Sighting<'_>], is_listed: bool, facts: &Facts, fin
 }
 
 /// Names of members keep their case.
-fn sentence(text: &str) -> String {
+pub fn sentence(text: &str) -> String {
     let is_word = text.split(' ').next().is_some_and(|word| word.bytes().all(|letter| letter.is_ascii_lowercase()));
     let (first, rest) = text.split_at(usize::from(is_word && !text.is_empty()));
     format!("{}{rest}.", first.to_uppercase())

@@ -61,6 +61,7 @@ fn begin(store: Store, mut options: ServerOptions) -> Result<Serving, ServeError
         }
     }
     serving.run(Box::pin(crate::web::health::offer(Arc::clone(&server))));
+    serving.run(Box::pin(crate::web::health::try_certificates(Arc::clone(&server))));
     #[cfg(feature = "console")]
     serving.run(Box::pin(crate::web::console::record(server)));
     Ok(serving)

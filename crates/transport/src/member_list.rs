@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kontiki_raft::NodeId;
 use kontiki_tls::Connector;
+use kontiki_tls::HandshakeError::{Address, Failed, NotTls};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 
 use crate::connect::{ConnectError, Dialer};
@@ -60,6 +61,14 @@ pub struct AskFailure {
     pub is_refusal: bool,
     /// True if the other side has ended the connection with an alert of TLS.
     pub is_tls_alert: bool,
+}
+
+impl AskFailure {
+    /// True if the other side runs, but one of the two does not accept the other's TLS.
+    #[must_use]
+    pub fn is_about_tls(&self) -> bool {
+        self.is_tls_alert || matches!(&self.error, AskError::Tls(Failed(_) | Address(_) | NotTls))
+    }
 }
 
 impl From<AskError> for AskFailure {

@@ -23,7 +23,7 @@ use crate::frame::{Class, Frame};
 use crate::handshake::Hello;
 use crate::link::Writer;
 use crate::listener::{Address, Listener, Listening, Origin};
-use crate::member_list::{AskError, Tell, ask_status_on};
+use crate::member_list::{AskError, AskFailure, Tell, ask_status_on};
 use crate::options::{Identity, Options};
 use crate::peer::{Peer, Task};
 use crate::report::{Deliver, Reporter, Tend, WarnLimit, lock};
@@ -231,17 +231,17 @@ impl Transport {
     /// # Errors
     /// If it does not answer in time.
     #[doc(hidden)]
-    pub async fn ask_status(&self, id: NodeId, time_limit: Duration) -> Result<Option<Bytes>, AskError> {
+    pub async fn ask_status(&self, id: NodeId, time_limit: Duration) -> Result<Option<Bytes>, AskFailure> {
         let mut attempts = JoinSet::new();
         for address in self.shared.peer(id).map(|peer| peer.addresses()).unwrap_or_default() {
             let shared = Arc::clone(&self.shared);
             attempts.spawn(timeout(time_limit, async move {
                 let dialer = Dialer::new(shared.connector.as_deref(), shared.local_address());
                 let stream = dialer.connect(&address, time_limit).await?;
-                ask_status_on(stream, (shared.identity.cluster_id, id)).await.map_err(|failure| failure.error)
+                ask_status_on(stream, (shared.identity.cluster_id, id)).await
             }));
         }
-        let mut error = AskError::Timeout(time_limit);
+        let mut error = AskError::Timeout(time_limit).into();
         while let Some(attempt) = attempts.join_next().await {
             match attempt {
                 Ok(Ok(Ok(status))) => return Ok(status),
@@ -250,6 +250,13 @@ impl Transport {
             }
         }
         Err(error)
+    }
+
+    /// True if connections to peers may use TLS. This is for Kontiki's own crates, and may change.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_tls(&self) -> bool {
+        self.shared.connector.is_some()
     }
 
     /// Sets what looks at new connections. To see all dials, set it before any peer has an address.

@@ -11,10 +11,10 @@ use crate::engine::Engine;
 use crate::engine::early::EarlyMessage;
 use crate::error::EngineError;
 use crate::event::Event;
+use crate::forwarded::Header;
 use crate::history::note::Note;
 use crate::machine::StateMachine;
 use crate::mending::respond::RepairRequest;
-use crate::requests::forwarded::Header;
 use crate::requests::proposals::{Proposals, Sender};
 use crate::sleep::PROCESS;
 use crate::transfer::{PartAck, ReceivedPart};
@@ -184,7 +184,7 @@ impl<S: StateMachine> Engine<S> {
         }
     }
 
-    /// Handles a frame about [bound proposals](crate::requests::forwarded).
+    /// Handles a frame about [bound proposals](crate::forwarded).
     fn receive_bound(
         &mut self,
         from: NodeId,

@@ -9,11 +9,11 @@ use kontiki_transport::Frame;
 use crate::bug;
 use crate::entry::{self, Payload};
 use crate::error::EngineError;
+use crate::forwarded::Header;
 use crate::group::Group;
 use crate::group::entries::Payloads;
 use crate::machine::StateMachine;
 use crate::not_taken::NotTaken;
-use crate::requests::forwarded::Header;
 use crate::requests::proposals::Proposals;
 use crate::shared::TurnContext;
 

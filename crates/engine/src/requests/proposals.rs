@@ -17,7 +17,7 @@ const NAMED_MAX: usize = 10_000;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sender {
     pub member: NodeId,
-    /// The only term in which the proposal may be appended, if it is [bound](super::forwarded).
+    /// The only term in which the proposal may be appended, if it is [bound](crate::forwarded).
     pub term: Option<Term>,
 }
 

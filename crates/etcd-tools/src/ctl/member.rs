@@ -122,7 +122,9 @@ async fn replace(context: &Context, word: &str) -> Result<(), Failure> {
     let listed = members(context, true).await?.members;
     let mut meant = listed.into_iter().filter(|member| member.name == word || format!("{:x}", member.id) == word);
     let (Some(old), None) = (meant.next(), meant.next()) else {
-        return Err(Failure::arguments(format!("{word:?} is not one member: give an ID that `member list` shows")));
+        return Err(Failure::arguments(format!(
+            "{word:?} is not one member: give an ID that `member list` shows. A member that was just replaced has no name until it is started"
+        )));
     };
     for url in &old.client_urls {
         let ask = async |member: &Connection| Ok(member.maintenance().status(StatusRequest {}).await?.into_inner());

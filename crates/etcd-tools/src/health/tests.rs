@@ -237,3 +237,9 @@ fn two_members_that_were_both_forced_to_go_on_alone_are_a_problem() {
 fn the_store_and_its_readers_have_the_same_mark_for_two_histories() {
     assert_eq!(kontiki_etcd_client::messages::HISTORY_CONFLICT, kontiki_store::HISTORY_CONFLICT);
 }
+
+#[test]
+fn a_member_over_its_quota_takes_no_write_even_without_the_alarm() {
+    let report = judge(&facts((1..=3).map(|id| answer(id, |status| status.db_size = 2_100_000_000)).collect()));
+    assert_eq!((report.verdict.state, report.writable), (kontiki_verdict::State::Down, Some(false)));
+}

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::cluster::{Cluster, Driver};
+use super::authority::{Authority, replace};
+use super::cluster::{Cluster, Driver, Tls};
 use super::{etcd::Etcd, sharded::Sharded};
+use crate::support::eventually;
 
 /// The verdict must be right if it is asked for so long after a fault.
 const DELAY: Duration = Duration::from_secs(2);
@@ -93,4 +95,55 @@ fn etcd() {
 #[test]
 fn sharded() {
     agrees(&Sharded, ("ranges", &[], "/verdict"), |_, id| format!("store {id}"));
+}
+
+#[test]
+fn a_wrong_certificate_is_named_before_a_restart_needs_it() {
+    let mut cluster = Cluster::of_three(&Etcd);
+    let good = Authority::new("good");
+    let holders = cluster.members.iter().map(|member| (member.host.as_str(), member.machine.as_path()));
+    for (host, dir) in holders.chain([("client", cluster.place.path())]) {
+        replace(&dir.join("ca.crt"), &good.pem);
+        good.issue(host, dir);
+    }
+    for tls in [Tls::Optional, Tls::Required] {
+        for at in cluster.all() {
+            cluster.members[at].tls = tls;
+            Etcd.announce_tls(&cluster, at);
+            cluster.restart(at);
+        }
+        cluster.has_tls_clients = true;
+    }
+    eventually(|| cluster.tool("ctl", &["status"]));
+    Authority::new("other").issue(&cluster.members[2].host, &cluster.members[2].machine);
+    eventually(|| match cluster.tool("ctl", &["status"]) {
+        Err(text) if text.contains("TLS refuses new connections") && text.contains("Correct the certificates") => {
+            Ok(())
+        }
+        other => Err(format!("{other:?}")),
+    });
+}
+
+#[test]
+fn a_command_passes_over_an_endpoint_that_knows_no_leader() {
+    let cluster = Cluster::with_links(&Etcd, 3);
+    cluster.links.cut(0, true);
+    sleep(2 * DELAY);
+    cluster.until_serves(1);
+    cluster.tool("ctl", &["put", "a", "b"]).unwrap();
+}
+
+#[test]
+fn a_store_with_other_tls_than_its_cluster_is_not_just_down() {
+    let mut cluster = Cluster::of_three(&Sharded);
+    let (authority, member) = (Authority::new("only"), &cluster.members[2]);
+    replace(&member.machine.join("ca.crt"), &authority.pem);
+    authority.issue(&member.host, &member.machine);
+    cluster.stop(2);
+    cluster.members[2].tls = Tls::Required;
+    cluster.start(2);
+    eventually(|| match cluster.tool("ranges", &[]) {
+        Err(text) if text.contains("its flags for TLS") => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
 }

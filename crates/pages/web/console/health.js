@@ -1,4 +1,4 @@
-import { report } from "./api.js";
+import { read, report } from "./api.js";
 import { unknown } from "./verdict.js";
 
 /**
@@ -17,7 +17,10 @@ const NOBODY = "No member answers this page. Start the members, or check the net
  */
 export async function followHealth(cluster, onreport) {
   for (;;) {
-    const running = cluster.members().filter((member) => member.status).map((member) => member.id);
+    // A member that has answered a moment ago may be halted now.
+    const probes = cluster.members().filter((member) => member.status).map((member) =>
+      read(member.address ?? "", "/version", PAUSE).then(() => [member.id], () => []));
+    const running = (await Promise.all(probes)).flat();
     const asked = cluster.places().map((address) => report(address, running));
     // A member that reaches a majority knows best. The others are asked in case there is none.
     const informed = asked.map(async (one) => ((await one).confirmed ? one : Promise.reject(new Error("no majority"))));

@@ -74,7 +74,9 @@ export function content(member, cluster, seat) {
   const name = member.name || "Not started";
   const halted = seat && (seat.paused || !seat.process);
   if (!status || halted) {
-    const role = seat?.paused ? "paused" : member.wasReached || seat || (member.trouble && !isConnected(member, cluster)) ? "down" : "unknown";
+    // If none answers, it may be this browser that is cut off.
+    const isMissed = cluster.members().some((other) => other.status) && (member.wasReached || (member.trouble && !isConnected(member, cluster)));
+    const role = seat?.paused ? "paused" : seat || isMissed ? "down" : "unknown";
     const behind = role === "unknown" ? cluster.behind(member) : null;
     const note = role === "paused" ? "Its process is halted" : role === "down" ? "Does not respond"
       : !member.trouble ? "Waiting for its response"

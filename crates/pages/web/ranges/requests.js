@@ -7,6 +7,7 @@
  * @property {number} id
  * @property {"up" | "down" | "draining" | "drained" | "down, draining" | "removed"} state
  * @property {boolean} up
+ * @property {string | null} trouble of a store that runs
  * @property {boolean} draining also when it has no replicas left
  * @property {string} client_url
  * @property {number} replicas
@@ -68,11 +69,16 @@ async function ask(path, options) {
   return body;
 }
 
+/** In an outage the state takes some seconds, but a store that runs answers a probe at once. @returns {Promise<never>} */
+const hangs = () => new Promise((_, reject) => {
+  fetch("../livez", { cache: "no-store", signal: AbortSignal.timeout(2500) }).catch(() => reject(new Error("the store of this page does not answer")));
+});
+
 /** @param {Query} query @returns {Promise<State>} */
 export async function getState({ search, store, page, sort }) {
   const parameters = new URLSearchParams({ search, sort, page: String(page) });
   if (store !== null) parameters.set("store", String(store));
-  const state = /** @type {State} */ (await ask(`./state?${parameters}`, { signal: AbortSignal.timeout(8000) }));
+  const state = /** @type {State} */ (await Promise.race([ask(`./state?${parameters}`, { signal: AbortSignal.timeout(10000) }), hangs()]));
   return { ...state, stores: state.stores.filter((one) => one.state !== "removed") };
 }
 

@@ -50,8 +50,8 @@ function createCard(page, demo, id) {
     draining = store.draining;
     set(element, "data-down", !store.up);
     const seat = demo?.seat(`store${id}`);
-    say(word, isOld ? "not known" : seat?.paused ? "paused" : seat?.cut && store.up ? "cut off" : store.state);
-    set(element, "data-cut", !!seat?.cut);
+    say(word, isOld ? "not known" : seat?.paused ? "paused" : store.trouble ?? store.state);
+    set(element, "data-trouble", !!store.trouble);
     deeds?.update();
     // No store can be drained without placement.
     set(button, "disabled", isOld || !state.placement.leader);
@@ -59,7 +59,7 @@ function createCard(page, demo, id) {
     const ranges = whole(state.range_count);
     meters[0].update(`${whole(store.leaders)} of ${ranges}`, store.leaders, state.range_count);
     meters[1].update(`${whole(store.replicas)} of ${ranges}`, store.replicas, state.range_count);
-    meters[2].update(!store.up && !store.bytes ? "–" : `${size(store.bytes)}${store.quota ? ` of ${size(store.quota)}` : ", no quota"}`, store.bytes, store.quota ?? 0);
+    meters[2].update((!store.up || store.trouble) && !store.bytes ? "–" : `${size(store.bytes)}${store.quota ? ` of ${size(store.quota)}` : ", no quota"}`, store.bytes, store.quota ?? 0);
     say(load, store.up ? whole(store.requests_per_second) : "–");
     say(button, draining ? "Undrain" : "Drain");
   }

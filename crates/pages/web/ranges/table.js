@@ -13,13 +13,19 @@ import { badge, redraw } from "./parts.js";
 /** The titles, the classes of their columns, and the orders that they stand for. A narrow window leaves out those that are `wide`. */
 const COLUMNS = [
   ["Range", "", "id"], ["From", "bound", "keys"], ["To", "bound wide"], ["Leader", "", "leader"], ["Replicas", "wide"],
-  ["Size", "wide amount", "size"], ["Requests/s", "wide amount", "load"],
+  ["Size", "wide amount", "size"], ["Requests/s", "amount", "load"],
 ];
+
+/** Neighbours often begin alike, so the end of a long bound stays. @param {string} text */
+function shortened(text) {
+  const letters = [...text];
+  return letters.length > 34 ? `${letters.slice(0, 14).join("")}…${letters.slice(-18).join("")}` : text;
+}
 
 /** @param {Range} range @returns {(Node | string)[][]} */
 function cells(range) {
   const bound = (/** @type {Range["start"]} */ key, /** @type {string} */ nothing) =>
-    (key ? el("code", { title: key.text }, key.text) : el("span", { class: "muted" }, nothing));
+    (key ? el("code", { title: key.text }, shortened(key.text)) : el("span", { class: "muted" }, nothing));
   return [
     [String(range.id)],
     [bound(range.start, "the start"), el("span", { class: `small ${range.has_majority ? "muted" : "problem"}` }, range.state)],

@@ -44,6 +44,8 @@ pub(crate) struct Server {
     pub(crate) traffic: Arc<Traffic>,
     /// What the members said when they were last asked.
     pub(crate) facts: Arc<tokio::sync::Mutex<Option<(Instant, Facts)>>>,
+    /// Why new connections to other members fail in their TLS.
+    pub(crate) refusals: watch::Sender<Vec<String>>,
     /// Figures for the plots of the console.
     #[cfg(feature = "console")]
     pub(crate) timeline: Arc<kontiki_net::metrics::Timeline>,
@@ -135,6 +137,7 @@ impl Server {
             hashes,
             traffic: Arc::default(),
             facts: Arc::default(),
+            refusals: watch::Sender::default(),
             #[cfg(feature = "console")]
             timeline: Arc::default(),
             stopping,

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use kontiki_api::rpc::{AlarmMember, AlarmType, Member, StatusResponse};
 use kontiki_etcd_health::facts::{Answer, Facts};
+use kontiki_etcd_health::messages::PEER_TLS;
 use kontiki_etcd_health::trouble::{Cause, Trouble};
 use kontiki_kv::Alarm;
 use kontiki_raft::NodeId;
@@ -20,6 +21,8 @@ use crate::shared::Server;
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// Facts that are younger are used again, so that no number of pages and scrapes becomes a load for the cluster.
 const FRESH: Duration = Duration::from_millis(300);
+
+const CERTIFICATES_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What a member tells the others.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -49,6 +52,23 @@ async fn unheard(server: &Server) -> Vec<u64> {
     let leads = server.store.leadership().borrow().is_leader;
     let raft = if leads { server.store.raft_status().await } else { None };
     raft.into_iter().flat_map(|raft| raft.peers).filter(|peer| !peer.active).map(|peer| peer.id.0).collect()
+}
+
+/// Connections between members outlive their certificates, so a wrong one would show only at the next restart. This tries new
+/// connections, and puts what is refused into the status of this member.
+pub(crate) async fn try_certificates(server: Arc<Server>) {
+    let Some(transport) = server.store.transport().filter(|transport| transport.has_tls()) else { return };
+    loop {
+        tokio::time::sleep(CERTIFICATES_INTERVAL).await;
+        let own = server.current_header().member_id;
+        let others: Vec<_> = server.store.members().into_iter().filter(|member| member.id != own).collect();
+        let failures = join_all(others.iter().map(|member| transport.ask_status(NodeId(member.id), TIMEOUT))).await;
+        let refusals = others.iter().zip(failures).filter_map(|(member, asked)| {
+            let failure = asked.err().filter(|failure| failure.is_about_tls())?;
+            Some(format!("{PEER_TLS} to {}: {failure}", member.name))
+        });
+        server.refusals.send_replace(refusals.collect());
+    }
 }
 
 /// What the members say now.
@@ -105,7 +125,10 @@ async fn gather(server: &Server) -> Facts {
 async fn told_by(server: &Server, member: &Member) -> Result<Told, Trouble> {
     let transport = server.store.transport().ok_or_else(|| unseen("this member has no connections"))?;
     let told = transport.ask_status(NodeId(member.id), TIMEOUT).await;
-    let told = told.map_err(|error| Trouble::away(error.to_string()))?;
+    let told = told.map_err(|failure| match failure.is_about_tls() {
+        true => unseen(&failure.to_string()),
+        false => Trouble::away(failure.to_string()),
+    })?;
     Ok(told.and_then(|bytes| Told::decode(bytes).ok()).unwrap_or_default())
 }
 

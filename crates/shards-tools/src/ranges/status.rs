@@ -23,7 +23,7 @@ const OVERVIEW_RANGES: usize = 20;
 
 pub async fn overview(cluster: &Cluster) -> Answer {
     let health = Health::look(cluster.status.clone(), &cluster.client, &*cluster.remote).await;
-    let Health { status, ranges, findings: found, verdict } = &health;
+    let Health { status, ranges, findings: found, verdict, .. } = &health;
     let mut text = format!("{}\n", summary(status, verdict));
     for Finding { is_problem, what, advice } in found {
         let _ = write!(text, "\n{} {what}\n  do: {advice}\n", if *is_problem { "PROBLEM" } else { "NOTE" });
@@ -72,7 +72,12 @@ fn store_table<'a>(stores: impl Iterator<Item = &'a StoreStatus>) -> String {
             printable(&store.info.client_url),
             store.replicas.to_string(),
             store.leaders.to_string(),
-            size(store.load.bytes) + &quota,
+            // A new leader of placement knows nothing about a store that has not reported to it.
+            if store.load == kontiki_shards::StoreLoad::default() && store.replicas > 0 {
+                "-".to_owned()
+            } else {
+                size(store.load.bytes) + &quota
+            },
             store.load.requests.to_string(),
         ]
     };

@@ -199,11 +199,13 @@ fn check_room(status: &ClusterStatus, store: StoreId) -> Result<(), Failure> {
     }
     let (wanted, left) = (count(status.replicas, "replica"), count(others, "serving store"));
     let lower = if others > 0 { format!(", or run `kontiki ranges replicas {others}`") } else { String::new() };
+    let later = if findings::is_up(status, store) {
+        " A store that has been down for some seconds can be drained without that."
+    } else {
+        ""
+    };
     Err(Failure::error(format!("store {store} cannot be drained: each range needs {wanted}, and {left} would be left"))
-        .advising(Some(format!(
-            "First add a store with `kontiki store --join`{lower}. A store that has been down for some seconds can be \
-             drained without that."
-        ))))
+        .advising(Some(format!("First add a store with `kontiki store --join`{lower}.{later}"))))
 }
 
 async fn until_drained(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<bool, Failure> {

@@ -145,7 +145,7 @@ fn silence(store: &StoreStatus, can_change: bool) -> Option<Finding> {
         advice: if can_change {
             format!(
                 "Start it again. If its disk is lost, start it empty with --join and --replace {id}. If it is \
-                 gone for good, run `kontiki ranges drain {id}` and then `remove {id}`."
+                 gone for good, add another store, run `kontiki ranges drain {id}` and then `remove {id}`."
             )
         } else {
             "Start it again. If it runs, placement cannot take its reports: see the problems above.".to_owned()

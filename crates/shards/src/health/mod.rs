@@ -12,7 +12,7 @@ use std::time::Duration;
 use crate::{Client, Closure, ClusterStatus, Placement, RangeInfo, Request, Response, Setting, Span};
 use crate::{StoreId, StoreInfo, StoreLoad, StoreState, StoreStatus};
 use futures_util::future::{BoxFuture, join_all, join3};
-use kontiki_verdict::{Condition, Group, Member, Observation, Trouble, Verdict, judge};
+use kontiki_verdict::{Condition, Group, Member, Observation, Remedy, Trouble, Verdict, judge};
 
 pub use checkup::Checkup;
 use findings::Finding;
@@ -22,10 +22,18 @@ const TIMEOUT: Duration = Duration::from_millis(1_500);
 /// A store that runs has been heard within this time: its report takes up to a second, and so does the news of it.
 const HEARD_MS: u64 = 2_200;
 
+/// Why a store has given no checkup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Absence {
+    Silent,
+    /// Its port takes connections, but they fail for this reason.
+    Refuses(String),
+}
+
 /// Reaches stores for their checkups.
 pub trait Examiner: Sync {
     /// The checkup of a store of this cluster, if it answers.
-    fn examine<'a>(&'a self, cluster: u64, store: &'a StoreInfo) -> BoxFuture<'a, Option<Checkup>>;
+    fn examine<'a>(&'a self, cluster: u64, store: &'a StoreInfo) -> BoxFuture<'a, Result<Checkup, Absence>>;
 }
 
 /// The cluster as it is now.
@@ -38,6 +46,8 @@ pub struct Health {
     /// The problems come first.
     pub findings: Vec<Finding>,
     pub verdict: Verdict,
+    /// Of the stores that the cluster relies on.
+    pub conditions: BTreeMap<StoreId, Condition>,
 }
 
 impl Health {
@@ -47,10 +57,12 @@ impl Health {
         let elapsed = || client.now() - began;
         let ask = async |store: &StoreStatus| {
             let checkup = client.within(TIMEOUT, examiner.examine(status.cluster, &store.info)).await;
-            Some((store.info.id, checkup??))
+            (store.info.id, checkup.unwrap_or(Err(Absence::Silent)))
         };
         let present = status.stores.iter().filter(|store| store.info.state != StoreState::Removed);
-        let checkups: BTreeMap<StoreId, Checkup> = join_all(present.map(ask)).await.into_iter().flatten().collect();
+        let answers = join_all(present.map(ask)).await;
+        let checkups: BTreeMap<StoreId, Checkup> =
+            answers.iter().filter_map(|(id, answer)| Some((*id, answer.clone().ok()?))).collect();
         // Any other store may hang, or know only what was true before it was cut off.
         let best = checkups.iter().min_by_key(|(id, it)| (it.is_cut_off, it.does_disk_hang, **id != status.store));
         let client = &best.map_or_else(|| client.clone(), |(id, _)| client.through(*id));
@@ -77,8 +89,30 @@ impl Health {
         correct(&mut status, &mut ranges, &checkups, is_confirmed);
         let mut health =
             conclude(status, ranges, &checkups, marks.as_deref().unwrap_or_default(), is_confirmed, elapsed());
+        for (id, answer) in &answers {
+            if let Err(Absence::Refuses(reason)) = answer {
+                health.note_refusal(*id, reason);
+            }
+        }
         health.findings.sort_by_key(|finding| !finding.is_problem);
         health
+    }
+
+    /// Something runs at the address of a store, so starting it may not be what it needs.
+    fn note_refusal(&mut self, id: StoreId, reason: &str) {
+        const ADVICE: &str = "If it runs, check its log and its flags for TLS before you touch its data.";
+        if self.conditions.get(&id) == Some(&Condition::Silent) {
+            let what = format!(
+                "The port of store {id} takes connections, but does not answer as that store: {}.",
+                printable(reason)
+            );
+            self.findings.insert(0, Finding::problem(what, ADVICE));
+            if matches!(&self.verdict.remedy, Some(Remedy::Start(_, names)) if names.contains(&format!("store {id}")))
+                && !self.verdict.action.ends_with(ADVICE)
+            {
+                self.verdict.action += &format!(" {ADVICE}");
+            }
+        }
     }
 }
 
@@ -150,7 +184,11 @@ fn conclude(
     let mut found: Vec<Finding> =
         warnings.into_iter().map(|(what, advice)| Finding::problem(printable(what), printable(advice))).collect();
     found.extend(stores.iter().filter_map(|store| of_store(store, condition(store), checkups, is_confirmed)));
-    let mut others = findings::with_marks(&status, &ranges, marks);
+    let conditions: BTreeMap<_, _> = stores.iter().map(|store| (store.info.id, condition(store))).collect();
+    // Placement misses the replicas of a store that is cut off, and no waiting brings them back.
+    let is_any_cut_off = conditions.values().any(|condition| *condition == Condition::CutOff);
+    let under_replicated = if is_any_cut_off { 0 } else { status.under_replicated };
+    let mut others = findings::with_marks(&ClusterStatus { under_replicated, ..status.clone() }, &ranges, marks);
     // Both only follow from a placement without a majority, which has a finding of its own.
     if ranges.is_empty() && findings::has_majority(&status, &status.placement.descriptor) {
         others.insert(0, findings::no_ranges());
@@ -180,7 +218,7 @@ fn conclude(
         troubles: refusals.map(|finding| trouble(true, finding)).chain(problems).collect(),
         recovery: "`kontiki ranges recover`".to_owned(),
     };
-    Health { verdict: judge(&seen), findings: found, status, ranges }
+    Health { conditions, verdict: judge(&seen), findings: found, status, ranges }
 }
 
 /// What only asking a store shows.

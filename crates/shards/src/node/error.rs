@@ -51,7 +51,8 @@ pub enum NodeError {
     AddressTaken(String),
     /// An operator has removed the store.
     #[error(
-        "store {store} was removed from its cluster, and cannot return: delete {}. With an empty directory and --join, \
+        "store {store} was removed from its cluster, and cannot return. Move {} away, and keep it if the cluster was recovered \
+         without this store: it may have writes that the cluster lacks. With an empty directory and --join, \
          this machine joins as a new store",
         .dir.display()
     )]

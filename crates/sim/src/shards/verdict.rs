@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all, select_ok};
 use kontiki_raft::NodeId;
-use kontiki_shards::health::{Checkup, Examiner, Health};
+use kontiki_shards::health::{Absence, Checkup, Examiner, Health};
 use kontiki_shards::{
     Operation, Placement, Raw, RawPut, Request, Response, Settings, Space, StoreId, StoreInfo, Target, Warning,
 };
@@ -70,14 +70,14 @@ impl Stores {
 }
 
 impl Examiner for Stores {
-    fn examine<'a>(&'a self, _cluster: u64, store: &'a StoreInfo) -> BoxFuture<'a, Option<Checkup>> {
+    fn examine<'a>(&'a self, _cluster: u64, store: &'a StoreInfo) -> BoxFuture<'a, Result<Checkup, Absence>> {
         Box::pin(async move {
-            let (store, scope) = self.0.stores.lock().running.get(&store.id).cloned()?;
+            let (store, scope) = self.0.stores.lock().running.get(&store.id).cloned().ok_or(Absence::Silent)?;
             let ((respond, response), client) = (oneshot::channel(), self.worker().client);
             self.0
                 .spawner
                 .spawn_in(scope, Box::pin(async move { drop(respond.send(Checkup::of(&store, &client).await)) }));
-            response.await.ok()
+            response.await.map_err(|_| Absence::Silent)
         })
     }
 }

@@ -87,8 +87,11 @@ async fn a_new_leader_is_found_when_the_old_one_is_gone_and_is_told_once() {
     assert!(!leadership.has_changed().unwrap(), "nothing has changed");
     let before = store.status().term;
     cluster.kill(leader);
-    let lost = cluster.run(store.propose(put("k", "v"))).await;
-    assert_eq!(lost, Err(StoreError::TimeoutDueToLeaderFail), "it went to the leader that is gone");
+    let repeated = cluster.run(store.propose(put("k", "v"))).await.unwrap();
+    assert!(
+        repeated.revision == 2 && repeated.term > before,
+        "it went to the leader that is gone, and then to the next"
+    );
     let now = *leadership.borrow_and_update();
     assert!(now.term > before && now.leader.is_some_and(|now| now != leader), "{now:?}");
     assert_eq!(now.is_leader, now.leader == Some(follower));

@@ -2,7 +2,7 @@
 
 use kontiki_shards::health::Health;
 use kontiki_shards::{ClusterStatus, Keyspace, RangeInfo, StoreState, StoreStatus};
-use kontiki_verdict::State;
+use kontiki_verdict::{Condition, State};
 use serde_json::{Value, json};
 
 use crate::operator::findings::{Finding, has_majority, range_state, store_state};
@@ -36,6 +36,17 @@ pub fn cluster(cluster: &ClusterStatus, findings: &[Finding]) -> Value {
 pub fn health(health: &Health) -> Value {
     let (mut json, verdict) = (cluster(&health.status, &health.findings), &health.verdict);
     json["healthy"] = (verdict.state == State::Healthy).into();
+    for (place, store) in health.status.stores.iter().enumerate() {
+        json["stores"][place]["trouble"] = match health.conditions.get(&store.info.id) {
+            Some(Condition::CutOff) => "cut off".into(),
+            Some(Condition::DiskHangs) => "disk hangs".into(),
+            Some(Condition::DiskFull) => "disk full".into(),
+            Some(Condition::Hidden) => "not reachable".into(),
+            Some(Condition::Works | Condition::Silent | Condition::Abandoned | Condition::Unchecked) | None => {
+                Value::Null
+            }
+        };
+    }
     json["verdict"] = json!({
         "state": verdict.state.word(),
         "consequence": verdict.consequence,

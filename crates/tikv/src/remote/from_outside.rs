@@ -16,7 +16,7 @@ use crate::introduction::Introduction;
 use crate::remote::address::Address;
 use crate::remote::connection::{Lost, OPEN_TIMEOUT};
 use crate::remote::pool::{CALL_TIMEOUT, Pool};
-use kontiki_shards::health::{Checkup, Examiner};
+use kontiki_shards::health::{Absence, Checkup, Examiner};
 
 /// A [`Service`] over the network. It connects when a store is first needed, within a tokio runtime.
 ///
@@ -219,8 +219,16 @@ impl Examiner for Remote {
         &'a self,
         cluster: u64,
         store: &'a StoreInfo,
-    ) -> futures_util::future::BoxFuture<'a, Option<Checkup>> {
-        Box::pin(async move { self.checkup(cluster, store).await.ok() })
+    ) -> futures_util::future::BoxFuture<'a, Result<Checkup, Absence>> {
+        Box::pin(async move {
+            let error = match self.checkup(cluster, store).await {
+                Ok(checkup) => return Ok(checkup),
+                Err(error) => error,
+            };
+            let address = Address::parse(&store.client_url, false).map_err(|_| Absence::Silent)?;
+            tokio::net::TcpStream::connect(address.socket()).await.map_err(|_| Absence::Silent)?;
+            Err(Absence::Refuses(error.to_string()))
+        })
     }
 }
 
