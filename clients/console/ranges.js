@@ -93,6 +93,11 @@ async function outage(page, stores, other) {
   await page.evaluate(() => scrollTo(0, 0));
   await picture(page, 'sharded-healthy');
 
+  await page.getByRole('button', { name: 'Drain' }).last().click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Drain' }).click();
+  await page.getByRole('alert').getByText('Store 3 cannot be drained').waitFor();
+  await press('Cancel');
+
   await press('Cut off store3');
   await page.getByText('Check the network between store 3 and the others.').waitFor();
   await press('Reconnect store3');

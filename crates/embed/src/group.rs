@@ -193,6 +193,12 @@ impl<M: StateMachine> Group<M> {
         if !status.leads {
             return Err(Error::NotLeader { leader: status.leader });
         }
+        // The old one is removed last. So if it is missing before the new one votes, its ID is wrong.
+        if !members().is_member(old) && !members().is_voter(new) {
+            return rejected(format!(
+                "{old} is not a member of this group: check its ID. `add_learner` adds a node without removing one"
+            ));
+        }
         if !members().is_member(new) {
             self.add_learner(new).await?;
         }

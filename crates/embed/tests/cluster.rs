@@ -59,6 +59,7 @@ async fn a_member_is_replaced() {
     let new = builder.start(|_| Sum::default()).await.unwrap();
     let group = nodes[leader(&nodes).await].group(GROUP);
     let lost = [1, 2, 3].map(NodeId).into_iter().find(|id| nodes.iter().all(|node| node.id() != *id)).unwrap();
+    assert!(matches!(group.replace(NodeId(9), new.id()).await, Err(Error::Rejected { .. })), "a typo");
     group.add_learner(new.id()).await.unwrap();
     group.promote(new.id()).await.unwrap();
     group.remove(lost).await.unwrap();

@@ -77,9 +77,10 @@ pub fn judge(facts: &Facts) -> Report {
         verdict.action = format!("Members have different histories: {}.", conflict.advice);
     }
     let spare = votes.spare().filter(|_| leader != 0 && !answered.values().any(is_in_conflict));
-    let spare = spare.and_then(|spare| {
-        if verdict.state == State::Down && writable == Some(true) { None } else { Some(verdict.spare.unwrap_or(spare)) }
-    });
+    // A confirmed read does not show that disks take writes.
+    let is_down = verdict.state == State::Down;
+    let writable = if is_down && writable == Some(true) { Some(false) } else { writable };
+    let spare = spare.map(|spare| verdict.spare.unwrap_or(spare)).filter(|_| !is_down);
     let Votes { voters, reachable, quorum, .. } = votes;
     Report {
         cluster_id: header.cluster_id,
@@ -469,13 +470,16 @@ fn own_words(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: 
                 MemberError::PeerTls(text) => {
                     Finding::problem("member-error", format!("{} reports: {text}", row.name), PEER_CERTIFICATES)
                 }
-                MemberError::DiskHangs(text) | MemberError::DiskFull(text) | MemberError::Other(text) => {
-                    Finding::problem(
-                        "member-error",
-                        format!("{} reports: {text}", row.name),
-                        "see its log for details. If the disk fails, replace the member and its disk",
-                    )
-                }
+                MemberError::DiskFull(text) => Finding::problem(
+                    "member-error",
+                    format!("{} reports: {text}", row.name),
+                    "make room on that disk, but delete nothing in the data directory. The member then goes on by itself",
+                ),
+                MemberError::DiskHangs(text) | MemberError::Other(text) => Finding::problem(
+                    "member-error",
+                    format!("{} reports: {text}", row.name),
+                    "see its log for details. If the disk fails, replace the member and its disk",
+                ),
             };
             findings.push(finding.about(row.id));
         }

@@ -102,7 +102,13 @@ pub fn judge(seen: &Observation) -> Verdict {
     if let Some(group) = stopped().find(|group| group.is_vital).or(stopped().next()) {
         let is_total =
             group.is_vital || stopped().count() == seen.groups.iter().filter(|group| !group.is_vital).count();
-        let consequence = if is_total { "Writes have stopped." } else { "Writes to some keys have stopped." };
+        let has_reserve =
+            group.is_confirmed != Some(false) && seen.among(&group.voters, &[Works, DiskFull]).len() >= quorum(group);
+        let consequence = match is_total {
+            _ if has_reserve => "Too many disks are full: writes are refused, or will be in a moment.",
+            true => "Writes have stopped.",
+            false => "Writes to some keys have stopped.",
+        };
         return verdict(State::Down, consequence, seen.revival(group), None);
     }
     if let Some(trouble) = seen.troubles.iter().find(|trouble| trouble.stops_writes) {

@@ -19,7 +19,8 @@ pub fn draw(report: &Report, colours: bool) -> String {
     let mut text = if report.rows.is_empty() && report.verdict.state == State::Down {
         format!("The cluster is {}. {}\n", paint(RED, "not healthy"), report.verdict)
     } else if report.rows.is_empty() {
-        format!("The state of the cluster is {}: no endpoint could be reached.\n", paint(YELLOW, "not known"))
+        let verb = if report.has_problems() { "reached" } else { "checked" };
+        format!("The state of the cluster is {}: no endpoint could be {verb}.\n", paint(YELLOW, "not known"))
     } else {
         let verdict = if report.healthy() {
             format!("is {}", paint(GREEN, "healthy"))

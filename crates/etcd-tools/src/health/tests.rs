@@ -243,3 +243,10 @@ fn a_member_over_its_quota_takes_no_write_even_without_the_alarm() {
     let report = judge(&facts((1..=3).map(|id| answer(id, |status| status.db_size = 2_100_000_000)).collect()));
     assert_eq!((report.verdict.state, report.writable), (kontiki_verdict::State::Down, Some(false)));
 }
+
+#[test]
+fn with_full_disks_no_line_says_that_writes_are_accepted() {
+    let full = |status: &mut StatusResponse| status.errors = vec!["kontiki: a disk of this member is full".into()];
+    let text = screen::draw(&judge(&facts(vec![answer(1, |_| ()), answer(2, full), answer(3, full)])), false);
+    assert!(text.contains("Make room on the disk of m2 and m3") && !text.contains("accepts writes"), "{text}");
+}

@@ -118,7 +118,9 @@ impl Driver for Embed {
     }
 
     fn add(&self, cluster: &mut Cluster, at: usize) {
-        self.replace(cluster, at);
+        let new = join(cluster, at);
+        at_leaders(cluster, &format!("learner {new}"));
+        at_leaders(cluster, &format!("promote {new}"));
     }
 
     fn is_state(&self, path: &Path) -> bool {

@@ -118,6 +118,8 @@ async fn respond(words: &[&str], groups: &[Group<Map>]) -> Result<String, Box<dy
         ["voters", group] => {
             return Ok(format!("{:?}", numbered(group).members()?.voters.iter().map(|id| id.0).collect::<Vec<_>>()));
         }
+        ["learner", new, group] => numbered(group).add_learner(NodeId(new.parse()?)).await?,
+        ["promote", new, group] => numbered(group).promote(NodeId(new.parse()?)).await?,
         #[cfg(test)]
         ["replace", old, new, group] => numbered(group).replace(NodeId(old.parse()?), NodeId(new.parse()?)).await?,
         // The library has no clients but the program, so here the program is the greedy one.

@@ -147,3 +147,18 @@ fn a_store_with_other_tls_than_its_cluster_is_not_just_down() {
         other => Err(format!("{other:?}")),
     });
 }
+
+#[test]
+fn a_recovery_ends_although_the_survivor_was_draining() {
+    let mut cluster = Cluster::of_three(&Sharded);
+    let ids: Vec<String> = cluster.all().map(|at| Sharded.id(&cluster, at).to_string()).collect();
+    let drain =
+        kontiki_shards::Request::Steer(kontiki_shards::Steer::Drain(kontiki_shards::StoreId(ids[0].parse().unwrap())));
+    let remote = kontiki_tikv::Remote::new(&[cluster.members[0].client_address()], None).unwrap();
+    super::cluster::within(5 * DELAY, kontiki_shards::Service::call(&remote, None, drain)).unwrap();
+    cluster.until_serves(0);
+    [1, 2].into_iter().for_each(|at| cluster.lose_disk(at));
+    let text = cluster.tool("ranges", &["recover", &ids[1], &ids[2], "--accept-loss"]).unwrap();
+    assert!(text.contains("these stores are removed"), "{text}");
+    cluster.until_serves(0);
+}

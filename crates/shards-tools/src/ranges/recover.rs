@@ -134,6 +134,12 @@ async fn take(cluster: &Cluster, store: StoreId, step: &Step) -> Result<(), Erro
 /// Drains the lost stores, and removes those that no range names any more. Returns what the operator has to know.
 async fn retire(cluster: &Cluster, lost: &BTreeSet<StoreId>) -> Result<String, Failure> {
     let mut left: Vec<StoreId> = lost.iter().copied().filter(|id| cluster.store(*id).is_ok()).collect();
+    // The survivors are needed now, and the last store that serves could not be drained.
+    let survivors = cluster.status.stores.iter().map(|store| &store.info).filter(|store| !lost.contains(&store.id));
+    for store in survivors.filter(|store| store.state == StoreState::Draining) {
+        cluster.steer(Steer::Undrain(store.id)).await?;
+        eprintln!("Store {} was draining, and serves again.", store.id);
+    }
     for store in &left {
         cluster.steer(Steer::Drain(*store)).await?;
     }

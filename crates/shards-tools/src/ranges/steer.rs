@@ -8,9 +8,9 @@ use kontiki_cli::Failure;
 use kontiki_cli::output::gotext;
 use kontiki_cli::progress::Progress;
 use kontiki_shards::{ClusterStatus, Placement, RangeId, RangeInfo, Response, Span, Steer, StoreId, StoreState};
-use kontiki_tikv::operator::findings::{self, count};
+use kontiki_tikv::operator::findings::{self, Finding, count};
 use kontiki_tikv::operator::keys::{self, Form};
-use kontiki_tikv::operator::reshape;
+use kontiki_tikv::operator::{drain, reshape};
 use serde_json::{Value, json};
 
 use super::answer::Answer;
@@ -141,13 +141,8 @@ pub async fn lead(cluster: &Cluster, range: RangeId, store: StoreId, wait: Wait)
 }
 
 pub async fn drain(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<Answer, Failure> {
-    let (is_up, room) = (cluster.store(store)?.is_up, check_room(&cluster.status, store));
-    check_majorities(cluster, &cluster.status, store).await?;
-    if is_up {
-        check_others_are_up(&cluster.status, store)?;
-    }
-    // A store that has lost its disk must be draining before a new one can take its address, and so make the room.
-    let has_room = if is_up { room.map(|()| true)? } else { room.is_ok() };
+    cluster.store(store)?;
+    let has_room = check_drain(cluster, &cluster.status, store).await?;
     cluster.steer(Steer::Drain(store)).await?;
     if !has_room {
         let text = format!(
@@ -161,51 +156,13 @@ pub async fn drain(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<Answ
     Ok(outcome(is_done, done, format!("Store {store} is draining."), json!({ "store": store })))
 }
 
-/// Fails if the replicas of a running store could only go to one that is down.
-fn check_others_are_up(status: &ClusterStatus, store: StoreId) -> Result<(), Failure> {
-    let others = status.stores.iter().filter(|other| other.info.id != store && other.info.state == StoreState::Serving);
-    let (up, down): (Vec<_>, Vec<_>) = others.partition(|other| other.is_up);
-    let Some(down) = down.first().map(|down| down.info.id).filter(|_| (up.len() as u64) < status.replicas) else {
-        return Ok(());
-    };
-    let advice = format!("Start store {down} first. If it is gone for good, drain that one instead.");
-    Err(Failure::error(format!("store {store} cannot be drained while store {down} is down")).advising(Some(advice)))
+/// Whether the replicas of a store have somewhere to go, if it may be drained.
+async fn check_drain(cluster: &Cluster, status: &ClusterStatus, store: StoreId) -> Result<bool, Failure> {
+    drain::check(&cluster.client, status, store).await.map_err(failed)?.map_err(objected)
 }
 
-/// Fails if a store is down, and a range cannot do without it.
-async fn check_majorities(cluster: &Cluster, status: &ClusterStatus, store: StoreId) -> Result<(), Failure> {
-    // Without placement's majority no reports arrive, so all stores seem to be down.
-    if findings::is_up(status, store) || !findings::has_majority(status, &status.placement.descriptor) {
-        return Ok(());
-    }
-    let ranges = cluster.client.ranges(Span::default()).await.map_err(failed)?;
-    let mut ranges = ranges.iter().map(|range| &range.descriptor);
-    let Some(stuck) = ranges.find(|range| range.voters.contains(&store) && !findings::has_majority(status, range))
-    else {
-        return Ok(());
-    };
-    let text =
-        format!("store {store} cannot be drained: it is down, and range {} has no majority without it", stuck.id);
-    let advice = "Start the stores that are down. If their disks are lost, run `kontiki ranges recover`.";
-    Err(Failure::error(text).advising(Some(advice.to_owned())))
-}
-
-/// Fails if the replicas of a store have nowhere to go, however long one waits.
-fn check_room(status: &ClusterStatus, store: StoreId) -> Result<(), Failure> {
-    let others = status.stores.iter().filter(|other| other.info.id != store && other.info.state == StoreState::Serving);
-    let others = others.count() as u64;
-    if others >= status.replicas {
-        return Ok(());
-    }
-    let (wanted, left) = (count(status.replicas, "replica"), count(others, "serving store"));
-    let lower = if others > 0 { format!(", or run `kontiki ranges replicas {others}`") } else { String::new() };
-    let later = if findings::is_up(status, store) {
-        " A store that has been down for some seconds can be drained without that."
-    } else {
-        ""
-    };
-    Err(Failure::error(format!("store {store} cannot be drained: each range needs {wanted}, and {left} would be left"))
-        .advising(Some(format!("First add a store with `kontiki store --join`{lower}.{later}"))))
+fn objected(Finding { what, advice, .. }: Finding) -> Failure {
+    Failure::error(what).advising(Some(advice))
 }
 
 async fn until_drained(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<bool, Failure> {
@@ -223,8 +180,8 @@ async fn until_drained(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<
         let left = now.replicas + u64::from(status.placement.descriptor.voters.contains(&store));
         progress.reach(left);
         if left > 0 {
-            check_majorities(cluster, &status, store).await?;
-            check_room(&status, store)?;
+            drain::check_majorities(&cluster.client, &status, store).await.map_err(failed)?.map_err(objected)?;
+            drain::check_room(&status, store).map_err(objected)?;
         }
         Ok(left == 0)
     })

@@ -201,7 +201,10 @@ fn conclude(
     let over_quota = |store: &&&StoreStatus| {
         store.is_up && store.replicas > 0 && store.load.quota.is_some_and(|quota| store.load.bytes > quota)
     };
-    let refusals = checkups.values().filter_map(|checkup| checkup.refusal.as_ref());
+    // A full store without ranges keeps nobody from writing.
+    let has_ranges = |id: &StoreId| stores.iter().any(|store| store.info.id == *id && store.replicas > 0);
+    let refusing = checkups.iter().filter(|(id, checkup)| !checkup.is_disk_full || has_ranges(id));
+    let refusals = refusing.filter_map(|(_, checkup)| checkup.refusal.as_ref());
     let refusals = refusals.map(|(what, advice)| Finding::problem(printable(what), printable(advice)));
     let refusals = refusals
         .chain(closure.map(findings::closed))

@@ -9,6 +9,8 @@
 
 pub use kontiki_shards::findings;
 
+#[doc(hidden)]
+pub mod drain;
 pub mod holds;
 pub mod json;
 pub mod keys;

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::operator::keys::{self, Form};
-use crate::operator::reshape;
+use crate::operator::{drain, reshape};
 use crate::shared::Server;
 use crate::web::guard;
 use crate::web::responses::{self, Refusal};
@@ -45,7 +45,13 @@ pub(super) async fn press(server: &Server, request: &Request<Bytes>) -> Result<R
         Change::Merge { range } => reshape::merge(&server.client, &descriptor(server, range).await?).await?,
         Change::Move { range, from, to } => steer(Steer::Move { range, from, to }).await?,
         Change::Lead { range, store } => steer(Steer::Lead(range, store)).await?,
-        Change::Drain { store } => steer(Steer::Drain(store)).await?,
+        Change::Drain { store } => {
+            let checked = drain::check(&server.client, &responses::cluster(&server.store).await?, store).await?;
+            checked.map_err(|why| {
+                Refusal::new(StatusCode::CONFLICT, format!("{}. {}", why.what, why.advice.trim_end_matches('.')))
+            })?;
+            steer(Steer::Drain(store)).await?;
+        }
         Change::Undrain { store } => steer(Steer::Undrain(store)).await?,
         Change::Balance { on } => steer(Steer::Balance(on)).await?,
     }
