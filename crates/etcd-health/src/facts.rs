@@ -17,6 +17,8 @@ pub struct Facts {
     pub quorum: Result<(), Trouble>,
     /// Members that the leader does not hear. They may still hear the leader, and then notice nothing themselves.
     pub unheard: Vec<u64>,
+    /// Pairs of members of which the first has no connection to the second.
+    pub broken_links: Vec<(u64, u64)>,
 }
 
 /// The response from one address.

@@ -50,6 +50,7 @@ pub fn judge(facts: &Facts) -> Report {
     lagging(&rows, leader, &mut findings);
     own_words(&rows, &answered, &mut findings);
     unheard(&rows, &answered, facts, &mut findings);
+    links(&rows, &answered, facts, &mut findings);
     space(&rows, &answered, &mut findings);
     let votes = Votes::count(&members, &answered, facts, is_listed);
     let writable = writable(facts, leader != 0 && votes.reachable >= votes.quorum);
@@ -456,6 +457,21 @@ fn unheard(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, facts: &Fact
         let what = format!("{} hears the leader, but gets no response from it", row.name);
         let advice = "check the network from this member to the peer URLs of the others, and the speed of its disk";
         findings.push(Finding::problem("member-cut-off", what, advice).about(row.id));
+    }
+}
+
+fn links(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, facts: &Facts, findings: &mut Vec<Finding>) {
+    let works = |id: &u64| answered.get(id).is_some_and(|status| status.leader != 0) && !facts.unheard.contains(id);
+    let name = |id: u64| rows.iter().find(|row| row.id == id).filter(|row| works(&row.id)).map(|row| &row.name);
+    let pairs: BTreeSet<_> =
+        facts.broken_links.iter().filter_map(|(from, to)| name(*from.min(to)).zip(name(*from.max(to)))).collect();
+    for (one, other) in pairs {
+        let what = format!("{one} and {other} are not connected to each other, although both are running");
+        findings.push(Finding::problem(
+            "peer-link-down",
+            what,
+            "their logs say why. Check the firewall between the peer URLs, and the members' peer certificates",
+        ));
     }
 }
 

@@ -53,10 +53,12 @@ pub fn observation(members: &[Sighting<'_>], is_listed: bool, facts: &Facts, fin
         what: format!("The disk of {}, the leader, is full.", member.name),
         action: "Make room on it.".to_owned(),
     });
+    let place = |id| members.iter().position(|(member, _)| member.id == id);
     let problems = findings.iter().filter(|finding| finding.weight == Weight::Problem);
     Observation {
         members: members.iter().map(member).collect(),
         groups: is_listed.then_some(group).into_iter().collect(),
+        broken_links: facts.broken_links.iter().filter_map(|(from, to)| place(*from).zip(place(*to))).collect(),
         troubles: refusal.into_iter().chain(problems.map(trouble)).collect(),
         recovery: RECOVERY.to_owned(),
         ..Observation::default()

@@ -11,6 +11,9 @@ const AGE_MAX: Duration = Duration::from_secs(10);
 /// A sentence names at most so many members.
 const NAMED_MAX: usize = 4;
 
+/// With broken links, all sets of voters are tried. For more voters than this, the number to spare is not known.
+const TRIED_VOTERS_MAX: usize = 11;
+
 /// The four states of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
@@ -120,7 +123,7 @@ pub fn judge(seen: &Observation) -> Verdict {
             None,
         );
     }
-    let spare_in = |group: &Group| seen.among(&group.voters, &[Works]).len().checked_sub(quorum(group));
+    let spare_in = |group: &Group| seen.spare_in(group);
     let unchecked = seen.among(&all, &[Unchecked]);
     if seen.groups.is_empty()
         || !unchecked.is_empty() && seen.groups.iter().any(|it| it.is_confirmed.is_none() && spare_in(it).is_none())
@@ -139,7 +142,7 @@ pub fn judge(seen: &Observation) -> Verdict {
     let repair = [Silent, DiskHangs, DiskFull, CutOff, Abandoned, Hidden]
         .into_iter()
         .find_map(|condition| seen.repair(&all, condition));
-    match (repair, seen.troubles.first()) {
+    match (repair.or_else(|| seen.relink()), seen.troubles.first()) {
         (Some(action), _) => verdict(State::Degraded, &consequence, action, spare),
         (None, Some(trouble)) => {
             verdict(State::Degraded, &format!("{consequence} {}", trouble.what), (trouble.action.clone(), None), spare)
@@ -171,6 +174,41 @@ impl Observation {
         };
         let hangs = !self.among(&group.voters, &[DiskHangs, DiskFull]).is_empty();
         self.among(&group.voters, if hangs { &[Works, Hidden, Unchecked] } else { may_vote }).len() < quorum(group)
+    }
+
+    fn is_linked(&self, one: usize, other: usize) -> bool {
+        !self.broken_links.contains(&(one, other)) && !self.broken_links.contains(&(other, one))
+    }
+
+    /// How many voters may fail. Of those that are left, one must be linked to a majority, to lead them.
+    fn spare_in(&self, group: &Group) -> Option<usize> {
+        let working = self.among(&group.voters, &[Works]);
+        let most = working.len().checked_sub(quorum(group))?;
+        if working.iter().all(|one| working.iter().all(|other| self.is_linked(*one, *other))) {
+            return Some(most);
+        }
+        // A set of voters is a number with a bit for each.
+        let all = Some(working.len()).filter(|count| *count <= TRIED_VOTERS_MAX).map(|count| (1_u32 << count) - 1)?;
+        let has_leader = |left: &u32| {
+            let members =
+                || working.iter().enumerate().filter(|(bit, _)| left >> bit & 1 == 1).map(|(_, member)| *member);
+            members().any(|leader| members().filter(|other| self.is_linked(leader, *other)).count() >= quorum(group))
+        };
+        let fatal = (0..=all).filter(|left| !has_leader(left)).map(|left| (all ^ left).count_ones() as usize).min()?;
+        fatal.checked_sub(1)
+    }
+
+    /// What to do about a broken link between members that work, if there is one.
+    fn relink(&self) -> Option<Action> {
+        let pair = self
+            .broken_links
+            .iter()
+            .map(|(one, other)| [*one, *other])
+            .find(|pair| self.among(pair, &[Works]).len() == 2)?;
+        Some((
+            format!("Check the network between {}.", self.names(&pair, "and")),
+            Some(Remedy::NetworkBetween(self.list(&pair))),
+        ))
     }
 
     /// What gives a group its majority back. No change of members can, because that needs the majority.

@@ -11,6 +11,8 @@ pub struct Observation {
     pub members: Vec<Member>,
     /// Its Raft groups. Those with the same voters are one entry.
     pub groups: Vec<Group>,
+    /// Pairs of members of which one has no connection to the other, as places in `members`.
+    pub broken_links: Vec<(usize, usize)>,
     /// What else is wrong, the most serious first.
     pub troubles: Vec<Trouble>,
     /// The command that goes on after a majority is lost for good.

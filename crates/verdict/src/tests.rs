@@ -96,3 +96,16 @@ fn for_all_faults_of_five_members_the_verdict_is_true_and_its_advice_heals() {
         }
     }
 }
+
+#[test]
+fn a_broken_link_counts_if_a_failure_would_leave_nobody_to_lead() {
+    let with = |members: usize, links: &[(usize, usize)]| {
+        judge(&Observation { broken_links: links.to_vec(), ..one_group(&vec![Works; members], Some(true)) })
+    };
+    assert_eq!(
+        with(3, &[(2, 0)]).to_string(),
+        "Writes work, but one more failure can stop them. Check the network between m1 and m3."
+    );
+    assert_eq!((with(5, &[(0, 1)]).state, with(5, &[(0, 1)]).spare), (State::Degraded, Some(2)));
+    assert_eq!(with(5, &[(0, 1), (0, 2)]).spare, Some(1));
+}

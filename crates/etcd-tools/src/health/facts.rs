@@ -7,6 +7,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use kontiki_api::rpc::{MemberListRequest, StatusRequest, StatusResponse};
 use kontiki_etcd_client::Address;
 use kontiki_etcd_client::calls::{self, confirmed_read};
+use kontiki_etcd_client::http::Request;
 use kontiki_etcd_client::trouble::Trouble;
 use kontiki_etcd_client::{Connection, Context};
 pub use kontiki_etcd_health::facts::{Answer, Facts};
@@ -16,6 +17,9 @@ use tonic::Status;
 
 /// Time after which the next endpoint is asked, too.
 const HEAD_START: Duration = Duration::from_millis(200);
+
+/// Members that have just started are connected after this time.
+const RECONNECTION: Duration = Duration::from_millis(700);
 
 /// After one member has confirmed a read, the others have this long.
 const STRAGGLERS: Duration = Duration::from_secs(1);
@@ -34,7 +38,29 @@ pub async fn gather(context: &Context) -> Facts {
     let alive = || answers.iter().filter(|answer| answer.status.is_ok()).map(|answer| &answer.endpoint);
     let (alarms, (quorum, unheard)) =
         join(first_answer(context, alive(), calls::alarms), reads(context, &answers)).await;
-    Facts { members, alarms: alarms.map(|answer| answer.alarms), quorum, unheard, answers }
+    let broken_links = broken_links(context, &answers).await;
+    Facts { broken_links, members, alarms: alarms.map(|answer| answer.alarms), quorum, unheard, answers }
+}
+
+/// The connections between running members that are missing. Only their metrics tell them.
+async fn broken_links(context: &Context, answers: &[Answer]) -> Vec<(u64, u64)> {
+    let running =
+        answers.iter().filter_map(|answer| Some((&answer.endpoint, answer.status.as_ref().ok()?.header?.member_id)));
+    let running: Vec<(&String, u64)> = running.collect();
+    let missed_by = async |(endpoint, id): &(&String, u64)| {
+        let page = context.http(endpoint, Request::get("/metrics?verdict=no", STRAGGLERS)).await;
+        let page = page.map(|page| page.body).unwrap_or_default();
+        let missed = page.lines().filter(|line| line.starts_with("etcd_network_active_peers{") && line.ends_with(" 0"));
+        let is_missed = |other: &u64| missed.clone().any(|line| line.contains(&format!("Remote=\"{other:x}\"")));
+        running.iter().map(|(_, other)| *other).filter(is_missed).map(|other| (*id, other)).collect::<Vec<_>>()
+    };
+    let mut links = join_all(running.iter().map(missed_by)).await.concat();
+    if !links.is_empty() {
+        tokio::time::sleep(RECONNECTION).await;
+        let again = join_all(running.iter().map(missed_by)).await.concat();
+        links.retain(|link| again.contains(link));
+    }
+    links
 }
 
 /// Lets every member confirm a read. Returns whether one has, and the voters that could not do so soon after it.

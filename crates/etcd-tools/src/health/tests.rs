@@ -54,6 +54,7 @@ fn facts(answers: Vec<Answer>) -> Facts {
         alarms: Ok(Vec::new()),
         quorum: Ok(()),
         unheard: Vec::new(),
+        broken_links: Vec::new(),
     }
 }
 
@@ -116,6 +117,7 @@ fn nothing(answer: Answer) -> Facts {
         alarms: Err(why.clone()),
         quorum: Err(why),
         unheard: Vec::new(),
+        broken_links: Vec::new(),
     }
 }
 

@@ -81,6 +81,17 @@ fn agrees(
     case.cluster.links.cut(follower, false);
     case.cluster.until_whole();
 
+    // Two followers lose only each other, so the leader must not fail.
+    let leader = case.cluster.leader();
+    let pairs = [((leader + 1) % 3, (leader + 2) % 3), ((leader + 2) % 3, (leader + 1) % 3)];
+    pairs.iter().for_each(|(from, to)| case.cluster.links.block(*from, *to, true));
+    eventually(|| match case.cluster.tool(tool.0, tool.1) {
+        Err(text) if text.contains("one more failure can stop them. Check the network between") => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
+    pairs.iter().for_each(|(from, to)| case.cluster.links.block(*from, *to, false));
+    eventually(|| case.cluster.tool(tool.0, tool.1));
+
     case.cluster.all().rev().for_each(|at| case.cluster.stop(at));
     case.cluster.start(0);
     // A member of the etcd store does not name the others before it has reached them.

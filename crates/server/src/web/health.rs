@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use kontiki_api::rpc::{AlarmMember, AlarmType, Member, StatusResponse};
+use kontiki_api::rpc::{AlarmMember, AlarmType, Member, ResponseHeader, StatusResponse};
 use kontiki_etcd_health::facts::{Answer, Facts};
 use kontiki_etcd_health::messages::PEER_TLS;
 use kontiki_etcd_health::trouble::{Cause, Trouble};
@@ -32,6 +32,9 @@ struct Told {
     /// The members that it does not hear, if it leads.
     #[prost(uint64, repeated, tag = "2")]
     unheard: Vec<u64>,
+    /// The members to which it has no connection.
+    #[prost(uint64, repeated, tag = "3")]
+    unconnected: Vec<u64>,
 }
 
 /// Lets the other members ask this one, until the future is dropped.
@@ -41,7 +44,12 @@ pub(crate) async fn offer(server: Arc<Server>) {
         // The answer must be there at once, but only the engine's next turn can say whom it hears.
         let (server, unheard) = (Arc::downgrade(&server), unheard(&server).await); // weak, because the server holds the transport
         let tell = move || {
-            Told { status: server.upgrade().map(|it| status(&it)), unheard: unheard.clone() }.encode_to_vec().into()
+            let told = |it: Arc<Server>| Told {
+                status: Some(status(&it)),
+                unheard: unheard.clone(),
+                unconnected: unconnected(&it),
+            };
+            server.upgrade().map(told).unwrap_or_default().encode_to_vec().into()
         };
         transport.offer_status(Some(Arc::new(tell)));
         tokio::time::sleep(FRESH).await;
@@ -52,6 +60,11 @@ async fn unheard(server: &Server) -> Vec<u64> {
     let leads = server.store.leadership().borrow().is_leader;
     let raft = if leads { server.store.raft_status().await } else { None };
     raft.into_iter().flat_map(|raft| raft.peers).filter(|peer| !peer.active).map(|peer| peer.id.0).collect()
+}
+
+fn unconnected(server: &Server) -> Vec<u64> {
+    let peers = server.store.transport().map(|transport| transport.statistics()).unwrap_or_default();
+    peers.into_iter().filter(|(_, peer)| !peer.connected).map(|(id, _)| id.0).collect()
 }
 
 /// Connections between members outlive their certificates, so a wrong one would show only at the next restart. This tries new
@@ -92,7 +105,27 @@ async fn gather(server: &Server) -> Facts {
     // The first answer decides which cluster is meant.
     let mut answers =
         vec![Answer { endpoint: server.store.name().to_owned(), aliases: Vec::new(), status: Ok(status(server)) }];
-    for (member, told) in told {
+    let own = server.current_header().member_id;
+    let mut broken_links: Vec<_> = unconnected(server).into_iter().map(|other| (own, other)).collect();
+    let leads = |(member, told): &(&Member, Result<Told, Trouble>)| {
+        told.clone().ok().filter(|told| told.status.as_ref().is_some_and(|status| status.leader == member.id))
+    };
+    let leader = told.iter().find_map(leads).unwrap_or_default();
+    for (member, mut told) in told {
+        // If only the link from here is broken, the leader's word stands for that member.
+        if told.as_ref().is_err_and(|why| why.cause == Cause::Away)
+            && broken_links.contains(&(own, member.id))
+            && !leader.unheard.contains(&member.id)
+            && !leader.unconnected.contains(&member.id)
+            && let Some(status) = leader.status.clone()
+        {
+            let header = status.header.map(|header| ResponseHeader { member_id: member.id, ..header });
+            told = Ok(Told {
+                status: Some(StatusResponse { header, errors: Vec::new(), db_size: 0, ..status }),
+                ..Told::default()
+            });
+        }
+        broken_links.extend(told.iter().flat_map(|told| &told.unconnected).map(|other| (member.id, *other)));
         unheard.extend(told.iter().flat_map(|told| &told.unheard));
         let status =
             told.and_then(|told| told.status.ok_or_else(|| unseen("it is starting, or runs an earlier version")));
@@ -119,6 +152,7 @@ async fn gather(server: &Server) -> Facts {
         alarms: alarms.map(|all| all.into_iter().map(alarm).collect()),
         quorum,
         unheard,
+        broken_links,
     }
 }
 

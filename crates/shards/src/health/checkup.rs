@@ -24,6 +24,8 @@ pub struct Checkup {
     pub warnings: Vec<(String, String)>,
     /// Stores whose ports for clients it cannot reach.
     pub misses: Vec<StoreId>,
+    /// Stores to whose ports for stores it has no connection.
+    pub unconnected: Vec<StoreId>,
 }
 
 impl Checkup {
@@ -36,14 +38,22 @@ impl Checkup {
             let response = client.within(TIMEOUT, client.call_store(*other, Request::Waits)).await;
             matches!(response, None | Some(Err(Error::Unavailable(_) | Error::Unknown(_)))).then_some(*other)
         };
+        let (mut unconnected, began) = (store.unconnected(), client.now());
         let (reaches_placement, misses) =
             join(store.reaches_placement(TIMEOUT), join_all(others.iter().take(TRIED_MAX).map(misses))).await;
+        if !unconnected.is_empty() {
+            // A store that has just started is connected in a moment.
+            client.within(TIMEOUT.saturating_sub(client.now() - began), std::future::pending::<()>()).await;
+            let still = store.unconnected();
+            unconnected.retain(|other| still.contains(other));
+        }
         let (warnings, words) = (store.warnings(), |warning: &Warning| (warning.what(), warning.advice()));
         let refuses = |warning: &&Warning| matches!(warning, Warning::DiskFull { .. } | Warning::RefusesClients { .. });
         Checkup {
             is_cut_off: !reaches_placement,
             does_disk_hang: store.does_disk_hang(),
             is_disk_full: warnings.contains(&Warning::DiskFull { store: store.id() }),
+            unconnected,
             refusal: warnings.iter().find(refuses).map(words),
             warnings: warnings.iter().map(words).collect(),
             misses: misses.into_iter().flatten().collect(),

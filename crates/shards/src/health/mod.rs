@@ -179,11 +179,25 @@ fn conclude(
         groups.clear(); // any range may lack its majority
     }
 
+    let place = |id: &StoreId| stores.iter().position(|store| store.info.id == *id);
+    let links = checkups.iter().flat_map(|(id, checkup)| checkup.unconnected.iter().map(move |other| (id, other)));
+    let broken_links: Vec<_> = links.filter_map(|(id, other)| place(id).zip(place(other))).collect();
+
     // Several stores may have noticed the same.
     let warnings: BTreeSet<_> = checkups.values().flat_map(|checkup| &checkup.warnings).collect();
     let mut found: Vec<Finding> =
         warnings.into_iter().map(|(what, advice)| Finding::problem(printable(what), printable(advice))).collect();
     found.extend(stores.iter().filter_map(|store| of_store(store, condition(store), checkups, is_confirmed)));
+    let works = |place: usize| condition(stores[place]) == Condition::Works;
+    if let Some((from, to)) = broken_links.iter().find(|(from, to)| works(*from) && works(*to)) {
+        found.push(Finding::problem(
+            format!(
+                "Store {} has no connection to store {}, although both are running.",
+                stores[*from].info.id, stores[*to].info.id
+            ),
+            "Check the network between their ports for stores, and their certificates. Their logs say why.",
+        ));
+    }
     let conditions: BTreeMap<_, _> = stores.iter().map(|store| (store.info.id, condition(store))).collect();
     // Placement misses the replicas of a store that is cut off, and no waiting brings them back.
     let is_any_cut_off = conditions.values().any(|condition| *condition == Condition::CutOff);
@@ -218,6 +232,7 @@ fn conclude(
             .map(|store| Member { name: format!("store {}", store.info.id), condition: condition(store) })
             .collect(),
         groups,
+        broken_links,
         troubles: refusals.map(|finding| trouble(true, finding)).chain(problems).collect(),
         recovery: "`kontiki ranges recover`".to_owned(),
     };

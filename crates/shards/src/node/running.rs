@@ -103,6 +103,7 @@ impl Node {
 
         let port = PeerPort { listener: peer_listener, url: peer_url, tls: peer_tls };
         let peers = Peers::connect(port, identity, store.clone(), &inbox).map_err(io("open the port of", &dir))?;
+        store.watch_connections(&peers.transport);
         let (transport, sender) = (Arc::clone(&peers.transport), Arc::clone(&peers.transport));
         let ending = watch::channel(None).0;
         let (failure, removal) = (ending.clone(), ending.clone());

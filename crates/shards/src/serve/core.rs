@@ -57,6 +57,8 @@ pub struct Core {
     pub has_seen_encoded_keys: AtomicBool,
     /// Only a store on a real disk has this.
     pub are_files_gone: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
+    /// The connections to the other stores, if they are real.
+    pub transport: OnceLock<std::sync::Weak<kontiki_transport::Transport>>,
 }
 
 /// The part of a backup that is on this store.
@@ -122,6 +124,7 @@ impl Core {
             released: Notify::new(),
             has_seen_encoded_keys: AtomicBool::new(false),
             are_files_gone: OnceLock::new(),
+            transport: OnceLock::new(),
             shared,
         }
     }

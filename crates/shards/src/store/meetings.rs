@@ -42,6 +42,16 @@ impl Store {
         self.0.refresh_table(self.0.now() + limit).await.is_ok()
     }
 
+    pub(crate) fn watch_connections(&self, transport: &std::sync::Arc<kontiki_transport::Transport>) {
+        self.0.transport.get_or_init(|| std::sync::Arc::downgrade(transport));
+    }
+
+    /// The stores to which this one has no connection.
+    pub(crate) fn unconnected(&self) -> Vec<StoreId> {
+        let peers = self.0.transport.get().and_then(std::sync::Weak::upgrade).map(|transport| transport.statistics());
+        peers.into_iter().flatten().filter(|(_, peer)| !peer.connected).map(|(id, _)| StoreId(id.0)).collect()
+    }
+
     /// True while a write of the log takes far too long.
     #[must_use]
     pub fn does_disk_hang(&self) -> bool {

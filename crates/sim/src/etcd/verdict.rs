@@ -86,7 +86,15 @@ impl Product for Members {
             let alarms = reads.iter().find(|read| read.is_ok()).unwrap_or(&reads[0]).clone();
             let failed = this.ids.iter().zip(&reads).filter(|(_, read)| read.is_err() && alarms.is_ok());
             let unheard = failed.map(|(id, _)| id.0).collect();
-            judge(&Facts { members: Ok(members), answers, quorum: alarms.clone().map(drop), alarms, unheard }).verdict
+            judge(&Facts {
+                members: Ok(members),
+                answers,
+                quorum: alarms.clone().map(drop),
+                alarms,
+                unheard,
+                broken_links: Vec::new(),
+            })
+            .verdict
         })
     }
 

@@ -38,6 +38,7 @@ pub fn health(health: &Health) -> Value {
     json["healthy"] = (verdict.state == State::Healthy).into();
     for (place, store) in health.status.stores.iter().enumerate() {
         json["stores"][place]["trouble"] = match health.conditions.get(&store.info.id) {
+            Some(Condition::CutOff) if health.status.placement.leader.is_none() => "no majority".into(),
             Some(Condition::CutOff) => "cut off".into(),
             Some(Condition::DiskHangs) => "disk hangs".into(),
             Some(Condition::DiskFull) => "disk full".into(),

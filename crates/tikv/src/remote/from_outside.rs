@@ -221,13 +221,16 @@ impl Examiner for Remote {
         store: &'a StoreInfo,
     ) -> futures_util::future::BoxFuture<'a, Result<Checkup, Absence>> {
         Box::pin(async move {
-            let error = match self.checkup(cluster, store).await {
-                Ok(checkup) => return Ok(checkup),
-                Err(error) => error,
-            };
+            if let Ok(checkup) = self.checkup(cluster, store).await {
+                return Ok(checkup);
+            }
             let address = Address::parse(&store.client_url, false).map_err(|_| Absence::Silent)?;
             tokio::net::TcpStream::connect(address.socket()).await.map_err(|_| Absence::Silent)?;
-            Err(Absence::Refuses(error.to_string()))
+            // The first attempt may have had an old connection.
+            self.checkup(cluster, store).await.map_err(|error| match error {
+                Error::Unknown(reason) | Error::Unavailable(reason) => Absence::Refuses(reason),
+                other => Absence::Refuses(other.to_string()),
+            })
         })
     }
 }

@@ -72,7 +72,7 @@ fn adopt(case: &Case<'_>, finding: &report::Finding, found: &mut Found) {
             return found.gap("alarms", "they can be read only with a quorum");
         }
         // There are more precise findings for these.
-        "versions-differ" => return,
+        "versions-differ" | "peer-link-down" => return,
         "no-leader" if finding.follows => return,
         "member-error" if has("kontiki_disk_full") || has("kontiki_disk_stalled") => return,
         "no-quorum" if case.report.voters > 0 => Finding::new(id, what, REGAIN_QUORUM),
