@@ -181,7 +181,7 @@ fn not_asked(answer: &Answer) -> Option<Finding> {
             format!("{} is a store of a sharded cluster, and this command is for the etcd store", answer.endpoint),
             way_out(trouble),
         ),
-        Cause::Name | Cause::Settings | Cause::Refused(_) | Cause::LoginTimeout | Cause::Unseen => {
+        Cause::Name | Cause::Settings | Cause::Refused(_) | Cause::LoginTimeout | Cause::Unseen | Cause::Hidden => {
             Finding::unknown(Subject::Status, what, way_out(trouble))
         }
     })
@@ -202,6 +202,10 @@ fn way_out(trouble: &Trouble) -> String {
         Cause::LoginTimeout => "a login needs a quorum: make sure that most members run, then try again".to_string(),
         Cause::ShardedStore => {
             "`kontiki ranges` with the same --endpoints shows the health of a sharded cluster".to_string()
+        }
+        Cause::Hidden => {
+            "it runs, because the others are connected to it. Check its --advertise-client-urls and the firewall"
+                .to_string()
         }
         Cause::Unseen => "ask it with `kontiki ctl status`".to_string(),
         Cause::Name => "use a name that this machine can resolve, or an IP address".to_string(),
@@ -346,7 +350,8 @@ fn unreachable(
                 Finding::problem(
                     "member-never-started",
                     format!("member {:x} was added and never started ({})", member.id, member.peer_urls.join(",")),
-                    "start it with --initial-cluster-state=existing, or remove it with `ctl member remove`. If it did run \
+                    "start it with --initial-cluster-state=existing, or remove it with `ctl member remove`. First move away what a \
+                     refused start has left in its data directory. If it did run \
                      before, the others have lost their data: start it and delete nothing",
                 )
                 .about(member.id),

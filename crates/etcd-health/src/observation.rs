@@ -26,6 +26,7 @@ pub fn observation(members: &[Sighting<'_>], is_listed: bool, facts: &Facts, fin
             Ok(status) if status.leader == 0 || facts.unheard.contains(&member.id) => Condition::CutOff,
             Ok(_) => Condition::Works,
             Err(Some(trouble)) if trouble.cause == Cause::Alone => Condition::CutOff,
+            Err(Some(trouble)) if trouble.cause == Cause::Hidden => Condition::Hidden,
             Err(Some(trouble)) if trouble.is_on_this_side() => Condition::Unchecked,
             Err(_) => Condition::Silent,
         };

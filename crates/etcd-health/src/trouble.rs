@@ -37,6 +37,8 @@ pub enum Cause {
     ShardedStore,
     /// A member that asks cannot find it out, although the one that it asks may be well.
     Unseen,
+    /// The address for clients refuses connections, but the other members are connected to that member.
+    Hidden,
 }
 
 impl Trouble {
@@ -116,7 +118,12 @@ impl Trouble {
     /// True if trying again cannot help.
     pub fn is_lasting(&self) -> bool {
         match self.cause {
-            Cause::Settings | Cause::Refused(_) | Cause::LoginTimeout | Cause::ShardedStore | Cause::Unseen => true,
+            Cause::Settings
+            | Cause::Refused(_)
+            | Cause::LoginTimeout
+            | Cause::ShardedStore
+            | Cause::Unseen
+            | Cause::Hidden => true,
             Cause::Away | Cause::Alone | Cause::OtherHistory | Cause::Name => false,
         }
     }
@@ -129,7 +136,8 @@ impl Trouble {
             | Cause::Refused(_)
             | Cause::LoginTimeout
             | Cause::ShardedStore
-            | Cause::Unseen => true,
+            | Cause::Unseen
+            | Cause::Hidden => true,
             Cause::Away | Cause::Alone | Cause::OtherHistory => false,
         }
     }

@@ -99,7 +99,7 @@ pub enum StopReason {
     #[error(
         "the member has been permanently removed from the cluster: member {member:x} is not in its configuration any \
          more; to bring it back, move the data directory {dir} away and add it to the cluster as a new member; \
-         if it is added already, start it with --initial-cluster-state existing. \
+         if it is added already, still move the directory away, and start it with --initial-cluster-state existing. \
          After --force-new-cluster on another member, keep that directory: it may have writes that the cluster lacks"
     )]
     Removed {

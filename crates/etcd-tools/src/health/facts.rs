@@ -1,14 +1,15 @@
 //! Collects what the members report.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use kontiki_api::rpc::{MemberListRequest, StatusRequest, StatusResponse};
+use kontiki_api::rpc::{Member, MemberListRequest, StatusRequest, StatusResponse};
 use kontiki_etcd_client::Address;
 use kontiki_etcd_client::calls::{self, confirmed_read};
 use kontiki_etcd_client::http::Request;
-use kontiki_etcd_client::trouble::Trouble;
+use kontiki_etcd_client::trouble::{Cause, Trouble};
 use kontiki_etcd_client::{Connection, Context};
 pub use kontiki_etcd_health::facts::{Answer, Facts};
 use kontiki_etcd_health::judge::LAG;
@@ -34,33 +35,63 @@ pub async fn gather(context: &Context) -> Facts {
     let urls = members.iter().flatten().flat_map(|member| &member.client_urls);
     let spellings: Vec<&String> = given.iter().chain(urls).collect();
     let endpoints = different(spellings.iter().copied());
-    let answers = join_all(endpoints.iter().map(|endpoint| status_of(context, endpoint, &spellings))).await;
+    let began = Instant::now();
+    let ask =
+        async |endpoint: &String| (status_of(context, endpoint, &spellings).await, began.elapsed() < STRAGGLERS / 2);
+    let (mut answers, are_prompt): (Vec<Answer>, Vec<bool>) =
+        join_all(endpoints.iter().map(ask)).await.into_iter().unzip();
     let alive = || answers.iter().filter(|answer| answer.status.is_ok()).map(|answer| &answer.endpoint);
     let (alarms, (quorum, unheard)) =
         join(first_answer(context, alive(), calls::alarms), reads(context, &answers)).await;
-    let broken_links = broken_links(context, &answers).await;
+    let broken_links = check_links(context, members.as_deref().unwrap_or_default(), &mut answers, &are_prompt).await;
     Facts { broken_links, members, alarms: alarms.map(|answer| answer.alarms), quorum, unheard, answers }
 }
 
-/// The connections between running members that are missing. Only their metrics tell them.
-async fn broken_links(context: &Context, answers: &[Answer]) -> Vec<(u64, u64)> {
-    let running =
-        answers.iter().filter_map(|answer| Some((&answer.endpoint, answer.status.as_ref().ok()?.header?.member_id)));
-    let running: Vec<(&String, u64)> = running.collect();
-    let missed_by = async |(endpoint, id): &(&String, u64)| {
-        let page = context.http(endpoint, Request::get("/metrics?verdict=no", STRAGGLERS)).await;
-        let page = page.map(|page| page.body).unwrap_or_default();
-        let missed = page.lines().filter(|line| line.starts_with("etcd_network_active_peers{") && line.ends_with(" 0"));
-        let is_missed = |other: &u64| missed.clone().any(|line| line.contains(&format!("Remote=\"{other:x}\"")));
-        running.iter().map(|(_, other)| *other).filter(is_missed).map(|other| (*id, other)).collect::<Vec<_>>()
+/// For each running member and each of its peers, whether it has a connection. Only the metrics tell that.
+async fn links(context: &Context, answers: &[Answer]) -> BTreeMap<(u64, u64), bool> {
+    let of_member = async |answer: &Answer| {
+        let id = answer.status.as_ref().ok()?.header?.member_id;
+        let page = context.http(&answer.endpoint, Request::get("/metrics?verdict=no", STRAGGLERS)).await.ok()?;
+        let link = |line: &str| {
+            let (peer, _) =
+                line.strip_prefix("etcd_network_active_peers{")?.split_once("Remote=\"")?.1.split_once('"')?;
+            Some(((id, u64::from_str_radix(peer, 16).ok()?), !line.ends_with(" 0")))
+        };
+        Some(page.body.lines().filter_map(link).collect::<Vec<_>>())
     };
-    let mut links = join_all(running.iter().map(missed_by)).await.concat();
-    if !links.is_empty() {
+    join_all(answers.iter().map(of_member)).await.into_iter().flatten().flatten().collect()
+}
+
+/// Returns the connections between running members that are missing, and marks the members that only this command cannot reach.
+/// `are_prompt` says which answers came at once: a member that hangs keeps its connections for a while.
+async fn check_links(
+    context: &Context,
+    members: &[Member],
+    answers: &mut [Answer],
+    are_prompt: &[bool],
+) -> Vec<(u64, u64)> {
+    let running: Vec<u64> =
+        answers.iter().filter_map(|answer| Some(answer.status.as_ref().ok()?.header?.member_id)).collect();
+    let mut odd = links(context, answers).await;
+    odd.retain(|(_, to), is_connected| *is_connected != running.contains(to));
+    if !odd.is_empty() {
+        // A member may have started or ended a moment ago.
         tokio::time::sleep(RECONNECTION).await;
-        let again = join_all(running.iter().map(missed_by)).await.concat();
-        links.retain(|link| again.contains(link));
+        let again = links(context, answers).await;
+        odd.retain(|link, is_connected| again.get(link) == Some(is_connected));
     }
-    links
+    let is_hidden = |member: &&Member| odd.iter().any(|((_, to), is_connected)| *is_connected && *to == member.id);
+    let urls: Vec<&String> = members.iter().filter(is_hidden).flat_map(|member| &member.client_urls).collect();
+    for (answer, _) in answers
+        .iter_mut()
+        .zip(are_prompt)
+        .filter(|(answer, is_prompt)| **is_prompt && urls.iter().any(|url| answer.is_from(url)))
+    {
+        if let Err(Trouble { cause: cause @ Cause::Away, .. }) = &mut answer.status {
+            *cause = Cause::Hidden;
+        }
+    }
+    odd.into_iter().filter(|(_, is_connected)| !is_connected).map(|(link, _)| link).collect()
 }
 
 /// Lets every member confirm a read. Returns whether one has, and the voters that could not do so soon after it.

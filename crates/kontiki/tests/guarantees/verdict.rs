@@ -173,3 +173,16 @@ fn a_recovery_ends_although_the_survivor_was_draining() {
     assert!(text.contains("these stores are removed"), "{text}");
     cluster.until_serves(0);
 }
+
+#[test]
+fn a_member_that_advertises_a_wrong_address_is_not_down() {
+    let mut cluster = Cluster::of_three(&Etcd);
+    cluster.stop(2);
+    let (member, other_port) = (&mut cluster.members[2], crate::support::free_ports(1)[0]);
+    member.extra = vec![format!("--listen-client-urls=http://{}:{other_port}", member.host)];
+    cluster.start(2);
+    eventually(|| match cluster.tool("ctl", &["status"]) {
+        Err(text) if text.contains("Check its --advertise-client-urls") && !text.contains("Start m2") => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
+}

@@ -100,7 +100,7 @@ impl Health {
 
     /// Something runs at the address of a store, so starting it may not be what it needs.
     fn note_refusal(&mut self, id: StoreId, reason: &str) {
-        const ADVICE: &str = "If it runs, check its log and its flags for TLS before you touch its data.";
+        const ADVICE: &str = "If it runs, check its log, its address and its flags for TLS before you touch its data.";
         if self.conditions.get(&id) == Some(&Condition::Silent) {
             let what = format!(
                 "The port of store {id} takes connections, but does not answer as that store: {}.",
