@@ -10,6 +10,7 @@ The facts come from rustdoc's JSON, which is not stable: a new toolchain may nee
 
 import json
 import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -37,8 +38,8 @@ def listed(parts: Iterable[str]) -> str:
 class Crate:
     """The documentation of one crate."""
 
-    def __init__(self, documentation: Json, internal: Callable[[str], "Crate | None"]) -> None:
-        self.internal = internal
+    def __init__(self, documentation: Json, own: Callable[[str], "Crate | None"]) -> None:
+        self.own = own
         self.index: Json = documentation["index"]
         self.paths: Json = documentation["paths"]
         self.root: Json = self.index[str(documentation["root"])]
@@ -135,9 +136,9 @@ class Crate:
                 yield from self.item(targets[0], f"{name}::{use['name']}")
 
     def passed_on(self, id: int | None, name: str) -> Iterator[str]:
-        """An item of another crate. If that crate is internal, its facts are promised here."""
+        """An item of another crate. If that crate is one of ours, its facts are promised here."""
         path = self.paths.get(str(id), {}).get("path", [""])
-        origin = self.internal(path[0])
+        origin = self.own(path[0])
         if origin is None:
             yield f"use {name}"
             return
@@ -222,7 +223,7 @@ def interface(checkout: Path) -> set[str]:
 
     workspace = json.loads(cargo("metadata", "--no-deps", "--format-version=1"))
     released = [each for each in workspace["packages"] if not (each["metadata"] or {}).get("internal")]
-    internal = {each["name"].replace("-", "_") for each in workspace["packages"] if each not in released}
+    own = {each["name"].replace("-", "_") for each in workspace["packages"]}
     libraries = [target["name"] for each in released for target in each["targets"] if "lib" in target["kind"]]
     with tempfile.TemporaryDirectory() as folder:
         # Only rustdoc may see the variable: some dependencies would be built again because of it.
@@ -235,7 +236,7 @@ def interface(checkout: Path) -> set[str]:
 
     def load(name: str) -> Crate:
         text = (Path(workspace["target_directory"]) / "doc" / f"{name}.json").read_text()
-        return Crate(json.loads(text), lambda other: load(other) if other in internal else None)
+        return Crate(json.loads(text), lambda other: load(other) if other in own else None)
 
     facts: set[str] = set()
     for name in libraries:
@@ -252,7 +253,10 @@ def main(words: list[str]) -> int:
             return 0
         case [file] if not file.startswith("-"):
             promised = [line for line in Path(file).read_text().splitlines() if not line.startswith("#")]
-            lost = sorted(set(promised) - interface(root))
+            facts = interface(root)
+            # `use PATH` promises only that the path exists.
+            facts |= {f"use {path}" for fact in facts for path in re.findall(r"^(?:async )?\w+ ([\w:]*\w)", fact)}
+            lost = sorted(set(promised) - facts)
             for line in lost:
                 print(f"no longer true: {line}", file=sys.stderr)
             print(f"{len(promised) - len(lost)} of {len(promised)} facts of {file} hold")

@@ -12,6 +12,7 @@ mod client;
 mod clocks;
 mod codec;
 mod command;
+pub mod findings;
 mod founding;
 mod greeting;
 #[doc(hidden)]
@@ -39,7 +40,6 @@ mod upkeep;
 pub use api::*;
 pub use client::{Client, RawClient, Transaction, TxnError, TxnOptions};
 pub use founding::{NextStep, Standing};
-pub use health::findings;
 pub use machine::Machine;
 #[cfg(unix)]
 pub use node::{Contacts, LocalCluster, LocalService, Node, NodeError, NodeOptions, PeerTls, Waiting};

@@ -4,7 +4,6 @@
 #![allow(missing_docs)]
 
 mod checkup;
-pub mod findings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,8 +13,8 @@ use crate::{StoreId, StoreInfo, StoreLoad, StoreState, StoreStatus};
 use futures_util::future::{BoxFuture, join_all, join3};
 use kontiki_verdict::{Condition, Group, Member, Observation, Remedy, Trouble, Verdict, judge};
 
+use crate::findings::{self, Finding};
 pub use checkup::Checkup;
-use findings::Finding;
 
 /// Longest wait for a store. It takes up to a second for its own questions.
 const TIMEOUT: Duration = Duration::from_millis(1_500);

@@ -72,7 +72,7 @@ pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], restoring: bool) -> Vec
     found
 }
 
-pub(super) fn closed(closure: Closure) -> Finding {
+pub(crate) fn closed(closure: Closure) -> Finding {
     match closure {
         Closure::Founding => Finding::problem(
             "The cluster is new, and serves no keys until they have their replicas.",
@@ -153,7 +153,7 @@ fn silence(store: &StoreStatus, can_change: bool) -> Option<Finding> {
     })
 }
 
-pub(super) fn fill(store: &StoreStatus) -> Option<Finding> {
+pub(crate) fn fill(store: &StoreStatus) -> Option<Finding> {
     let quota = store.load.quota.filter(|_| store.info.state != StoreState::Removed)?;
     let advice = "Raise its --quota-bytes, add a store, or delete data. What transactions have deleted or replaced keeps its \
                   space until `kontiki ranges gc`.";
