@@ -192,7 +192,14 @@ impl<S: StateMachine> Engine<S> {
         proposals: &mut BTreeMap<GroupId, Proposals>,
     ) -> Result<(), EngineError> {
         match payloads.first().and_then(|first| Header::decode(first)) {
-            Some(Header::Question) => self.shared.send(from, Header::Answer.frame(Vec::new())),
+            Some(Header::Question) => {
+                self.shared.send(from, Header::Answer.frame(Vec::new()));
+                // An answer is lost if its connection is not open yet, and a group that sleeps does not ask again. But such
+                // processes all ask each other when they connect, and who asks knows bound proposals.
+                if self.shared.lets_groups_sleep {
+                    self.shared.binders.insert(from);
+                }
+            }
             Some(Header::Answer) => self.shared.binders.insert(from),
             // A frame that is not admitted may be delivered later, and would then have lost its term. So that one is empty.
             Some(Header::Bound(group, term)) if self.admits(from, &Frame::Forward { group, payloads: Vec::new() }) => {

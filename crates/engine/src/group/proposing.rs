@@ -128,9 +128,20 @@ impl<S: StateMachine> Group<S> {
             forwarded.forget_older(shared.now.saturating_sub(shared.settings.parked_patience));
         }
         self.forwarded.take_if(|forwarded| forwarded.is_empty());
-        if let Some(leader) =
-            self.node.leader().filter(|id| *id != shared.id && self.replica.machine.repeats_lost_commands())
-        {
+        if !self.replica.machine.repeats_lost_commands() {
+            return;
+        }
+        let own = shared.id;
+        if shared.lets_groups_sleep {
+            // A group that sleeps has no tick between a change of its leader and its next proposal.
+            let members = self.node.configuration();
+            members
+                .voters
+                .iter()
+                .chain(&members.learners)
+                .filter(|id| **id != own)
+                .for_each(|id| shared.ask_if_it_binds(*id));
+        } else if let Some(leader) = self.node.leader().filter(|id| *id != own) {
             shared.ask_if_it_binds(leader);
         }
     }
