@@ -5,6 +5,7 @@ mod batch;
 mod closed_loop;
 mod cluster;
 mod contestants;
+mod durable;
 mod handle;
 mod machine;
 mod many;
@@ -12,6 +13,7 @@ mod measure;
 mod memory_log;
 mod table;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
@@ -40,7 +42,7 @@ struct Arguments {
     /// Count allocations per commit instead of time.
     #[arg(long)]
     allocations: bool,
-    /// Threads of the runtime in `handle`.
+    /// Threads of the runtime in `handle` and `durable`.
     #[arg(long, default_value_t = 1)]
     threads: usize,
     /// Only these contestants.
@@ -58,6 +60,9 @@ struct Arguments {
     /// How long nobody uses the groups in `many`.
     #[arg(long, default_value_t = 5.0)]
     idle_seconds: f64,
+    /// Makes this process one run of `durable`, with its files in this directory.
+    #[arg(long, hide = true, requires_all = ["only", "outstanding"])]
+    run_in: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -70,6 +75,8 @@ enum Suite {
     Groups,
     /// Many groups behind handles: start, idle cost and writes, once for each contestant.
     Many,
+    /// One group behind handles, with logs on real files: writes, CPU time and latency.
+    Durable,
 }
 
 type Run = fn(&Load) -> Cost;
@@ -92,12 +99,19 @@ fn main() {
     if arguments.allocations {
         allocations::start_counting();
     }
+    if let Some(directory) = &arguments.run_in {
+        return durable::run(&arguments.only[0], &loads(Suite::Durable, &arguments)[0], directory);
+    }
     for suite in &arguments.suites {
         if let Suite::Many = suite {
             many::compare(many_plan(&arguments), &arguments.only);
             continue;
         }
         println!("\n{suite:?}: {} rounds of {} ms", arguments.rounds, arguments.milliseconds);
+        if let Suite::Durable = suite {
+            durable::compare(&loads(*suite, &arguments), arguments.rounds, &arguments.only);
+            continue;
+        }
         let contestants: &[_] = if let Suite::Handle = suite { &HANDLES } else { &CORES };
         let rows = measure(contestants, &loads(*suite, &arguments), &arguments);
         table::print(&rows, "raft", arguments.allocations);
@@ -119,6 +133,7 @@ fn loads(suite: Suite, arguments: &Arguments) -> Vec<Load> {
     let (groups, orders, sizes, outstanding): (&[usize], &[Order], &[usize], &[usize]) = match suite {
         Suite::Core | Suite::Handle => (&[1], &[ByMember], &[16, 256], &[1, 64, 1024]),
         Suite::Groups => (&[1000, 10_000], &[ByGroup, ByMember], &[16], &[1024]),
+        Suite::Durable => (&[1], &[ByMember], &[256], &[1, 64]),
         Suite::Many => return Vec::new(), // it has a plan of its own
     };
     let (threads, milliseconds) = (arguments.threads, arguments.milliseconds);

@@ -67,7 +67,8 @@ pub fn compare(plan: Plan, only: &[String]) {
 }
 
 /// Many groups of three replicas.
-trait Groups: Sized {
+pub trait Groups: Sized {
+    /// What a client holds.
     type Handle: Handle;
 
     /// Starts them and waits until each has a leader. The leaders are spread over the members.
@@ -158,20 +159,36 @@ impl<const DEFAULTS: bool> Groups for Openrafts<DEFAULTS> {
     }
 }
 
-/// Three nodes of `kontiki-embed`, with log and network in memory.
-struct Embedded(Vec<Node<Machine>>);
+/// Three nodes of `kontiki-embed`, with the network in memory.
+pub struct Embedded(Vec<Node<Machine>>);
 
 impl Groups for Embedded {
     type Handle = Group<Machine>;
 
     async fn start(groups: usize) -> Embedded {
+        Embedded::open(groups, None).await
+    }
+
+    fn handle(&self, group: usize) -> Group<Machine> {
+        let id = GroupId(group as u64 + 1);
+        self.leader(id).unwrap_or(&self.0[0]).group(id)
+    }
+}
+
+impl Embedded {
+    /// Starts the nodes and waits for leaders. The logs are in directories below `directory`, or else in memory.
+    pub async fn open(groups: usize, directory: Option<&Path>) -> Embedded {
         let members = (1..=MEMBERS as u64).map(NodeId);
         let network = Network::new(members.clone());
         let ids = || (1..=groups as u64).map(GroupId);
         let mut nodes = Vec::new();
         for id in members {
-            let node = Node::builder(id).in_memory().network(&network).groups(ids());
-            nodes.push(node.start(|_group| Machine::default()).await.expect("a node in memory starts"));
+            let node = Node::builder(id).network(&network).groups(ids());
+            let node = match directory {
+                Some(directory) => node.data_dir(directory.join(id.to_string())),
+                None => node.in_memory(),
+            };
+            nodes.push(node.start(|_group| Machine::default()).await.expect("a new node starts"));
         }
         let started = Embedded(nodes);
         for id in ids() {
@@ -182,13 +199,6 @@ impl Groups for Embedded {
         started
     }
 
-    fn handle(&self, group: usize) -> Group<Machine> {
-        let id = GroupId(group as u64 + 1);
-        self.leader(id).unwrap_or(&self.0[0]).group(id)
-    }
-}
-
-impl Embedded {
     fn leader(&self, id: GroupId) -> Option<&Node<Machine>> {
         self.0.iter().find(|node| node.group(id).status().is_ok_and(|status| status.leads))
     }

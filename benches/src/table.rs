@@ -48,7 +48,8 @@ pub fn print(rows: &[Row], reference: &str, allocations: bool) {
     }
 }
 
-fn median(rounds: &[Cost], value: impl Fn(&Cost) -> f64) -> f64 {
+/// The median of a value over the rounds.
+pub fn median<T>(rounds: &[T], value: impl Fn(&T) -> f64) -> f64 {
     let mut values: Vec<f64> = rounds.iter().map(value).collect();
     values.sort_by(f64::total_cmp);
     let middle = values.len() / 2;

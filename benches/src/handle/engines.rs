@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kontiki_engine::{
-    COMMAND, ChangeOutcome, CheckpointJob, Committed, Engine, EngineError, Event, GroupStart, InLog, MachineError, Mend,
-    NotTaken, Outbox, PartJob, Progress, Scrub, Settings, SnapshotSource, StateMachine,
+    COMMAND, ChangeOutcome, CheckpointJob, Committed, Engine, EngineError, Event, GroupStart, InLog, MachineError,
+    Mend, NotTaken, Outbox, PartJob, Progress, Scrub, Settings, SnapshotSource, StateMachine,
 };
 use kontiki_log::{Identity, Log, Options, ReserveJob, WriteJob};
 use kontiki_raft::{

@@ -5,6 +5,7 @@
 
 mod channel;
 mod engines;
+mod file_log;
 mod memory_disk;
 mod openraft;
 
@@ -14,7 +15,7 @@ use std::time::Duration;
 
 pub use channel::Channel;
 pub use engines::Engines;
-pub use openraft::{Openraft, Seeking};
+pub use openraft::{Batching, Openraft, Seeking};
 
 use crate::closed_loop::Load;
 use crate::measure::{Cost, Stopwatch};
@@ -52,12 +53,7 @@ struct Shared {
 /// Where the replicas end up different, or what was answered is not what was applied.
 pub fn run<S: Service>(load: &Load) -> Cost {
     let load = *load;
-    let mut builder = match load.threads {
-        1 => tokio::runtime::Builder::new_current_thread(),
-        _ => tokio::runtime::Builder::new_multi_thread(),
-    };
-    let runtime = builder.worker_threads(load.threads).enable_time().build().expect("the system gives threads");
-    runtime.block_on(async move {
+    runtime(load.threads).block_on(async move {
         let service = S::start(&load).await;
         let shared = Arc::new(Shared::default());
         let clients: Vec<_> = (0..load.outstanding)
@@ -75,6 +71,15 @@ pub fn run<S: Service>(load: &Load) -> Cost {
         assert_eq!(service.finish().await, shared.answered.load(Relaxed), "what was answered is not what was applied");
         cost
     })
+}
+
+/// A runtime with so many threads.
+pub fn runtime(threads: usize) -> tokio::runtime::Runtime {
+    let mut builder = match threads {
+        1 => tokio::runtime::Builder::new_current_thread(),
+        _ => tokio::runtime::Builder::new_multi_thread(),
+    };
+    builder.worker_threads(threads).enable_time().build().expect("the system gives threads")
 }
 
 /// One client: the next command when the last one is answered.

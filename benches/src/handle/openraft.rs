@@ -1,9 +1,10 @@
-//! openraft, with log, state machine and network in memory.
+//! openraft, with state machine and network in memory, and the log in memory or on files.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io::Cursor;
 use std::ops::RangeBounds;
+use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
@@ -20,7 +21,9 @@ use openraft::{
     BasicNode, Config, EntryPayload, LogId, OptionalSend, Raft, Snapshot, SnapshotMeta, StorageError, StoredMembership,
     Vote,
 };
+use tokio::sync::{mpsc, oneshot};
 
+use super::file_log::FileLog;
 use super::{Handle, Service};
 use crate::closed_loop::Load;
 use crate::cluster::MEMBERS;
@@ -33,8 +36,8 @@ openraft::declare_raft_types!(
         R = (),
 );
 
-type Entry = openraft::Entry<Types>;
-type StorageResult<T> = Result<T, StorageError<u64>>;
+pub(super) type Entry = openraft::Entry<Types>;
+pub(super) type StorageResult<T> = Result<T, StorageError<u64>>;
 
 /// Longest time that an election, or the rest of a run, may take.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -52,12 +55,26 @@ pub struct Openraft {
 impl Openraft {
     /// Starts three instances, of which one stands for election at once, and waits for a leader.
     pub async fn open(config: Config, first: usize) -> Openraft {
+        Openraft::with_logs(config, first, |_, store| store.clone()).await
+    }
+
+    /// The same for one busy group, with each log in a directory of its own below `directory`.
+    pub async fn on_files(directory: &Path) -> Openraft {
+        Openraft::with_logs(busy_config(), 0, |place, _| FileLog::create(&directory.join(place.to_string()))).await
+    }
+
+    async fn with_logs<L: RaftLogStorage<Types>>(
+        config: Config,
+        first: usize,
+        log: impl Fn(usize, &Store) -> L,
+    ) -> Openraft {
         let config = Arc::new(config.validate().expect("the configuration is valid"));
         let network = Network::default();
         let (mut members, mut machines) = (Vec::new(), Vec::new());
         for place in 0..MEMBERS {
             let store = Store::default();
-            let started = Raft::new(place as u64, config.clone(), network.clone(), store.clone(), store.clone()).await;
+            let log = log(place, &store);
+            let started = Raft::new(place as u64, config.clone(), network.clone(), log, store.clone()).await;
             members.push(started.expect("an empty store can be opened"));
             machines.push(store);
         }
@@ -92,20 +109,24 @@ impl Handle for Seeking {
     }
 }
 
+/// The settings for one group that is always in use.
+fn busy_config() -> Config {
+    Config {
+        heartbeat_interval: 500,
+        election_timeout_min: 1500,
+        election_timeout_max: 3000,
+        max_payload_entries: 4096,
+        // Enough of the log stays for a follower that is behind: snapshots are not what is measured.
+        max_in_snapshot_log_to_keep: 20_000,
+        ..Config::default()
+    }
+}
+
 impl Service for Openraft {
     type Handle = Raft<Types>;
 
     async fn start(_: &Load) -> Openraft {
-        let config = Config {
-            heartbeat_interval: 500,
-            election_timeout_min: 1500,
-            election_timeout_max: 3000,
-            max_payload_entries: 4096,
-            // Enough of the log stays for a follower that is behind: snapshots are not what is measured.
-            max_in_snapshot_log_to_keep: 20_000,
-            ..Config::default()
-        };
-        Openraft::open(config, 0).await
+        Openraft::open(busy_config(), 0).await
     }
 
     fn handle(&self) -> Raft<Types> {
@@ -132,6 +153,39 @@ impl Service for Openraft {
 impl Handle for Raft<Types> {
     async fn write(&self, command: &[u8]) {
         self.client_write(Bytes::copy_from_slice(command)).await.expect("the leader takes proposals");
+    }
+}
+
+/// Joins all commands that wait into one entry. openraft 0.9 syncs the leader's log once for each `client_write`, so this
+/// is the only way for its users to share a sync among clients.
+#[derive(Clone)]
+pub struct Batching(mpsc::UnboundedSender<(Bytes, oneshot::Sender<()>)>);
+
+impl Batching {
+    /// Starts the task that proposes to `leader`.
+    pub fn new(leader: Raft<Types>) -> Batching {
+        let (sender, mut waiting) = mpsc::unbounded_channel::<(Bytes, oneshot::Sender<()>)>();
+        tokio::spawn(async move {
+            let mut batch = Vec::new();
+            while waiting.recv_many(&mut batch, usize::MAX).await > 0 {
+                let commands: Vec<&[u8]> = batch.iter().map(|(command, _)| &command[..]).collect();
+                leader.client_write(commands.concat().into()).await.expect("the leader takes proposals");
+                for (_, answer) in batch.drain(..) {
+                    answer.send(()).expect("a client waits for its answer");
+                }
+                // The clients run first, so that the next entry has the commands of all of them.
+                tokio::task::yield_now().await;
+            }
+        });
+        Batching(sender)
+    }
+}
+
+impl Handle for Batching {
+    async fn write(&self, command: &[u8]) {
+        let (answer, answered) = oneshot::channel();
+        self.0.send((Bytes::copy_from_slice(command), answer)).expect("the task runs");
+        answered.await.expect("every command is answered");
     }
 }
 
