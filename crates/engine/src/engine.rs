@@ -180,7 +180,7 @@ impl<S: StateMachine> Engine<S> {
     /// True if the replica is damaged, and does not take part in its group until it is repaired.
     #[must_use]
     pub fn is_mending(&self, group: GroupId) -> bool {
-        self.mending.contains_key(&group)
+        self.mending.get(&group).is_some_and(|mending| !mending.is_halted())
     }
 
     /// The log of all groups.

@@ -1,6 +1,6 @@
 //! The payloads of entries, as the engine understands them: the first byte is the kind.
 //!
-//! An empty payload is the blank entry of a new leader. `1` begins a command of the state machine. `2` begins a
+//! An empty payload is the blank entry of a new leader. `1` and `3` begin a command of the state machine. `2` begins a
 //! configuration; `docs/internals/formats/log.md` describes its bytes.
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -8,6 +8,10 @@ use kontiki_raft::{Attributes, Configuration, Incarnation, Lease, NodeId};
 
 /// First byte of a payload with a command.
 pub const COMMAND: u8 = 1;
+/// The same for a command that an older state machine would misread. Engines from before this kind stop at it, and do not accept it
+/// from other members.
+#[doc(hidden)]
+pub const LATER_COMMAND: u8 = 3;
 /// First byte of a payload with a configuration.
 const CONFIGURATION: u8 = 2;
 
@@ -44,12 +48,17 @@ pub enum Payload {
 pub fn decode(payload: &Bytes) -> Result<Payload, PayloadError> {
     match payload.first() {
         None => Ok(Payload::Blank),
-        Some(&COMMAND) => Ok(Payload::Command(payload.slice(1..))),
+        Some(&(COMMAND | LATER_COMMAND)) => Ok(Payload::Command(payload.slice(1..))),
         Some(&CONFIGURATION) => decode_configuration(&payload[1..])
             .map(Payload::Configuration)
             .ok_or(PayloadError::MalformedConfiguration(payload.len())),
         Some(&kind) => Err(PayloadError::UnknownKind(kind)),
     }
+}
+
+/// True if a payload has a command.
+pub(crate) fn is_command(payload: &[u8]) -> bool {
+    matches!(payload.first(), Some(&(COMMAND | LATER_COMMAND)))
 }
 
 /// The payload of a configuration entry.

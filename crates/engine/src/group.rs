@@ -476,7 +476,9 @@ impl<S: StateMachine> Group<S> {
 
     /// True if there are committed entries that can be applied now.
     fn can_apply(&self, shared: &TurnContext) -> bool {
-        self.committed > self.replica.applied.index && !self.is_saturated(&shared.settings)
+        self.committed > self.replica.applied.index
+            && !self.is_saturated(&shared.settings)
+            && self.replica.machine.takes_entries()
     }
 
     fn apply_committed(&mut self, shared: &mut TurnContext) -> Result<(), EngineError> {

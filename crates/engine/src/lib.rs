@@ -150,7 +150,9 @@ mod transfer;
 
 pub use engine::Engine;
 pub use engine::start::GroupStart;
-pub use entry::{COMMAND, Payload, PayloadError, decode as decode_payload, decode_configuration, encode_configuration};
+pub use entry::{
+    COMMAND, LATER_COMMAND, Payload, PayloadError, decode as decode_payload, decode_configuration, encode_configuration,
+};
 pub use error::{EngineError, MachineError};
 pub use event::Event;
 pub use held::Held;

@@ -123,6 +123,13 @@ pub trait StateMachine: Send + 'static {
     /// If the state machine cannot continue.
     fn apply(&mut self, entries: Vec<Committed>) -> Result<(), MachineError>;
 
+    /// False while the state machine wants no more entries, for example because it executes them on another thread and is behind.
+    /// They stay in the log, and the replica goes on voting and leading. When this changes, post any event for the group, such as
+    /// [`Event::Read`](crate::Event::Read).
+    fn takes_entries(&self) -> bool {
+        true
+    }
+
     /// Bytes in memory that the last checkpoint does not contain.
     fn unsaved_bytes(&self) -> u64;
 
@@ -392,6 +399,11 @@ pub trait SnapshotSource: Send {
     /// # Errors
     /// If the state cannot be read.
     fn next_rows(&mut self, bytes_max: usize) -> Result<Option<Bytes>, MachineError>;
+
+    /// False while another thread has yet to produce the next part. The engine asks again with the next tick.
+    fn is_ready(&self, _bytes_max: usize) -> bool {
+        true
+    }
 
     /// True if the parts should be read ahead on the thread that writes checkpoints. Otherwise they are read within a turn, so
     /// that all groups wait for the disk; but they never wait for a checkpoint.

@@ -50,6 +50,8 @@ pub(crate) struct Mending<S: StateMachine> {
     applied_members: Arc<Configuration>,
     /// True if no member is to be asked, because the operator has decided that this replica continues alone.
     alone: bool,
+    /// True if nothing is damaged, but the state machine cannot go on. The replica then never gets a core again.
+    halted: bool,
     asking: Asking,
     receiving: Option<Incoming>,
     sending: Sending,
@@ -86,6 +88,7 @@ impl<S: StateMachine> Mending<S> {
             members,
             applied_members,
             alone,
+            halted: false,
             asking: Asking::default(),
             receiving: None,
             sending: Sending::default(),
@@ -109,6 +112,16 @@ impl<S: StateMachine> Mending<S> {
         &self.members
     }
 
+    /// Ends the repair for good. The replica still gives its entries to damaged members.
+    pub fn halt(&mut self) {
+        (self.halted, self.fenced, self.receiving) = (true, false, None);
+        self.sending.clear();
+    }
+
+    pub fn is_halted(&self) -> bool {
+        self.halted
+    }
+
     fn ask_members(&mut self, own: NodeId) {
         if !self.alone {
             self.asking.ask_members(self.members.members().into_iter().filter(|id| *id != own));
@@ -126,7 +139,7 @@ impl<S: StateMachine> Mending<S> {
 
     /// Does everything that is possible now.
     pub fn proceed(&mut self, shared: &mut TurnContext) -> Result<Next<S>, EngineError> {
-        if self.fenced {
+        if self.fenced || self.halted {
             return Ok(Next::Wait);
         }
         self.replica.drop_what_is_saved(&mut shared.log);
@@ -293,7 +306,7 @@ impl<S: StateMachine> Mending<S> {
     fn send_state(&mut self, shared: &mut TurnContext, to: NodeId, at_least: Index) -> Result<(), EngineError> {
         let held = self.replica.machine.checkpointed();
         let of_use = held.position.index >= at_least && !held.configuration.voters.is_empty();
-        if !of_use || self.sending.contains(to) {
+        if !of_use || self.halted || self.sending.contains(to) || self.sending.pauses(to, shared.now) {
             return Ok(());
         }
         self.sending.begin(shared, (self.replica.id, &mut self.replica.machine), to)

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use kontiki_raft::{Configuration, GroupId, Incarnation, Index, LogPosition, NodeId, Term};
+use kontiki_raft::{Configuration, GroupId, Incarnation, Index, LogPosition, NodeId, PeerStatus, Term};
 
 use crate::error::MachineError;
 use crate::holding::Holding;
@@ -51,6 +51,8 @@ pub(crate) enum Order<S> {
     Remove(GroupId, Index),
     HandOver(GroupId, NodeId),
     GoOnAlone(GroupId),
+    Halt(GroupId),
+    Followers(GroupId, Answer<Vec<PeerStatus>>),
     /// One step of an orderly stop. The answer is the number of groups that are not ready for it.
     Leave(Answer<usize>),
     Holdings(Answer<Vec<Holding>>),
@@ -111,6 +113,18 @@ impl<S> Orders<S> {
     /// that only others have are lost, and a majority of the former members must never run again. A damaged replica ignores it.
     pub fn go_on_alone(&self, group: GroupId) {
         self.lock().push(Order::GoOnAlone(group));
+    }
+
+    /// Takes a replica out of its group until the process starts again, because its state machine cannot go on. It steps down, and
+    /// the others see a member that is down. Its log and its checkpoint stay as they are, and other groups continue.
+    pub fn halt(&self, group: GroupId) {
+        self.lock().push(Order::Halt(group));
+    }
+
+    /// Gives what the leader of a group knows about the other members to `answer`, within a turn; nothing if this replica does not
+    /// lead. This does not wake the group, and [`PeerStatus::active`] is right even if it sleeps.
+    pub fn followers(&self, group: GroupId, answer: impl FnOnce(Vec<PeerStatus>) + Send + 'static) {
+        self.lock().push(Order::Followers(group, Box::new(answer)));
     }
 
     /// Gives [`Engine::holdings`](crate::Engine::holdings) to `answer`, within a turn.

@@ -90,6 +90,18 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
     /// `NotFound` if there is no such file.
     fn remove(&self, path: &Path) -> io::Result<()>;
 
+    /// Removes everything in a directory, durably, and perhaps the directory itself. Does nothing if there is none.
+    ///
+    /// # Errors
+    /// Errors of the operating system.
+    fn clear_dir(&self, dir: &Path) -> io::Result<()> {
+        if !self.exists(dir)? {
+            return Ok(());
+        }
+        self.list(dir)?.iter().try_for_each(|name| self.remove(&self.join(dir, name)))?;
+        self.sync_dir(dir)
+    }
+
     /// Adds a name (a hard link) to a file, perhaps in another directory. The file exists until its last name is
     /// removed. Durable only after [`Disk::sync_dir`].
     ///

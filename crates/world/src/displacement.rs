@@ -137,6 +137,10 @@ impl Disk for FencedDisk {
         self.checked()?.remove(path)
     }
 
+    fn clear_dir(&self, dir: &Path) -> io::Result<()> {
+        self.checked()?.clear_dir(dir)
+    }
+
     fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.checked()?.link(from, to)
     }

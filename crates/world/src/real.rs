@@ -38,6 +38,13 @@ impl Disk for RealDisk {
         Ok(Arc::new(RealFile::new(options.open(path).map_err(explain_link)?)))
     }
 
+    fn clear_dir(&self, dir: &Path) -> io::Result<()> {
+        match std::fs::remove_dir_all(dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.and_then(|()| self.sync_dir(directory_of(dir))),
+        }
+    }
+
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         if path.is_dir() {
             return Ok(());

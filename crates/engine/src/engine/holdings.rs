@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kontiki_raft::{GroupId, LogPosition};
+use kontiki_raft::{GroupId, LogPosition, Node, PeerStatus};
 
 use crate::engine::Engine;
 use crate::holding::Holding;
@@ -22,5 +22,13 @@ impl<S: StateMachine> Engine<S> {
         let mut all: Vec<Holding> = self.groups.ids().chain(self.mending.keys().copied()).filter_map(holding).collect();
         all.sort_unstable_by_key(|holding| holding.group);
         all
+    }
+
+    /// What a leader knows about the other members.
+    pub(super) fn followers(&self, group: GroupId) -> Vec<PeerStatus> {
+        // The clock of a sleeping core stands still, so it takes every member for as active as it was.
+        let is_gone = |id| self.shared.away.contains(&id) || self.suspects.contains(&id);
+        let peers = self.node(group).into_iter().flat_map(Node::peers);
+        peers.map(|peer| PeerStatus { active: peer.active && !is_gone(peer.id), ..peer }).collect()
     }
 }

@@ -93,6 +93,8 @@ impl<S: StateMachine> Engine<S> {
                     self.forget_history(group);
                     self.with(group, |group, shared| group.input(shared, Input::ForceNewCluster))?;
                 }
+                Order::Halt(group) => self.halt(group)?,
+                Order::Followers(group, answer) => answer(self.followers(group)),
                 Order::Leave(answer) => answer(self.leave()?),
                 Order::Holdings(answer) => answer(self.holdings()),
                 Order::Run(job) => self.shared.parts.push((PROCESS, PartJob::alone(job))),

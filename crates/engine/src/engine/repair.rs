@@ -25,19 +25,33 @@ const SCRUB_SEARCH_MAX: usize = 100;
 impl<S: StateMachine> Engine<S> {
     /// A replica is damaged: it steps down, gives up its core, and is repaired.
     pub(super) fn begin_mending(&mut self, id: GroupId, damage: Damage) -> Result<(), EngineError> {
+        if self.groups.place(id).is_some() {
+            tracing::warn!(
+                group = id.0,
+                ?damage,
+                "a replica is damaged and takes no part in its group until it is repaired"
+            );
+        }
+        self.take_core(id, Some(damage))
+    }
+
+    /// A replica steps down, and takes no part in its group until the process starts again.
+    pub(super) fn halt(&mut self, id: GroupId) -> Result<(), EngineError> {
+        self.take_core(id, None)?;
+        self.mending.get_mut(&id).into_iter().for_each(Mending::halt);
+        Ok(())
+    }
+
+    fn take_core(&mut self, id: GroupId, damage: Option<Damage>) -> Result<(), EngineError> {
         let Some(mut group) = self.groups.remove(id) else { return Ok(()) };
         self.forget_reliance(&mut group);
-        tracing::warn!(
-            group = id.0,
-            ?damage,
-            "a replica is damaged and takes no part in its group until it is repaired"
-        );
         let children = group.machine_mut().split_off();
         let first_members = group.first_members().clone();
         let Retired { mut replica, members, mut applied_members } = group.retire(&mut self.shared)?;
         match damage {
-            Damage::Entries(first, last) => self.shared.log.lose(id, first, last),
-            Damage::State => {
+            None => {}
+            Some(Damage::Entries(first, last)) => self.shared.log.lose(id, first, last),
+            Some(Damage::State) => {
                 replica.lose_state()?;
                 applied_members = first_members;
             }
@@ -50,6 +64,10 @@ impl<S: StateMachine> Engine<S> {
     pub(super) fn continue_mending(&mut self, outbox: &mut dyn Outbox<S>) -> Result<(), EngineError> {
         let ids: Vec<GroupId> = self.mending.keys().copied().collect();
         for id in ids {
+            // A state machine that executes entries on another thread may come to a split only now.
+            for child in self.machine_mut(id).map(StateMachine::split_off).unwrap_or_default() {
+                self.create(child, Some(id))?;
+            }
             let Some(mending) = self.mending.get_mut(&id) else { continue };
             match mending.proceed(&mut self.shared)? {
                 Next::Wait => {}

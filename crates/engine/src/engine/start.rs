@@ -74,7 +74,10 @@ impl<S: StateMachine> Engine<S> {
         machine: S,
     ) -> Result<(), EngineError> {
         let GroupStart { group, configuration, incarnation, seed, force_new_cluster } = start;
-        assert!(self.groups.place(group).is_none() && !self.is_mending(group), "group {group} was already added");
+        assert!(
+            self.groups.place(group).is_none() && !self.mending.contains_key(&group),
+            "group {group} was already added"
+        );
         assert!(!self.was_removed(group), "group {group} was removed");
         if force_new_cluster {
             self.forget_history(group);

@@ -98,10 +98,13 @@ impl<S: StateMachine> Group<S> {
         self.natural_leader(|id| is_silent(id) || suspect == Some(id)) == Some(self.node.id())
     }
 
-    /// The voter that should lead this group if all are equal. Every voter that is not silent gets an equal share of the
-    /// groups.
+    /// The voter that should lead this group. Of those that are not silent, all with the highest priority get an equal share of
+    /// the groups.
     pub fn natural_leader(&self, is_silent: impl Fn(NodeId) -> bool) -> Option<NodeId> {
-        self.share_of(|id| id == self.node.id() || !is_silent(id))
+        let members = self.node.configuration();
+        let priority = |id| (id == self.node.id() || !is_silent(id)).then(|| members.attributes(id).priority);
+        let highest = members.voters.iter().filter_map(|id| priority(*id)).max()?;
+        self.share_of(|id| priority(id) == Some(highest))
     }
 
     /// The member to which this leader should hand over, if all groups of its process do. They get equal shares.

@@ -118,7 +118,7 @@ impl<S: StateMachine> Group<S> {
                 self.wanted.push(wanted);
                 continue;
             }
-            if shared.transfers() >= TRANSFERS_MAX {
+            if shared.transfers() >= TRANSFERS_MAX || self.sending.pauses(wanted.to, shared.now) {
                 self.wanted.push(wanted);
                 continue;
             }

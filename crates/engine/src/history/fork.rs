@@ -11,7 +11,7 @@ use kontiki_raft::{
     SnapshotMeta,
 };
 
-use crate::entry::COMMAND;
+use crate::entry::is_command;
 
 /// How many entries are searched for a command. Each election and each change of the members leaves one that is none.
 const SEARCH_MAX: u64 = 16;
@@ -56,7 +56,7 @@ impl Sample {
 fn command_at(log: &Log, group: GroupId, index: Index) -> Option<(LogPosition, u32)> {
     let entry = log.entries(group, index, index, 0).ok()?.pop()?;
     let position = LogPosition { term: entry.term, index };
-    (entry.payload.first() == Some(&COMMAND)).then(|| (position, crc32c::crc32c(&entry.payload)))
+    is_command(&entry.payload).then(|| (position, crc32c::crc32c(&entry.payload)))
 }
 
 /// The index at which a message of a leader contradicts this replica. The core would panic at such a message.
@@ -99,7 +99,7 @@ pub(crate) fn differing_command(
     let term_of = |index| entries.runs.iter().rfind(|run| run.first <= index).map(|run| run.term);
     let sent = (entries.prev.index.0 + 1..=node.last_index().0).map(Index).zip(payloads);
     let mut both = sent.filter(|(index, _)| node.term_at(*index).is_some() && node.term_at(*index) == term_of(*index));
-    let (index, payload) = both.find(|(_, payload)| payload.first() == Some(&COMMAND))?;
+    let (index, payload) = both.find(|(_, payload)| is_command(payload))?;
     let own = log.entries(group, index, index, 0).ok()?.pop()?;
     (own.payload != payload).then_some(index)
 }

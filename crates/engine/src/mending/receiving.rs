@@ -23,7 +23,7 @@ impl<S: StateMachine> Mending<S> {
         let ReceivedPart { from, meta, sequence, .. } = *part;
         let now = shared.now;
         let kept_out = self.receiving.as_ref().is_some_and(|incoming| incoming.excludes(from, now));
-        if !self.helps(&shared.log, meta) || kept_out {
+        if !self.helps(&shared.log, meta) || kept_out || self.halted {
             self.replica.acknowledge_part(shared, from, meta, (sequence, false));
             return Ok(());
         }

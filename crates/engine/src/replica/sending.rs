@@ -11,6 +11,12 @@ use crate::machine::StateMachine;
 use crate::shared::TurnContext;
 use crate::transfer::{Outcome, Outgoing, PartAck};
 
+/// So many refusals in a row are repeated at once. A receiver that has restarted causes one, and damage on the way another.
+const REFUSALS_WITHOUT_PAUSE: u32 = 2;
+/// The pause after the next one. It doubles with each further refusal, up to `PAUSE_MAX`.
+const PAUSE_FIRST: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
 /// A snapshot that is being sent. The transfers of all groups share a limit, so they are counted.
 struct Transfer {
     outgoing: Outgoing,
@@ -24,6 +30,8 @@ pub struct Sending {
     /// Members that have received a snapshot, but not yet the entries that were written meanwhile; with the size of the
     /// snapshot in bytes.
     arrived: BTreeMap<NodeId, u64>,
+    /// How often members have refused a snapshot in a row, and when they get the next one.
+    refused: BTreeMap<NodeId, (u32, Duration)>,
 }
 
 impl Sending {
@@ -35,6 +43,11 @@ impl Sending {
     /// True if a snapshot is being sent to this member.
     pub fn contains(&self, to: NodeId) -> bool {
         self.transfers.contains_key(&to)
+    }
+
+    /// True if this member gets no snapshot now, because it has refused the last ones. Its disk may be full, or its program too old.
+    pub fn pauses(&self, to: NodeId, now: Duration) -> bool {
+        self.refused.get(&to).is_some_and(|(_, until)| now < *until)
     }
 
     /// The members that are receiving a snapshot.
@@ -89,7 +102,21 @@ impl Sending {
     pub fn acknowledge(&mut self, from: NodeId, ack: PartAck, now: Duration) -> Option<Outcome> {
         let transfer = &mut self.transfers.get_mut(&from)?.outgoing;
         let is_current = transfer.meta().position == ack.position;
-        is_current.then(|| transfer.acknowledge(ack.sequence, ack.accepted, now))
+        let outcome = is_current.then(|| transfer.acknowledge(ack.sequence, ack.accepted, now))?;
+        match outcome {
+            Outcome::Continues => {}
+            Outcome::Arrived => _ = self.refused.remove(&from),
+            Outcome::Failed => {
+                let (count, until) = self.refused.entry(from).or_default();
+                if let Some(doublings) = count.checked_sub(REFUSALS_WITHOUT_PAUSE) {
+                    let pause = PAUSE_FIRST.saturating_mul(2u32.saturating_pow(doublings)).min(PAUSE_MAX);
+                    tracing::warn!(member = %from, ?pause, "a member refuses its snapshot again; its log says why");
+                    *until = now + pause;
+                }
+                *count = count.saturating_add(1);
+            }
+        }
+        Some(outcome)
     }
 
     /// Continues one transfer as time passes. False if it makes no progress and should be given up.
@@ -112,6 +139,7 @@ impl Sending {
 
     /// A member can be reached (again). The parts that it has not acknowledged are sent again.
     pub fn connected(&mut self, now: Duration, peer: NodeId) {
+        self.refused.remove(&peer); // it may have been restarted with a cure
         if let Some(transfer) = self.transfers.get_mut(&peer) {
             transfer.outgoing.begin_again(now);
         }
@@ -133,5 +161,6 @@ impl Sending {
     pub fn clear(&mut self) {
         self.transfers.clear();
         self.arrived.clear();
+        self.refused.clear();
     }
 }

@@ -17,7 +17,7 @@
 //! longer.
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use kontiki_log::LogError;
@@ -106,6 +106,7 @@ pub struct Inbox<S: StateMachine> {
     wake: Condvar,
     /// Locked by the thread that runs the engine. `None` before the engine starts and after it ends.
     driver: Mutex<Option<Driver<S>>>,
+    after_turn: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
 struct State<S: StateMachine> {
@@ -133,7 +134,7 @@ impl<S: StateMachine> Default for Inbox<S> {
             remaining: Remaining { more: false, next_tick: Duration::ZERO },
             closed: false,
         };
-        Inbox { state: Mutex::new(state), wake: Condvar::new(), driver: Mutex::new(None) }
+        Inbox { state: Mutex::new(state), wake: Condvar::new(), driver: Mutex::new(None), after_turn: OnceLock::new() }
     }
 }
 
@@ -198,6 +199,12 @@ impl<S: StateMachine> Inbox<S> {
         if state.has_work() {
             self.run_or_leave(state);
         }
+    }
+
+    /// Calls a function after each turn, on the thread that has run it. State machines that work on other threads can then wake these
+    /// once for all groups. Only the first function counts.
+    pub fn after_each_turn(&self, call: impl Fn() + Send + Sync + 'static) {
+        self.after_turn.get_or_init(|| Box::new(call));
     }
 
     /// Removes and returns all events, for a caller that runs the engine itself.
@@ -296,6 +303,9 @@ impl<S: StateMachine> Inbox<S> {
         let driver = guard.as_mut().expect("there is a driver while turns can be taken");
         for turn in 1.. {
             let turned = driver.turn(events);
+            if let Some(call) = self.after_turn.get() {
+                call();
+            }
             let mut state = match turned {
                 Ok(remaining) => {
                     let mut state = self.lock();

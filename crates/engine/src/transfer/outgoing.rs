@@ -174,6 +174,9 @@ impl Outgoing {
             });
             self.next += 1;
         }
+        if self.held.is_empty() && self.reader.awaits_machine(settings) {
+            self.progress = now; // the receiver owes nothing, and a new transfer would have to wait just as long
+        }
         Ok(frames)
     }
 

@@ -38,10 +38,16 @@ impl Reader {
         self.ahead = Some(Arc::default());
     }
 
+    /// True if the state machine itself has yet to produce the next part.
+    pub fn awaits_machine(&self, settings: &Settings) -> bool {
+        self.ahead.is_none() && !lock(&self.source).is_ready(settings.snapshot_chunk_bytes)
+    }
+
     /// The next part, or `None` after the last one.
     pub fn next(&mut self, settings: &Settings) -> Result<Poll<Option<Bytes>>, MachineError> {
         let Some(ahead) = &self.ahead else {
-            return lock(&self.source).next_rows(settings.snapshot_chunk_bytes).map(Poll::Ready);
+            let (mut source, bytes) = (lock(&self.source), settings.snapshot_chunk_bytes);
+            return if source.is_ready(bytes) { source.next_rows(bytes).map(Poll::Ready) } else { Ok(Poll::Pending) };
         };
         let mut ahead = lock(ahead);
         Ok(if ahead.parts.is_empty() && !ahead.has_end { Poll::Pending } else { Poll::Ready(ahead.parts.pop_front()) })

@@ -130,16 +130,20 @@ impl<S: Subject> Cluster<S> {
         Ok(())
     }
 
-    /// Reports once that a replica was found damaged and has no core.
+    /// Reports once that a replica has no core, because it was found damaged or was halted.
     fn report_lost_core(&mut self, place: usize, group: GroupId, shadow: &mut Shadow) -> Result<(), Violation> {
         if shadow.view.is_none() && shadow.known {
             return Ok(());
         }
         shadow.known = true;
         let (member, life) = (self.members[place].id, self.members[place].life);
-        self.counts.add("mending", 1);
-        self.trace.say(self.now, Some(member.0), "damaged", "it has no core until it is mended");
-        self.check_damage_report(place)?;
+        if self.engine(member).is_some_and(|engine| engine.machine(group).is_some() && !engine.is_mending(group)) {
+            self.trace.say(self.now, Some(member.0), "halted", "its state machine cannot go on");
+        } else {
+            self.counts.add("mending", 1);
+            self.trace.say(self.now, Some(member.0), "damaged", "it has no core until it is mended");
+            self.check_damage_report(place)?;
+        }
         let turned = Observation::Turned {
             member,
             life,
