@@ -254,6 +254,8 @@ def main(words: list[str]) -> int:
         case [file] if not file.startswith("-"):
             promised = [line for line in Path(file).read_text().splitlines() if not line.startswith("#")]
             facts = interface(root)
+            # Every StateMachine of kontiki-embed is a BatchMachine, so what takes the one takes the other.
+            facts |= {fact.replace("M: BatchMachine", "M: StateMachine") for fact in facts if "embed::" in fact}
             # `use PATH` promises only that the path exists.
             facts |= {f"use {path}" for fact in facts for path in re.findall(r"^(?:async )?\w+ ([\w:]*\w)", fact)}
             lost = sorted(set(promised) - facts)

@@ -1,4 +1,7 @@
-//! Connects a [`StateMachine`] with the engine, whose own trait has some thirty methods.
+//! Connects a [`BatchMachine`] with the engine, whose own trait has some thirty methods.
+//!
+//! The engine's turn never runs the program's code: the adapter only adds tasks to the group's [lane](crate::lane). So "applied" means
+//! "handed out" to the engine, and whatever depends on the state, such as a read, is a task behind these entries.
 //!
 //! There is an adapter for each group, and there can be very many. So it has no thread, task, timer or channel, and
 //! allocates only while something happens in its group.
@@ -13,28 +16,36 @@ use kontiki_engine::{
     NewGroup, NotCreated, NotTaken, Progress, ReceiveJob, ScrubStateJob, ScrubbedState, SnapshotSource,
     StateMachine as EngineMachine,
 };
-use kontiki_raft::{Configuration, Exclusion, GroupId, Leadership, LogPosition, ReadId, SnapshotMeta};
-use kontiki_world::data_dir::give_name;
+use kontiki_raft::{Configuration, Exclusion, GroupId, Index, Leadership, LogPosition, ReadId, SnapshotMeta};
 
-use crate::adapter::common::Common;
-use crate::adapter::family::Family;
-use crate::adapter::reading::{LoadError, Loaded, Parts, Saved, check_part, load};
+use crate::adapter::checkpoints::{Capture, Retry};
+use crate::adapter::common::{Common, Signal};
+use crate::adapter::family::{Born, Reservation};
+use crate::adapter::opening::{Found, Origin};
+use crate::adapter::reading::{Parts, Saved, check_part};
 use crate::adapter::receiving::Receiving;
+use crate::adapter::running::submit;
+use crate::batch::{BatchMachine, Failure};
 use crate::conflict::Conflict;
-use crate::entry::{self, Command};
-use crate::error::{Error, StartError};
-use crate::machine::StateMachine;
+use crate::entry::{self, Request};
+use crate::error::Error;
+use crate::lane::{Lane, Task};
 use crate::reads::Reads;
+use crate::remote::{Answer, Question};
 use crate::replica::Replica;
-use crate::states::head::Head;
-use crate::states::save::{Request, SMALL_BYTES};
-use crate::states::{Checkpoint, Stored, Unusable, disk_failure};
+use crate::state::State;
+use crate::states::Checkpoint;
+use crate::states::save::{self, SMALL_BYTES};
 use crate::waiting::lock;
 
+mod checkpoints;
 pub mod common;
-mod family;
+pub mod family;
+mod opening;
 mod reading;
 mod receiving;
+pub mod running;
+mod stream;
 #[cfg(test)]
 mod tests;
 
@@ -42,8 +53,6 @@ mod tests;
 const CHECKPOINT_BYTES_MIN: u64 = 4 << 20;
 /// After more bytes of commands, a state may be too large to keep copies of thousands in memory.
 const SHARED_UNSAVED_MAX: u64 = 256 << 10;
-/// Time between two attempts at a checkpoint while the disk is full.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// What an applied command counts in addition to its length.
 const COMMAND_OVERHEAD: u64 = 32;
 
@@ -51,15 +60,10 @@ const COMMAND_OVERHEAD: u64 = 32;
 pub struct Adapter<M> {
     common: Arc<Common<M>>,
     replica: Arc<Replica<M>>,
-    machine: M,
     /// The last durable checkpoint.
     saved: Saved,
-    /// Bytes of the commands since the last checkpoint began.
-    unsaved: u64,
     /// `None` in an idle group.
     work: Option<Box<Work<M>>>,
-    /// Set if groups were split off from this one.
-    family: Option<Box<Family<M>>>,
 }
 
 /// What is under way in a group.
@@ -68,105 +72,90 @@ struct Work<M> {
     lost: bool,
     /// Set if the last checkpoint has found no space.
     full: Option<Retry>,
+    capture: Option<Capture>,
     /// Set while a checkpoint is being written.
-    writing: Option<Arc<Request>>,
+    writing: Option<Arc<save::Request>>,
+    /// Tokens of the callers that wait for it.
+    checkpoint_callers: Vec<u64>,
     receiving: Option<Arc<Receiving<M>>>,
+    /// The checkpoint of a durable state machine has a whole state, which the next one should free.
+    has_imported: bool,
+    /// The last entry that a durable state machine was given since its state was opened or replaced.
+    handed: Option<LogPosition>,
     /// Batches of reads that are being confirmed. There are seldom more than two.
     batches: Vec<(ReadId, Reads<M>)>,
     /// Where the search for damage continues. The adapter drops it when there is another file.
     scrub: Option<Arc<Mutex<Option<Checkpoint>>>>,
-}
-
-/// When the next checkpoint may begin on a full disk.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Retry {
-    /// The next tick brings the time.
-    Later,
-    At(Duration),
-    Now,
+    born: Option<Born<M>>,
+    /// Set until this group is created; and the token of the caller that waits for that.
+    reservation: Option<Reservation<M>>,
+    creator: Option<u64>,
 }
 
 impl<M> Default for Work<M> {
     fn default() -> Work<M> {
-        Work { lost: false, full: None, writing: None, receiving: None, batches: Vec::new(), scrub: None }
+        Work {
+            lost: false,
+            full: None,
+            capture: None,
+            writing: None,
+            checkpoint_callers: Vec::new(),
+            receiving: None,
+            has_imported: false,
+            handed: None,
+            batches: Vec::new(),
+            scrub: None,
+            born: None,
+            reservation: None,
+            creator: None,
+        }
     }
 }
 
 impl<M> Work<M> {
+    fn wants_checkpoint(&self) -> bool {
+        self.full.is_some() || self.capture.is_some() || self.has_imported || !self.checkpoint_callers.is_empty()
+    }
+
     fn is_done(&self) -> bool {
         !self.lost
-            && self.full.is_none()
+            && !self.wants_checkpoint()
             && self.writing.is_none()
             && self.receiving.is_none()
+            && self.handed.is_none()
             && self.batches.is_empty()
             && self.scrub.is_none()
+            && self.born.is_none()
+            && self.reservation.is_none()
     }
 }
 
-impl<M: StateMachine> Adapter<M> {
-    /// Opens the last checkpoint of a group.
-    ///
-    /// # Errors
-    /// If there is one that cannot be used. A damaged one is no error: the engine replaces it.
-    pub fn open(common: Arc<Common<M>>, replica: Arc<Replica<M>>, stored: Stored) -> Result<Adapter<M>, StartError> {
-        let opened = common.states.open_stored(replica.id, stored).transpose();
-        let lost = match opened.map(|opened| load(&common, replica.id, opened)) {
-            None => false,
-            Some(Ok(Loaded { machine, saved, children })) => {
-                let mut adapter = Adapter::new(common, replica, machine);
-                adapter.continue_from(saved, children);
-                return Ok(adapter);
-            }
-            Some(Err(LoadError::Refused(path, source))) => return Err(StartError::Unreadable { path, source }),
-            Some(Err(LoadError::File(Unusable { path, problem }))) if problem.is_damage() => {
-                tracing::warn!(
-                    path = %path.display(),
-                    %problem,
-                    "a checkpoint is damaged; its state will be restored from the log or another member"
-                );
-                true
-            }
-            Some(Err(LoadError::File(Unusable { path, problem }))) => {
-                return Err(StartError::Storage(format!("{} {problem}; check its permissions", path.display())));
-            }
-        };
-        let machine = (common.make)(replica.id);
-        let work = lost.then(|| Box::new(Work { lost, ..Work::default() }));
-        Ok(Adapter { work, ..Adapter::new(common, replica, machine) })
+impl<M: BatchMachine> Adapter<M> {
+    /// The adapter of a group that a start has found. It is added to the node's groups.
+    pub fn open(common: &Arc<Common<M>>, group: GroupId, founders: Arc<Configuration>, found: Found<M>) -> Adapter<M> {
+        let Found { state, saved, origin } = found;
+        let SnapshotMeta { position, configuration } = &saved.meta;
+        let members = if configuration.voters.is_empty() { founders } else { Arc::clone(configuration) };
+        let replica = Arc::new(Replica::new(group, members, state, position.index));
+        common.replicas.insert(Arc::clone(&replica));
+        let (lost, has_imported) = (origin == Origin::Lost, M::DURABLE && origin == Origin::Checkpoint);
+        let work = (lost || has_imported).then(|| Box::new(Work { lost, has_imported, ..Work::default() }));
+        Adapter { saved, work, ..Adapter::new(Arc::clone(common), replica) }
     }
 
     /// An adapter without a checkpoint.
-    fn new(common: Arc<Common<M>>, replica: Arc<Replica<M>>, machine: M) -> Adapter<M> {
-        Adapter { common, replica, machine, saved: Saved::default(), unsaved: 0, work: None, family: None }
+    fn new(common: Arc<Common<M>>, replica: Arc<Replica<M>>) -> Adapter<M> {
+        Adapter { common, replica, saved: Saved::default(), work: None }
     }
 
-    /// The state machine has the state of this checkpoint.
-    fn continue_from(&mut self, saved: Saved, children: Vec<GroupId>) {
-        self.set_configuration(Arc::clone(&saved.meta.configuration));
-        self.use_checkpoint(saved);
-        self.unsaved = 0;
-        self.set_children(children);
-    }
-
-    /// The state machine.
     #[cfg(feature = "simulator")]
-    pub fn machine(&self) -> &M {
-        &self.machine
+    pub fn replica(&self) -> &Replica<M> {
+        &self.replica
     }
 
     fn set_configuration(&self, configuration: Arc<Configuration>) {
         self.replica.set_configuration(configuration);
         self.common.has_other_members.store(true, Relaxed);
-    }
-
-    fn use_checkpoint(&mut self, saved: Saved) {
-        self.saved = saved;
-        if let Some(work) = &mut self.work {
-            (work.lost, work.scrub) = (false, None);
-            if work.full.take().is_some() {
-                tracing::info!(group = self.replica.id.0, "the disk has space for checkpoints again");
-            }
-        }
     }
 
     fn work(&mut self) -> &mut Work<M> {
@@ -177,15 +166,30 @@ impl<M: StateMachine> Adapter<M> {
         self.replica.id
     }
 
-    /// The state was replaced, so a checkpoint of the old one must not become the present one.
-    fn abandon_checkpoint(&mut self) {
-        if let Some(request) = self.work().writing.take() {
-            request.abandon();
+    /// Adds a task that may do anything with the state.
+    fn change(
+        &self,
+        change: impl FnOnce(&Arc<Common<M>>, &Replica<M>, State<M>) -> Result<State<M>, Failure> + Send + 'static,
+    ) {
+        let (common, replica) = (Arc::clone(&self.common), Arc::clone(&self.replica));
+        submit(&self.common, &self.replica, Task::Change(Box::new(move |state| change(&common, &replica, state))));
+    }
+
+    fn hand_out(&mut self, entries: Vec<Committed>) {
+        let commands = entries.iter().filter_map(|entry| entry.command.as_ref());
+        let bytes = commands.map(|command| command.len() as u64 + COMMAND_OVERHEAD).sum::<u64>();
+        self.replica.unsaved.fetch_add(bytes, Relaxed);
+        let Some(last) = entries.last() else { return };
+        // Raft's own entries are all that most of many groups ever get. An idle lane stays idle, unless a local read comes.
+        if bytes == 0 && !M::DURABLE && lock(&self.replica.lane).state().is_some() {
+            self.replica.note_applied(last.index, 0, Vec::new());
+        } else {
+            submit(&self.common, &self.replica, Task::Apply(entries, bytes));
         }
     }
 }
 
-impl<M: StateMachine> EngineMachine for Adapter<M> {
+impl<M: BatchMachine> EngineMachine for Adapter<M> {
     /// `None` if the disk is full.
     type CheckpointDone = Option<Saved>;
 
@@ -193,42 +197,58 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
         self.saved.meta.clone()
     }
 
-    fn apply(&mut self, entries: Vec<Committed>) -> Result<(), MachineError> {
-        let mut results = Vec::new();
-        self.replica.count(entries.iter().filter(|entry| entry.command.is_some()).count());
-        for entry in entries {
-            if let Some(configuration) = entry.configuration {
-                self.set_configuration(configuration);
+    fn apply(&mut self, mut entries: Vec<Committed>) -> Result<(), MachineError> {
+        if let Some(last) = entries.last().filter(|_| M::DURABLE) {
+            self.work().handed = Some(LogPosition { term: last.term, index: last.index });
+        }
+        let mut place = 0;
+        while let Some(Committed { index, command, configuration, .. }) = entries.get(place) {
+            if let Some(members) = configuration {
+                if !self.common.replicas.are_several() {
+                    tracing::info!(voters = ?members.voters, learners = ?members.learners, "the group has these members");
+                }
+                self.set_configuration(Arc::clone(members));
             }
-            let Some((proposer, command)) = entry.command.as_deref().and_then(entry::decode) else { continue };
-            let result = match command {
-                Command::Apply(command) => Some(Ok(self.machine.apply(command))),
-                Command::Split(child, argument) => self.split(proposer, child, argument).err().map(Err),
-            };
-            self.unsaved += command.bytes().len() as u64 + COMMAND_OVERHEAD;
-            if proposer.member == self.common.member {
-                results.extend(result.map(|result| (proposer.token, result)));
+            place += 1;
+            if let Some(command) = command
+                && let Some((proposer, Request::Split(child, argument))) = entry::decode(command)
+            {
+                let (index, argument) = (*index, command.slice_ref(argument));
+                self.replica.unsaved.fetch_add(command.len() as u64 + COMMAND_OVERHEAD, Relaxed);
+                self.hand_out(
+                    entries.drain(..std::mem::take(&mut place)).filter(|entry| entry.index < index).collect(),
+                );
+                self.split(index, proposer, child, argument);
             }
         }
-        if !results.is_empty() {
-            self.common.proposals.answer(results);
-        }
+        self.hand_out(entries);
         Ok(())
     }
 
+    fn takes_entries(&self) -> bool {
+        let has_room = |lane: &Lane<M>| !lane.is_full() && !matches!(lane, Lane::Closed);
+        // The removal of a durable state machine waits until it is idle.
+        let is_leaving = M::DURABLE && self.replica.is_closed();
+        !is_leaving
+            && self.work.as_ref().is_none_or(|work| work.capture.is_none())
+            && has_room(&lock(&self.replica.lane))
+    }
+
     fn unsaved_bytes(&self) -> u64 {
-        self.unsaved
+        self.replica.unsaved.load(Relaxed)
     }
 
     /// A checkpoint writes the whole state. If the log may grow as large as the state, the disk writes at most twice as
-    /// much as the commands need.
+    /// much as the commands need. That of a durable state machine is only a note.
     fn wants_checkpoint(&self) -> bool {
-        self.is_low_on_space() || self.unsaved >= self.saved.bytes.max(CHECKPOINT_BYTES_MIN)
+        self.unsaved_bytes() >= self.saved.bytes.max(CHECKPOINT_BYTES_MIN)
+            || self.work.as_ref().is_some_and(|work| work.wants_checkpoint())
+            || self.replica.wants_checkpoint()
     }
 
     /// The size of the state is not known, but it seldom grows by more than its commands.
     fn shares_checkpoints(&self) -> bool {
-        self.saved.bytes <= SMALL_BYTES as u64 && self.unsaved <= SHARED_UNSAVED_MAX
+        !M::DURABLE && self.saved.bytes <= SMALL_BYTES as u64 && self.unsaved_bytes() <= SHARED_UNSAVED_MAX
     }
 
     fn begin_checkpoint(
@@ -237,34 +257,18 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
         configuration: &Arc<Configuration>,
         _log: InLog<'_>,
     ) -> Option<CheckpointJob<Option<Saved>>> {
-        let must_wait = self.work.as_ref().and_then(|work| work.full).is_some_and(|retry| retry != Retry::Now);
-        if at == self.saved.meta.position || must_wait {
-            return None;
-        }
-        debug_assert!(at.index >= self.saved.meta.position.index, "a checkpoint never replaces a later one");
-        let meta = SnapshotMeta { position: at, configuration: Arc::clone(configuration) };
-        let (common, group) = (Arc::clone(&self.common), self.group());
-        // The state and the children are taken here and not in the job, because more entries are applied while that runs.
-        let head = Head { meta: meta.clone(), children: self.children().to_vec() };
-        let request = common.states.request(group, Some((head, self.machine.snapshot())));
-        (self.unsaved, self.work().writing) = (0, Some(Arc::clone(&request)));
-        Some(Box::new(move || Ok(common.states.complete(group, &request)?.map(|bytes| Saved { meta, bytes }))))
+        self.checkpoint(SnapshotMeta { position: at, configuration: Arc::clone(configuration) })
     }
 
     fn finish_checkpoint(&mut self, done: Option<Saved>) -> Result<(), MachineError> {
-        self.work().writing = None;
-        match done {
-            Some(saved) => self.use_checkpoint(saved),
-            None if self.work().full.replace(Retry::Later).is_some() => {}
-            None => tracing::error!(
-                group = self.group().0,
-                "the disk is full: the log keeps its entries, and as a leader this member refuses commands. Free some space"
-            ),
-        }
+        self.checkpoint_ended(done);
         Ok(())
     }
 
     fn snapshot(&mut self) -> Result<(SnapshotMeta, Box<dyn SnapshotSource>), MachineError> {
+        if M::DURABLE {
+            return Ok(self.stream());
+        }
         let opened = Parts::open(&self.common.states, self.group(), self.saved.meta.position.index);
         let (meta, parts) = opened.map_err(|file| file.of(self.group()))?;
         Ok((meta, Box::new(parts)))
@@ -278,15 +282,19 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
         self.abandon_checkpoint();
         // What is damaged in a bundle is ignored, until the next checkpoint replaces it.
         self.common.states.remove_file(self.group(), &self.common.states.path(self.group()))?;
-        self.set_children(Vec::new());
-        self.machine = (self.common.make)(self.group());
-        (self.saved, self.unsaved, self.work().lost) = (Saved::default(), 0, true);
-        (self.work().receiving, self.work().scrub) = (None, None);
+        self.change(|common, replica, old| {
+            drop(old);
+            replica.note_applied(Index(0), 0, Vec::new());
+            common.new_state(replica.id)
+        });
+        self.replica.unsaved.store(0, Relaxed);
+        (self.saved, self.work().lost) = (Saved::default(), true);
+        (self.work().receiving, self.work().scrub, self.work().has_imported) = (None, None, false);
         Ok(())
     }
 
     fn scrub_job(&mut self) -> Option<ScrubStateJob> {
-        if self.saved.meta.position == LogPosition::START {
+        if M::DURABLE || self.saved.meta.position == LogPosition::START {
             return None;
         }
         let (common, group, saved) = (Arc::clone(&self.common), self.group(), self.saved.meta.position.index);
@@ -334,22 +342,7 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
     }
 
     fn install(&mut self, meta: &SnapshotMeta) -> Result<(), MachineError> {
-        let group = self.group();
-        let ready = self.work().receiving.take().and_then(|receiving| receiving.take_ready());
-        let loaded = ready.filter(|loaded| loaded.saved.meta == *meta).ok_or_else(|| MachineError {
-            group: group.0,
-            reason: format!("the snapshot at {} was not received completely", meta.position),
-            damaged: false,
-        })?;
-        // This comes before the new file gets its name. Otherwise a checkpoint that is being written could replace it.
-        self.abandon_checkpoint();
-        let (states, path) = (&self.common.states, self.common.states.path(group));
-        give_name(&*states.disk, &states.received_path(group), &path)
-            .map_err(|error| disk_failure(group, &path, &error))?;
-        self.machine = loaded.machine;
-        self.continue_from(loaded.saved, loaded.children);
-        self.join_children();
-        Ok(())
+        self.install_received(meta)
     }
 
     /// [`EngineMachine::observe`] has the same news.
@@ -368,13 +361,15 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
 
     fn reads_ready(&mut self, id: ReadId) {
         for (_, reads) in self.work.get_or_insert_default().batches.extract_if(.., |(batch, _)| *batch == id) {
-            reads.into_values().for_each(|read| read.run(&self.machine));
+            submit(&self.common, &self.replica, Task::Read(reads));
         }
     }
 
     fn reads_again(&mut self, id: ReadId) {
         for (_, reads) in self.work.get_or_insert_default().batches.extract_if(.., |(batch, _)| *batch == id) {
-            self.replica.reads.put_back(reads);
+            if !self.replica.status().failed {
+                self.replica.reads.put_back(reads);
+            }
         }
     }
 
@@ -402,14 +397,35 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
         self.work.as_ref().is_some_and(|work| work.full.is_some())
     }
 
-    fn call(&mut self, _now: Duration, _body: &Bytes) -> Bytes {
-        Bytes::new() // this interface sends no requests to the leader's state machine
+    fn question(&mut self, now: Duration) -> Option<(u64, Bytes)> {
+        let digests = self.replica.digests(now)?;
+        Some((self.common.proposals.unused_token(), Question::Digests(self.common.member, &digests).encode()))
     }
 
-    fn answered(&mut self, _id: u64, _body: Option<Bytes>) {}
+    fn call(&mut self, _now: Duration, body: &Bytes) -> Bytes {
+        let answer = match Question::decode(body) {
+            None => return Bytes::new(),
+            Some(Question::Digests(member, digests)) => {
+                Answer::Compared(self.common.member, self.replica.compare(member, digests))
+            }
+            Some(Question::Change(id, change)) => self.common.remote_changes.look_up_or_add(id).unwrap_or_else(|| {
+                self.common.signal(self.group(), Signal::Change(id, change));
+                Answer::UnderWay
+            }),
+        };
+        answer.encode()
+    }
+
+    fn answered(&mut self, id: u64, body: Option<Bytes>) {
+        match body.as_deref().and_then(Answer::decode) {
+            Some(Answer::Compared(leader, comparison)) => self.replica.compared(leader, comparison),
+            Some(_) | None => self.common.proposals.answer([(id, body.ok_or(Error::Unavailable))]),
+        }
+    }
 
     fn membership_answered(&mut self, id: u64, outcome: ChangeOutcome) {
         self.common.changes.answer([(id, outcome)]);
+        self.common.remote_changes.end(id, outcome);
     }
 
     fn excluded(&mut self, exclusion: Exclusion) {
@@ -436,22 +452,24 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
 
     fn tick(&mut self, now: Duration, _leading: bool) -> Vec<Bytes> {
         if let Some(retry) = self.work.as_mut().and_then(|work| work.full.as_mut()) {
-            *retry = match *retry {
-                Retry::Later => Retry::At(now + RETRY_AFTER),
-                Retry::At(time) if now < time => Retry::At(time),
-                Retry::At(_) | Retry::Now => Retry::Now,
-            };
+            *retry = retry.tick(now);
         }
         Vec::new()
     }
 
     /// A single group keeps its own timers.
     fn may_sleep(&self) -> bool {
-        self.common.replicas.are_several() && !self.is_low_on_space()
+        self.common.replicas.are_several() && !self.is_low_on_space() && !self.replica.has_digests_to_compare()
     }
 
     fn split_off(&mut self) -> Vec<NewGroup<Adapter<M>>> {
         self.take_new_groups()
+    }
+
+    /// A split that waits needs this replica's log, and files must not be deleted while the state machine writes them.
+    fn may_be_removed(&self) -> bool {
+        let is_writing = M::DURABLE && lock(&self.replica.lane).is_busy();
+        !is_writing && self.work.as_ref().is_none_or(|work| work.born.is_none())
     }
 
     fn created(&mut self, result: Result<(), NotCreated>) {
@@ -463,6 +481,9 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
         let (common, replica) = (Arc::clone(&self.common), Arc::clone(&self.replica));
         let request = common.states.request(replica.id, None);
         Some(Box::new(move || {
+            replica.close_lane();
+            let cleared = common.clear_machine(replica.id);
+            cleared.map_err(|error| MachineError { group: replica.id.0, reason: error.to_string(), damaged: false })?;
             common.states.complete_removal(replica.id, &request)?;
             let caller = common.replicas.remove(replica.id);
             common.proposals.answer(caller.map(|token| (token, Ok(Bytes::new()))));
@@ -472,6 +493,14 @@ impl<M: StateMachine> EngineMachine for Adapter<M> {
 
     fn observe(&mut self, progress: Progress) {
         self.work.take_if(|work| work.is_done());
-        self.replica.observe(self.common.member, &progress);
+        if self.replica.observe(self.common.member, &progress) {
+            self.common.leader_changes.fetch_add(1, Relaxed);
+            let (group, leader, term) = (self.group().0, progress.leader.map(|id| id.0), progress.term.0);
+            // The elections of thousands of groups would flood a log.
+            match self.common.replicas.are_several() {
+                true => tracing::debug!(group, leader, term, "the group has a new leader"),
+                false => tracing::info!(group, leader, term, "the group has a new leader"),
+            }
+        }
     }
 }

@@ -79,10 +79,16 @@ impl Addresses {
         loop {
             if common.has_other_members.swap(false, Relaxed) {
                 members = common.replicas.members();
-                let is_current =
-                    |status: Status| status.leader.is_some() && status.applied >= status.committed.max(Index(1));
-                if !self.logged.is_empty() && common.replicas.all().iter().all(|replica| is_current(replica.status())) {
-                    self.logged.clear();
+                if !self.logged.is_empty() {
+                    let all: Vec<Status> = common.replicas.all().iter().map(|replica| replica.status()).collect();
+                    if all
+                        .iter()
+                        .all(|status| status.leader.is_some() && status.applied >= status.committed.max(Index(1)))
+                    {
+                        self.logged.clear();
+                    } else if all.iter().all(|status| status.leader.is_some()) {
+                        common.has_other_members.store(true, Relaxed); // a state machine is still at work, so look again
+                    }
                 }
                 members.extend(&self.logged);
                 members.remove(&common.member);

@@ -7,15 +7,16 @@ use std::sync::Arc;
 
 use kontiki_log::Options as LogOptions;
 use kontiki_raft::{GroupId, NodeId};
+use kontiki_tls::{Acceptor, Connector};
 use kontiki_world::{Disk, RealClock, RealDisk, RealEntropy, SimDisk, entropy};
 
+use crate::batch::BatchMachine;
 use crate::error::StartError;
-use crate::machine::StateMachine;
 use crate::network::Network;
 use crate::settings::Settings;
 use crate::storage::{Environment, Plan};
-use crate::tls::Tls;
 use crate::transport::{OwnTransport, Transport};
+use crate::workers::Workers;
 
 /// The directory of a node on its disk in memory.
 const MEMORY_DIR: &str = "/node";
@@ -40,15 +41,21 @@ pub struct Builder<M> {
     pub(crate) listen: Option<String>,
     pub(crate) advertise: Option<String>,
     pub(crate) peers: BTreeMap<NodeId, String>,
-    pub(crate) tls: Option<Tls>,
+    pub(crate) tls: Option<Arc<dyn ReadTls>>,
     pub(crate) network: Option<Network>,
     pub(crate) transport: Option<OwnTransport>,
     groups: BTreeSet<GroupId>,
     expected_groups: usize,
     joins: bool,
     forced: bool,
+    pub(crate) imports: BTreeMap<GroupId, PathBuf>,
     pub(crate) settings: Settings,
     machine: PhantomData<fn() -> M>,
+}
+
+/// Reads the files for TLS. Only the feature `tls` has something that does.
+pub(crate) trait ReadTls: std::fmt::Debug + Send + Sync {
+    fn read(&self) -> Result<(Arc<Acceptor>, Arc<Connector>), StartError>;
 }
 
 #[derive(Debug)]
@@ -57,7 +64,7 @@ enum Storage {
     Memory,
 }
 
-impl<M: StateMachine> Builder<M> {
+impl<M: BatchMachine> Builder<M> {
     pub(crate) fn new(member: NodeId) -> Builder<M> {
         Builder {
             member,
@@ -74,6 +81,7 @@ impl<M: StateMachine> Builder<M> {
             expected_groups: 0,
             joins: false,
             forced: false,
+            imports: BTreeMap::new(),
             settings: Settings::default(),
             machine: PhantomData,
         }
@@ -110,12 +118,6 @@ impl<M: StateMachine> Builder<M> {
     /// that joins needs only one. Nodes learn and remember the other addresses, and new ones of members that move.
     pub fn peer(mut self, member: NodeId, address: impl Into<String>) -> Self {
         self.peers.insert(member, address.into());
-        self
-    }
-
-    /// Encrypts the connections between members, and lets in only those with a certificate.
-    pub fn tls(mut self, tls: Tls) -> Self {
-        self.tls = Some(tls);
         self
     }
 
@@ -172,6 +174,14 @@ impl<M: StateMachine> Builder<M> {
         self
     }
 
+    /// Begins a group with the state in a file that [`Group::export`](crate::Group::export) has written. This founds a new cluster:
+    /// the node needs an empty directory, and is the only member at first. Others then [join](Builder::join) it. Leave this call out
+    /// at later starts.
+    pub fn import(mut self, group: GroupId, export: impl Into<PathBuf>) -> Self {
+        self.imports.insert(group, export.into());
+        self
+    }
+
     /// A number for the cluster; 1 by default. Members of clusters with different numbers refuse to connect. Clusters with
     /// the same number do not mix their data either, but report a [`Conflict`](crate::Conflict) if they meet.
     pub fn cluster(mut self, number: u64) -> Self {
@@ -216,12 +226,18 @@ impl<M: StateMachine> Builder<M> {
         if self.joins && others.is_empty() {
             return wrong(format!("{me} has no cluster to join: name the members that exist with Builder::peer"));
         }
+        if !self.imports.is_empty() && (self.joins || self.forced || !others.is_empty()) {
+            return wrong(format!(
+                "Builder::import begins a new cluster on one node: start {me} without other members, then start these with \
+                 Builder::join and add them"
+            ));
+        }
         let founders = if self.joins { Vec::new() } else { others.into_iter().chain([me]).collect() };
         Ok(Plan {
             cluster: self.cluster,
             member: me,
             founders,
-            groups: self.groups.clone(),
+            groups: self.groups.iter().copied().filter(|group| !self.imports.contains_key(group)).collect(),
             engine: self.settings.engine(self.groups.len().max(self.expected_groups)),
             sleep_after: self.settings.sleep_after,
             incarnation: None,
@@ -252,7 +268,7 @@ impl<M: StateMachine> Builder<M> {
     }
 
     /// Where the data is.
-    pub(crate) fn environment(&self) -> Result<Environment, StartError> {
+    pub(crate) fn environment(&self, workers: Arc<dyn Workers>) -> Result<Environment, StartError> {
         let (disk, dir, log): (Arc<dyn Disk>, _, _) = match &self.storage {
             None => {
                 return Err(StartError::Settings(format!(
@@ -274,7 +290,9 @@ impl<M: StateMachine> Builder<M> {
                 (Arc::new(SimDisk::new(entropy())), PathBuf::from(MEMORY_DIR), small)
             }
         };
-        Ok(Environment { disk, dir, log, clock: Arc::new(RealClock::default()), entropy: Arc::new(RealEntropy) })
+        let (clock, entropy) = (Arc::new(RealClock::default()), Arc::new(RealEntropy));
+        let has_real_files = matches!(self.storage, Some(Storage::Directory(_)));
+        Ok(Environment { disk, dir, log, clock, entropy, workers, has_real_files })
     }
 }
 
@@ -295,7 +313,7 @@ fn has_port(address: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::Log;
+    use crate::tests::{Inline, Log};
 
     fn builder(id: u64) -> Builder<Log> {
         Builder::new(NodeId(id)).in_memory()
@@ -303,7 +321,9 @@ mod tests {
 
     #[track_caller]
     fn refused(builder: Builder<Log>, words: &str) {
-        let Err(error) = builder.plan().and_then(|_| builder.environment()) else { panic!("this should be refused") };
+        let Err(error) = builder.plan().and_then(|_| builder.environment(Arc::new(Inline))) else {
+            panic!("this should be refused")
+        };
         assert!(error.to_string().contains(words), "{error}");
     }
 
@@ -320,6 +340,7 @@ mod tests {
         refused(builder(1).network(&network).listen("a:1"), "use only one");
         refused(builder(3).network(&network), "n3 is not in Network::new");
         refused(builder(1).join(), "no cluster to join");
+        refused(builder(1).network(&network).import(GroupId(1), "backup"), "begins a new cluster on one node");
     }
 
     #[test]

@@ -7,6 +7,7 @@
 
 use std::fmt;
 use std::io::{self, Read, Write};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -55,9 +56,26 @@ impl Problem {
     }
 }
 
+/// Takes the bytes of a file, in order.
+pub trait Sink {
+    fn put(&mut self, bytes: &[u8], offset: u64) -> io::Result<()>;
+
+    fn sync(&mut self) -> io::Result<()>;
+}
+
+impl Sink for Arc<dyn File> {
+    fn put(&mut self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        self.write_all_at(bytes, offset)
+    }
+
+    fn sync(&mut self) -> io::Result<()> {
+        self.sync_data()
+    }
+}
+
 /// Writes a file.
 pub struct Writer {
-    file: Arc<dyn File>,
+    file: Box<dyn Sink>,
     offset: u64,
     sum: u32,
     /// The content of the next block.
@@ -71,7 +89,11 @@ impl Writer {
     pub fn create(disk: &dyn Disk, path: &Path) -> io::Result<Writer> {
         let file = disk.open(path, OpenMode::ExistingOrNew)?;
         file.set_len(0)?;
-        file.write_all_at(&MAGIC, 0)?;
+        Writer::begin(Box::new(file))
+    }
+
+    pub fn begin(mut file: Box<dyn Sink>) -> io::Result<Writer> {
+        file.put(&MAGIC, 0)?;
         let sum = crc32c::crc32c(&MAGIC);
         Ok(Writer { file, offset: MAGIC.len() as u64, sum, block: Vec::new(), failed: None })
     }
@@ -91,7 +113,7 @@ impl Writer {
     pub fn finish(mut self) -> io::Result<u64> {
         self.end_block()?;
         self.put(&[])?;
-        self.file.sync_data()?;
+        self.file.sync()?;
         Ok(self.offset)
     }
 
@@ -114,7 +136,7 @@ impl Writer {
         let length = u32::try_from(content.len()).map_err(|_| io::ErrorKind::InvalidInput)?.to_le_bytes();
         let mut bytes = Vec::with_capacity(HEAD_BYTES + content.len());
         self.sum = put_block(&mut bytes, self.sum, length, content);
-        self.file.write_all_at(&bytes, self.offset)?;
+        self.file.put(&bytes, self.offset)?;
         self.offset += bytes.len() as u64;
         Ok(())
     }
@@ -168,6 +190,8 @@ fn next_sum(before: u32, length: [u8; 4], content: &[u8]) -> u32 {
 enum Source {
     File(Arc<dyn File>),
     Image(Bytes),
+    /// A file outside the data directory.
+    Foreign(Arc<std::fs::File>),
 }
 
 impl Source {
@@ -175,6 +199,7 @@ impl Source {
         match self {
             Source::File(file) => file.len(),
             Source::Image(bytes) => Ok(bytes.len() as u64),
+            Source::Foreign(file) => Ok(file.metadata()?.len()),
         }
     }
 
@@ -182,6 +207,7 @@ impl Source {
         match self {
             Source::File(file) => file.read_exact_at(buffer, offset),
             Source::Image(bytes) => bytes.get(offset as usize..).unwrap_or_default().read_exact(buffer),
+            Source::Foreign(file) => file.read_exact_at(buffer, offset),
         }
     }
 }
@@ -208,6 +234,10 @@ impl Reader {
             Err(error) => return Err(Problem::Io(error)),
         };
         Reader::begin(Source::File(file)).map(Some)
+    }
+
+    pub fn of_file(file: std::fs::File) -> Result<Reader, Problem> {
+        Reader::begin(Source::Foreign(Arc::new(file)))
     }
 
     /// Reads a file that is in memory. All of it is checked at once.

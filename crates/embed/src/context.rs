@@ -5,19 +5,20 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_engine::{Event, Inbox, Orders};
+use kontiki_engine::{ChangeOutcome, Event, Inbox, Orders};
+use kontiki_raft::GroupId;
 use kontiki_world::{Clock, before};
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use crate::adapter::Adapter;
-use crate::adapter::common::Common;
+use crate::adapter::common::{Common, Signal};
 use crate::addresses::Introductions;
+use crate::batch::BatchMachine;
 use crate::error::Error;
-use crate::machine::StateMachine;
 use crate::settings::Settings;
 
 /// What a node and the handles of its groups share.
-pub struct NodeContext<M: StateMachine> {
+pub struct NodeContext<M: BatchMachine> {
     pub common: Arc<Common<M>>,
     pub orders: Orders<Adapter<M>>,
     pub inbox: Arc<Inbox<Adapter<M>>>,
@@ -30,24 +31,66 @@ pub struct NodeContext<M: StateMachine> {
     pub introductions: OnceLock<Introductions>,
 }
 
-impl<M: StateMachine> NodeContext<M> {
+impl<M: BatchMachine> NodeContext<M> {
     pub fn new(
         common: Arc<Common<M>>,
         orders: Orders<Adapter<M>>,
         clock: Arc<dyn Clock>,
         settings: Settings,
-    ) -> NodeContext<M> {
-        let (failure, stopped) = (watch::Sender::new(None), AtomicBool::new(false));
-        NodeContext {
+    ) -> Arc<NodeContext<M>> {
+        let context = Arc::new(NodeContext {
             common,
             orders,
             inbox: Arc::default(),
             clock,
             settings,
-            failure,
-            stopped,
+            failure: watch::Sender::new(None),
+            stopped: AtomicBool::new(false),
             introductions: OnceLock::new(),
+        });
+        let weak = Arc::downgrade(&context);
+        let signals = move |group, signal| {
+            if let Some(context) = weak.upgrade() {
+                context.obey(group, signal);
+            }
+        };
+        context.common.signals.get_or_init(|| Box::new(signals));
+        let workers = Arc::clone(&context.common.machines.workers);
+        context.inbox.after_each_turn(move || workers.end_turn());
+        context
+    }
+
+    /// This is also called within a turn.
+    fn obey(&self, group: GroupId, signal: Signal) {
+        match signal {
+            Signal::Wake => _ = self.inbox.post(Event::Read(group)),
+            Signal::Change(id, change) => {
+                self.inbox.post(match change.of_members() {
+                    Ok(change) => Event::ChangeMembership { group, id, changes: vec![change] },
+                    Err(to) => {
+                        self.common.remote_changes.end(id, ChangeOutcome::Done);
+                        Event::Transfer(group, Some(to))
+                    }
+                });
+            }
+            // The node may stop next. If the turn still takes place, the others need not wait for an election timeout.
+            Signal::Halt => {
+                self.orders.halt(group);
+                self.inbox.post_and_turn(Event::Received(Vec::new()));
+            }
+            Signal::Stop(reason) => self.fail(reason),
         }
+    }
+
+    /// Runs work that may block or runs the program's code, on the threads for state machines.
+    pub async fn on_worker<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
+        let (sender, result) = oneshot::channel();
+        self.common.machines.workers.run(Box::new(move || drop(sender.send(work()))));
+        result.await.map_err(|_| Error::Stopped)
+    }
+
+    pub async fn pause(&self, time: Duration) {
+        self.clock.sleep_until(self.clock.now() + time).await;
     }
 
     /// Sends a request of `bytes` bytes, and waits for its result. `send` gets the token of the caller.
@@ -89,26 +132,26 @@ impl<M: StateMachine> NodeContext<M> {
         self.common.proposals.stop();
         self.common.changes.stop();
         for replica in self.common.replicas.all() {
-            drop(replica.reads.take());
+            replica.end_waiting();
         }
     }
 
     /// The engine has stopped by itself.
     pub fn fail(&self, reason: String) {
         tracing::error!(reason, "the node has stopped");
-        self.failure.send_replace(Some(reason));
+        self.failure.send_modify(|first| _ = first.get_or_insert(reason));
         self.stop();
     }
 }
 
 /// Belongs to the engine, and is dropped with it. If nobody has stopped the node by then, a thread has panicked, and
 /// this reports it.
-pub struct Life<M: StateMachine>(pub Arc<NodeContext<M>>);
+pub struct Life<M: BatchMachine>(pub Arc<NodeContext<M>>);
 
-impl<M: StateMachine> Drop for Life<M> {
+impl<M: BatchMachine> Drop for Life<M> {
     fn drop(&mut self) {
         if !self.0.has_stopped() {
-            self.0.fail("a thread has panicked, perhaps in the state machine".to_owned());
+            self.0.fail("a thread of the node has panicked; its message is on stderr".to_owned());
         }
     }
 }

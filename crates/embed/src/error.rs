@@ -12,7 +12,7 @@ use crate::machine::RestoreError;
 /// Why a call of a [`Group`](crate::Group) has failed.
 ///
 /// Only after [`Error::Unknown`] may the call still take effect. After all others, nothing has changed and nothing
-/// will.
+/// will because of this call. A [session](crate::Group::open_session) spares you the doubt.
 ///
 /// ```
 /// # use kontiki_embed::{Bytes, Error, Group, StateMachine};
@@ -46,7 +46,7 @@ pub enum Error {
     /// do so.
     #[error("there was no answer in time: the request may still take effect")]
     Unknown,
-    /// Too many requests are waiting.
+    /// Too many requests are waiting, or the state machine here is further behind than a call waits.
     #[error("too many requests are waiting: try again later, and send fewer at the same time")]
     Overloaded,
     /// The node has stopped. [`Node::stopped`](crate::Node::stopped) returns the reason.
@@ -61,6 +61,24 @@ pub enum Error {
         /// The group.
         group: GroupId,
     },
+    /// The state machine of this replica cannot go on. Other members can still be asked.
+    #[error("{reason}")]
+    Failed {
+        /// What has failed, and what to do.
+        reason: String,
+    },
+    /// The session was closed, or was not used for so long that others have taken its place. The command is not executed now; if it
+    /// was sent before, it may have been executed then.
+    #[error(
+        "the session has ended or never existed: open a new one, and check whether its last command has taken effect"
+    )]
+    SessionExpired,
+    /// The command is not executed now, because its session has had this number before, or a higher one. But the first result is no
+    /// longer kept.
+    #[error(
+        "the session has had this number before or a higher one, and the result is not kept: read the state instead"
+    )]
+    ResultLost,
     /// The node has this group already, or is creating it.
     #[error("this node has the group {group} already: use Node::group, or choose another number")]
     GroupExists {
@@ -113,6 +131,14 @@ pub enum StartError {
         /// The file.
         path: PathBuf,
         /// The error of the state machine.
+        source: RestoreError,
+    },
+    /// The state machine of a group cannot be opened.
+    #[error("cannot open the state machine of group {}: {source}", group.0)]
+    Machine {
+        /// The group.
+        group: GroupId,
+        /// The error of the state machine, or what is wrong with its data.
         source: RestoreError,
     },
     /// The log or another file cannot be used.

@@ -1,52 +1,54 @@
-//! The handle of a group, with everything that a program can ask of it.
+//! The handle of a group, with its commands and reads. Other files add sessions, changes of members, watches and exports to it.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
-use bytes::Bytes;
-use kontiki_engine::{ChangeOutcome, Event};
-use kontiki_raft::{ChangeRefusal, GroupId, MemberChange, NodeId};
+use bytes::{Buf, Bytes};
+use kontiki_engine::Event;
+use kontiki_raft::{GroupId, Index};
 
+use crate::adapter::running::submit_at_once;
+use crate::batch::BatchMachine;
 use crate::conflict::Conflict;
 use crate::context::NodeContext;
-use crate::entry::{self, COMMAND_BYTES_MAX, Command, Proposer};
+use crate::entry::{self, COMMAND_BYTES_MAX, Proposer, Request};
 use crate::error::Error;
-use crate::machine::StateMachine;
+use crate::lane::Task;
+use crate::reads;
 use crate::replica::{Members, Replica, Status};
-
-/// Pause before something is tried again that is not possible yet.
-const AGAIN: Duration = Duration::from_millis(20);
+use crate::waiting::lock;
 
 /// A handle of one replicated state machine. It is cheap to clone, and can be used by any number of tasks.
 ///
 /// # Calls and their end
 ///
-/// Every call ends within [`Settings::request_timeout`](crate::Settings::request_timeout). It can be cancelled by
+/// Every call ends within [`Settings::request_timeout`](crate::Settings::request_timeout), unless it says otherwise. It can be cancelled by
 /// dropping its future, which leaves nothing behind in memory; but a command that is already on its way may still take
 /// effect.
-pub struct Group<M: StateMachine> {
-    context: Arc<NodeContext<M>>,
+pub struct Group<M: BatchMachine> {
+    pub(crate) context: Arc<NodeContext<M>>,
     id: GroupId,
+    /// True if changes of the members are passed on to the leader.
+    pub(crate) asks_leader: bool,
     /// Looked up at the first call for which the node has the group.
     replica: OnceLock<Arc<Replica<M>>>,
 }
 
-impl<M: StateMachine> Clone for Group<M> {
+impl<M: BatchMachine> Clone for Group<M> {
     fn clone(&self) -> Group<M> {
-        Group { context: Arc::clone(&self.context), id: self.id, replica: self.replica.clone() }
+        Group { context: Arc::clone(&self.context), replica: self.replica.clone(), ..*self }
     }
 }
 
-impl<M: StateMachine> fmt::Debug for Group<M> {
+impl<M: BatchMachine> fmt::Debug for Group<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Group").field("id", &self.id).finish_non_exhaustive()
     }
 }
 
-impl<M: StateMachine> Group<M> {
+impl<M: BatchMachine> Group<M> {
     pub(crate) fn new(context: Arc<NodeContext<M>>, id: GroupId) -> Group<M> {
-        Group { context, id, replica: OnceLock::new() }
+        Group { context, id, asks_leader: false, replica: OnceLock::new() }
     }
 
     /// The number of the group.
@@ -55,20 +57,21 @@ impl<M: StateMachine> Group<M> {
         self.id
     }
 
-    /// Executes a command on all members, and returns the result of [`StateMachine::apply`] on this one.
+    /// Executes a command on all members, and returns the result of [`StateMachine::apply`](crate::StateMachine::apply) on this one.
     ///
     /// Every member can be asked. If it does not lead, it sends the command to the leader. If there is no leader, the
     /// command waits for the next one.
     ///
     /// # Errors
-    /// After [`Error::Unknown`], the command may still take effect. After all others it does not.
+    /// After [`Error::Unknown`], the command may still take effect. After all others it does not. A
+    /// [`Session`](crate::Session) finds out by itself.
     pub async fn propose(&self, command: impl AsRef<[u8]>) -> Result<Bytes, Error> {
-        self.execute(Command::Apply(command.as_ref())).await
+        self.execute(Request::Apply(command.as_ref())).await
     }
 
     /// Moves a part of the state into a new group with the same members, and returns that group.
     ///
-    /// Every member calls [`StateMachine::split`] with this argument, at the same place among the commands. No data goes
+    /// Every member calls [`StateMachine::split`](crate::StateMachine::split) with this argument, at the same place among the commands. No data goes
     /// over the network, and this group continues to serve. The number of the new group is drawn at random from 2^63
     /// upwards, so that members need not agree on who may use which.
     ///
@@ -77,7 +80,7 @@ impl<M: StateMachine> Group<M> {
     /// the state shows whether it has.
     pub async fn split(&self, argument: impl AsRef<[u8]>) -> Result<Group<M>, Error> {
         let new = GroupId((self.context.common.entropy.draw() | 1 << 63).min(u64::MAX - 1));
-        self.execute(Command::Split(new, argument.as_ref())).await?;
+        self.execute(Request::Split(new, argument.as_ref())).await?;
         Ok(self.sibling(new))
     }
 
@@ -87,36 +90,90 @@ impl<M: StateMachine> Group<M> {
         Group::new(Arc::clone(&self.context), id)
     }
 
-    async fn execute(&self, command: Command<'_>) -> Result<Bytes, Error> {
-        let (context, bytes) = (&*self.context, command.bytes().len());
-        self.member_replica()?;
+    async fn execute(&self, request: Request<'_>) -> Result<Bytes, Error> {
+        self.admit(request)?;
+        let propose = |token| self.post(token, request);
+        self.context.call(request.bytes().len(), propose).await
+    }
+
+    /// Checks that this member can take a request now.
+    pub(crate) fn admit(&self, request: Request<'_>) -> Result<(), Error> {
+        let (context, replica, bytes) = (&*self.context, self.member_replica()?, request.bytes().len());
         if bytes > COMMAND_BYTES_MAX {
             let reason = format!("the command has {bytes} bytes, and the limit is {COMMAND_BYTES_MAX}");
             return Err(Error::Rejected { reason });
         }
-        let propose = |token| {
-            let payload = entry::encode(Proposer { member: context.common.member, token }, command);
-            context.post(Event::Propose { group: self.id, payload })
-        };
-        context.call(bytes, propose).await
+        // Such a caller would give up before its result, and send the next command. So the log would grow without end.
+        let Status { applied, committed, .. } = replica.status();
+        let is_late =
+            || lock(&replica.lane).delay(applied, committed, context.clock.now()) > context.settings.request_timeout;
+        if committed > applied && is_late() { Err(Error::Overloaded) } else { Ok(()) }
+    }
+
+    pub(crate) fn post(&self, token: u64, request: Request<'_>) -> Result<(), Error> {
+        let payload = entry::encode(Proposer { member: self.context.common.member, token }, request);
+        self.context.post(Event::Propose { group: self.id, payload })
     }
 
     /// Reads the state machine, and returns what `read` returns. The state contains everything that any member had
     /// acknowledged before this call (the read is linearizable).
     ///
-    /// Every member can be asked. `read` runs on this one, with its copy of the state. Nothing else happens on the node
-    /// meanwhile, so copy what you need and do the rest afterwards.
+    /// Every member can be asked. `read` runs on this one, with its copy of the state, on a thread of the node. Commands and other
+    /// reads of the group wait meanwhile; for a long read there is [`Group::read_apart`].
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if no majority confirms in time that the state is current.
+    /// [`Error::Unavailable`] if no majority confirms in time that the state is current. [`Error::Rejected`] if `read` panics.
     pub async fn read<T: Send + 'static>(&self, read: impl FnOnce(&M) -> T + Send + 'static) -> Result<T, Error> {
-        let (context, replica) = (&*self.context, self.member_replica()?);
+        let (context, replica) = (&*self.context, self.readable_replica()?);
         let deadline = context.deadline();
         let mut asked = replica.reads.add(read)?;
         context.post(Event::Read(self.id))?;
-        match context.until(deadline, asked.result()).await {
-            Some(Some(result)) => Ok(result),
-            Some(None) => self.replica().and(Err(Error::Stopped)),
+        self.read_result(context.until(deadline, asked.result()).await)
+    }
+
+    /// A long read, for which neither commands nor other reads wait. `view` runs like the function of [`Group::read`], and takes
+    /// something that later commands do not change: an `Arc`, a persistent collection, or a read transaction of a database. `read`
+    /// then gets that on a thread of its own, without a time limit.
+    ///
+    /// # Errors
+    /// As [`Group::read`].
+    pub async fn read_apart<V: Send + 'static, T: Send + 'static>(
+        &self,
+        view: impl FnOnce(&M) -> V + Send + 'static,
+        read: impl FnOnce(V) -> T + Send + 'static,
+    ) -> Result<T, Error> {
+        let view = self.read(view).await?;
+        self.context.on_worker(move || reads::guarded(|| read(view))).await?
+    }
+
+    /// Reads this member's copy as it is, and asks nobody. So it also works without a majority, but **may be old**: by any time if
+    /// this member is cut off, and after a restart or a repair even older than what an earlier read has seen.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] while the replica is being repaired.
+    pub async fn read_local<T: Send + 'static>(&self, read: impl FnOnce(&M) -> T + Send + 'static) -> Result<T, Error> {
+        let (context, replica) = (&*self.context, self.readable_replica()?);
+        if context.has_stopped() {
+            return Err(Error::Stopped);
+        }
+        if replica.status().repairing {
+            return Err(Error::Unavailable);
+        }
+        let (reads, result) = reads::alone(read);
+        submit_at_once(&context.common, replica, Task::Read(reads));
+        self.read_result(context.until(context.deadline(), result).await.map(Result::ok))
+    }
+
+    fn readable_replica(&self) -> Result<&Arc<Replica<M>>, Error> {
+        let replica = self.member_replica()?;
+        if lock(&replica.lane).has_too_many_reads() { Err(Error::Overloaded) } else { Ok(replica) }
+    }
+
+    /// The outer `None` means that time is up, and the inner one that the read was dropped.
+    fn read_result<T>(&self, result: Option<Option<Result<T, Error>>>) -> Result<T, Error> {
+        match result {
+            Some(Some(result)) => result,
+            Some(None) => self.member_replica().and(Err(Error::Stopped)),
             None => self.member_replica().and(Err(Error::Unavailable)),
         }
     }
@@ -134,7 +191,7 @@ impl<M: StateMachine> Group<M> {
     /// # Errors
     /// If this node does not have the group.
     pub fn conflict(&self) -> Result<Option<Conflict>, Error> {
-        self.replica().map(|replica| replica.conflict().map(|conflict| *conflict))
+        self.replica().map(|replica| replica.conflict())
     }
 
     /// The members of the group, as far as this member knows. This asks nobody, so it may be old.
@@ -145,162 +202,42 @@ impl<M: StateMachine> Group<M> {
         self.replica().map(|replica| replica.members())
     }
 
-    /// Adds a member that receives all commands but does not vote. Its node must be started with
-    /// [`Builder::join`](crate::Builder::join), or call [`Node::join_group`](crate::Node::join_group).
+    /// Makes a checkpoint on this member now, so that its next start has less to do. Returns the last entry that it contains. A
+    /// durable state machine only makes itself durable.
     ///
     /// # Errors
-    /// [`Error::NotLeader`] on other members than the leader.
-    pub async fn add_learner(&self, member: NodeId) -> Result<(), Error> {
-        self.change(MemberChange::AddLearner { id: member, promote: false }).await
-    }
-
-    /// Gives a learner a vote, as soon as it has received everything.
-    ///
-    /// # Errors
-    /// [`Error::NotLeader`] on other members than the leader. [`Error::Rejected`] if the learner does not catch up in
-    /// time.
-    pub async fn promote(&self, learner: NodeId) -> Result<(), Error> {
-        let replica = self.member_replica()?;
-        let members = replica.configuration();
-        if let Some(introductions) = self.context.introductions.get()
-            && replica.status().leads
-            && members.is_learner(learner)
-        {
-            introductions.until_known(learner, &members.voters).await;
-        }
-        self.change(MemberChange::Promote(learner)).await
-    }
-
-    /// Removes a member. It can never come back under the same ID with an empty directory.
-    ///
-    /// # Errors
-    /// [`Error::NotLeader`] on other members than the leader.
-    pub async fn remove(&self, member: NodeId) -> Result<(), Error> {
-        self.change(MemberChange::Remove(member)).await
-    }
-
-    /// Puts a new member in the place of one that is lost: adds it, gives it a vote when it has caught up, and removes the old
-    /// one. Its node must be started as for [`Group::add_learner`]. After an error, call this again: it skips what is done.
-    ///
-    /// # Errors
-    /// As for these three steps.
-    pub async fn replace(&self, old: NodeId, new: NodeId) -> Result<(), Error> {
-        let (replica, rejected) = (self.member_replica()?, |reason| Err(Error::Rejected { reason }));
-        let (status, members) = (replica.status(), || replica.configuration());
-        if old == new {
-            return rejected(format!("{old} cannot replace itself: give the new node another ID"));
-        }
-        if !status.leads {
-            return Err(Error::NotLeader { leader: status.leader });
-        }
-        // The old one is removed last. So if it is missing before the new one votes, its ID is wrong.
-        if !members().is_member(old) && !members().is_voter(new) {
-            return rejected(format!(
-                "{old} is not a member of this group: check its ID. `add_learner` adds a node without removing one"
-            ));
-        }
-        if !members().is_member(new) {
-            self.add_learner(new).await?;
-        }
-        if !members().is_voter(new) {
-            self.promote(new).await?;
-        }
-        if members().is_member(old) { self.remove(old).await } else { Ok(()) }
-    }
-
-    /// Hands the leadership over to another member, for example before this node is shut down.
-    ///
-    /// # Errors
-    /// [`Error::NotLeader`] on other members than the leader. [`Error::Rejected`] if the other member does not take
-    /// over.
-    pub async fn transfer(&self, to: NodeId) -> Result<(), Error> {
+    /// [`Error::Rejected`] if the disk is full. After [`Error::Unknown`] the checkpoint is still being written.
+    pub async fn checkpoint(&self) -> Result<Index, Error> {
         let (context, replica) = (&*self.context, self.member_replica()?);
-        let status = replica.status();
-        if !status.leads {
-            return Err(Error::NotLeader { leader: status.leader });
-        }
-        if !replica.members().voters.contains(&to) {
-            return Err(Error::Rejected { reason: format!("{to} is not a voter of this group") });
-        }
-        context.post(Event::Transfer(self.id, Some(to)))?;
-        let deadline = context.clock.now() + 2 * context.settings.election_timeout;
-        while replica.status().leader != Some(to) {
-            if context.has_stopped() {
-                return Err(Error::Stopped);
-            }
-            if context.clock.now() >= deadline {
-                return Err(Error::Rejected { reason: format!("{to} has not taken over in time") });
-            }
-            context.clock.sleep_until(context.clock.now() + AGAIN).await;
-        }
-        Ok(())
+        let ask = |token| {
+            replica.ask_for_checkpoint(token);
+            context.post(Event::Read(self.id))
+        };
+        context.call(0, ask).await.map(|mut index| Index(index.get_u64_le()))
     }
 
-    /// Changes the membership. What is only too early is tried again until time is up.
-    async fn change(&self, change: MemberChange) -> Result<(), Error> {
-        let context = &*self.context;
-        self.member_replica()?;
-        let deadline = context.deadline();
-        loop {
-            let refusal = match self.change_once(change, deadline).await? {
-                ChangeOutcome::Done => return Ok(()),
-                ChangeOutcome::Unknown => return Err(Error::Unknown),
-                ChangeOutcome::Refused(refusal) => refusal,
-            };
-            let next = context.clock.now() + AGAIN;
-            match refusal {
-                ChangeRefusal::NotLeader(leader) => return Err(Error::NotLeader { leader }),
-                refusal if next < deadline && is_too_early(&refusal) => context.clock.sleep_until(next).await,
-                refusal => return Err(Error::Rejected { reason: refusal.to_string() }),
-            }
-        }
-    }
-
-    async fn change_once(&self, change: MemberChange, deadline: Duration) -> Result<ChangeOutcome, Error> {
-        let context = &*self.context;
-        let mut expected = context.common.changes.expect(0)?;
-        let (group, id) = (self.id, expected.token());
-        context.post(Event::ChangeMembership { group, id, changes: vec![change] })?;
-        context.until(deadline, expected.result()).await.flatten().ok_or(Error::Unknown)
-    }
-
-    fn replica(&self) -> Result<&Replica<M>, Error> {
+    pub(crate) fn replica(&self) -> Result<&Arc<Replica<M>>, Error> {
         let look_up = || self.context.common.replicas.get(self.id).map(|replica| self.replica.get_or_init(|| replica));
         let replica = self.replica.get().or_else(look_up).filter(|replica| !replica.is_closed());
-        replica.map(|replica| &**replica).ok_or(Error::UnknownGroup { group: self.id })
+        replica.ok_or(Error::UnknownGroup { group: self.id })
     }
 
-    /// The group, if this node is a member of it.
-    fn member_replica(&self) -> Result<&Replica<M>, Error> {
+    /// The group, if this node is a member of it that works.
+    pub(crate) fn member_replica(&self) -> Result<&Arc<Replica<M>>, Error> {
         let replica = self.replica()?;
         let status = replica.status();
         if let Some(conflict) = status.in_conflict.then(|| replica.conflict()).flatten().filter(|found| found.isolated)
         {
-            return Err(Error::OtherHistory(conflict));
+            return Err(Error::OtherHistory(Box::new(conflict)));
         }
         if status.excluded {
             let reason = format!("{} is not a member of this group any more", self.context.common.member);
             return Err(Error::Rejected { reason });
         }
-        Ok(replica)
-    }
-}
-
-/// True if the same change may be possible a little later.
-fn is_too_early(refusal: &ChangeRefusal) -> bool {
-    match refusal {
-        ChangeRefusal::Transferring
-        | ChangeRefusal::TooEarly
-        | ChangeRefusal::Unfinished(_)
-        | ChangeRefusal::Behind { .. }
-        | ChangeRefusal::Unbound(_) => true,
-        ChangeRefusal::NotLeader(_)
-        | ChangeRefusal::Member(_)
-        | ChangeRefusal::NotMember(_)
-        | ChangeRefusal::NotLearner(_)
-        | ChangeRefusal::NotVoter(_)
-        | ChangeRefusal::NoVoter
-        | ChangeRefusal::BadLease(_)
-        | ChangeRefusal::Nothing => false,
+        match status.failed.then(|| replica.failure()).flatten() {
+            Some(_) if self.context.has_stopped() => Err(Error::Stopped),
+            Some(reason) => Err(Error::Failed { reason }),
+            None => Ok(replica),
+        }
     }
 }

@@ -55,6 +55,9 @@
 //! If a command needs the time or a random number, put it into the command. A command that is not allowed is also
 //! executed by all members: check it in `apply`, and return the refusal as the result.
 //!
+//! `apply` runs on a thread of the node, and may block. If it can fail on one member alone, or if the state is a database that is
+//! durable by itself, implement [`BatchMachine`] instead. With the feature `serde`, commands can be Rust types (`TypedCommand`).
+//!
 //! # Three members
 //!
 //! A cluster of three works as long as two of them do. For a test, they can be in one process, on a [`Network`] in
@@ -101,20 +104,21 @@
 //!
 //! # Your own transport
 //!
-//! Nodes connect to each other over TCP, with [TLS](Builder::tls) if you wish. If you have connections between your processes already,
+//! Nodes connect to each other over TCP, with TLS if you turn on the feature `tls`. If you have connections between your processes already,
 //! implement [`Transport`], two methods, and give it to [`Builder::transport`].
 //!
 //! # Reads
 //!
 //! [`Group::read`] runs a function on the state machine of the member that is asked. Before that, the member makes sure
 //! that its copy contains everything that any member had acknowledged. This costs a message to the leader, but no
-//! write. Reads that arrive together share it.
+//! write. Reads that arrive together share it. [`Group::read_apart`] is for long reads, and [`Group::read_local`] for those that
+//! may be old.
 //!
 //! # Errors
 //!
 //! If the network or a member fails, a caller cannot always know whether its command was executed. [`Error`] says what
 //! is known. Only [`Error::Unknown`] needs care: the command may take effect now, later or never. If it must not be
-//! executed twice, give each command a number, and let the state machine remember the last number of each client.
+//! executed twice, use a [`Session`].
 //!
 //! ```
 //! # use kontiki_embed::{Bytes, RestoreError, Snapshot, StateMachine};
@@ -196,8 +200,8 @@
 //! # Replacing a member
 //!
 //! A member that has lost its disk has also forgotten its votes, so it must never come back under its ID. Start a new
-//! one with [`Builder::join`]. Then call [`Group::add_learner`], [`Group::promote`] and [`Group::remove`] at the
-//! leader, for each group. `examples/replace_member.rs` does this.
+//! one with [`Builder::join`]. Then call [`Group::replace`] for each group, at the leader or
+//! [through it](Group::via_leader). `examples/replace_member.rs` shows its steps. [`Group::watch`] follows leaders and members.
 //!
 //! # Two histories
 //!
@@ -213,7 +217,7 @@
 //!
 //! The log would grow for ever, so from time to time a node saves the complete state, and removes the commands that it
 //! contains. It gets the state from [`StateMachine::snapshot`]. A large one can be written on another thread
-//! ([`Snapshot::write_later`]). New members receive the same snapshot.
+//! ([`Snapshot::write_later`]). New members receive the same snapshot. [`Group::export`] writes one to a file, as a backup.
 //!
 //! # The simulator
 //!
@@ -224,53 +228,85 @@
 
 mod adapter;
 mod addresses;
+mod batch;
 mod builder;
 mod checked;
 mod conflict;
 mod context;
+mod digests;
 mod entry;
 mod error;
+mod export;
 mod forced;
 mod group;
 mod identity;
+mod incarnations;
+mod lane;
 mod machine;
+mod mark;
+mod membership;
 mod metrics;
 mod network;
 mod node;
 mod own_disk;
+mod panics;
+mod place;
 mod reads;
+mod remote;
 mod replica;
 mod replicas;
+mod session;
+mod sessions;
 mod settings;
 #[cfg(feature = "simulator")]
 mod simulator;
+mod state;
 mod states;
 mod storage;
 #[cfg(test)]
 mod tests;
+#[cfg(feature = "tls")]
 mod tls;
 mod transport;
+#[cfg(feature = "serde")]
+mod typed;
 mod waiting;
+mod watch;
+mod workers;
 
+pub use batch::{Applied, Batch, BatchMachine, Command, Failure, Outcome, Record};
 pub use builder::Builder;
 pub use bytes::Bytes;
 pub use conflict::Conflict;
+pub use digests::Divergence;
 pub use error::{Error, StartError};
 pub use group::Group;
 pub use kontiki_engine::Holding;
 pub use kontiki_raft::{GroupId, Index, NodeId, Term};
+pub use kontiki_world::{Disk, File as DiskFile, OpenMode};
 pub use machine::{RestoreError, Snapshot, StateMachine};
 pub use metrics::Metrics;
 pub use network::Network;
 pub use node::{Node, Traffic};
+pub use place::Place;
 pub use replica::{Members, Status};
+pub use session::{Session, SessionId};
 pub use settings::Settings;
 #[cfg(feature = "simulator")]
 pub use simulator::{Client, Simulation, SimulationFailure};
+#[cfg(feature = "tls")]
 pub use tls::Tls;
 pub use transport::{BadMessage, Inbox, Transport};
+#[cfg(feature = "serde")]
+pub use typed::{Encoded, TypedCommand};
+pub use watch::{Follower, Report, Watch};
 
 /// Runs the examples in the README as tests.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;
+
+/// And those in the guide.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/library/README.md")]
+struct Guide;

@@ -6,6 +6,8 @@ use std::io::{Read, Write};
 use bytes::Bytes;
 use kontiki_raft::GroupId;
 
+use crate::panics::catch;
+
 /// Why a snapshot cannot be read or written: any error, so `?` works with all of them.
 pub type RestoreError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -53,13 +55,16 @@ pub trait StateMachine: Send + 'static {
     /// the present state and the command, not on time, random numbers, the order of a hash map, or anything outside.
     /// After a restart, the commands since the last checkpoint are executed again.
     ///
-    /// A panic stops the node. It would do so on every member and after every restart, because all get the same
-    /// command. So return an error as a result instead.
+    /// This runs on a thread of the node, and may block. A slow command delays only the commands and reads of its group.
+    ///
+    /// If every member refuses a command, return the refusal as the result. If only this one may be unable to execute it, because
+    /// it writes a file or its program may be too old, implement [`BatchMachine`](crate::BatchMachine), which can fail. A panic
+    /// stops the node.
     fn apply(&mut self, command: &[u8]) -> Bytes;
 
     /// Returns the complete present state, for a checkpoint.
     ///
-    /// Nothing else happens on this node until this returns. If the state is large, copy only what is necessary, and
+    /// Nothing else happens in this group until this returns. If the state is large, copy only what is necessary, and
     /// write it in [`Snapshot::write_later`].
     fn snapshot(&self) -> Snapshot;
 
@@ -71,6 +76,13 @@ pub trait StateMachine: Send + 'static {
     /// # Errors
     /// If this is not a state that `self` can read.
     fn restore(&mut self, snapshot: &mut dyn Read) -> Result<(), RestoreError>;
+
+    /// A hash of the state, or of what the last command has changed. If there is one, members compare it after each command, and
+    /// report the first index at which they [differ](crate::Divergence). So it should be cheap, and not depend on the version of
+    /// the program or the compiler, as Rust's default hasher does.
+    fn state_digest(&self) -> Option<u64> {
+        None
+    }
 
     /// Moves a part of the state into a new state machine, for the group `new`. Only needed for
     /// [`Group::split`](crate::Group::split), whose argument says which part.
@@ -105,16 +117,24 @@ impl Snapshot {
     /// A snapshot that is written on another thread, while the state machine continues. `write` must write the state
     /// as it was when [`StateMachine::snapshot`] was called, so it needs a copy, or data that does not change.
     ///
-    /// If `write` fails, the node stops.
+    /// If `write` fails for a checkpoint, the node stops.
     pub fn write_later(write: impl FnOnce(&mut dyn Write) -> Result<(), RestoreError> + Send + 'static) -> Snapshot {
         Snapshot(Content::Later(Box::new(write)))
+    }
+
+    /// The same snapshot, after these bytes.
+    pub(crate) fn after(self, first: Vec<u8>) -> Snapshot {
+        Snapshot::write_later(move |out| {
+            out.write_all(&first)?;
+            self.write(out)
+        })
     }
 
     /// Writes the state.
     pub(crate) fn write(self, out: &mut dyn Write) -> Result<(), RestoreError> {
         match self.0 {
             Content::Ready(bytes) => out.write_all(&bytes).map_err(Into::into),
-            Content::Later(write) => write(out),
+            Content::Later(write) => catch(|| write(out)),
         }
     }
 }

@@ -2,11 +2,12 @@
 
 use std::cmp::Reverse;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use kontiki_engine::Timings;
 use kontiki_raft::GroupId;
 
-use crate::replicas::Replicas;
+use crate::adapter::common::Common;
 
 /// Number of groups that are named.
 const BUSIEST: usize = 10;
@@ -27,6 +28,18 @@ pub struct Metrics {
     pub in_conflict: usize,
     /// Groups that do not count this node as a member: it was removed, or has lost its disk. This deserves an alert.
     pub excluded: usize,
+    /// Groups whose state machine here cannot go on. This deserves an alert.
+    pub failed: usize,
+    /// Groups whose [digests](crate::Divergence) differ between members. This deserves an alert.
+    pub diverged: usize,
+    /// True if a durable state machine has started with less than it had reported as durable.
+    pub lost_durable_data: bool,
+    /// How often a group has got a new leader since the node started.
+    pub leader_changes: u64,
+    /// Writes of the log since the node started, each with a sync.
+    pub log_writes: u64,
+    /// The time that they have taken together.
+    pub log_write_time: Duration,
     /// True if the data directory was deleted, moved or replaced while the node runs. This deserves an alert, too.
     pub files_gone: bool,
     /// Entries that are committed, and not yet applied here.
@@ -40,10 +53,18 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    pub(crate) fn collect<M>(replicas: &Replicas<M>, timings: &Timings) -> Metrics {
-        let mut metrics = Metrics { log_bytes: timings.log_bytes.load(Relaxed), ..Metrics::default() };
+    pub(crate) fn collect<M>(common: &Common<M>, timings: &Timings) -> Metrics {
+        let writes = timings.log_write.snapshot();
+        let mut metrics = Metrics {
+            log_bytes: timings.log_bytes.load(Relaxed),
+            lost_durable_data: common.broken_promise.get().is_some(),
+            leader_changes: common.leader_changes.load(Relaxed),
+            log_writes: writes.counts.iter().sum(),
+            log_write_time: Duration::from_secs_f64(writes.sum),
+            ..Metrics::default()
+        };
         let mut active = Vec::new();
-        for replica in replicas.all() {
+        for replica in common.replicas.all() {
             let (status, commands) = (replica.status(), replica.take_count());
             metrics.groups += 1;
             metrics.led += usize::from(status.leads);
@@ -51,6 +72,8 @@ impl Metrics {
             metrics.repairing += usize::from(status.repairing);
             metrics.in_conflict += usize::from(status.in_conflict);
             metrics.excluded += usize::from(status.excluded);
+            metrics.failed += usize::from(status.failed);
+            metrics.diverged += usize::from(status.diverged);
             metrics.unapplied += status.committed.0.saturating_sub(status.applied.0);
             metrics.commands += commands;
             active.extend((commands > 0).then_some((replica.id, commands)));
@@ -58,5 +81,33 @@ impl Metrics {
         active.sort_unstable_by_key(|(group, commands)| (Reverse(*commands), *group));
         metrics.busiest.extend(active.iter().take(BUSIEST));
         metrics
+    }
+
+    /// The totals in Prometheus' text format, with names that begin with `kontiki_embed_`.
+    #[must_use]
+    pub fn to_prometheus(&self) -> String {
+        let gauges = [
+            ("groups", self.groups as u64),
+            ("groups_led", self.led as u64),
+            ("groups_without_leader", self.without_leader as u64),
+            ("groups_repairing", self.repairing as u64),
+            ("groups_in_conflict", self.in_conflict as u64),
+            ("groups_excluded", self.excluded as u64),
+            ("groups_failed", self.failed as u64),
+            ("groups_diverged", self.diverged as u64),
+            ("files_gone", self.files_gone.into()),
+            ("lost_durable_data", self.lost_durable_data.into()),
+            ("unapplied_entries", self.unapplied),
+            ("log_bytes", self.log_bytes),
+        ];
+        let counters = [
+            ("leader_changes_total", self.leader_changes as f64),
+            ("log_writes_total", self.log_writes as f64),
+            ("log_write_seconds_total", self.log_write_time.as_secs_f64()),
+        ];
+        let gauges = gauges.map(|(name, value)| (name, "gauge", value as f64)).into_iter();
+        let all = gauges.chain(counters.map(|(name, value)| (name, "counter", value)));
+        all.map(|(name, kind, value)| format!("# TYPE kontiki_embed_{name} {kind}\nkontiki_embed_{name} {value}\n"))
+            .collect()
     }
 }

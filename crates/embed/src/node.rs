@@ -6,28 +6,36 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_engine::{EngineError, Event, Holding, Runtime, Timings};
-use kontiki_raft::{Configuration, GroupId, NodeId};
+use kontiki_engine::{EngineError, Event, Holding, NewGroup, NotCreated, Runtime, Timings};
+use kontiki_raft::{Configuration, GroupId, Incarnation, NodeId};
 use kontiki_tls::{Acceptor, Connector};
 use kontiki_transport::{
     Frame, Identity as PeerIdentity, Listener, Options as TransportOptions, Received, Tend, Transport,
 };
 use kontiki_world::{DirectoryLock, DirectoryWatch, entropy};
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 use crate::adapter::Adapter;
+use crate::adapter::common::Common;
+use crate::adapter::family::{Reservation, not_created};
 use crate::addresses::{Addresses, Introductions};
+use crate::batch::BatchMachine;
+use crate::batch::Failure;
 use crate::builder::Builder;
 use crate::context::{Life, NodeContext};
 use crate::error::{Error, StartError, io};
+use crate::export;
 use crate::group::Group;
-use crate::machine::StateMachine;
 use crate::metrics::Metrics;
 use crate::network::Plug;
+use crate::place::Place;
+use crate::state::State;
+use crate::states::Checkpoint;
 use crate::storage::{self, Opened};
-use crate::tls::Tls;
 use crate::transport::{self, Deliver};
+use crate::workers::{Threads, Workers};
 
 /// How often to look whether the last calls have ended.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
@@ -36,9 +44,9 @@ const FILES_GONE: &str = "the data directory was deleted or moved while this nod
 
 /// One member of a cluster, with its copy of every group. Usually a process has one.
 ///
-/// Stop it with [`Node::shutdown`]. Dropping it also stops it, but blocks the thread for a moment, and the other
+/// Stop it with [`Node::shutdown`]. Dropping it also stops it, but blocks the thread until its state machines have ended their work, and the other
 /// members have to elect new leaders. Nothing that was acknowledged is lost in either case.
-pub struct Node<M: StateMachine> {
+pub struct Node<M: BatchMachine> {
     context: Arc<NodeContext<M>>,
     address: Option<SocketAddr>,
     timings: Arc<Timings>,
@@ -62,11 +70,22 @@ pub struct Traffic {
 }
 
 /// What ends with a node, in this order.
-struct Running<M: StateMachine> {
+struct Running<M: BatchMachine> {
     _threads: Runtime<Adapter<M>>,
+    _machines: Machines<M>,
     sockets: Option<Sockets>,
     files: DirectoryWatch,
     _lock: DirectoryLock,
+}
+
+/// Ends the state machines when it is dropped. Handles may live longer, and must not keep their files open.
+struct Machines<M>(Arc<Common<M>>);
+
+impl<M> Drop for Machines<M> {
+    fn drop(&mut self) {
+        self.0.machines.workers.stop();
+        self.0.replicas.close_lanes();
+    }
 }
 
 /// What a node needs for connections of its own.
@@ -91,13 +110,13 @@ impl Drop for Sockets {
 /// Sends frames to a member.
 type Sender = Box<dyn FnMut(NodeId, Vec<Frame>) + Send>;
 
-impl<M: StateMachine> fmt::Debug for Node<M> {
+impl<M: BatchMachine> fmt::Debug for Node<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Node").field("id", &self.id()).field("address", &self.address).finish_non_exhaustive()
     }
 }
 
-impl<M: StateMachine> Builder<M> {
+impl<M: BatchMachine> Builder<M> {
     /// Opens the data and starts the node. Must be called in a tokio runtime.
     ///
     /// `machine` makes a new, empty state machine for a group. It is called at the start for each group, and again when
@@ -107,24 +126,41 @@ impl<M: StateMachine> Builder<M> {
     /// If the settings, the data or the operating system do not allow it. The text says what is wrong, where, and what
     /// to do.
     pub async fn start(self, machine: impl Fn(GroupId) -> M + Send + Sync + 'static) -> Result<Node<M>, StartError> {
-        let (plan, environment) = (self.plan()?, self.environment()?);
+        self.open(move |place| Ok(machine(place.group()))).await
+    }
+
+    /// Like [`Builder::start`], for a state machine that can fail to open, or is [durable](BatchMachine::DURABLE). That one opens
+    /// what it finds in [`Place::dir`].
+    ///
+    /// # Errors
+    /// As [`Builder::start`], and [`StartError::Machine`] with an error of `machine`.
+    pub async fn open(
+        self,
+        machine: impl Fn(&Place<'_>) -> Result<M, Failure> + Send + Sync + 'static,
+    ) -> Result<Node<M>, StartError> {
+        let (plan, environment) = (self.plan()?, self.environment(threads()?)?);
         let (clock, listen) = (Arc::clone(&environment.clock), self.listen.clone());
         let needed = vec![environment.dir.join("identity"), environment.dir.join("log")];
-        let (tls, peers) = (self.tls.clone(), self.peers.clone());
+        let (tls, peers, imports) = (self.tls.clone(), self.peers.clone(), self.imports.clone());
         let open = move || {
-            let tls = tls.as_ref().map(Tls::read).transpose()?;
+            let tls = tls.map(|tls| tls.read()).transpose()?;
+            let exports = imports.into_iter().map(|(group, path)| Ok((group, export::open(group, path)?)));
+            let exports = exports.collect::<Result<Vec<_>, StartError>>()?;
             let opened = storage::open(&plan, &environment, Box::new(machine))?;
+            let machines = Machines(Arc::clone(&opened.common));
             let Opened { engine, common, .. } = &opened;
             let groups = common.replicas.all();
             let logged = groups.iter().filter_map(|it| engine.membership(it.id)).flat_map(|it| it.members()).collect();
             let addresses =
                 Addresses::open(peers, logged, Arc::clone(&common.states.disk), environment.dir.join("addresses"));
             let listener = listen.map(|address| bind(&address)).transpose()?;
-            Ok((opened, Port { listener, tls, addresses }))
+            let imported = exports.into_iter().map(|(group, export)| import(common, group, export));
+            let imported = imported.collect::<Result<Vec<_>, _>>()?;
+            Ok((machines, opened, imported, Port { listener, tls, addresses }))
         };
-        let (Opened { mut engine, common, lock }, port) = on_thread(self.member, open).await?;
+        let (machines, Opened { mut engine, common, lock }, imported, port) = on_thread(self.member, open).await?;
         let files = lock.watch(needed, FILES_GONE).map_err(io("start a thread of", self.member))?;
-        let context = Arc::new(NodeContext::new(common, engine.orders(), Arc::clone(&clock), self.settings));
+        let context = NodeContext::new(common, engine.orders(), Arc::clone(&clock), self.settings);
         let address = port.listener.as_ref().and_then(|listener| listener.local_addr().ok());
         let (send, sockets) = self.connect(&context, port, address).map_err(io("connect", self.member))?;
         let life = Life(Arc::clone(&context));
@@ -132,12 +168,14 @@ impl<M: StateMachine> Builder<M> {
         let (inbox, timings) = (Arc::clone(&context.inbox), Arc::new(Timings::default()));
         let threads = Runtime::start_with(engine, inbox, send, clock, Arc::clone(&timings), failed);
         let threads = threads.map_err(io("start the threads of", self.member))?;
-        Ok(Node {
-            context,
-            address,
-            timings,
-            running: Some(Running { _threads: threads, sockets, files, _lock: lock }),
-        })
+        let running = Some(Running { _threads: threads, _machines: machines, sockets, files, _lock: lock });
+        let node = Node { context, address, timings, running };
+        for new in imported {
+            node.add_group(new, false)
+                .await
+                .map_err(|error| StartError::Storage(format!("Builder::import: {error}")))?;
+        }
+        Ok(node)
     }
 
     /// Says for each group what the data of this stopped node has, and so what may be lost if it
@@ -150,7 +188,18 @@ impl<M: StateMachine> Builder<M> {
         self,
         machine: impl Fn(GroupId) -> M + Send + Sync + 'static,
     ) -> Result<Vec<Holding>, StartError> {
-        let (plan, environment) = (self.plan()?, self.environment()?);
+        self.inspect_with(move |place| Ok(machine(place.group()))).await
+    }
+
+    /// [`Builder::inspect`], with the function that [`Builder::open`] takes.
+    ///
+    /// # Errors
+    /// As there.
+    pub async fn inspect_with(
+        self,
+        machine: impl Fn(&Place<'_>) -> Result<M, Failure> + Send + Sync + 'static,
+    ) -> Result<Vec<Holding>, StartError> {
+        let (plan, environment) = (self.plan()?, self.environment(threads()?)?);
         on_thread(self.member, move || storage::inspect(plan, &environment, Box::new(machine))).await
     }
 
@@ -229,18 +278,45 @@ async fn on_thread<T: Send + 'static>(
     member: NodeId,
     work: impl FnOnce() -> Result<T, StartError> + Send + 'static,
 ) -> Result<T, StartError> {
-    let (sender, done) = oneshot::channel();
+    let ((sender, done), runtime) = (oneshot::channel(), Handle::current());
     let thread = std::thread::Builder::new().name("kontiki-open".to_owned());
-    thread.spawn(move || drop(sender.send(work()))).map_err(io("start a thread of", member))?;
-    done.await
-        .map_err(|_| StartError::Storage("cannot open the data: a panic, perhaps in the state machine".to_owned()))?
+    let run = move || {
+        let _runtime = runtime.enter(); // for state machines that wait for futures
+        drop(sender.send(work()));
+    };
+    thread.spawn(run).map_err(io("start a thread of", member))?;
+    done.await.map_err(|_| StartError::Storage("cannot open the data: a thread has panicked".to_owned()))?
+}
+
+fn threads() -> Result<Arc<dyn Workers>, StartError> {
+    let runtime = Handle::try_current()
+        .map_err(|_| StartError::Settings("a node must be started in a tokio runtime".to_owned()))?;
+    Ok(Arc::new(Threads::new(runtime)))
+}
+
+/// The group that begins with an export.
+fn import<M: BatchMachine>(
+    common: &Arc<Common<M>>,
+    group: GroupId,
+    file: Checkpoint,
+) -> Result<NewGroup<Adapter<M>>, StartError> {
+    let reservation = Reservation::if_unknown(common, group).ok_or_else(|| {
+        StartError::Settings(format!(
+            "Builder::import: this node has had group {} before. If that is from this export, leave the call out; otherwise use an \
+             empty directory",
+            group.0
+        ))
+    })?;
+    let members = common.share(Configuration::of([common.member]));
+    let state = export::load(common, group, &members, file)?;
+    Adapter::new_group(reservation, Some((members, state))).map_err(|source| StartError::Machine { group, source })
 }
 
 fn bind(address: &str) -> Result<TcpListener, StartError> {
     TcpListener::bind(address).map_err(|source| StartError::Listen { address: address.to_owned(), source })
 }
 
-impl<M: StateMachine> Node<M> {
+impl<M: BatchMachine> Node<M> {
     /// Describes a new node. The ID must belong to this node alone, also after it has been removed.
     pub fn builder(id: NodeId) -> Builder<M> {
         Builder::new(id)
@@ -289,7 +365,8 @@ impl<M: StateMachine> Node<M> {
             let reason = format!("the members of a new group must include {}, and cannot include n0", self.id());
             return Err(Error::Rejected { reason });
         }
-        self.add_group(id, Some((common.share(Configuration::of(members)), (common.make)(id)))).await
+        let (members, reservation) = (common.share(Configuration::of(members)), self.reserve_new(id)?);
+        self.open_group(reservation, move |common| Ok(Some((members, common.new_state(id)?)))).await
     }
 
     /// Prepares this node for a group that others have. It receives the state after the leader has called
@@ -298,18 +375,59 @@ impl<M: StateMachine> Node<M> {
     /// # Errors
     /// As [`Node::create_group`].
     pub async fn join_group(&self, id: GroupId) -> Result<Group<M>, Error> {
-        self.add_group(id, None).await
+        self.open_group(self.reserve_new(id)?, |_| Ok(None)).await
     }
 
-    async fn add_group(&self, id: GroupId, first: Option<(Arc<Configuration>, M)>) -> Result<Group<M>, Error> {
+    /// Like [`Node::join_group`], but also for a group that was removed from this node. The replica is then a new member under the
+    /// old ID, so the group must [remove](Group::remove) the old one before it adds this one. Handles from before stay closed.
+    ///
+    /// # Errors
+    /// [`Error::GroupExists`] if the node has the group already.
+    pub async fn rejoin_group(&self, id: GroupId) -> Result<Group<M>, Error> {
+        let reservation = Reservation::new(&self.context.common, id)?;
+        let returns = reservation.was_removed;
+        let prepare = move |common: &Common<M>| {
+            if returns {
+                common.incarnations.set(&*common.states.disk, id, Incarnation(common.entropy.draw().max(1)))?;
+            }
+            Ok(None)
+        };
+        self.open_group(reservation, prepare).await
+    }
+
+    fn reserve_new(&self, id: GroupId) -> Result<Reservation<M>, Error> {
+        let reservation = Reservation::new(&self.context.common, id)?;
+        if reservation.was_removed { Err(not_created(id, NotCreated::Removed)) } else { Ok(reservation) }
+    }
+
+    /// `first` returns the first members and the first state, if the group is new.
+    async fn open_group(
+        &self,
+        reservation: Reservation<M>,
+        first: impl FnOnce(&Common<M>) -> Result<Option<(Arc<Configuration>, State<M>)>, Failure> + Send + 'static,
+    ) -> Result<Group<M>, Error> {
+        let (common, group, returns) = (Arc::clone(&self.context.common), reservation.group, reservation.was_removed);
+        let opened = self.context.on_worker(move || Adapter::new_group(reservation, first(&common)?)).await?;
+        let new =
+            opened.map_err(|source| Error::Rejected { reason: StartError::Machine { group, source }.to_string() })?;
+        self.add_group(new, returns).await
+    }
+
+    async fn add_group(&self, mut new: NewGroup<Adapter<M>>, returns: bool) -> Result<Group<M>, Error> {
+        let (id, orders) = (new.group, &self.context.orders);
         let order = |token| {
-            self.context.orders.create(Adapter::new_group(&self.context.common, id, first, Some(token)));
+            new.machine.set_creator(Some(token));
+            if returns {
+                orders.create_again(new)
+            } else {
+                orders.create(new)
+            }
             self.context.post(Event::Received(Vec::new()))
         };
         self.context.call(0, order).await.map(|_| self.group(id))
     }
 
-    /// Removes a group and its data from this node, for good: it cannot be created or joined here again.
+    /// Removes a group and its data from this node. It can return only through [`Node::rejoin_group`].
     ///
     /// To end a group, call this on all its members. To leave a group that goes on, call [`Group::remove`] at its leader
     /// first; otherwise the others count this node as a member that is down. If a split of the group is under way, this waits
@@ -333,7 +451,7 @@ impl<M: StateMachine> Node<M> {
     #[must_use]
     pub fn metrics(&self) -> Metrics {
         let files_gone = self.running.as_ref().is_some_and(|running| running.files.is_gone());
-        Metrics { files_gone, ..Metrics::collect(&self.context.common.replicas, &self.timings) }
+        Metrics { files_gone, ..Metrics::collect(&self.context.common, &self.timings) }
     }
 
     /// What this node and the others have sent each other since it started.
@@ -350,8 +468,8 @@ impl<M: StateMachine> Node<M> {
         })
     }
 
-    /// Waits until the node stops by itself, and returns the reason. This happens if its disk fails, or if the state
-    /// machine panics. The process should then end and start again.
+    /// Waits until the node stops by itself, and returns the reason. This happens if its disk fails, if a state
+    /// machine panics, or if those of all its groups have [failed](BatchMachine::apply_batch). The process should then end and start again.
     pub async fn stopped(&self) -> String {
         let mut failure = self.context.failure.subscribe();
         let reason = failure.wait_for(Option::is_some).await;
@@ -384,7 +502,7 @@ impl<M: StateMachine> Node<M> {
     }
 }
 
-impl<M: StateMachine> Drop for Node<M> {
+impl<M: BatchMachine> Drop for Node<M> {
     fn drop(&mut self) {
         self.context.stop();
     }

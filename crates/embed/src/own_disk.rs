@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use kontiki_world::Disk;
 
+use crate::batch::BatchMachine;
 use crate::builder::Builder;
-use crate::machine::StateMachine;
 
-impl<M: StateMachine> Builder<M> {
+impl<M: BatchMachine> Builder<M> {
     /// The disk that has the [data directory](Builder::data_dir), for example a [`kontiki_world::FaultyDisk`]. Without this
     /// call it is the operating system's.
     #[doc(hidden)]

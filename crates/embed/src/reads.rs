@@ -6,14 +6,16 @@
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use tokio::sync::oneshot;
 
 use crate::error::Error;
+use crate::panics::catch;
 use crate::waiting::lock;
 
 /// Most reads of a group that may wait for the next batch.
-const READS_MAX: usize = 50_000;
+pub const READS_MAX: usize = 50_000;
 
 /// A read of a state machine `M`.
 pub trait Read<M>: Send {
@@ -29,7 +31,7 @@ pub type Reads<M> = BTreeMap<u64, Box<dyn Read<M>>>;
 
 struct Question<F, T> {
     read: F,
-    sender: oneshot::Sender<T>,
+    sender: oneshot::Sender<Result<T, Error>>,
 }
 
 impl<M, T: Send, F: FnOnce(&M) -> T + Send> Read<M> for Question<F, T> {
@@ -40,23 +42,34 @@ impl<M, T: Send, F: FnOnce(&M) -> T + Send> Read<M> for Question<F, T> {
     fn run(self: Box<Self>, machine: &M) {
         let Question { read, sender } = *self;
         if !sender.is_closed() {
-            let _ = sender.send(read(machine)); // the caller may have gone at this moment
+            let _ = sender.send(guarded(|| read(machine))); // the caller may have gone at this moment
         }
     }
 }
 
-/// The reads of a group that are in no batch yet.
-pub struct Gathering<M>(Mutex<Gathered<M>>);
-
-struct Gathered<M> {
-    /// Only a pointer while there are none.
-    reads: Option<Box<Reads<M>>>,
-    next: u64,
+/// Runs a read. It changes nothing, so its panic concerns only its caller.
+pub fn guarded<T>(read: impl FnOnce() -> T) -> Result<T, Error> {
+    catch(|| Ok(read())).map_err(|panic| Error::Rejected { reason: format!("the read has failed: {panic}") })
 }
+
+/// A batch of one read that needs no confirmation, and its result.
+pub fn alone<M, T: Send + 'static>(
+    read: impl FnOnce(&M) -> T + Send + 'static,
+) -> (Reads<M>, oneshot::Receiver<Result<T, Error>>) {
+    let (sender, receiver) = oneshot::channel();
+    let read: Box<dyn Read<M>> = Box::new(Question { read, sender });
+    (Reads::from([(0, read)]), receiver)
+}
+
+/// The reads of a group that are in no batch yet. Only a pointer while there are none.
+pub struct Gathering<M>(Mutex<Option<Box<Reads<M>>>>);
+
+/// Numbers the reads of all groups, so that these need no counter.
+static NEXT: AtomicU64 = AtomicU64::new(0);
 
 impl<M> Default for Gathering<M> {
     fn default() -> Gathering<M> {
-        Gathering(Mutex::new(Gathered { reads: None, next: 0 }))
+        Gathering(Mutex::new(None))
     }
 }
 
@@ -68,25 +81,24 @@ impl<M> Gathering<M> {
     ) -> Result<Asked<'_, M, T>, Error> {
         let (sender, receiver) = oneshot::channel();
         let mut gathered = lock(&self.0);
-        if gathered.reads.get_or_insert_default().len() >= READS_MAX {
+        if gathered.get_or_insert_default().len() >= READS_MAX {
             return Err(Error::Overloaded);
         }
-        let number = gathered.next;
-        gathered.next += 1;
-        gathered.reads.get_or_insert_default().insert(number, Box::new(Question { read, sender }));
+        let number = NEXT.fetch_add(1, Relaxed);
+        gathered.get_or_insert_default().insert(number, Box::new(Question { read, sender }));
         Ok(Asked { gathering: self, number, receiver })
     }
 
     /// Takes all reads, as a batch.
     pub fn take(&self) -> Reads<M> {
-        lock(&self.0).reads.take().map(|reads| *reads).unwrap_or_default()
+        lock(&self.0).take().map(|reads| *reads).unwrap_or_default()
     }
 
     /// Returns the reads of a batch that could not be confirmed. Those for which nobody waits any more are dropped.
     pub fn put_back(&self, mut batch: Reads<M>) {
         batch.retain(|_, read| read.is_awaited());
         let mut gathered = lock(&self.0);
-        let reads = gathered.reads.get_or_insert_default();
+        let reads = gathered.get_or_insert_default();
         debug_assert!(batch.keys().all(|number| !reads.contains_key(number)), "a number belongs to one read");
         reads.append(&mut batch);
     }
@@ -97,19 +109,19 @@ impl<M> Gathering<M> {
 pub struct Asked<'g, M, T> {
     gathering: &'g Gathering<M>,
     number: u64,
-    receiver: oneshot::Receiver<T>,
+    receiver: oneshot::Receiver<Result<T, Error>>,
 }
 
 impl<M, T> Asked<'_, M, T> {
     /// Waits for the result. `None` if the node has stopped.
-    pub async fn result(&mut self) -> Option<T> {
+    pub async fn result(&mut self) -> Option<Result<T, Error>> {
         (&mut self.receiver).await.ok()
     }
 }
 
 impl<M, T> Drop for Asked<'_, M, T> {
     fn drop(&mut self) {
-        let withdrawn = lock(&self.gathering.0).reads.as_mut().and_then(|reads| reads.remove(&self.number));
+        let withdrawn = lock(&self.gathering.0).as_mut().and_then(|reads| reads.remove(&self.number));
         drop(withdrawn); // after the lock, because it runs code of the caller
     }
 }
@@ -128,7 +140,7 @@ mod tests {
         let batch = gathering.take();
         assert_eq!(batch.len(), 2);
         batch.into_values().for_each(|read| read.run(&7));
-        assert_eq!((first.result().await, second.result().await), (Some(7), Some(8)));
+        assert_eq!((first.result().await, second.result().await), (Some(Ok(7)), Some(Ok(8))));
     }
 
     #[test]

@@ -1,13 +1,18 @@
-//! The part of a group that its handles and the engine share: what is known about it, and the reads that wait.
+//! The part of a group that its handles and the engine share: what is known about it, its state, and what waits for that.
 
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use kontiki_engine::Progress;
-use kontiki_raft::{Configuration, GroupId, Index, NodeId, Term};
+use kontiki_raft::{Attributes, Configuration, GroupId, Index, NodeId, Term};
+use tokio::sync::Notify;
 
 use crate::conflict::Conflict;
+use crate::digests::{Comparison, Digests, Divergence};
+use crate::lane::Lane;
 use crate::reads::Gathering;
+use crate::state::State;
 use crate::waiting::lock;
 
 /// What a member knows about a group. On a member that was cut off from the others, this may be old.
@@ -30,6 +35,10 @@ pub struct Status {
     pub excluded: bool,
     /// True if members belong to another history. [`Group::conflict`](crate::Group::conflict) says more.
     pub in_conflict: bool,
+    /// True if this replica has stopped, because its state machine cannot go on. [`Report::failure`](crate::Report) says why.
+    pub failed: bool,
+    /// True if the state here differs from that of another member. [`Report::divergence`](crate::Report) says more.
+    pub diverged: bool,
 }
 
 /// The members of a group.
@@ -40,43 +49,90 @@ pub struct Members {
     pub voters: Vec<NodeId>,
     /// Members that only receive the commands.
     pub learners: Vec<NodeId>,
+    /// The [priorities](crate::Group::set_priority) that are not the default.
+    pub priorities: BTreeMap<NodeId, u8>,
 }
 
 /// The shared part of a group. There are as many as groups, so it is small and has no channel.
 pub struct Replica<M> {
     pub id: GroupId,
     pub reads: Gathering<M>,
+    pub lane: Mutex<Lane<M>>,
+    /// Bytes of the commands since the last checkpoint began. Only the adapter uses it, but would need a larger block of memory.
+    pub unsaved: AtomicU64,
     view: Mutex<View>,
     /// Commands that were applied since [`Replica::take_count`].
     commands: AtomicU32,
     /// The group was removed from this node.
     closed: AtomicBool,
+    /// These two follow from the view. The engine asks often, and needs no lock for them.
+    has_digests_to_compare: AtomicBool,
+    wants_checkpoint: AtomicBool,
 }
 
 struct View {
     status: Status,
     configuration: Arc<Configuration>,
-    conflict: Option<Box<Conflict>>,
+    rare: Option<Box<Rare>>,
+}
+
+/// What few of many groups have.
+#[derive(Default)]
+struct Rare {
+    conflict: Option<Conflict>,
+    failure: Option<String>,
+    digests: Digests,
+    divergence: Option<Divergence>,
+    /// Wakes those who watch the group.
+    changed: Arc<Notify>,
+    /// Tokens of the callers that wait for a checkpoint.
+    checkpoint_callers: Vec<u64>,
+}
+
+impl View {
+    fn rare(&mut self) -> &mut Rare {
+        self.rare.get_or_insert_default()
+    }
+
+    fn notify(&self) {
+        self.rare.iter().for_each(|rare| rare.changed.notify_waiters());
+    }
+
+    /// Keeps the first difference that is known.
+    fn diverge(&mut self, group: GroupId, divergence: Divergence) {
+        if self.rare().divergence.is_none_or(|known| divergence.index < known.index) {
+            tracing::error!(group = group.0, index = divergence.index.0, "{divergence}");
+            (self.rare().divergence, self.status.diverged) = (Some(divergence), true);
+            self.notify();
+        }
+    }
 }
 
 impl<M> Replica<M> {
-    pub fn new(id: GroupId, configuration: Arc<Configuration>) -> Replica<M> {
+    /// A replica whose state has the entries up to `applied`.
+    pub fn new(id: GroupId, configuration: Arc<Configuration>, state: State<M>, applied: Index) -> Replica<M> {
         let status = Status {
             leader: None,
             leads: false,
             term: Term(0),
-            committed: Index(0),
-            applied: Index(0),
+            committed: applied,
+            applied,
             repairing: false,
             excluded: false,
             in_conflict: false,
+            failed: false,
+            diverged: false,
         };
         Replica {
             id,
             reads: Gathering::default(),
-            view: Mutex::new(View { status, configuration, conflict: None }),
+            lane: Mutex::new(Lane::Idle(state)),
+            unsaved: AtomicU64::new(0),
+            view: Mutex::new(View { status, configuration, rare: None }),
             commands: AtomicU32::new(0),
             closed: AtomicBool::new(false),
+            has_digests_to_compare: AtomicBool::new(false),
+            wants_checkpoint: AtomicBool::new(false),
         }
     }
 
@@ -84,13 +140,9 @@ impl<M> Replica<M> {
         lock(&self.view).status
     }
 
-    /// The membership at the last applied entry.
+    /// The membership at the last entry that the engine has handed out.
     pub fn configuration(&self) -> Arc<Configuration> {
         Arc::clone(&lock(&self.view).configuration)
-    }
-
-    pub fn count(&self, commands: usize) {
-        self.commands.fetch_add(commands as u32, Relaxed);
     }
 
     pub fn take_count(&self) -> u64 {
@@ -99,51 +151,158 @@ impl<M> Replica<M> {
 
     pub fn close(&self) {
         self.closed.store(true, Relaxed);
-        drop(self.reads.take());
+        self.end_waiting();
     }
 
     pub fn is_closed(&self) -> bool {
         self.closed.load(Relaxed)
     }
 
+    /// Ends the reads that are in no batch, and lets watchers look again.
+    pub fn end_waiting(&self) {
+        drop(self.reads.take());
+        lock(&self.view).notify();
+    }
+
+    /// Drops the state and the tasks. A task that is running drops the state when it ends.
+    pub fn close_lane(&self) {
+        let lane = std::mem::replace(&mut *lock(&self.lane), Lane::Closed);
+        drop(lane); // after the lock, because it runs code of the program
+    }
+
     pub fn members(&self) -> Members {
         let configuration = self.configuration();
         let learners = configuration.learners.iter().copied().filter(|id| configuration.is_learner(*id)).collect();
-        Members { voters: configuration.voters.clone(), learners }
+        let priorities = configuration.members().into_iter().map(|id| (id, configuration.attributes(id).priority));
+        let priorities = priorities.filter(|(_, priority)| *priority != Attributes::PRIORITY).collect();
+        Members { voters: configuration.voters.clone(), learners, priorities }
     }
 
-    /// Takes note of the state of the replica after a turn.
-    pub fn observe(&self, own: NodeId, progress: &Progress) {
-        let status = &mut lock(&self.view).status;
-        *status = Status {
-            leader: progress.leader,
-            leads: progress.leader == Some(own),
+    /// Takes note of the state of the replica after a turn. True if it has another leader now.
+    pub fn observe(&self, own: NodeId, progress: &Progress) -> bool {
+        let mut view = lock(&self.view);
+        let before = view.status;
+        let leader = progress.leader.filter(|_| !before.failed); // the engine hears of a failure a moment later
+        view.status = Status {
+            leader,
+            leads: leader == Some(own),
             term: progress.term,
             committed: progress.commit,
-            applied: progress.applied,
-            repairing: progress.mending,
-            excluded: status.excluded,
-            in_conflict: status.in_conflict,
+            repairing: progress.mending && !before.failed,
+            ..before
         };
+        if view.status != before {
+            view.notify();
+        }
+        leader.is_some() && leader != before.leader
+    }
+
+    /// The state has everything up to `index`. True if the engine must be woken, to compare the digests.
+    pub fn note_applied(&self, index: Index, commands: usize, digests: Vec<(Index, u64)>) -> bool {
+        self.commands.fetch_add(commands as u32, Relaxed);
+        let mut view = lock(&self.view);
+        // The engine reports its progress only after it has handed out the entries.
+        (view.status.applied, view.status.committed) = (index, view.status.committed.max(index));
+        view.notify();
+        if digests.is_empty() {
+            return false;
+        }
+        view.rare().digests.add(digests);
+        !self.has_digests_to_compare.swap(true, Relaxed)
     }
 
     /// Takes note of a membership that is applied.
     pub fn set_configuration(&self, configuration: Arc<Configuration>) {
-        lock(&self.view).configuration = configuration;
+        let mut view = lock(&self.view);
+        if let Some(rare) = &mut view.rare {
+            rare.divergence.take_if(|known| !configuration.is_member(known.member));
+            view.status.diverged = rare.divergence.is_some();
+        }
+        view.configuration = configuration;
+        view.notify();
     }
 
-    pub fn conflict(&self) -> Option<Box<Conflict>> {
-        lock(&self.view).conflict.clone()
+    pub fn conflict(&self) -> Option<Conflict> {
+        lock(&self.view).rare.as_ref()?.conflict.clone()
     }
 
     pub fn set_conflict(&self, conflict: Option<Conflict>) {
         let mut view = lock(&self.view);
         view.status.in_conflict = conflict.is_some();
-        view.conflict = conflict.map(Box::new);
+        view.rare().conflict = conflict;
+        view.notify();
     }
 
     /// Takes note that this replica is not a member.
     pub fn exclude(&self) {
-        lock(&self.view).status.excluded = true;
+        let mut view = lock(&self.view);
+        view.status.excluded = true;
+        view.notify();
+    }
+
+    /// The state machine cannot go on.
+    pub fn fail(&self, reason: String) {
+        let mut view = lock(&self.view);
+        (view.status.failed, view.rare().failure) = (true, Some(reason));
+        (view.status.leader, view.status.leads) = (None, false);
+        drop(view);
+        self.close_lane();
+        self.end_waiting();
+    }
+
+    pub fn failure(&self) -> Option<String> {
+        lock(&self.view).rare.as_ref()?.failure.clone()
+    }
+
+    pub fn divergence(&self) -> Option<Divergence> {
+        lock(&self.view).rare.as_ref()?.divergence
+    }
+
+    /// Is notified whenever the status or the members change.
+    pub fn changes(&self) -> Arc<Notify> {
+        Arc::clone(&lock(&self.view).rare().changed)
+    }
+
+    pub fn has_digests_to_compare(&self) -> bool {
+        self.has_digests_to_compare.load(Relaxed)
+    }
+
+    /// The digests for the leader, if it is time to send them.
+    pub fn digests(&self, now: std::time::Duration) -> Option<Vec<u8>> {
+        self.has_digests_to_compare().then(|| lock(&self.view).rare().digests.question(now))?
+    }
+
+    /// As the leader, compares the digests of a member with its own.
+    pub fn compare(&self, member: NodeId, digests: &[u8]) -> Comparison {
+        let mut view = lock(&self.view);
+        let applied = view.status.applied;
+        let comparison = view.rare().digests.compare(digests, applied);
+        comparison.difference.into_iter().for_each(|index| view.diverge(self.id, Divergence { index, member }));
+        comparison
+    }
+
+    /// The leader has compared digests of this member.
+    pub fn compared(&self, member: NodeId, comparison: Comparison) {
+        let mut view = lock(&self.view);
+        view.rare().digests.answered(comparison);
+        comparison.difference.into_iter().for_each(|index| view.diverge(self.id, Divergence { index, member }));
+        self.has_digests_to_compare.store(!view.rare().digests.are_compared(), Relaxed);
+    }
+
+    pub fn ask_for_checkpoint(&self, caller: u64) {
+        let mut view = lock(&self.view);
+        view.rare().checkpoint_callers.push(caller);
+        self.wants_checkpoint.store(true, Relaxed);
+    }
+
+    pub fn wants_checkpoint(&self) -> bool {
+        self.wants_checkpoint.load(Relaxed)
+    }
+
+    /// The callers that have asked for a checkpoint since the last call.
+    pub fn take_checkpoint_callers(&self) -> Vec<u64> {
+        let mut view = lock(&self.view);
+        self.wants_checkpoint.store(false, Relaxed);
+        view.rare.as_mut().map(|rare| std::mem::take(&mut rare.checkpoint_callers)).unwrap_or_default()
     }
 }

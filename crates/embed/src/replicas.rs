@@ -1,4 +1,4 @@
-//! The groups that a node has now.
+//! The groups that a node has now, and those that come and go.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -7,31 +7,48 @@ use std::sync::{Arc, Mutex};
 use kontiki_raft::{GroupId, NodeId};
 use kontiki_world::NumberHashing;
 
+use crate::error::Error;
 use crate::replica::Replica;
 use crate::waiting::lock;
 
 /// The replicas of all groups of a node.
 pub struct Replicas<M> {
-    table: Mutex<HashMap<GroupId, Arc<Replica<M>>, NumberHashing>>,
-    /// Groups that are being removed, with the token of the caller.
-    leaving: Mutex<BTreeMap<GroupId, u64>>,
+    table: Mutex<Table<M>>,
     several: AtomicBool,
+}
+
+struct Table<M> {
+    present: HashMap<GroupId, Arc<Replica<M>>, NumberHashing>,
+    /// Those of them that have failed.
+    failed: BTreeSet<GroupId>,
+    /// Groups that are being created.
+    reserved: BTreeSet<GroupId>,
+    /// Groups that are being removed, with the token of the caller.
+    leaving: BTreeMap<GroupId, (u64, Arc<Replica<M>>)>,
+    removed: BTreeSet<GroupId>,
 }
 
 impl<M> Default for Replicas<M> {
     fn default() -> Replicas<M> {
-        Replicas { table: Mutex::default(), leaving: Mutex::default(), several: AtomicBool::new(false) }
+        let table = Table {
+            present: HashMap::default(),
+            failed: BTreeSet::new(),
+            reserved: BTreeSet::new(),
+            leaving: BTreeMap::new(),
+            removed: BTreeSet::new(),
+        };
+        Replicas { table: Mutex::new(table), several: AtomicBool::new(false) }
     }
 }
 
 impl<M> Replicas<M> {
     pub fn get(&self, group: GroupId) -> Option<Arc<Replica<M>>> {
-        lock(&self.table).get(&group).cloned()
+        lock(&self.table).present.get(&group).cloned()
     }
 
     /// All replicas, in no certain order.
     pub fn all(&self) -> Vec<Arc<Replica<M>>> {
-        lock(&self.table).values().cloned().collect()
+        lock(&self.table).present.values().cloned().collect()
     }
 
     /// The members of all groups.
@@ -44,22 +61,61 @@ impl<M> Replicas<M> {
         self.several.load(Relaxed)
     }
 
+    /// Gives the caller the sole right to create a group, and so to touch its files, until it [releases](Replicas::release) it.
+    /// Returns true if the group was removed from this node before.
+    pub fn reserve(&self, group: GroupId) -> Result<bool, Error> {
+        let mut table = lock(&self.table);
+        if table.leaving.contains_key(&group) {
+            return Err(Error::Rejected { reason: format!("group {} is being removed: try again later", group.0) });
+        }
+        if table.present.contains_key(&group) || !table.reserved.insert(group) {
+            return Err(Error::GroupExists { group });
+        }
+        Ok(table.removed.contains(&group))
+    }
+
+    pub fn was_removed(&self, group: GroupId) -> bool {
+        lock(&self.table).removed.contains(&group)
+    }
+
+    pub fn release(&self, group: GroupId) {
+        lock(&self.table).reserved.remove(&group);
+    }
+
     pub fn insert(&self, replica: Arc<Replica<M>>) {
         let mut table = lock(&self.table);
-        table.insert(replica.id, replica);
-        self.several.fetch_or(table.len() > 1, Relaxed);
+        table.removed.remove(&replica.id);
+        table.present.insert(replica.id, replica);
+        self.several.fetch_or(table.present.len() > 1, Relaxed);
+    }
+
+    /// Takes note that a replica has failed. True if no other one is left.
+    pub fn fail(&self, group: GroupId) -> bool {
+        let mut table = lock(&self.table);
+        table.present.contains_key(&group) && table.failed.insert(group) && table.failed.len() == table.present.len()
     }
 
     /// A caller wants to remove a group, so it takes no more calls. False if there is none.
     pub fn close(&self, group: GroupId, caller: u64) -> bool {
-        let Some(replica) = lock(&self.table).remove(&group) else { return false };
+        let mut table = lock(&self.table);
+        let Some(replica) = table.present.remove(&group) else { return false };
+        table.failed.remove(&group);
+        table.leaving.insert(group, (caller, Arc::clone(&replica)));
+        drop(table);
         replica.close();
-        lock(&self.leaving).insert(group, caller);
         true
     }
 
     /// The data of a group is deleted. Returns the caller that waits for this.
     pub fn remove(&self, group: GroupId) -> Option<u64> {
-        lock(&self.leaving).remove(&group)
+        let mut table = lock(&self.table);
+        table.removed.insert(group);
+        table.leaving.remove(&group).map(|(caller, _)| caller)
+    }
+
+    /// Drops all state machines, because the node has stopped.
+    pub fn close_lanes(&self) {
+        let leaving = std::mem::take(&mut lock(&self.table).leaving).into_values().map(|(_, replica)| replica);
+        self.all().into_iter().chain(leaving).for_each(|replica| replica.close_lane());
     }
 }

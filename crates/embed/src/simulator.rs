@@ -11,20 +11,24 @@ use std::time::Duration;
 use kontiki_engine::Engine;
 use kontiki_raft::{GroupId, NodeId};
 use kontiki_sim::{
-    Birth, Checker, Cluster, End, Observation, Plan as Faults, Process, Profile, Spawner, StartFailure, Subject,
-    Violation, checkers,
+    Action, Birth, Checker, Cluster, DiskFault, End, Observation, Plan as Faults, Process, Profile, Scope, Spawner,
+    StartFailure, Subject, Violation, checkers,
 };
 use kontiki_world::Random;
 
 use crate::adapter::Adapter;
+use crate::batch::{BatchMachine, Failure};
 use crate::context::NodeContext;
 use crate::error::StartError;
 use crate::group::Group;
-use crate::machine::StateMachine;
+use crate::place::Place;
 use crate::settings::Settings;
 use crate::storage::{self, Environment, Opened, Plan};
 use crate::waiting::lock;
+use crate::workers::{Job, Workers};
 
+#[cfg(test)]
+mod durable_tests;
 #[cfg(test)]
 mod tests;
 
@@ -38,7 +42,7 @@ const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(120);
 type Ended = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 type Live<M> = Arc<dyn Fn(Client<M>) -> Ended + Send + Sync>;
 type Check<M> = Arc<dyn Fn(&[&M]) -> Result<(), String> + Send + Sync>;
-type Make<M> = Arc<dyn Fn(GroupId) -> M + Send + Sync>;
+type Make<M> = Arc<dyn Fn(&Place<'_>) -> Result<M, Failure> + Send + Sync>;
 
 /// A test of a state machine in the simulator.
 ///
@@ -49,15 +53,18 @@ type Make<M> = Arc<dyn Fn(GroupId) -> M + Send + Sync>;
 /// The state machine and the clients must not use threads, real time or random numbers of their own. They may not
 /// depend on the order of a `HashMap` either.
 ///
+/// A state machine sometimes takes seconds. A durable one keeps its files on [`Place::disk`], where a crash loses any part of what
+/// was not synced. It is an error if it comes back with less than it has reported as durable, or if [digests](crate::Divergence) differ.
+///
 /// Clients may split the group. The new groups meet the same faults, but only the clients check them, and their members
 /// are not replaced.
-pub struct Simulation<M: StateMachine> {
+pub struct Simulation<M: BatchMachine> {
     make: Make<M>,
     clients: Vec<Live<M>>,
     check: Check<M>,
 }
 
-impl<M: StateMachine> fmt::Debug for Simulation<M> {
+impl<M: BatchMachine> fmt::Debug for Simulation<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Simulation").field("clients", &self.clients.len()).finish_non_exhaustive()
     }
@@ -75,9 +82,14 @@ pub struct SimulationFailure {
     pub faults: String,
 }
 
-impl<M: StateMachine> Simulation<M> {
+impl<M: BatchMachine> Simulation<M> {
     /// A cluster of this state machine, without clients.
     pub fn new(machine: impl Fn(GroupId) -> M + Send + Sync + 'static) -> Simulation<M> {
+        Simulation::open(move |place| Ok(machine(place.group())))
+    }
+
+    /// The same, with the function that [`Builder::open`](crate::Builder::open) takes.
+    pub fn open(machine: impl Fn(&Place<'_>) -> Result<M, Failure> + Send + Sync + 'static) -> Simulation<M> {
         Simulation { make: Arc::new(machine), clients: Vec::new(), check: Arc::new(|_| Ok(())) }
     }
 
@@ -118,11 +130,15 @@ impl<M: StateMachine> Simulation<M> {
 
     fn members(&self, seed: u64) -> Members<M> {
         let (make, clients, check) = (Arc::clone(&self.make), self.clients.clone(), Arc::clone(&self.check));
-        Members { make, clients, check, seed, town: Arc::default() }
+        Members { make, clients, check, seed, town: Arc::default(), stalls: false, loses_data: true }
     }
 
     fn start(&self, faults: Faults) -> Result<Cluster<Members<M>>, Violation> {
-        let members = self.members(faults.seed);
+        let loses_data = faults.script.lines.iter().any(|line| {
+            use DiskFault::{Strike, SyncFails, SyncsFail};
+            matches!(line.action, Action::Rot(..) | Action::Disk(_, Strike(_) | SyncFails(_) | SyncsFail(_)))
+        });
+        let members = Members { stalls: true, loses_data, ..self.members(faults.seed) };
         let checkers = checkers::all().into_iter().map(|checker| Box::new(FirstGroup(checker)) as Box<dyn Checker>);
         Cluster::new(faults, members, checkers.collect())
     }
@@ -150,61 +166,104 @@ impl Checker for FirstGroup {
 }
 
 /// First with faults, then without faults for a majority, then without faults for all members.
-fn run_through<M: StateMachine>(cluster: &mut Cluster<Members<M>>) -> Result<(), Violation> {
+fn run_through<M: BatchMachine>(cluster: &mut Cluster<Members<M>>) -> Result<(), Violation> {
     cluster.run_until(cluster.plan().duration)?;
     cluster.subject_mut().finish_work();
     let mut random = Random::new(cluster.plan().seed);
     if let Some(core) = cluster.draw_core(GROUP, &mut random) {
         cluster.heal(&core)?;
-        agree(cluster, &core)?;
+        agree(cluster, &core, false)?;
     }
     cluster.heal_all()?;
     let all = cluster.fit_members(GROUP);
-    agree(cluster, &all)
+    agree(cluster, &all, true)
 }
 
-fn agree<M: StateMachine>(cluster: &mut Cluster<Members<M>>, members: &[NodeId]) -> Result<(), Violation> {
-    if cluster.converge(members, CONVERGENCE_TIMEOUT)? {
-        return cluster.check(members);
+/// A client may wait at a member whose clock stands still, for as long as `is_healed` is false.
+fn agree<M: BatchMachine>(
+    cluster: &mut Cluster<Members<M>>,
+    members: &[NodeId],
+    is_healed: bool,
+) -> Result<(), Violation> {
+    let (began, town) = (cluster.now(), Arc::clone(&cluster.subject_mut().town));
+    while cluster.now() < began + CONVERGENCE_TIMEOUT {
+        let is_idle = cluster.subject_mut().is_idle() || !is_healed && cluster.now() > began + CONVERGENCE_TIMEOUT / 2;
+        if is_idle && cluster.converged(members) && members.iter().all(|member| town.has_settled(*member)) {
+            return cluster.check(members);
+        }
+        cluster.run_for(PAUSE_MAX)?;
     }
-    let what = format!("{members:?}:\n{}", cluster.describe().join("\n"));
+    let last_end = lock(&town.last_end).clone();
+    let what = format!("{members:?}:\n{}\n{last_end}", cluster.describe().join("\n"));
     Err(Violation { property: "Members agree once nothing is wrong", at: cluster.now(), what })
 }
 
 /// What the clients share.
-struct Town<M: StateMachine> {
+struct Town<M: BatchMachine> {
     /// The running members.
     contexts: Mutex<BTreeMap<NodeId, Arc<NodeContext<M>>>>,
     at_work: AtomicU64,
     closing: AtomicBool,
     complaint: Mutex<Option<String>>,
+    /// Why a member has last stopped by itself.
+    last_end: Mutex<String>,
 }
 
-impl<M: StateMachine> Default for Town<M> {
+impl<M: BatchMachine> Town<M> {
+    /// True if the state machine of a member has executed all that it was given.
+    fn has_settled(&self, member: NodeId) -> bool {
+        let replica = lock(&self.contexts).get(&member).and_then(|context| context.common.replicas.get(GROUP));
+        replica.is_none_or(|replica| lock(&replica.lane).state().is_some())
+    }
+}
+
+/// Runs the jobs of a process after delays that follow from the seed.
+struct SimulatedWorkers {
+    spawner: Spawner,
+    scope: Scope,
+    random: Mutex<Random>,
+    stalls: bool,
+}
+
+impl Workers for SimulatedWorkers {
+    fn run(&self, job: Job) {
+        let mut random = lock(&self.random);
+        let longest_us = if self.stalls && random.one_in(300) { 3_000_000 } else { 300 };
+        let delay = self.spawner.sleep(Duration::from_micros(random.below(longest_us)));
+        let task = async move {
+            delay.await;
+            job();
+        };
+        self.spawner.spawn_in(self.scope, Box::pin(task));
+    }
+}
+
+impl<M: BatchMachine> Default for Town<M> {
     fn default() -> Town<M> {
         Town {
             contexts: Mutex::default(),
             at_work: AtomicU64::new(0),
             closing: AtomicBool::new(false),
             complaint: Mutex::default(),
+            last_end: Mutex::default(),
         }
     }
 }
 
 /// A client of a simulated cluster.
-pub struct Client<M: StateMachine> {
+pub struct Client<M: BatchMachine> {
     town: Arc<Town<M>>,
     random: Random,
     spawner: Spawner,
 }
 
-impl<M: StateMachine> fmt::Debug for Client<M> {
+impl<M: BatchMachine> fmt::Debug for Client<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Client").finish_non_exhaustive()
     }
 }
 
-impl<M: StateMachine> Client<M> {
+impl<M: BatchMachine> Client<M> {
     /// Waits for a short time, and returns a handle on one of the running members. `None` when the test ends.
     pub async fn next(&mut self) -> Option<Group<M>> {
         loop {
@@ -231,15 +290,19 @@ impl<M: StateMachine> Client<M> {
 type Started<M> = (Engine<Adapter<M>>, Arc<NodeContext<M>>);
 
 /// The members, as the simulator sees them.
-struct Members<M: StateMachine> {
+struct Members<M: BatchMachine> {
     make: Make<M>,
     clients: Vec<Live<M>>,
     check: Check<M>,
     seed: u64,
     town: Arc<Town<M>>,
+    /// True if a state machine may take seconds.
+    stalls: bool,
+    /// True if a disk may lose what was synced, which excuses a durable state machine.
+    loses_data: bool,
 }
 
-impl<M: StateMachine> Members<M> {
+impl<M: BatchMachine> Members<M> {
     fn open(&self, birth: &Birth) -> Result<Started<M>, StartError> {
         let plan = Plan {
             cluster: 1,
@@ -257,15 +320,22 @@ impl<M: StateMachine> Members<M> {
             log: birth.log,
             clock: Arc::clone(&birth.clock),
             entropy: Arc::clone(&birth.entropy),
+            workers: Arc::new(SimulatedWorkers {
+                spawner: birth.spawner.clone(),
+                scope: birth.scope,
+                random: Mutex::new(Random::new(birth.entropy.draw())),
+                stalls: self.stalls,
+            }),
+            has_real_files: false,
         };
         let make = Arc::clone(&self.make);
-        let Opened { mut engine, common, .. } = storage::open(&plan, &environment, Box::new(move |group| make(group)))?;
+        let Opened { mut engine, common, .. } = storage::open(&plan, &environment, Box::new(move |place| make(place)))?;
         let context = NodeContext::new(common, engine.orders(), environment.clock, Settings::default());
-        Ok((engine, Arc::new(context)))
+        Ok((engine, context))
     }
 }
 
-impl<M: StateMachine> Subject for Members<M> {
+impl<M: BatchMachine> Subject for Members<M> {
     type Machine = Adapter<M>;
 
     fn start(&mut self, birth: Birth) -> Result<Process<Adapter<M>>, StartFailure> {
@@ -278,9 +348,17 @@ impl<M: StateMachine> Subject for Members<M> {
         Ok(Process { engine, inbox, tasks: Vec::new(), waits_for_space: None, log_written: None })
     }
 
-    fn ended(&mut self, member: NodeId, _end: &End) {
+    fn gives_up(&self, member: NodeId) -> Option<String> {
+        lock(&self.town.contexts).get(&member)?.failure.borrow().clone()
+    }
+
+    fn ended(&mut self, member: NodeId, end: &End) {
+        if let End::Itself(reason) = end {
+            *lock(&self.town.last_end) = format!("{member} has stopped: {reason}");
+        }
         if let Some(context) = lock(&self.town.contexts).remove(&member) {
             context.stop();
+            context.common.replicas.close_lanes();
         }
     }
 
@@ -307,16 +385,28 @@ impl<M: StateMachine> Subject for Members<M> {
         self.town.at_work.load(SeqCst) == 0
     }
 
-    fn turned(&mut self, at: Duration, _: NodeId, _: &mut Engine<Adapter<M>>) -> Result<(), Violation> {
-        match lock(&self.town.complaint).take() {
-            Some(what) => Err(Violation { property: "What the clients expect", at, what }),
-            None => Ok(()),
+    fn turned(&mut self, at: Duration, member: NodeId, engine: &mut Engine<Adapter<M>>) -> Result<(), Violation> {
+        let violation = |property, what| Err(Violation { property, at, what });
+        if let Some(what) = lock(&self.town.complaint).take() {
+            return violation("What the clients expect", what);
+        }
+        if let Some(divergence) = engine.machine(GROUP).and_then(|adapter| adapter.replica().divergence()) {
+            return violation("The state machine is deterministic", format!("{member}: {divergence}"));
+        }
+        let contexts = lock(&self.town.contexts);
+        match contexts.get(&member).and_then(|context| context.common.broken_promise.get()) {
+            Some(what) if !self.loses_data => {
+                violation("What is reported as durable survives", format!("{member}: {what}"))
+            }
+            Some(_) | None => Ok(()),
         }
     }
 
     fn check(&mut self, at: Duration, engines: &mut [(NodeId, &mut Engine<Adapter<M>>)]) -> Result<(), Violation> {
+        let adapters = engines.iter().filter_map(|(_, engine)| engine.machine(GROUP));
+        let lanes: Vec<_> = adapters.map(|adapter| lock(&adapter.replica().lane)).collect();
         let machines: Vec<&M> =
-            engines.iter().filter_map(|(_, engine)| engine.machine(GROUP)).map(Adapter::machine).collect();
+            lanes.iter().map(|lane| &lane.state().expect("the members have settled").machine).collect();
         (self.check)(&machines).map_err(|what| Violation { property: "What the test expects at the end", at, what })
     }
 }

@@ -19,7 +19,7 @@ use kontiki_world::{Disk, remedy};
 
 use crate::checked::{Problem, Reader};
 use crate::error::{StartError, io};
-use crate::states::head::Head;
+use crate::states::head::{Content, Head};
 
 /// The groups are spread over this many bundles and directories.
 const BUCKETS: u64 = 256;
@@ -166,9 +166,12 @@ impl States {
 type Found = Option<Result<Checkpoint, Unusable>>;
 
 /// If one is damaged, the other one is used. The engine notices if that is too old.
+///
+/// A state counts before the note of a durable state machine, whatever their positions. Either it is a snapshot that has come later, and
+/// may be half loaded; or the note was about to replace it, and the log has not been cut yet.
 fn newer(one: Found, other: Found) -> Result<Option<Checkpoint>, Unusable> {
     let rank = |found: &Result<Checkpoint, Unusable>| match found {
-        Ok(checkpoint) => (false, Some(checkpoint.head.meta.position.index)),
+        Ok(Checkpoint { head, .. }) => (false, Some((head.content != Content::Nothing, head.meta.position.index))),
         Err(unusable) => (!unusable.problem.is_damage(), None),
     };
     one.into_iter().chain(other).max_by_key(rank).transpose()

@@ -12,13 +12,15 @@ use kontiki_raft::{Configuration, GroupId, Incarnation, NodeId};
 use kontiki_world::{Clock, DirectoryLock, Disk, Entropy};
 
 use crate::adapter::Adapter;
-use crate::adapter::common::{Common, Make};
+use crate::adapter::common::{Common, Machines, Make};
+use crate::adapter::family::missing_children;
+use crate::batch::BatchMachine;
 use crate::error::{StartError, io};
 use crate::forced::groups_to_force;
 use crate::identity::Identity;
-use crate::machine::StateMachine;
-use crate::replica::Replica;
+use crate::incarnations::Incarnations;
 use crate::states::{States, Stored};
+use crate::workers::Workers;
 
 /// Where the data is, and from where time and chance come.
 pub struct Environment {
@@ -27,6 +29,8 @@ pub struct Environment {
     pub log: LogOptions,
     pub clock: Arc<dyn Clock>,
     pub entropy: Arc<dyn Entropy>,
+    pub workers: Arc<dyn Workers>,
+    pub has_real_files: bool,
 }
 
 /// What a node is to be.
@@ -44,19 +48,19 @@ pub struct Plan {
 }
 
 /// An open node.
-pub struct Opened<M: StateMachine> {
+pub struct Opened<M: BatchMachine> {
     pub engine: Engine<Adapter<M>>,
     pub common: Arc<Common<M>>,
     pub lock: DirectoryLock,
 }
 
 /// Opens the data of a node, or begins with an empty directory.
-pub fn open<M: StateMachine>(plan: &Plan, environment: &Environment, make: Make<M>) -> Result<Opened<M>, StartError> {
+pub fn open<M: BatchMachine>(plan: &Plan, environment: &Environment, make: Make<M>) -> Result<Opened<M>, StartError> {
     open_as(plan, environment, make, false)
 }
 
 /// What the replicas in a directory have. Nothing is founded or forced.
-pub fn inspect<M: StateMachine>(
+pub fn inspect<M: BatchMachine>(
     plan: Plan,
     environment: &Environment,
     make: Make<M>,
@@ -67,16 +71,20 @@ pub fn inspect<M: StateMachine>(
             environment.dir.display()
         )));
     }
-    Ok(open_as(&Plan { groups: BTreeSet::new(), ..plan }, environment, make, true)?.engine.holdings())
+    let opened = open_as(&Plan { groups: BTreeSet::new(), ..plan }, environment, make, true)?;
+    let holdings = opened.engine.holdings();
+    environment.workers.stop();
+    opened.common.replicas.close_lanes();
+    Ok(holdings)
 }
 
-fn open_as<M: StateMachine>(
+fn open_as<M: BatchMachine>(
     plan: &Plan,
     environment: &Environment,
     make: Make<M>,
     only_looks: bool,
 ) -> Result<Opened<M>, StartError> {
-    let Environment { disk, dir, clock, entropy, .. } = environment;
+    let Environment { disk, dir, clock, entropy, workers, has_real_files, .. } = environment;
     disk.create_dir_all(dir).map_err(io("create", dir.display()))?;
     let lock = disk.lock(dir).map_err(|error| match error.kind() {
         ErrorKind::WouldBlock => StartError::Locked { dir: dir.clone() },
@@ -96,7 +104,10 @@ fn open_as<M: StateMachine>(
     let forced =
         if only_looks { BTreeSet::new() } else { groups_to_force(&**disk, dir, plan.force_new_cluster, &recovered)? };
     let states = States::new(Arc::clone(disk), dir.join("states"));
-    let common = Arc::new(Common::new(plan.member, identity.incarnation, states, Arc::clone(entropy), make));
+    let incarnations = Incarnations::open(&**disk, dir.join("returned"), identity.incarnation)?;
+    let machines =
+        Machines { make, workers: Arc::clone(workers), dir: dir.join("machines"), has_real_files: *has_real_files };
+    let common = Arc::new(Common::new(plan.member, incarnations, states, Arc::clone(entropy), machines));
     let mut engine = Engine::new(plan.member, log, plan.engine, clock.now());
     engine.remember_forks(Arc::clone(disk), dir).map_err(io("read the forks in", dir.display()))?;
     if plan.sleep_after < Duration::MAX {
@@ -108,7 +119,7 @@ fn open_as<M: StateMachine>(
 }
 
 /// A node that has run alone would go on alone, and acknowledge commands that the cluster which it is to join never sees.
-fn refuse_join_after_founding<M: StateMachine>(
+fn refuse_join_after_founding<M: BatchMachine>(
     plan: &Plan,
     environment: &Environment,
     engine: &Engine<Adapter<M>>,
@@ -132,7 +143,7 @@ fn refuse_join_after_founding<M: StateMachine>(
 }
 
 /// Adds the groups that were named at any start, and those that the log knows.
-fn add_groups<M: StateMachine>(
+fn add_groups<M: BatchMachine>(
     engine: &mut Engine<Adapter<M>>,
     common: &Arc<Common<M>>,
     identity: &Identity,
@@ -143,34 +154,40 @@ fn add_groups<M: StateMachine>(
     let mut groups: Vec<GroupId> = identity.groups().chain(recovered.keys().copied()).collect();
     groups.sort_unstable();
     groups.dedup();
-    groups.retain(|group| !engine.was_removed(*group));
-    let (seed, mut children) = (common.entropy.draw(), Vec::new());
-    for &group in &groups {
+    let (seed, mut parents) = (common.entropy.draw(), Vec::new());
+    for group in groups {
+        let failed = |source| StartError::Machine { group, source };
+        if engine.was_removed(group) {
+            common.replicas.remove(group);
+            common.clear_machine(group).map_err(failed)?;
+            continue;
+        }
         let configuration =
             common.share(Configuration::of(identity.founders(group).unwrap_or_default().iter().copied()));
-        let replica = Arc::new(Replica::new(group, Arc::clone(&configuration)));
-        common.replicas.insert(Arc::clone(&replica));
+        let found = common.find_state(group, stored.remove(&group).unwrap_or_default())?;
+        parents.extend(Some(found.state.children()).filter(|all| !all.is_empty()).map(|all| (group, all.to_vec())));
+        let adapter = Adapter::open(common, group, Arc::clone(&configuration), found);
         let start = GroupStart {
             group,
             configuration,
-            incarnation: Some(identity.incarnation),
+            incarnation: Some(common.incarnations.of(group)),
             seed: seed.wrapping_add(group.0),
             force_new_cluster: forced.contains(&group),
         };
-        let adapter = Adapter::open(Arc::clone(common), replica, stored.remove(&group).unwrap_or_default())?;
-        children.extend(adapter.children().iter().filter(|child| groups.binary_search(child).is_err()));
         let added = engine.add_group(start, recovered.remove(&group), adapter);
         added.map_err(|error| StartError::Storage(error.to_string()))?;
     }
     // The node may have ended right after it had installed the snapshot that names them.
-    for child in children {
-        engine.orders().create(Adapter::new_group(common, child, None, None));
+    for (group, children) in parents {
+        let missing =
+            missing_children(common, group, &children).map_err(|source| StartError::Machine { group, source })?;
+        missing.into_iter().for_each(|child| engine.orders().create(child));
     }
     delete_leftovers(engine, &common.states, stored)
 }
 
 /// Deletes the checkpoints of groups that were being created or removed when the node ended.
-fn delete_leftovers<M: StateMachine>(
+fn delete_leftovers<M: BatchMachine>(
     engine: &Engine<Adapter<M>>,
     states: &States,
     stored: BTreeMap<GroupId, Stored>,

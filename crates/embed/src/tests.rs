@@ -5,6 +5,16 @@ use std::io::Read;
 use bytes::Bytes;
 
 use crate::machine::{RestoreError, Snapshot, StateMachine};
+use crate::workers::{Job, Workers};
+
+/// Runs each job at once.
+pub struct Inline;
+
+impl Workers for Inline {
+    fn run(&self, job: Job) {
+        job();
+    }
+}
 
 /// Keeps all commands, and answers with their number.
 #[derive(Debug, Default, PartialEq, Eq)]

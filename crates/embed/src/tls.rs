@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use kontiki_tls::{Acceptor, Connector, Role, TlsError, TlsFiles, TlsUsage};
 
+use crate::batch::BatchMachine;
+use crate::builder::{Builder, ReadTls};
 use crate::error::StartError;
 
-/// The files for TLS between members, in PEM. Give them to [`Builder::tls`](crate::Builder::tls).
+/// The files for TLS between members, in PEM. Give them to [`Builder::tls`].
 ///
 /// Both sides of a connection show a certificate, and each must be from one of the authorities. A member's certificate must
 /// name the host at which the others reach it. The files are read again when they change, so certificates and authorities can
@@ -37,9 +39,18 @@ impl Tls {
     pub fn allow_plaintext(self) -> Tls {
         Tls { allows_plaintext: true, ..self }
     }
+}
 
-    /// Reads the files.
-    pub(crate) fn read(&self) -> Result<(Arc<Acceptor>, Arc<Connector>), StartError> {
+impl<M: BatchMachine> Builder<M> {
+    /// Encrypts the connections between members, and lets in only those with a certificate. Needs the feature `tls`.
+    pub fn tls(mut self, tls: Tls) -> Self {
+        self.tls = Some(Arc::new(tls));
+        self
+    }
+}
+
+impl ReadTls for Tls {
+    fn read(&self) -> Result<(Arc<Acceptor>, Arc<Connector>), StartError> {
         let files = TlsFiles {
             cert_file: Some(self.certificate.clone()),
             key_file: Some(self.key.clone()),

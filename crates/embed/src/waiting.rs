@@ -101,6 +101,13 @@ impl<T> Waiting<T> {
         lock(&self.0).next_token
     }
 
+    /// A token that no caller gets.
+    pub fn unused_token(&self) -> u64 {
+        let mut callers = lock(&self.0);
+        callers.next_token = callers.next_token.wrapping_add(1);
+        callers.next_token.wrapping_sub(1)
+    }
+
     /// True if a caller waits that has come before the one with this token.
     pub fn has_any_before(&self, token: u64) -> bool {
         lock(&self.0).by_token.keys().any(|other| token.wrapping_sub(*other).cast_signed() > 0)

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 /// An example that keeps its data in `dir`. `cargo test` builds all examples before it runs the tests.
-fn example(name: &str, dir: &Path) -> Command {
+pub fn example(name: &str, dir: &Path) -> Command {
     let tests = std::env::current_exe().unwrap();
     let program = tests.parent().and_then(Path::parent).unwrap().join("examples").join(name);
     assert!(program.exists(), "{} is missing: run `cargo build -p kontiki-embed --examples`", program.display());
@@ -61,7 +61,7 @@ fn a_member_can_be_replaced() {
 }
 
 /// Ends the process when the test ends.
-struct Running(Child);
+pub struct Running(pub Child);
 
 impl Drop for Running {
     fn drop(&mut self) {

@@ -1,9 +1,18 @@
 //! Whole nodes, as a program uses them.
 #![allow(clippy::unwrap_used)]
 
+#[path = "../../kontiki/tests/guarantees/authority.rs"]
+mod authority;
 mod cluster;
+mod durable;
 mod examples;
+mod failures;
 mod groups;
 mod histories;
 mod one_node;
+mod operating;
+mod sessions;
+mod sqlite;
 mod support;
+mod threads;
+mod typed;

@@ -98,8 +98,8 @@ async fn a_panic_stops_the_node_and_says_so() {
         let node = builder.in_memory().settings(quick()).start(|_| Broken).await.unwrap();
         let group = node.group(GROUP);
         let proposal = tokio::spawn(async move { group.propose("x").await });
-        assert!(node.stopped().await.contains("panicked"));
-        assert_ne!(proposal.await.ok(), Some(Ok(Bytes::new())));
+        assert!(node.stopped().await.contains("panicked: this is part of the test"));
+        assert_eq!(proposal.await.expect("the panic reaches no caller"), Err(Error::Unknown));
         assert_eq!(node.group(GROUP).propose("x").await, Err(Error::Stopped));
     }
 }

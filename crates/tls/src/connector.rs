@@ -15,6 +15,7 @@ use tokio_rustls::TlsConnector;
 
 use crate::reload::Reloading;
 use crate::rules::{Rules, Servers, Trust, with_reason};
+use crate::usage::TlsUsage;
 use crate::{CertificateProblem, HandshakeError, HandshakeFailure, Role, TlsError, TlsFiles, ciphers, files};
 
 /// A TLS connection that was opened with a [`Connector`].
@@ -31,20 +32,6 @@ pub struct Connector {
     shown: Option<String>,
     usage: TlsUsage,
     source: Option<IpAddr>,
-}
-
-/// Which connections of a member use TLS. With the last two, a cluster can turn it on while it serves, and needs no other
-/// addresses for that: first all members prefer it, and then all require it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum TlsUsage {
-    /// Those whose URL says so.
-    #[default]
-    ByScheme,
-    /// Also the others, unless the handshake fails.
-    Preferred,
-    /// All.
-    Required,
 }
 
 /// The flags of the command line, as in etcdctl.

@@ -6,40 +6,75 @@
 //! is reported, and the old ones stay in use. Sessions are never resumed: the certificate of each new connection is
 //! checked completely, with the current revocation list. An open connection stays open, even if its certificate is
 //! revoked or expires.
+//!
+//! Without the default feature `rustls`, which needs a C compiler, there are only connections without TLS.
 
+#[cfg(not(feature = "rustls"))]
+mod absent;
+#[cfg(feature = "rustls")]
 mod acceptor;
+#[cfg(feature = "rustls")]
 mod ciphers;
+#[cfg(feature = "rustls")]
 mod connector;
 mod error;
+#[cfg(feature = "rustls")]
 mod explained;
+#[cfg(feature = "rustls")]
+mod failure;
+#[cfg(feature = "rustls")]
 mod files;
+#[cfg(feature = "rustls")]
 mod keys;
+#[cfg(feature = "rustls")]
 mod linger;
+#[cfg(feature = "rustls")]
 mod pem;
 mod plain;
+#[cfg(feature = "rustls")]
 mod reload;
+#[cfg(feature = "rustls")]
 mod role;
+#[cfg(feature = "rustls")]
 mod rules;
+#[cfg(feature = "rustls")]
 mod san;
+#[cfg(feature = "rustls")]
 mod self_signed;
+#[cfg(feature = "rustls")]
 mod socket;
+mod usage;
+#[cfg(feature = "rustls")]
 mod validity;
+#[cfg(feature = "rustls")]
 mod x509;
 
 use std::path::PathBuf;
 
+#[cfg(not(feature = "rustls"))]
+pub use absent::{Accepted, Acceptor, ClientStream, Connector, TlsSocket, explain};
+#[cfg(feature = "rustls")]
 pub use acceptor::{Accepted, Acceptor};
-pub use connector::{ClientStream, Connector, ConnectorFiles, TlsUsage};
-pub use error::{
-    CERTIFICATE_REFUSED, CERTIFICATE_WANTED, CertificateProblem, HandshakeError, HandshakeFailure, TlsError, explain,
-};
+#[cfg(feature = "rustls")]
+pub use connector::{ClientStream, Connector, ConnectorFiles};
+pub use error::{HandshakeError, TlsError};
+#[cfg(feature = "rustls")]
 pub use explained::Explained;
+#[cfg(feature = "rustls")]
+pub use failure::{CERTIFICATE_REFUSED, CERTIFICATE_WANTED, CertificateProblem, HandshakeFailure, explain};
+#[cfg(feature = "rustls")]
 pub use keys::TokenKey;
+#[cfg(feature = "rustls")]
 pub use linger::linger;
 pub use plain::PlainSocket;
+#[cfg(feature = "rustls")]
 pub use role::Role;
+#[cfg(feature = "rustls")]
 pub use self_signed::self_signed;
+#[cfg(feature = "rustls")]
 pub use socket::TlsSocket;
+pub use usage::TlsUsage;
+#[cfg(feature = "rustls")]
 pub use validity::Validity;
 
 /// The TLS flags for the client port or the peer port of a member (etcd's `--…` and `--peer-…`).

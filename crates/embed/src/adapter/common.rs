@@ -1,57 +1,98 @@
 //! What the adapters of all groups of a node share.
 
-use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
 use kontiki_engine::{ChangeOutcome, Configurations};
-use kontiki_raft::{Configuration, GroupId, Incarnation, NodeId};
+use kontiki_raft::{Configuration, GroupId, NodeId};
 use kontiki_world::Entropy;
 
+use crate::batch::Failure;
 use crate::error::Error;
+use crate::incarnations::Incarnations;
+use crate::place::Place;
+use crate::remote::{Change, Changes};
 use crate::replicas::Replicas;
 use crate::states::States;
 use crate::waiting::{Waiting, lock};
+use crate::workers::Workers;
 
-/// Makes a new state machine for a group.
-pub type Make<M> = Box<dyn Fn(GroupId) -> M + Send + Sync>;
+/// Opens the state machine of a group.
+pub type Make<M> = Box<dyn Fn(&Place<'_>) -> Result<M, Failure> + Send + Sync>;
+
+/// The program's state machines, and where they run.
+pub struct Machines<M> {
+    pub make: Make<M>,
+    pub workers: Arc<dyn Workers>,
+    /// Has a directory for each durable one.
+    pub dir: PathBuf,
+    /// False if the disk is simulated.
+    pub has_real_files: bool,
+}
+
+/// What a group needs of its node.
+pub enum Signal {
+    /// A turn of the engine.
+    Wake,
+    /// A change with this number.
+    Change(u64, Change),
+    /// The replica must stop.
+    Halt,
+    /// The node must stop, for this reason.
+    Stop(String),
+}
+
+pub type Signals = Box<dyn Fn(GroupId, Signal) + Send + Sync>;
 
 /// What the adapters of all groups of a node share.
 pub struct Common<M> {
     /// This member.
     pub member: NodeId,
-    pub incarnation: Incarnation,
+    pub incarnations: Incarnations,
     pub entropy: Arc<dyn Entropy>,
     pub replicas: Replicas<M>,
     pub states: States,
     configurations: Mutex<Configurations>,
     /// Set when the members of a group may have changed.
     pub has_other_members: AtomicBool,
-    pub make: Make<M>,
-    /// Callers that wait for the result of a command, or until a group is created or removed.
+    pub machines: Machines<M>,
+    /// Set before the first turn.
+    pub signals: OnceLock<Signals>,
+    /// Callers that wait for the result of a command, for an answer of the leader or a checkpoint, or until a group is created or
+    /// removed.
     pub proposals: Waiting<Result<Bytes, Error>>,
     /// Callers that wait for the end of a change of membership.
     pub changes: Waiting<ChangeOutcome>,
+    pub remote_changes: Changes,
+    pub leader_changes: AtomicU64,
+    /// Set if a durable state machine has come back with less than it had reported as durable.
+    pub broken_promise: OnceLock<String>,
 }
 
 impl<M> Common<M> {
     pub fn new(
         member: NodeId,
-        incarnation: Incarnation,
+        incarnations: Incarnations,
         states: States,
         entropy: Arc<dyn Entropy>,
-        make: Make<M>,
+        machines: Machines<M>,
     ) -> Common<M> {
         Common {
             member,
-            incarnation,
+            incarnations,
             replicas: Replicas::default(),
             states,
             configurations: Mutex::default(),
             has_other_members: AtomicBool::new(true),
-            make,
+            machines,
+            signals: OnceLock::new(),
             proposals: Waiting::new(entropy.draw()),
             changes: Waiting::new(entropy.draw()),
+            remote_changes: Changes::default(),
+            leader_changes: AtomicU64::new(0),
+            broken_promise: OnceLock::new(),
             entropy,
         }
     }
@@ -59,5 +100,16 @@ impl<M> Common<M> {
     /// Returns an equal configuration that other groups may use as well.
     pub fn share(&self, configuration: impl Into<Arc<Configuration>>) -> Arc<Configuration> {
         lock(&self.configurations).share(&configuration.into())
+    }
+
+    pub fn signal(&self, group: GroupId, signal: Signal) {
+        if let Some(signals) = self.signals.get() {
+            signals(group, signal);
+        }
+    }
+
+    /// The directory of a durable state machine.
+    pub fn machine_dir(&self, group: GroupId) -> PathBuf {
+        Path::join(&self.machines.dir, group.0.to_string())
     }
 }

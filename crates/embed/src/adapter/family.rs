@@ -3,85 +3,134 @@
 //! A node that has a group also has all groups that were split off from it. Where it has not executed the command, or was
 //! not a member then, the new replica is empty, and waits for a snapshot.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use kontiki_engine::{NewGroup, NotCreated};
-use kontiki_raft::{Configuration, GroupId};
+use kontiki_engine::{FIRST_STATE, NewGroup, NotCreated};
+use kontiki_raft::{Configuration, GroupId, Index, SnapshotMeta};
 
 use crate::adapter::Adapter;
-use crate::adapter::common::Common;
+use crate::adapter::checkpoints::Capture;
+use crate::adapter::common::{Common, Signal};
+use crate::batch::{BatchMachine, Failure};
 use crate::entry::Proposer;
 use crate::error::Error;
-use crate::machine::StateMachine;
+use crate::panics::catch;
 use crate::replica::Replica;
+use crate::state::State;
+use crate::waiting::lock;
 
-/// What few groups need.
-pub struct Family<M> {
-    /// All groups that were split off from this one.
-    children: Vec<GroupId>,
-    /// Those that the engine has not taken yet.
-    new: Vec<NewGroup<Adapter<M>>>,
-    /// The caller that waits until this group is created.
-    creator: Option<u64>,
+/// The groups that tasks have made, and the engine has not taken yet. Each task that may add one has a clone.
+pub type Born<M> = Arc<Mutex<Vec<NewGroup<Adapter<M>>>>>;
+
+/// The sole right to create a group. It ends when this is dropped.
+pub struct Reservation<M> {
+    common: Arc<Common<M>>,
+    pub group: GroupId,
+    pub was_removed: bool,
 }
 
-impl<M> Default for Family<M> {
-    fn default() -> Family<M> {
-        Family { children: Vec::new(), new: Vec::new(), creator: None }
+impl<M> Reservation<M> {
+    pub fn new(common: &Arc<Common<M>>, group: GroupId) -> Result<Reservation<M>, Error> {
+        Ok(Reservation { was_removed: common.replicas.reserve(group)?, common: Arc::clone(common), group })
+    }
+
+    /// `None` if the node has the group, or has had it.
+    pub fn if_unknown(common: &Arc<Common<M>>, group: GroupId) -> Option<Reservation<M>> {
+        (!common.replicas.was_removed(group)).then(|| Reservation::new(common, group).ok())?
     }
 }
 
-impl<M: StateMachine> Adapter<M> {
-    /// A new replica with its first members and its first state. Without them, it joins a group that exists.
+impl<M> Drop for Reservation<M> {
+    fn drop(&mut self) {
+        self.common.replicas.release(self.group);
+    }
+}
+
+impl<M: BatchMachine> Adapter<M> {
+    /// A new replica with its first members and its first state. Without them, it joins a group that exists. This runs the program's
+    /// code.
     pub fn new_group(
+        reservation: Reservation<M>,
+        first: Option<(Arc<Configuration>, State<M>)>,
+    ) -> Result<NewGroup<Adapter<M>>, Failure> {
+        Adapter::make_group(&Arc::clone(&reservation.common), reservation.group, Some(reservation), first)
+    }
+
+    fn make_group(
         common: &Arc<Common<M>>,
         group: GroupId,
-        first: Option<(Arc<Configuration>, M)>,
-        creator: Option<u64>,
-    ) -> NewGroup<Adapter<M>> {
-        let (configuration, machine) =
-            first.unwrap_or_else(|| (common.share(Configuration::default()), (common.make)(group)));
-        let replica = Arc::new(Replica::new(group, Arc::clone(&configuration)));
-        let family = Some(Box::new(Family { creator, ..Family::default() }));
-        let machine = Adapter { family, ..Adapter::new(Arc::clone(common), replica, machine) };
-        NewGroup { group, configuration, incarnation: Some(common.incarnation), seed: common.entropy.draw(), machine }
+        reservation: Option<Reservation<M>>,
+        first: Option<(Arc<Configuration>, State<M>)>,
+    ) -> Result<NewGroup<Adapter<M>>, Failure> {
+        assert!(reservation.is_some() || !M::DURABLE, "only the holder of a reservation touches the files of a group");
+        let (configuration, state, capture) = match first {
+            Some((configuration, mut state)) => {
+                let meta = SnapshotMeta { position: FIRST_STATE, configuration: Arc::clone(&configuration) };
+                let capture = Capture::finished(FIRST_STATE, catch(|| state.checkpoint(meta))?);
+                (configuration, state, Some(capture))
+            }
+            None => (common.share(Configuration::default()), common.new_state(group)?, None),
+        };
+        let applied = if capture.is_some() { FIRST_STATE.index } else { Index(0) };
+        let replica = Arc::new(Replica::new(group, Arc::clone(&configuration), state, applied));
+        let mut machine = Adapter::new(Arc::clone(common), replica);
+        (machine.work().capture, machine.work().reservation) = (capture, reservation);
+        let incarnation = Some(common.incarnations.of(group));
+        Ok(NewGroup { group, configuration, incarnation, seed: common.entropy.draw(), machine })
     }
 
-    /// Executes a split. If it succeeds, the new group answers the caller.
-    pub(super) fn split(&mut self, proposer: Proposer, child: GroupId, argument: &[u8]) -> Result<(), Error> {
-        let state = self.machine.split(child, argument).map_err(|reason| Error::Rejected { reason })?;
+    /// The caller with this token waits until the group is created.
+    pub fn set_creator(&mut self, token: Option<u64>) {
+        self.work().creator = token;
+    }
+
+    /// Lets the state machine execute a split. If it succeeds, the new group answers the caller.
+    pub(super) fn split(&mut self, index: Index, proposer: Proposer, child: GroupId, argument: Bytes) {
         // These are the members at this entry of the log, so all replicas found the new group with the same ones.
-        let (members, own) = (self.replica.configuration(), self.common.member);
-        let is_member = members.is_member(own)
-            && members.attributes(own).incarnation.is_none_or(|disk| disk == self.common.incarnation);
-        let creator = (proposer.member == own).then_some(proposer.token);
-        let family = self.family.get_or_insert_default();
-        family.children.push(child);
-        family.new.push(Adapter::new_group(&self.common, child, is_member.then_some((members, state)), creator));
-        Ok(())
+        let (members, born) = (self.replica.configuration(), self.born());
+        let creator = (proposer.member == self.common.member).then_some(proposer.token);
+        self.change(move |common, replica, mut state| {
+            let part = match M::DURABLE {
+                true => Err("a durable state machine cannot be split".to_owned()),
+                false => state.machine.split_state(child, &argument),
+            };
+            replica.note_applied(index, 1, Vec::new());
+            let refuse = |error| common.proposals.answer(creator.map(|token| (token, Err(error))));
+            match part {
+                Err(reason) => refuse(Error::Rejected { reason }),
+                Ok(part) => {
+                    state.add_children(&[child]);
+                    let (own, incarnation) = (common.member, common.incarnations.of(replica.id));
+                    let is_member = members.is_member(own)
+                        && members.attributes(own).incarnation.is_none_or(|disk| disk == incarnation);
+                    let mut new =
+                        child_of(common, replica.id, child, is_member.then_some((members, State::new(part))))?;
+                    new.machine.set_creator(creator);
+                    lock(&born).push(new);
+                }
+            }
+            drop(born);
+            common.signal(replica.id, Signal::Wake);
+            Ok(state)
+        });
     }
 
-    /// The groups that were split off from this one.
-    pub fn children(&self) -> &[GroupId] {
-        self.family.as_ref().map_or(&[], |family| &family.children)
-    }
-
-    pub(super) fn set_children(&mut self, children: Vec<GroupId>) {
-        if self.family.is_some() || !children.is_empty() {
-            self.family.get_or_insert_default().children = children;
-        }
-    }
-
-    /// A snapshot was installed. It may name groups that this node does not have yet.
-    pub(super) fn join_children(&mut self) {
-        let Some(family) = &mut self.family else { return };
-        let missing = family.children.iter().filter(|child| self.common.replicas.get(**child).is_none());
-        family.new.extend(missing.map(|child| Adapter::new_group(&self.common, *child, None, None)));
+    pub(super) fn born(&mut self) -> Born<M> {
+        Arc::clone(self.work().born.get_or_insert_default())
     }
 
     pub(super) fn take_new_groups(&mut self) -> Vec<NewGroup<Adapter<M>>> {
-        self.family.as_mut().map(|family| std::mem::take(&mut family.new)).unwrap_or_default()
+        let Some(work) = self.work.as_mut().filter(|work| work.born.is_some()) else { return Vec::new() };
+        // The count comes first: after the last task has ended, nothing can be added.
+        let is_last = work.born.as_ref().is_some_and(|born| Arc::strong_count(born) == 1);
+        let new = work.born.as_ref().map(|born| std::mem::take(&mut *lock(born))).unwrap_or_default();
+        work.born.take_if(|_| is_last);
+        // No checkpoint begins until a quorum has these groups, and entries must not wait for that.
+        if !new.is_empty() && work.capture.take().is_some() {
+            self.common.signal(self.replica.id, Signal::Wake);
+        }
+        new
     }
 
     /// The engine has created this replica, or refused to.
@@ -90,12 +139,57 @@ impl<M: StateMachine> Adapter<M> {
         if result.is_ok() {
             self.common.replicas.insert(Arc::clone(&self.replica));
         }
-        if let Some(token) = self.family.take().and_then(|family| family.creator) {
-            let refused = |why| match why {
-                NotCreated::Exists => Error::GroupExists { group: self.group() },
-                _ => Error::Rejected { reason: format!("group {} cannot be created: {why}", self.group().0) },
-            };
+        self.work().reservation = None;
+        if let Some(token) = self.work().creator.take() {
+            let refused = |why| not_created(self.group(), why);
             self.common.proposals.answer([(token, result.map(|()| Bytes::new()).map_err(refused))]);
         }
     }
+}
+
+pub fn not_created(group: GroupId, why: NotCreated) -> Error {
+    match why {
+        NotCreated::Exists => Error::GroupExists { group },
+        NotCreated::Removed => Error::Rejected {
+            reason: format!(
+                "group {} was removed from this member: choose another number, or use Node::rejoin_group",
+                group.0
+            ),
+        },
+        _ => Error::Rejected { reason: format!("group {} cannot be created: {why}", group.0) },
+    }
+}
+
+/// The replica of a group that a split has made. After a restart the node has it already. The engine then refuses it, but must see it,
+/// because the parent makes no checkpoint until the child is safe.
+fn child_of<M: BatchMachine>(
+    common: &Arc<Common<M>>,
+    parent: GroupId,
+    child: GroupId,
+    first: Option<(Arc<Configuration>, State<M>)>,
+) -> Result<NewGroup<Adapter<M>>, Failure> {
+    let reservation = Reservation::if_unknown(common, child);
+    if reservation.is_some() {
+        inherit(common, parent, child)?;
+    }
+    Adapter::make_group(common, child, reservation, first)
+}
+
+/// A child begins with the members of its parent, and so with their incarnations.
+fn inherit<M>(common: &Common<M>, parent: GroupId, child: GroupId) -> Result<(), Failure> {
+    Ok(common.incarnations.set(&*common.states.disk, child, common.incarnations.of(parent))?)
+}
+
+/// Empty replicas of those children of a state that this node has never had.
+pub fn missing_children<M: BatchMachine>(
+    common: &Arc<Common<M>>,
+    parent: GroupId,
+    children: &[GroupId],
+) -> Result<Vec<NewGroup<Adapter<M>>>, Failure> {
+    let missing = children.iter().filter_map(|child| Reservation::if_unknown(common, *child));
+    let join = |reservation: Reservation<M>| {
+        inherit(common, parent, reservation.group)?;
+        Adapter::new_group(reservation, None)
+    };
+    missing.map(join).collect()
 }

@@ -1,4 +1,4 @@
-//! Reads checkpoints: to make a state machine, to send them to another member, and to search for damage.
+//! Reads checkpoints: to send them to another member, and to search for damage.
 
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
@@ -7,9 +7,7 @@ use bytes::Bytes;
 use kontiki_engine::{MachineError, ScrubbedState, SnapshotSource};
 use kontiki_raft::{Configuration, GroupId, Index, LogPosition, SnapshotMeta};
 
-use crate::adapter::common::Common;
 use crate::checked::Reader;
-use crate::machine::{RestoreError, StateMachine};
 use crate::states::{Checkpoint, States, Unusable};
 
 /// How much of a checkpoint is checked at a time.
@@ -29,39 +27,6 @@ impl Default for Saved {
         static NOBODY: LazyLock<Arc<Configuration>> = LazyLock::new(Arc::default);
         let meta = SnapshotMeta { position: LogPosition::START, configuration: Arc::clone(&NOBODY) };
         Saved { meta, bytes: 0 }
-    }
-}
-
-/// The content of a checkpoint.
-pub struct Loaded<M> {
-    pub machine: M,
-    pub saved: Saved,
-    pub children: Vec<GroupId>,
-}
-
-/// Why a state cannot be loaded.
-pub enum LoadError {
-    /// The file is damaged or cannot be opened.
-    File(Unusable),
-    /// The file is whole, but the state machine does not accept it.
-    Refused(PathBuf, RestoreError),
-}
-
-/// Makes a state machine from a checkpoint.
-pub fn load<M: StateMachine>(
-    common: &Common<M>,
-    group: GroupId,
-    opened: Result<Checkpoint, Unusable>,
-) -> Result<Loaded<M>, LoadError> {
-    let Checkpoint { mut head, mut reader, path } = opened.map_err(LoadError::File)?;
-    head.meta.configuration = common.share(head.meta.configuration);
-    let (mut machine, saved) = ((common.make)(group), Saved { meta: head.meta, bytes: reader.bytes() });
-    let restored = machine.restore(&mut reader);
-    match (reader.finish(), restored) {
-        // If the file is damaged, that explains an error of the state machine.
-        (Err(problem), _) => Err(LoadError::File(Unusable { path, problem })),
-        (Ok(()), Err(error)) => Err(LoadError::Refused(path, error)),
-        (Ok(()), Ok(())) => Ok(Loaded { machine, saved, children: head.children }),
     }
 }
 

@@ -1,5 +1,5 @@
 //! A snapshot that arrives from another member. It is written, checked and read on another thread, so the engine only
-//! has to exchange the state machine.
+//! has to give the file its name. A durable state machine reads it only after that, because the old state must go first.
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -10,10 +10,12 @@ use kontiki_raft::{GroupId, SnapshotMeta};
 use kontiki_world::{File, OpenMode, is_full};
 
 use crate::adapter::common::Common;
-use crate::adapter::reading::{LoadError, Loaded, load};
+use crate::adapter::opening::LoadError;
+use crate::adapter::reading::Saved;
+use crate::batch::BatchMachine;
 use crate::checked::{Problem, Reader};
-use crate::machine::StateMachine;
-use crate::states::{Checkpoint, disk_failure};
+use crate::state::State;
+use crate::states::{Checkpoint, Unusable, disk_failure};
 use crate::waiting::lock;
 
 /// A snapshot that is being received.
@@ -27,11 +29,32 @@ struct Progress<M> {
     /// Opened for the first part.
     file: Option<Arc<dyn File>>,
     bytes: u64,
-    /// The state machine with the new state, after the last part.
-    ready: Option<Loaded<M>>,
+    /// Set after the last part.
+    ready: Option<(Received<M>, Saved)>,
 }
 
-impl<M: StateMachine> Receiving<M> {
+/// A snapshot that is complete.
+pub enum Received<M> {
+    State(State<M>),
+    /// For a durable state machine.
+    File(Checkpoint),
+}
+
+fn read<M: BatchMachine>(
+    common: &Common<M>,
+    group: GroupId,
+    file: Checkpoint,
+) -> Result<(Received<M>, Saved), LoadError> {
+    if !M::DURABLE {
+        return common.load(group, file).map(|(state, saved)| (Received::State(state), saved));
+    }
+    let checked = file.reader.again().and_then(Reader::finish);
+    checked.map_err(|problem| LoadError::File(Unusable { path: file.path.clone(), problem }))?;
+    let saved = Saved { meta: file.head.meta.clone(), bytes: file.reader.bytes() };
+    Ok((Received::File(file), saved))
+}
+
+impl<M: BatchMachine> Receiving<M> {
     pub fn new(meta: SnapshotMeta) -> Receiving<M> {
         Receiving { meta, progress: Mutex::new(Progress { file: None, bytes: 0, ready: None }) }
     }
@@ -48,9 +71,10 @@ impl<M: StateMachine> Receiving<M> {
             Err(error) => return Err(disk_failure(group, &path, &error)),
         }
         let reader = Reader::open(&*common.states.disk, &path).and_then(|reader| reader.ok_or(Problem::Damaged(0)));
-        match load(common, group, Checkpoint::begin(reader, group, path)) {
-            Ok(loaded) if loaded.saved.meta == self.meta => {
-                progress.ready = Some(loaded);
+        let file = Checkpoint::begin(reader, group, path).map_err(LoadError::File);
+        match file.and_then(|file| read(common, group, file)) {
+            Ok((received, saved)) if saved.meta == self.meta => {
+                progress.ready = Some((received, saved));
                 Ok(true)
             }
             Ok(_) => {
@@ -62,7 +86,7 @@ impl<M: StateMachine> Receiving<M> {
                 Ok(false)
             }
             Err(LoadError::File(file)) => Err(file.of(group)),
-            Err(LoadError::Refused(_, error)) => {
+            Err(LoadError::Refused(_, error) | LoadError::Machine(error)) => {
                 tracing::error!(
                     group = group.0,
                     %error,
@@ -74,8 +98,8 @@ impl<M: StateMachine> Receiving<M> {
         }
     }
 
-    /// The state machine with the new state, once everything has arrived.
-    pub fn take_ready(&self) -> Option<Loaded<M>> {
+    /// The snapshot, once everything has arrived.
+    pub fn take_ready(&self) -> Option<(Received<M>, Saved)> {
         lock(&self.progress).ready.take()
     }
 }

@@ -1,19 +1,33 @@
 //! The adapter, as the engine calls it.
 
-use kontiki_raft::{Incarnation, Index, NodeId, Term};
+use kontiki_raft::{Incarnation, NodeId, Term};
 use kontiki_world::{Disk, OpenMode, SeededEntropy, SimDisk};
 
 use super::*;
+use crate::adapter::common::Machines;
 use crate::entry::Proposer;
+use crate::incarnations::Incarnations;
 use crate::states::States;
-use crate::tests::Log;
+use crate::tests::{Inline, Log};
 
 const GROUP: GroupId = GroupId(7);
 const MEMBER: NodeId = NodeId(1);
 
 fn common(disk: &SimDisk) -> Arc<Common<Log>> {
-    let states = States::new(Arc::new(disk.clone()), "/states".into());
-    Arc::new(Common::new(MEMBER, Incarnation(1), states, Arc::new(SeededEntropy::new(1)), Box::new(|_| Log::default())))
+    common_on(Arc::new(disk.clone()))
+}
+
+fn common_on(disk: Arc<dyn Disk>) -> Arc<Common<Log>> {
+    let incarnations = Incarnations::open(&SimDisk::new(1), "/returned".into(), Incarnation(1)).unwrap();
+    let (make, workers) = (Box::new(|_: &crate::Place<'_>| Ok(Log::default())), Arc::new(Inline));
+    let machines = Machines { make, workers, dir: "/machines".into(), has_real_files: false };
+    Arc::new(Common::new(
+        MEMBER,
+        incarnations,
+        States::new(disk, "/states".into()),
+        Arc::new(SeededEntropy::new(1)),
+        machines,
+    ))
 }
 
 fn open(disk: &SimDisk) -> Adapter<Log> {
@@ -22,7 +36,13 @@ fn open(disk: &SimDisk) -> Adapter<Log> {
 
 fn open_group(common: &Arc<Common<Log>>, group: GroupId) -> Adapter<Log> {
     let stored = common.states.list().unwrap().remove(&group).unwrap_or_default();
-    Adapter::open(Arc::clone(common), Arc::new(Replica::new(group, Arc::default())), stored).unwrap()
+    Adapter::open(common, group, Arc::default(), common.find_state(group, stored).unwrap())
+}
+
+impl Adapter<Log> {
+    fn machine(&self) -> Log {
+        Log(lock(&self.replica.lane).state().unwrap().machine.0.clone())
+    }
 }
 
 /// A command that makes a state too large for a bundle.
@@ -41,7 +61,7 @@ fn at(index: u64) -> LogPosition {
 /// Applies commands, each as one entry, from this index on.
 fn apply(adapter: &mut Adapter<Log>, first: u64, commands: &[&str]) {
     let entries = (first..).zip(commands).map(|(index, command)| {
-        let payload = entry::encode(Proposer { member: NodeId(2), token: 0 }, Command::Apply(command.as_bytes()));
+        let payload = entry::encode(Proposer { member: NodeId(2), token: 0 }, Request::Apply(command.as_bytes()));
         Committed { index: Index(index), term: Term(1), command: Some(payload.slice(1..)), configuration: None }
     });
     adapter.apply(entries.collect()).unwrap();
@@ -84,7 +104,7 @@ fn a_checkpoint_comes_back_after_a_restart() {
 
     disk.crash();
     let again = open(&disk);
-    assert_eq!(again.machine, Log(vec![b"a".to_vec(), b"b".to_vec()]));
+    assert_eq!(again.machine(), Log(vec![b"a".to_vec(), b"b".to_vec()]));
     assert_eq!(again.checkpointed(), SnapshotMeta { position: at(2), configuration: members() });
     assert_eq!(again.replica.members().voters, [1, 2, 3].map(NodeId));
 }
@@ -101,7 +121,7 @@ fn a_damaged_checkpoint_is_given_up() {
 
     let mut again = open(&disk);
     assert!(again.state_lost());
-    assert_eq!(again.machine, Log::default());
+    assert_eq!(again.machine(), Log::default());
     again.lose_state().unwrap();
     assert!(!disk.exists(&again.common.states.path(GROUP)).unwrap());
     apply(&mut again, 1, &[&large()]);
@@ -132,13 +152,13 @@ fn a_snapshot_replaces_the_state_of_another_member() {
 
     let (meta, whole) = send(&mut adapter, &mut other);
     assert!(whole);
-    assert_eq!(other.machine.0.len(), 1, "the present state stays until the engine installs the new one");
+    assert_eq!(other.machine().0.len(), 1, "the present state stays until the engine installs the new one");
     other.install(&meta).unwrap();
     late().unwrap(); // its state was replaced, so its file must not be used
-    assert_eq!(other.machine, adapter.machine);
+    assert_eq!(other.machine(), adapter.machine());
     assert_eq!(other.checkpointed(), meta);
     other_disk.crash();
-    assert_eq!(open(&other_disk).machine, adapter.machine);
+    assert_eq!(open(&other_disk).machine(), adapter.machine());
 }
 
 #[test]
@@ -164,8 +184,8 @@ fn a_refused_command_is_reported_to_its_caller() {
     let adapter = &mut open(&SimDisk::new(1));
     let common = Arc::clone(&adapter.common);
     let expected = common.proposals.expect(1).unwrap();
-    let payload = entry::encode(Proposer { member: MEMBER, token: expected.token() }, Command::Apply(b"a"));
-    let foreign = entry::encode(Proposer { member: NodeId(9), token: expected.token() }, Command::Apply(b"a"));
+    let payload = entry::encode(Proposer { member: MEMBER, token: expected.token() }, Request::Apply(b"a"));
+    let foreign = entry::encode(Proposer { member: NodeId(9), token: expected.token() }, Request::Apply(b"a"));
     adapter.refused(foreign, NotTaken::TooMuch);
     adapter.refused(payload, NotTaken::TooMuch);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
@@ -188,7 +208,7 @@ fn small_checkpoints_share_their_syncs_but_not_their_damage() {
     disk.open(&shared.states.bundle_path(GROUP), OpenMode::Existing).unwrap().write_all_at(&[0xff], 30).unwrap();
     for mut adapter in adapters {
         let (again, is_damaged) = (open_group(&common(&disk), adapter.group()), adapter.group() == GROUP);
-        assert_eq!((again.state_lost(), again.machine == adapter.machine), (is_damaged, !is_damaged));
+        assert_eq!((again.state_lost(), again.machine() == adapter.machine()), (is_damaged, !is_damaged));
         assert_eq!(adapter.scrub_job().unwrap()().is_err(), is_damaged);
     }
 }
@@ -198,11 +218,11 @@ fn a_state_moves_between_the_bundle_and_its_own_file() {
     let disk = SimDisk::new(1);
     for (index, command) in (1..).zip(["small", &large(), "small again"]) {
         let mut adapter = open(&disk);
-        adapter.machine = Log::default();
+        adapter.change(|_, _, _| Ok(State::new(Log::default())));
         apply(&mut adapter, index, &[command]);
         checkpoint(&mut adapter, index);
         disk.crash();
-        assert_eq!(open(&disk).machine, adapter.machine);
+        assert_eq!(open(&disk).machine(), adapter.machine());
         assert_eq!(disk.exists(&adapter.common.states.path(GROUP)).unwrap(), index == 2);
     }
     open(&disk).removed().unwrap()().unwrap();
@@ -214,8 +234,7 @@ fn a_full_disk_postpones_a_checkpoint_and_refuses_commands_meanwhile() {
     for command in ["small".to_owned(), large()] {
         let (inner, second) = (SimDisk::new(1), Duration::from_secs(1));
         let disk = Arc::new(kontiki_world::FaultyDisk::new(Arc::new(inner.clone()), 1));
-        let (states, entropy) = (States::new(disk.clone(), "/states".into()), Arc::new(SeededEntropy::new(1)));
-        let common = Arc::new(Common::new(MEMBER, Incarnation(1), states, entropy, Box::new(|_| Log::default())));
+        let common = common_on(disk.clone());
         let mut adapter = open_group(&common, GROUP);
         apply(&mut adapter, 1, &[&command]);
         disk.full(Some(0));

@@ -4,15 +4,14 @@ use std::io::Read;
 
 use bytes::Bytes;
 use kontiki_engine::{FIRST_STATE, StateMachine as _};
-use kontiki_sim::Action;
 use kontiki_sim::mistakes::{self, Witness};
 
 use super::*;
 use crate::error::Error;
-use crate::machine::{RestoreError, Snapshot};
+use crate::machine::{RestoreError, Snapshot, StateMachine};
 
 /// Coins with numbers. A split takes half of them away.
-#[derive(Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 struct Purse {
     coins: Vec<u64>,
     children: Vec<u64>,
@@ -42,6 +41,10 @@ impl StateMachine for Purse {
         *self = Purse { coins: numbers.by_ref().take(count).collect(), children: numbers.collect() };
         Ok(())
     }
+}
+
+fn purse(engine: &Engine<Adapter<Purse>>, group: GroupId) -> Option<Purse> {
+    Some(lock(&engine.machine(group)?.replica().lane).state()?.machine.clone())
 }
 
 /// For each coin, whether it must be there at the end. `None` if nobody knows.
@@ -75,11 +78,11 @@ fn check_splits(seed: u64, profile: Profile) -> usize {
     cluster.run_for(Duration::from_secs(60)).unwrap();
     let (mut left, mut groups, mut coins) = (vec![GROUP], 0, BTreeSet::new());
     while let Some(group) = left.pop() {
-        let purse = |id| cluster.engine(id)?.machine(group).map(Adapter::machine);
+        let purse = |id| purse(cluster.engine(id)?, group);
         let leader =
             cluster.leader(group).and_then(purse).unwrap_or_else(|| panic!("seed {seed}: nobody leads {group}"));
         for id in cluster.fit_members(GROUP) {
-            assert_eq!(purse(id), Some(leader), "seed {seed}: {group} at {id}");
+            assert_eq!(purse(id), Some(leader.clone()), "seed {seed}: {group} at {id}");
         }
         assert!(leader.coins.iter().all(|coin| coins.insert(*coin)), "seed {seed}: a coin is there twice");
         left.extend(leader.children.iter().copied().map(GroupId));
@@ -119,8 +122,9 @@ fn no_checkpoint_passes_a_split_before_a_quorum_has_the_new_group() {
         let first = engine.machine(GROUP).unwrap();
         if first.checkpointed().position.index == engine.node(GROUP).unwrap().applied() {
             let is_safe = |child: &GroupId| engine.node(*child).unwrap().commit_index() > FIRST_STATE.index;
-            assert!(first.children().iter().all(is_safe));
-            passed = first.children().len();
+            let Some(Purse { children, .. }) = purse(engine, GROUP) else { continue };
+            assert!(children.iter().copied().map(GroupId).all(|child| is_safe(&child)));
+            passed = children.len();
         }
     }
 }
@@ -132,7 +136,7 @@ impl Witness for Members<Purse> {
     }
 
     fn numbers(&self, _member: NodeId, engine: &Engine<Adapter<Purse>>) -> Vec<u64> {
-        engine.machine(GROUP).map(|adapter| adapter.machine().coins.clone()).unwrap_or_default()
+        purse(engine, GROUP).map(|purse| purse.coins).unwrap_or_default()
     }
 
     fn reports_conflict(&self, member: NodeId) -> bool {

@@ -8,6 +8,18 @@ use crate::checked::{Problem, Reader};
 
 /// A head that has children begins with this number, which no group has.
 const HAS_CHILDREN: u64 = u64::MAX;
+/// A head with other content than a state begins with that number twice, which earlier versions refuse, and one of these.
+const SESSIONS_AND_STATE: u64 = 1;
+const NOTHING: u64 = 2;
+
+/// What follows a head.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Content {
+    State,
+    SessionsAndState,
+    /// The state machine is durable by itself, and has reported that it has everything up to this position.
+    Nothing,
+}
 
 /// What a checkpoint holds beside the state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,11 +28,22 @@ pub struct Head {
     pub meta: SnapshotMeta,
     /// The groups that were split off from this one. A member that receives this checkpoint never sees their commands.
     pub children: Vec<GroupId>,
+    pub content: Content,
 }
 
 impl Head {
+    pub fn of_state(meta: SnapshotMeta, children: Vec<GroupId>) -> Head {
+        Head { meta, children, content: Content::State }
+    }
+
     pub fn encode(&self, group: GroupId) -> BytesMut {
         let mut out = BytesMut::new();
+        let first: &[u64] = match self.content {
+            Content::State => &[],
+            Content::SessionsAndState => &[HAS_CHILDREN, HAS_CHILDREN, SESSIONS_AND_STATE],
+            Content::Nothing => &[HAS_CHILDREN, HAS_CHILDREN, NOTHING],
+        };
+        first.iter().for_each(|number| out.put_u64_le(*number));
         if !self.children.is_empty() {
             out.put_u64_le(HAS_CHILDREN);
             out.put_u64_le(self.children.len() as u64);
@@ -34,19 +57,32 @@ impl Head {
     }
 
     pub fn read(reader: &mut Reader, group: GroupId) -> Result<Head, Problem> {
-        let block = reader.next_block()?.unwrap_or_default();
-        Head::decode(&block, group).ok_or(Problem::Damaged(0)) // the file of another group, or no checkpoint
+        let (found, head) = Head::read_any(reader)?;
+        if found == group { Ok(head) } else { Err(Problem::Damaged(0)) }
     }
 
-    fn decode(mut block: &[u8], group: GroupId) -> Option<Head> {
+    /// Also returns the group.
+    pub fn read_any(reader: &mut Reader) -> Result<(GroupId, Head), Problem> {
+        Head::decode(&reader.next_block()?.unwrap_or_default()).ok_or(Problem::Damaged(0))
+    }
+
+    fn decode(block: &[u8]) -> Option<(GroupId, Head)> {
+        let (content, mut block) = match block.strip_prefix(&[0xff; 16]) {
+            None => (Content::State, block),
+            Some(mut rest) => match rest.try_get_u64_le().ok()? {
+                SESSIONS_AND_STATE => (Content::SessionsAndState, rest),
+                NOTHING => (Content::Nothing, rest),
+                _ => return None,
+            },
+        };
         let mut next = || block.try_get_u64_le().ok();
-        let (mut found, mut children) = (next()?, Vec::new());
-        if found == HAS_CHILDREN {
+        let (mut group, mut children) = (next()?, Vec::new());
+        if group == HAS_CHILDREN {
             children = (0..next()?).map(|_| next().map(GroupId)).collect::<Option<_>>()?;
-            found = next()?;
+            group = next()?;
         }
         let position = LogPosition { term: Term(next()?), index: Index(next()?) };
         let meta = SnapshotMeta { position, configuration: decode_configuration(block)?.into() };
-        (found == group.0).then_some(Head { meta, children })
+        Some((GroupId(group), Head { meta, children, content }))
     }
 }

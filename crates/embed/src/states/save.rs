@@ -12,6 +12,7 @@ use kontiki_raft::GroupId;
 use kontiki_world::data_dir::give_name;
 use kontiki_world::{Disk, is_full};
 
+use crate::batch::Failure;
 use crate::checked::{Writer, image};
 use crate::machine::Snapshot;
 use crate::states::head::Head;
@@ -163,6 +164,15 @@ impl States {
         let named = if *abandoned { self.disk.remove(&new) } else { give_name(&*self.disk, &new, &path) };
         named.map(|()| Written::File(bytes)).or_else(failed)
     }
+}
+
+/// Writes a complete checkpoint that does not belong into this directory: an export, or a snapshot for another member.
+pub fn write_whole(mut writer: Writer, group: GroupId, head: &Head, snapshot: Snapshot) -> Result<(), Failure> {
+    writer.write_block(&head.encode(group))?;
+    let written = snapshot.write(&mut writer);
+    writer.take_failure().map_or(written, |error| Err(error.into()))?;
+    writer.finish()?;
+    Ok(())
 }
 
 /// Keeps a state in memory while it is small, and begins a file when it turns out to be large.

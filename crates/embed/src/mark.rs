@@ -1,0 +1,67 @@
+//! The records of a durable state machine (docs/internals/formats/embed.md). The first is the *mark*: whose state this is, and how
+//! far it is. The others are the slots of the sessions.
+
+use std::collections::BTreeMap;
+
+use bytes::{Buf, BufMut, BytesMut};
+use kontiki_engine::{decode_configuration, encode_configuration};
+use kontiki_raft::{GroupId, Incarnation, Index, LogPosition, NodeId, SnapshotMeta, Term};
+
+use crate::batch::{Failure, Record};
+use crate::sessions::Sessions;
+
+const VERSION: u8 = 1;
+const MALFORMED: &str = "its records are not as they were given to it: store and return their keys and values unchanged. If a newer \
+                         version of the program has written them, start that one";
+
+/// The replica to which a state belongs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Owner {
+    pub group: GroupId,
+    pub member: NodeId,
+    pub incarnation: Incarnation,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mark {
+    pub owner: Owner,
+    /// The last entry that the state contains, and the members there.
+    pub meta: SnapshotMeta,
+}
+
+impl Mark {
+    /// The records that have changed since the last call.
+    pub fn records(&self, sessions: &mut Sessions) -> Vec<Record> {
+        let Mark { owner: Owner { group, member, incarnation }, meta: SnapshotMeta { position, configuration } } = self;
+        let mut mark = BytesMut::new();
+        mark.put_u8(VERSION);
+        for number in [group.0, member.0, incarnation.0, position.term.0, position.index.0, sessions.slots() as u64] {
+            mark.put_u64_le(number);
+        }
+        encode_configuration(configuration, &mut mark);
+        let slots = sessions.take_changes().map(|(slot, value)| Record { key: slot as u32 + 1, value });
+        [Record { key: 0, value: mark.into() }].into_iter().chain(slots).collect()
+    }
+
+    /// Reads what a state machine has stored. `None` if it is new.
+    pub fn read(records: Vec<Record>) -> Result<Option<(Mark, Sessions)>, Failure> {
+        if records.is_empty() {
+            return Ok(None);
+        }
+        let records = records.into_iter().map(|record| (record.key, record.value)).collect();
+        Ok(Some(Mark::decode(&records).ok_or(MALFORMED)?))
+    }
+
+    fn decode(records: &BTreeMap<u32, Vec<u8>>) -> Option<(Mark, Sessions)> {
+        let mut mark = records.get(&0)?.strip_prefix(&[VERSION])?;
+        let mut next = || mark.try_get_u64_le().ok();
+        let owner = Owner { group: GroupId(next()?), member: NodeId(next()?), incarnation: Incarnation(next()?) };
+        let position = LogPosition { term: Term(next()?), index: Index(next()?) };
+        // There may be more slots, which have come in the snapshot of another member.
+        let mut sessions = Sessions::default();
+        (1..=u32::try_from(next()?).ok()?).try_for_each(|key| sessions.push_slot(records.get(&key)?))?;
+        drop(sessions.take_changes());
+        let configuration = decode_configuration(mark)?.into();
+        Some((Mark { owner, meta: SnapshotMeta { position, configuration } }, sessions))
+    }
+}

@@ -1,0 +1,228 @@
+//! Changes of the members of a group, and of its leader.
+
+use std::time::Duration;
+
+use kontiki_engine::{ChangeOutcome, Event};
+use kontiki_raft::{ChangeRefusal, NodeId};
+
+use crate::batch::BatchMachine;
+use crate::error::Error;
+use crate::group::Group;
+use crate::remote::{Answer, Change, Question};
+
+/// Pause before something is tried again that is not possible yet.
+const AGAIN: Duration = Duration::from_millis(20);
+
+impl<M: BatchMachine> Group<M> {
+    /// A handle whose changes of the members and of the leader work on any member, because it passes them on to the leader:
+    /// `group.via_leader().replace(old, new)`. They never return [`Error::NotLeader`], but [`Error::Unavailable`] if no leader is
+    /// found in time.
+    #[must_use]
+    pub fn via_leader(&self) -> Group<M> {
+        let mut group = self.clone();
+        group.asks_leader = true;
+        group
+    }
+
+    /// Adds a member that receives all commands but does not vote. Its node must be started with
+    /// [`Builder::join`](crate::Builder::join), or call [`Node::join_group`](crate::Node::join_group).
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`] on other members than the leader; see [`Group::via_leader`].
+    pub async fn add_learner(&self, member: NodeId) -> Result<(), Error> {
+        self.change(Change::AddLearner(member)).await
+    }
+
+    /// Gives a learner a vote, as soon as it has received everything.
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`] on other members than the leader; see [`Group::via_leader`]. [`Error::Rejected`] if the learner does not catch up in
+    /// time.
+    pub async fn promote(&self, learner: NodeId) -> Result<(), Error> {
+        let replica = self.member_replica()?;
+        let members = replica.configuration();
+        if let Some(introductions) = self.context.introductions.get()
+            && (replica.status().leads || self.asks_leader)
+            && members.is_learner(learner)
+        {
+            introductions.until_known(learner, &members.voters).await;
+        }
+        self.change(Change::Promote(learner)).await
+    }
+
+    /// Removes a member. It can never come back under the same ID with an empty directory.
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`] on other members than the leader; see [`Group::via_leader`].
+    pub async fn remove(&self, member: NodeId) -> Result<(), Error> {
+        self.change(Change::Remove(member)).await
+    }
+
+    /// Puts a new member in the place of one that is lost: adds it, gives it a vote when it has caught up, and removes the old
+    /// one. Its node must be started as for [`Group::add_learner`]. After an error, call this again: it skips what is done.
+    ///
+    /// # Errors
+    /// As for these three steps.
+    pub async fn replace(&self, old: NodeId, new: NodeId) -> Result<(), Error> {
+        let (replica, rejected) = (self.member_replica()?, |reason| Err(Error::Rejected { reason }));
+        let (status, members) = (replica.status(), || replica.configuration());
+        if old == new {
+            return rejected(format!("{old} cannot replace itself: give the new node another ID"));
+        }
+        if !status.leads && !self.asks_leader {
+            return Err(Error::NotLeader { leader: status.leader });
+        }
+        // The old one is removed last. So if it is missing before the new one votes, its ID is wrong.
+        if !members().is_member(old) && !members().is_voter(new) {
+            return rejected(format!(
+                "{old} is not a member of this group: check its ID. `add_learner` adds a node without removing one"
+            ));
+        }
+        if !members().is_member(new) {
+            self.add_learner(new).await?;
+        }
+        if !members().is_voter(new) {
+            self.promote(new).await?;
+        }
+        if members().is_member(old) { self.remove(old).await } else { Ok(()) }
+    }
+
+    /// Hands the leadership over to another member, for example before this node is shut down.
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`] on other members than the leader; see [`Group::via_leader`]. [`Error::Rejected`] if the other member does not take
+    /// over.
+    pub async fn transfer(&self, to: NodeId) -> Result<(), Error> {
+        let (context, replica) = (&*self.context, self.member_replica()?);
+        let status = replica.status();
+        if !status.leads && !self.asks_leader {
+            return Err(Error::NotLeader { leader: status.leader });
+        }
+        if !replica.members().voters.contains(&to) {
+            return Err(Error::Rejected { reason: format!("{to} is not a voter of this group") });
+        }
+        match self.asks_leader {
+            true => self.change_at_leader(Change::Transfer(to)).await?,
+            false => context.post(Event::Transfer(self.id(), Some(to)))?,
+        }
+        let deadline = context.clock.now() + 2 * context.settings.election_timeout;
+        while replica.status().leader != Some(to) {
+            if context.has_stopped() {
+                return Err(Error::Stopped);
+            }
+            if context.clock.now() >= deadline {
+                return Err(Error::Rejected { reason: format!("{to} has not taken over in time") });
+            }
+            context.pause(AGAIN).await;
+        }
+        Ok(())
+    }
+
+    /// Says who should lead. Among the voters that are up to date, one with the highest priority does, some election timeouts after
+    /// it has become available. The default is 100. A member with 0 never stands for election.
+    ///
+    /// # Errors
+    /// [`Error::NotLeader`] on other members than the leader; see [`Group::via_leader`].
+    pub async fn set_priority(&self, member: NodeId, priority: u8) -> Result<(), Error> {
+        self.change(Change::SetPriority(member, priority)).await
+    }
+
+    /// Changes the membership. What is only too early is tried again until time is up.
+    async fn change(&self, change: Change) -> Result<(), Error> {
+        let context = &*self.context;
+        self.member_replica()?;
+        if let Change::AddLearner(NodeId(0)) = change {
+            return Err(Error::Rejected {
+                reason: "NodeId(0) cannot be a member: number the members from 1".to_owned(),
+            });
+        }
+        let (Ok(change), false) = (change.of_members(), self.asks_leader) else {
+            return self.change_at_leader(change).await;
+        };
+        let deadline = context.deadline();
+        loop {
+            let mut expected = context.common.changes.expect(0)?;
+            context.post(Event::ChangeMembership { group: self.id(), id: expected.token(), changes: vec![change] })?;
+            let outcome = context.until(deadline, expected.result()).await.flatten().ok_or(Error::Unknown)?;
+            if let ChangeOutcome::Refused(ChangeRefusal::NotLeader(leader)) = outcome {
+                return Err(Error::NotLeader { leader });
+            }
+            match outcome.into() {
+                Answer::Done => return Ok(()),
+                Answer::TooEarly(_) if context.clock.now() + AGAIN < deadline => context.pause(AGAIN).await,
+                Answer::TooEarly(reason) | Answer::Refused(reason) => return Err(Error::Rejected { reason }),
+                Answer::Unknown | Answer::UnderWay | Answer::Compared(..) => return Err(Error::Unknown),
+            }
+        }
+    }
+
+    /// Asks the leader for a change, and then again and again how far it is.
+    async fn change_at_leader(&self, change: Change) -> Result<(), Error> {
+        let (context, was_made) = (&*self.context, self.shows(change)?);
+        let (deadline, mut id) = (context.deadline(), context.common.entropy.draw());
+        // Whether a leader may have begun the present attempt, or an earlier one, without saying what has come of it.
+        let (mut is_open, mut has_open_earlier, mut too_early) = (false, false, None);
+        // No attempt begins in the last moment, so that the caller learns why the earlier ones were refused.
+        while context.clock.now() + if is_open { Duration::ZERO } else { context.settings.election_timeout / 2 }
+            < deadline
+        {
+            let knows_leader = self.status()?.leader.is_some();
+            let answer =
+                if knows_leader { self.ask_leader(Question::Change(id, change), deadline).await? } else { None };
+            is_open |= knows_leader;
+            match answer {
+                None | Some(Answer::UnderWay | Answer::Compared(..)) => {}
+                Some(Answer::Done) => return self.wait_until_shown(change, deadline).await.map(drop),
+                Some(Answer::Unknown) => (id, has_open_earlier) = (context.common.entropy.draw(), true),
+                Some(Answer::TooEarly(reason)) => {
+                    (id, is_open, too_early) = (context.common.entropy.draw(), false, Some(reason))
+                }
+                Some(Answer::Refused(reason)) => {
+                    // A new leader refuses what the one before has done for this call.
+                    let until = deadline.min(context.clock.now() + context.settings.election_timeout);
+                    let is_made = !was_made && self.wait_until_shown(change, until).await?;
+                    return if is_made { Ok(()) } else { Err(Error::Rejected { reason }) };
+                }
+            }
+            context.pause(AGAIN).await;
+            // A member that removes itself may never hear the answer.
+            if !was_made && self.shows(change)? {
+                return Ok(());
+            }
+        }
+        if is_open || has_open_earlier {
+            return Err(Error::Unknown);
+        }
+        Err(too_early.map_or(Error::Unavailable, |reason| Error::Rejected { reason }))
+    }
+
+    /// `None` if no leader has answered.
+    async fn ask_leader(&self, question: Question<'_>, deadline: Duration) -> Result<Option<Answer>, Error> {
+        let context = &*self.context;
+        let mut expected = context.common.proposals.expect(0)?;
+        context.post(Event::Call { group: self.id(), id: expected.token(), body: question.encode() })?;
+        let until = deadline.min(context.clock.now() + context.settings.election_timeout);
+        let body = context.until(until, expected.result()).await.flatten().and_then(Result::ok);
+        Ok(body.as_deref().and_then(Answer::decode))
+    }
+
+    /// True if this member knows that the group is as the change would leave it.
+    fn shows(&self, change: Change) -> Result<bool, Error> {
+        let replica = self.replica()?;
+        let (members, status) = (replica.configuration(), replica.status());
+        Ok(match change {
+            Change::AddLearner(id) => members.is_member(id),
+            Change::Promote(id) => members.is_voter(id),
+            Change::Remove(id) => !members.is_member(id) || id == self.context.common.member && status.excluded,
+            Change::SetPriority(id, priority) => members.is_member(id) && members.attributes(id).priority == priority,
+            Change::Transfer(_) => true, // `transfer` waits by itself
+        })
+    }
+
+    async fn wait_until_shown(&self, change: Change, until: Duration) -> Result<bool, Error> {
+        while !self.shows(change)? && self.context.clock.now() < until {
+            self.context.pause(AGAIN).await;
+        }
+        self.shows(change)
+    }
+}

@@ -1,0 +1,51 @@
+//! Where a state machine that is durable by itself keeps its files.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use kontiki_raft::GroupId;
+use kontiki_world::Disk;
+
+use crate::batch::Failure;
+
+/// What the function given to [`Builder::open`](crate::Builder::open) gets, to open the state machine of a group.
+#[derive(Debug)]
+pub struct Place<'a> {
+    pub(crate) group: GroupId,
+    /// `None` unless the state machine is durable.
+    pub(crate) dir: Option<PathBuf>,
+    pub(crate) disk: &'a Arc<dyn Disk>,
+    pub(crate) is_real: bool,
+}
+
+impl Place<'_> {
+    /// The group.
+    #[must_use]
+    pub fn group(&self) -> GroupId {
+        self.group
+    }
+
+    /// A directory for this state machine alone, inside the node's. It exists. The node empties it before the state machine loads a
+    /// snapshot, and when the group is removed; the old state machine is dropped before that.
+    ///
+    /// # Errors
+    /// If the state machine is not [durable](crate::BatchMachine::DURABLE), or the node has no real disk.
+    pub fn dir(&self) -> Result<&Path, Failure> {
+        let (_, dir) = self.disk()?;
+        match self.is_real {
+            true => Ok(dir),
+            false => Err("this node has no real files: use Builder::data_dir, or in the simulator Place::disk".into()),
+        }
+    }
+
+    /// The same directory, and the disk that has it. A state machine that reads and writes through this also works in memory, and
+    /// in the simulator, where it meets power failures and damage.
+    ///
+    /// # Errors
+    /// If the state machine is not [durable](crate::BatchMachine::DURABLE).
+    pub fn disk(&self) -> Result<(&Arc<dyn Disk>, &Path), Failure> {
+        let dir =
+            self.dir.as_deref().ok_or("only a durable state machine has a directory: set BatchMachine::DURABLE")?;
+        Ok((self.disk, dir))
+    }
+}

@@ -1,0 +1,249 @@
+//! The sessions of a group, by which a command that is repeated is executed once (dissertation §6.3).
+//!
+//! Which sessions exist, and the last serial number of each, is replicated state: it follows from the log alone, so
+//! [`SESSIONS_MAX`] is part of the format. The slots, and which results are still kept, may differ between members.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Read};
+
+use bytes::{Buf, BufMut, Bytes};
+use kontiki_raft::Index;
+
+use crate::error::Error;
+
+/// One more session ends the one that was not used for the longest time.
+pub const SESSIONS_MAX: usize = 16_384;
+/// Limit for the results of all sessions of a group. The oldest are dropped first, and the newest never.
+const RESULT_BYTES_MAX: usize = 32 << 20;
+
+#[derive(Debug, PartialEq, Eq)]
+struct Session {
+    id: u64,
+    /// The last entry that has opened it or was executed in it.
+    used: Index,
+    /// Serial number and checksum of its last command; zero before the first.
+    serial: u64,
+    checksum: u32,
+    result: Option<Bytes>,
+}
+
+/// All sessions. Each has a slot, which is the key under which a durable state machine stores it.
+#[derive(Debug, Default)]
+pub struct Sessions {
+    slots: Vec<Option<Session>>,
+    free: Vec<usize>,
+    by_id: BTreeMap<u64, usize>,
+    by_use: BTreeMap<Index, usize>,
+    result_bytes: usize,
+    /// No session that was used before this has a result.
+    first_result: Index,
+    changed: BTreeSet<usize>,
+}
+
+/// What becomes of a command.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Admission {
+    New,
+    Repeated,
+    Refused(Error),
+}
+
+impl Sessions {
+    /// Opens a session with the entry at `index`, and returns its ID. The random number keeps it apart from those of other groups,
+    /// and of a cluster from which the state was exported.
+    pub fn open(&mut self, index: Index, random: u64) -> u64 {
+        if self.by_id.len() == SESSIONS_MAX
+            && let Some((_, &oldest)) = self.by_use.first_key_value()
+        {
+            self.remove(oldest);
+        }
+        // 53 bits, so that it survives as a number in JSON.
+        let mut id = (random ^ index.0).wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 11;
+        while self.by_id.contains_key(&id) {
+            id += 1;
+        }
+        let slot = self.free.pop().unwrap_or(self.slots.len());
+        self.put(slot, Session { id, used: index, serial: 0, checksum: 0, result: None });
+        id
+    }
+
+    pub fn close(&mut self, id: u64) {
+        if let Some(&slot) = self.by_id.get(&id) {
+            self.remove(slot);
+        }
+    }
+
+    /// Decides whether the command at `index` is executed. This never looks at results, which are not known yet for the earlier
+    /// commands of a batch; otherwise it would depend on where the batch begins.
+    pub fn admit(&mut self, index: Index, id: u64, serial: u64, command: &[u8]) -> Admission {
+        let Some((slot, session)) = find(&self.by_id, &mut self.slots, id) else {
+            return Admission::Refused(Error::SessionExpired);
+        };
+        let checksum = crc32c::crc32c(command);
+        if serial > session.serial {
+            self.by_use.remove(&session.used);
+            self.by_use.insert(index, slot);
+            (session.used, session.serial, session.checksum) = (index, serial, checksum);
+            Admission::New
+        } else if serial < session.serial {
+            Admission::Refused(Error::ResultLost)
+        } else if checksum == session.checksum {
+            Admission::Repeated
+        } else {
+            let reason = format!("the session has used the number {serial} for another command: use a higher one");
+            Admission::Refused(Error::Rejected { reason })
+        }
+    }
+
+    /// Keeps the result of a command that was admitted.
+    pub fn keep(&mut self, id: u64, result: &[u8]) {
+        let Some((slot, session)) = find(&self.by_id, &mut self.slots, id) else { return };
+        // A copy, because the result may be a part of something much larger.
+        let former = session.result.replace(Bytes::copy_from_slice(result));
+        self.result_bytes = self.result_bytes + result.len() - former.map_or(0, |former| former.len());
+        self.first_result = self.first_result.min(session.used);
+        self.changed.insert(slot);
+        for (&used, &other) in self.by_use.range(self.first_result..) {
+            if self.result_bytes <= RESULT_BYTES_MAX || other == slot {
+                break;
+            }
+            if let Some(dropped) = self.slots[other].as_mut().and_then(|session| session.result.take()) {
+                self.result_bytes -= dropped.len();
+                self.changed.insert(other);
+            }
+            self.first_result = used;
+        }
+    }
+
+    /// The result of the last command of a session.
+    pub fn result(&self, id: u64) -> Result<Bytes, Error> {
+        let session = self.by_id.get(&id).and_then(|slot| self.slots[*slot].as_ref());
+        session.and_then(|session| session.result.clone()).ok_or(Error::ResultLost)
+    }
+
+    fn put(&mut self, slot: usize, session: Session) {
+        self.by_id.insert(session.id, slot);
+        self.by_use.insert(session.used, slot);
+        self.result_bytes += session.result.as_ref().map_or(0, Bytes::len);
+        self.slots.resize_with(self.slots.len().max(slot + 1), || None);
+        self.slots[slot] = Some(session);
+        self.changed.insert(slot);
+    }
+
+    fn remove(&mut self, slot: usize) {
+        let Some(session) = self.slots[slot].take() else { return };
+        self.by_id.remove(&session.id);
+        self.by_use.remove(&session.used);
+        self.result_bytes -= session.result.map_or(0, |result| result.len());
+        self.free.push(slot);
+        self.changed.insert(slot);
+    }
+
+    pub fn slots(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// The slots that have changed since the last call, with their bytes.
+    pub fn take_changes(&mut self) -> impl Iterator<Item = (usize, Vec<u8>)> {
+        std::mem::take(&mut self.changed).into_iter().map(|slot| (slot, self.encode_slot(slot)))
+    }
+
+    /// A free slot has no bytes.
+    fn encode_slot(&self, slot: usize) -> Vec<u8> {
+        let mut out = Vec::new();
+        if let Some(Session { id, used, serial, checksum, result }) = &self.slots[slot] {
+            [*id, used.0, *serial].into_iter().for_each(|number| out.put_u64_le(number));
+            out.put_u32_le(*checksum);
+            out.put_u8(result.is_some().into());
+            out.put_slice(result.as_deref().unwrap_or_default());
+        }
+        out
+    }
+
+    /// Adds the next slot from its bytes. `None` if they are malformed.
+    pub fn push_slot(&mut self, mut bytes: &[u8]) -> Option<()> {
+        if bytes.is_empty() {
+            self.changed.insert(self.slots.len());
+            self.free.push(self.slots.len());
+            self.slots.push(None);
+            return Some(());
+        }
+        let mut next = || bytes.try_get_u64_le().ok();
+        let (id, used, serial) = (next()?, Index(next()?), next()?);
+        let checksum = bytes.try_get_u32_le().ok()?;
+        let result = (bytes.try_get_u8().ok()? == 1).then(|| Bytes::copy_from_slice(bytes));
+        let is_new = !self.by_id.contains_key(&id) && !self.by_use.contains_key(&used);
+        is_new.then(|| self.put(self.slots.len(), Session { id, used, serial, checksum, result }))
+    }
+
+    /// All sessions, for a snapshot: the number of slots, and each with its length.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut out = (self.slots.len() as u64).to_le_bytes().to_vec();
+        for slot in (0..self.slots.len()).map(|slot| self.encode_slot(slot)) {
+            out.put_u64_le(slot.len() as u64);
+            out.put_slice(&slot);
+        }
+        out
+    }
+
+    pub fn read(from: &mut dyn Read) -> io::Result<Sessions> {
+        let number = |from: &mut dyn Read| {
+            let mut bytes = [0; 8];
+            from.read_exact(&mut bytes).map(|()| u64::from_le_bytes(bytes))
+        };
+        let mut sessions = Sessions::default();
+        for _ in 0..number(from)? {
+            let (length, mut slot) = (number(from)?, Vec::new());
+            from.take(length).read_to_end(&mut slot)?;
+            sessions.push_slot(&slot).ok_or_else(|| io::Error::other("a session is malformed"))?;
+        }
+        Ok(sessions)
+    }
+}
+
+fn find<'s>(
+    by_id: &BTreeMap<u64, usize>,
+    slots: &'s mut [Option<Session>],
+    id: u64,
+) -> Option<(usize, &'s mut Session)> {
+    let slot = *by_id.get(&id)?;
+    Some((slot, slots[slot].as_mut()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_is_executed_once_and_belongs_to_one_command() {
+        let mut sessions = Sessions::default();
+        let id = sessions.open(Index(1), 7);
+        assert_eq!(sessions.admit(Index(2), id, 5, b"pay"), Admission::New);
+        sessions.keep(id, b"paid");
+        let mut sessions = Sessions::read(&mut &sessions.encode()[..]).unwrap();
+        assert_eq!(sessions.admit(Index(3), id, 5, b"pay"), Admission::Repeated);
+        assert_eq!(sessions.result(id).unwrap(), "paid");
+        assert!(matches!(sessions.admit(Index(4), id, 5, b"other"), Admission::Refused(Error::Rejected { .. })));
+        assert_eq!(sessions.admit(Index(5), id, 4, b"late"), Admission::Refused(Error::ResultLost));
+        sessions.close(id);
+        assert_eq!(sessions.admit(Index(6), id, 6, b"pay"), Admission::Refused(Error::SessionExpired));
+        assert_ne!(sessions.open(Index(7), 7), id, "an opening that is repeated does not bring it back");
+    }
+
+    #[test]
+    fn sessions_and_results_are_limited() {
+        let (mut sessions, mut indexes) = (Sessions::default(), (1..).map(Index));
+        let mut next = || indexes.next().unwrap();
+        let ids: Vec<u64> = (0..SESSIONS_MAX).map(|_| sessions.open(next(), 0)).collect();
+        for id in [ids[0], ids[2], ids[3]] {
+            assert_eq!(sessions.admit(next(), id, 1, b""), Admission::New);
+            sessions.keep(id, &vec![0; RESULT_BYTES_MAX / 2]);
+        }
+        sessions.open(next(), 0);
+        assert_eq!(sessions.slots(), SESSIONS_MAX);
+        assert_eq!(sessions.admit(next(), ids[1], 1, b""), Admission::Refused(Error::SessionExpired));
+        assert_eq!(sessions.admit(next(), ids[0], 1, b""), Admission::Repeated, "it is not executed again");
+        assert_eq!(sessions.result(ids[0]), Err(Error::ResultLost));
+        assert!(sessions.result(ids[2]).is_ok() && sessions.result(ids[3]).is_ok());
+    }
+}

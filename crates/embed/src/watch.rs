@@ -1,0 +1,128 @@
+//! Everything that a member knows about a group, and how to wait for its changes.
+
+use std::fmt;
+
+use kontiki_engine::Event;
+use kontiki_raft::{Index, NodeId};
+use tokio::sync::oneshot;
+
+use crate::batch::BatchMachine;
+use crate::digests::Divergence;
+use crate::error::Error;
+use crate::group::Group;
+use crate::replica::{Members, Status};
+
+/// Everything that a member knows about a group. Returned by [`Group::report`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Report {
+    /// The leader, and how far this member is.
+    pub status: Status,
+    /// Voters and learners.
+    pub members: Members,
+    /// On the leader: the other members. Empty on all others.
+    pub followers: Vec<Follower>,
+    /// Why this replica has stopped.
+    pub failure: Option<String>,
+    /// Where the state here has begun to differ from that of another member. The leader knows this of each follower.
+    pub divergence: Option<Divergence>,
+}
+
+/// A member, as its leader sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Follower {
+    /// The member.
+    pub id: NodeId,
+    /// The last entry that it is known to have on disk. Its state machine may be further behind.
+    pub matched: Index,
+    /// How many committed entries it lacks.
+    pub lag: u64,
+    /// False if its connection has ended, or it has not answered for an election timeout.
+    pub reachable: bool,
+}
+
+/// The changes of a group, one after the other. Made by [`Group::watch`].
+pub struct Watch<M: BatchMachine> {
+    group: Group<M>,
+    last: Option<Report>,
+}
+
+impl<M: BatchMachine> fmt::Debug for Watch<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Watch").field("group", &self.group).finish_non_exhaustive()
+    }
+}
+
+impl<M: BatchMachine> Watch<M> {
+    /// Returns the present report at the first call, and then waits for one that differs from the last, without a time limit.
+    /// Changes between two calls are merged, so a slow reader costs nothing. A new term shows that a leader may have been missed.
+    ///
+    /// # Errors
+    /// If the node has stopped, or no longer has the group.
+    pub async fn next(&mut self) -> Result<Report, Error> {
+        let report = self.group.wait_until(|report| Some(report) != self.last.as_ref()).await?;
+        Ok(self.last.insert(report).clone())
+    }
+}
+
+impl<M: BatchMachine> Group<M> {
+    /// Everything that this member knows about the group. This asks no other member, so it may be old.
+    ///
+    /// # Errors
+    /// If the node has stopped without a failure of this replica, or does not have the group.
+    pub async fn report(&self) -> Result<Report, Error> {
+        let (context, replica) = (&*self.context, self.replica()?);
+        let mut peers = Vec::new();
+        if replica.status().leads && !context.has_stopped() {
+            let (sender, answer) = oneshot::channel();
+            context.orders.followers(self.id(), move |peers| drop(sender.send(peers)));
+            // If the node stops now, nobody takes the order.
+            if context.post(Event::Received(Vec::new())).is_ok() {
+                let until = context.clock.now() + context.settings.election_timeout;
+                peers = context.until(until, answer).await.and_then(Result::ok).unwrap_or_default();
+            }
+        }
+        let status = replica.status();
+        if context.has_stopped() && !status.failed {
+            return Err(Error::Stopped);
+        }
+        let followers = peers.into_iter().filter(|_| status.leads).map(|peer| Follower {
+            id: peer.id,
+            matched: peer.match_index,
+            lag: status.committed.0.saturating_sub(peer.match_index.0),
+            reachable: peer.active,
+        });
+        let (members, failure, divergence) = (replica.members(), replica.failure(), replica.divergence());
+        Ok(Report { status, members, followers: followers.collect(), failure, divergence })
+    }
+
+    /// Waits until a report fulfils a condition, without a time limit, and returns it: `wait_until(|it| it.status.leads)`.
+    ///
+    /// # Errors
+    /// If the node stops, or no longer has the group.
+    pub async fn wait_until(&self, mut is_wanted: impl FnMut(&Report) -> bool) -> Result<Report, Error> {
+        let (context, changes) = (&*self.context, self.replica()?.changes());
+        loop {
+            let changed = changes.notified(); // before the report, so that nothing is missed
+            let report = self.report().await?;
+            if is_wanted(&report) {
+                return Ok(report);
+            }
+            if context.has_stopped() {
+                return Err(Error::Stopped);
+            }
+            // Nothing announces the changes of followers, which come with every message.
+            match report.status.leads {
+                true => drop(context.until(context.clock.now() + context.settings.heartbeat_interval, changed).await),
+                false => changed.await,
+            }
+        }
+    }
+
+    /// Follows the changes of the leader, the members, the followers and the progress.
+    #[must_use]
+    pub fn watch(&self) -> Watch<M> {
+        Watch { group: self.clone(), last: None }
+    }
+}

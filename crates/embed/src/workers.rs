@@ -1,0 +1,258 @@
+//! The threads that run the program's code.
+//!
+//! Most jobs take microseconds, and one thread does them best, one after the other: waking another would cost more. But a job may
+//! also take seconds, and must not delay other groups then. So while jobs arrive, a second thread *watches* the queue. If a job has
+//! waited for a whole [`LOOK`], the watcher takes it, and the jobs that are running count as slow: nobody waits for them any more.
+//!
+//! Even one wake-up costs as much as several commands. So a turn of the engine wakes a thread only at its end, and only if a caller
+//! waits. The commands of other members are left to the watcher, which finds many at each look.
+
+use std::cell::Cell;
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+
+use crate::waiting::lock;
+
+/// Time between two looks at the queue.
+const LOOK: Duration = Duration::from_millis(1);
+/// A thread ends after this time without work.
+const IDLE_MAX: Duration = Duration::from_secs(10);
+/// So many jobs can be slow at the same time before others wait for them.
+const THREADS_MAX: usize = 512;
+
+/// An idle queue keeps memory for so many jobs.
+const JOBS_KEPT: usize = 256;
+
+pub type Job = Box<dyn FnOnce() + Send>;
+
+/// Runs jobs, in no certain order: real threads, or the simulator.
+pub trait Workers: Send + Sync {
+    fn run(&self, job: Job);
+
+    /// The same within a turn. The job may wait for a look after the end of the turn.
+    fn defer(&self, job: Job) {
+        self.run(job);
+    }
+
+    /// Somebody waits for a job that was deferred, in this turn or earlier.
+    fn hurry(&self) {}
+
+    fn end_turn(&self) {}
+
+    /// Drops the jobs that have not begun, and waits for the others.
+    fn stop(&self) {}
+
+    /// False if a job must never wait for anything.
+    fn may_block(&self) -> bool {
+        false
+    }
+}
+
+/// As many threads as the slow jobs need, and none while there are no jobs.
+#[derive(Clone)]
+pub struct Threads(Arc<Pool>);
+
+struct Pool {
+    state: Mutex<State>,
+    /// Wakes an idle thread.
+    wake: Condvar,
+    /// Tells [`Workers::stop`] that a job has ended.
+    ended: Condvar,
+    /// The program's runtime, for state machines that wait for futures.
+    runtime: Handle,
+    /// Set within a turn, for its end.
+    has_deferred: AtomicBool,
+    hurries: AtomicBool,
+}
+
+#[derive(Default)]
+struct State {
+    jobs: VecDeque<Job>,
+    /// Number of jobs that were taken from the queue.
+    taken: u64,
+    threads: usize,
+    idle: usize,
+    running: usize,
+    /// The running jobs that have begun in this round, and so are not known to be slow.
+    quick: usize,
+    round: u64,
+    /// A thread is on its way.
+    summoned: bool,
+    watched: bool,
+    stopped: bool,
+}
+
+thread_local! {
+    static IS_WORKER: Cell<bool> = const { Cell::new(false) };
+}
+
+impl Threads {
+    pub fn new(runtime: Handle) -> Threads {
+        Threads(Arc::new(Pool {
+            state: Mutex::default(),
+            wake: Condvar::new(),
+            ended: Condvar::new(),
+            runtime,
+            has_deferred: false.into(),
+            hurries: false.into(),
+        }))
+    }
+
+    /// Calls another thread, unless one will soon look at the queue.
+    fn summon_if_needed(&self, mut state: MutexGuard<'_, State>) {
+        if state.jobs.is_empty() || state.summoned || state.quick > 0 && state.watched {
+            return;
+        }
+        if state.idle > 0 {
+            state.summoned = true;
+            drop(state);
+            self.0.wake.notify_one();
+        } else if state.threads < THREADS_MAX {
+            let threads = self.clone();
+            match std::thread::Builder::new().name("kontiki-apply".to_owned()).spawn(move || threads.work()) {
+                Ok(_) => (state.summoned, state.threads) = (true, state.threads + 1),
+                Err(error) => tracing::error!(%error, "cannot start a thread for state machines, so they wait"),
+            }
+        }
+    }
+
+    fn work(&self) {
+        IS_WORKER.set(true);
+        let _runtime = self.0.runtime.enter();
+        let mut state = lock(&self.0.state);
+        state.summoned = false;
+        // False once it has watched for a whole look in which there was no job.
+        let mut may_watch = true;
+        // True if it takes a job although another thread may do so soon.
+        let mut is_due = false;
+        while !state.stopped {
+            if (is_due || state.quick == 0)
+                && let Some(job) = state.jobs.pop_front()
+            {
+                state = self.run_job(state, job);
+                (may_watch, is_due) = (true, true);
+            } else if may_watch && !state.watched {
+                (state, may_watch, is_due) = self.watch(state);
+            } else {
+                state.idle += 1;
+                state.jobs.shrink_to(JOBS_KEPT);
+                let (woken, time) = self.0.wake.wait_timeout(state, IDLE_MAX).unwrap_or_else(PoisonError::into_inner);
+                state = woken;
+                state.idle -= 1;
+                if !std::mem::take(&mut state.summoned) && time.timed_out() {
+                    break;
+                }
+                (may_watch, is_due) = (true, false);
+            }
+        }
+        state.threads -= 1;
+    }
+
+    fn run_job<'s>(&'s self, mut state: MutexGuard<'s, State>, job: Job) -> MutexGuard<'s, State> {
+        let round = state.round;
+        (state.taken, state.running, state.quick) = (state.taken + 1, state.running + 1, state.quick + 1);
+        self.summon_if_needed(state);
+        // Jobs report the panics of state machines themselves. This is for those in a destructor.
+        drop(std::panic::catch_unwind(std::panic::AssertUnwindSafe(job)));
+        let mut state = lock(&self.0.state);
+        state.running -= 1;
+        state.quick -= usize::from(state.round == round);
+        if state.stopped {
+            self.0.ended.notify_all();
+        }
+        state
+    }
+
+    /// Waits for one look. Returns whether there were jobs meanwhile, and whether one has waited all the time.
+    fn watch<'s>(&'s self, mut state: MutexGuard<'s, State>) -> (MutexGuard<'s, State>, bool, bool) {
+        let (taken, waiting) = (state.taken, state.jobs.len() as u64);
+        state.watched = true;
+        drop(state);
+        std::thread::sleep(LOOK);
+        let mut state = lock(&self.0.state);
+        state.watched = false;
+        let is_late = state.taken < taken + waiting;
+        if is_late {
+            (state.round, state.quick) = (state.round + 1, 0);
+        }
+        let is_busy = state.taken > taken || !state.jobs.is_empty();
+        (state, is_busy, is_late)
+    }
+}
+
+impl Workers for Threads {
+    fn run(&self, job: Job) {
+        let mut state = lock(&self.0.state);
+        if !state.stopped {
+            state.jobs.push_back(job);
+            self.summon_if_needed(state);
+        }
+    }
+
+    fn defer(&self, job: Job) {
+        let mut state = lock(&self.0.state);
+        if !state.stopped {
+            state.jobs.push_back(job);
+            self.0.has_deferred.store(true, Relaxed);
+        }
+    }
+
+    fn hurry(&self) {
+        self.0.hurries.store(true, Relaxed);
+    }
+
+    fn end_turn(&self) {
+        // Only the thread that runs the turn uses the two flags.
+        let take = |flag: &AtomicBool| flag.load(Relaxed) && flag.swap(false, Relaxed);
+        let (has_deferred, hurries) = (take(&self.0.has_deferred), take(&self.0.hurries));
+        if has_deferred || hurries {
+            let state = lock(&self.0.state);
+            if hurries || !state.watched {
+                self.summon_if_needed(state);
+            }
+        }
+    }
+
+    fn stop(&self) {
+        let mut state = lock(&self.0.state);
+        state.stopped = true;
+        let jobs = std::mem::take(&mut state.jobs);
+        drop(state);
+        drop(jobs);
+        self.0.wake.notify_all();
+        // The last handle of a node may be dropped by one of its own jobs.
+        let own = usize::from(IS_WORKER.get());
+        drop(self.0.ended.wait_while(lock(&self.0.state), |state| state.running > own));
+    }
+
+    fn may_block(&self) -> bool {
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Barrier, mpsc};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn slow_jobs_hold_up_no_others() {
+        let (threads, all_run, (done, finished)) =
+            (Threads::new(Handle::current()), Arc::new(Barrier::new(20)), mpsc::channel());
+        for _ in 0..20 {
+            let (all_run, done) = (Arc::clone(&all_run), done.clone());
+            threads.run(Box::new(move || done.send(all_run.wait()).unwrap()));
+        }
+        for _ in 0..20 {
+            finished.recv_timeout(Duration::from_secs(60)).unwrap();
+        }
+        threads.stop();
+        threads.run(Box::new(move || drop(done)));
+        assert_eq!(finished.recv().unwrap_err(), mpsc::RecvError, "a job after the stop is dropped");
+    }
+}
