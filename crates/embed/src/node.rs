@@ -1,51 +1,37 @@
-//! A running node, and how it starts and stops.
+//! A running node: its groups, and how it stops.
+
+mod start;
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_engine::{EngineError, Event, Holding, NewGroup, NotCreated, Runtime, Timings};
+use kontiki_engine::{Event, NewGroup, NotCreated, Runtime, Timings};
 use kontiki_raft::{Configuration, GroupId, Incarnation, NodeId};
-use kontiki_tls::{Acceptor, Connector};
-use kontiki_transport::{
-    Frame, Identity as PeerIdentity, Listener, Options as TransportOptions, Received, Tend, Transport,
-};
-use kontiki_world::{DirectoryLock, DirectoryWatch, entropy};
-use tokio::runtime::Handle;
-use tokio::sync::oneshot;
+use kontiki_transport::Transport;
+use kontiki_world::{DirectoryLock, DirectoryWatch};
 use tokio::task::JoinSet;
 
 use crate::adapter::Adapter;
 use crate::adapter::common::Common;
 use crate::adapter::family::{Reservation, not_created};
-use crate::addresses::{Addresses, Introductions};
-use crate::batch::BatchMachine;
-use crate::batch::Failure;
+use crate::batch::{BatchMachine, Failure};
 use crate::builder::Builder;
-use crate::context::{Life, NodeContext};
-use crate::error::{Error, StartError, io};
-use crate::export;
+use crate::context::NodeContext;
+use crate::error::{Error, StartError};
 use crate::group::Group;
 use crate::metrics::Metrics;
-use crate::network::Plug;
-use crate::place::Place;
 use crate::state::State;
-use crate::states::Checkpoint;
-use crate::storage::{self, Opened};
-use crate::transport::{self, Deliver};
-use crate::workers::{Threads, Workers};
 
 /// How often to look whether the last calls have ended.
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
-const FILES_GONE: &str = "the data directory was deleted or moved while this node runs, so its next start will not find it. If \
-                          it was moved, stop the node and put it back. Otherwise replace this member";
 
 /// One member of a cluster, with its copy of every group. Usually a process has one.
 ///
-/// Stop it with [`Node::shutdown`]. Dropping it also stops it, but blocks the thread until its state machines have ended their work, and the other
-/// members have to elect new leaders. Nothing that was acknowledged is lost in either case.
+/// Stop it with [`Node::shutdown`]. Dropping it also stops it, but blocks the thread until its state machines have ended
+/// their work, and the other members have to elect new leaders. Nothing that was acknowledged is lost in either case.
 pub struct Node<M: BatchMachine> {
     context: Arc<NodeContext<M>>,
     address: Option<SocketAddr>,
@@ -88,14 +74,7 @@ impl<M> Drop for Machines<M> {
     }
 }
 
-/// What a node needs for connections of its own.
-struct Port {
-    listener: Option<TcpListener>,
-    tls: Option<(Arc<Acceptor>, Arc<Connector>)>,
-    addresses: Addresses,
-}
-
-/// These connections.
+/// The node's own connections.
 struct Sockets {
     tasks: JoinSet<()>,
     transport: Arc<Transport>,
@@ -107,213 +86,10 @@ impl Drop for Sockets {
     }
 }
 
-/// Sends frames to a member.
-type Sender = Box<dyn FnMut(NodeId, Vec<Frame>) + Send>;
-
 impl<M: BatchMachine> fmt::Debug for Node<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Node").field("id", &self.id()).field("address", &self.address).finish_non_exhaustive()
     }
-}
-
-impl<M: BatchMachine> Builder<M> {
-    /// Opens the data and starts the node. Must be called in a tokio runtime.
-    ///
-    /// `machine` makes a new, empty state machine for a group. It is called at the start for each group, and again when
-    /// a damaged state is replaced or a snapshot arrives from another member.
-    ///
-    /// # Errors
-    /// If the settings, the data or the operating system do not allow it. The text says what is wrong, where, and what
-    /// to do.
-    pub async fn start(self, machine: impl Fn(GroupId) -> M + Send + Sync + 'static) -> Result<Node<M>, StartError> {
-        self.open(move |place| Ok(machine(place.group()))).await
-    }
-
-    /// Like [`Builder::start`], for a state machine that can fail to open, or is [durable](BatchMachine::DURABLE). That one opens
-    /// what it finds in [`Place::dir`].
-    ///
-    /// # Errors
-    /// As [`Builder::start`], and [`StartError::Machine`] with an error of `machine`.
-    pub async fn open(
-        self,
-        machine: impl Fn(&Place<'_>) -> Result<M, Failure> + Send + Sync + 'static,
-    ) -> Result<Node<M>, StartError> {
-        let (plan, environment) = (self.plan()?, self.environment(threads()?)?);
-        let (clock, listen) = (Arc::clone(&environment.clock), self.listen.clone());
-        let needed = vec![environment.dir.join("identity"), environment.dir.join("log")];
-        let (tls, peers, imports) = (self.tls.clone(), self.peers.clone(), self.imports.clone());
-        let open = move || {
-            let tls = tls.map(|tls| tls.read()).transpose()?;
-            let exports = imports.into_iter().map(|(group, path)| Ok((group, export::open(group, path)?)));
-            let exports = exports.collect::<Result<Vec<_>, StartError>>()?;
-            let opened = storage::open(&plan, &environment, Box::new(machine))?;
-            let machines = Machines(Arc::clone(&opened.common));
-            let Opened { engine, common, .. } = &opened;
-            let groups = common.replicas.all();
-            let logged = groups.iter().filter_map(|it| engine.membership(it.id)).flat_map(|it| it.members()).collect();
-            let addresses =
-                Addresses::open(peers, logged, Arc::clone(&common.states.disk), environment.dir.join("addresses"));
-            let listener = listen.map(|address| bind(&address)).transpose()?;
-            let imported = exports.into_iter().map(|(group, export)| import(common, group, export));
-            let imported = imported.collect::<Result<Vec<_>, _>>()?;
-            Ok((machines, opened, imported, Port { listener, tls, addresses }))
-        };
-        let (machines, Opened { mut engine, common, lock }, imported, port) = on_thread(self.member, open).await?;
-        let files = lock.watch(needed, FILES_GONE).map_err(io("start a thread of", self.member))?;
-        let context = NodeContext::new(common, engine.orders(), Arc::clone(&clock), self.settings);
-        let address = port.listener.as_ref().and_then(|listener| listener.local_addr().ok());
-        let (send, sockets) = self.connect(&context, port, address).map_err(io("connect", self.member))?;
-        let life = Life(Arc::clone(&context));
-        let failed = move |error: EngineError| life.0.fail(error.to_string());
-        let (inbox, timings) = (Arc::clone(&context.inbox), Arc::new(Timings::default()));
-        let threads = Runtime::start_with(engine, inbox, send, clock, Arc::clone(&timings), failed);
-        let threads = threads.map_err(io("start the threads of", self.member))?;
-        let running = Some(Running { _threads: threads, _machines: machines, sockets, files, _lock: lock });
-        let node = Node { context, address, timings, running };
-        for new in imported {
-            node.add_group(new, false)
-                .await
-                .map_err(|error| StartError::Storage(format!("Builder::import: {error}")))?;
-        }
-        Ok(node)
-    }
-
-    /// Says for each group what the data of this stopped node has, and so what may be lost if it
-    /// [goes on alone](Builder::force_new_cluster). Of several nodes that are left, choose the one with the highest
-    /// [`Holding::last`]. This reads the data as a start does, but talks to nobody.
-    ///
-    /// # Errors
-    /// As [`Builder::start`], and if the directory has no data.
-    pub async fn inspect(
-        self,
-        machine: impl Fn(GroupId) -> M + Send + Sync + 'static,
-    ) -> Result<Vec<Holding>, StartError> {
-        self.inspect_with(move |place| Ok(machine(place.group()))).await
-    }
-
-    /// [`Builder::inspect`], with the function that [`Builder::open`] takes.
-    ///
-    /// # Errors
-    /// As there.
-    pub async fn inspect_with(
-        self,
-        machine: impl Fn(&Place<'_>) -> Result<M, Failure> + Send + Sync + 'static,
-    ) -> Result<Vec<Holding>, StartError> {
-        let (plan, environment) = (self.plan()?, self.environment(threads()?)?);
-        on_thread(self.member, move || storage::inspect(plan, &environment, Box::new(machine))).await
-    }
-
-    /// Connects the node with the other members in the way that was chosen. Also returns the sockets, if it has some.
-    fn connect(
-        &self,
-        context: &Arc<NodeContext<M>>,
-        port: Port,
-        address: Option<SocketAddr>,
-    ) -> std::io::Result<(Sender, Option<Sockets>)> {
-        let inbox = Arc::clone(&context.inbox);
-        let deliver: Deliver = Arc::new(move |news| {
-            inbox.post(Event::Received(news));
-        });
-        if let Some(network) = &self.network {
-            let plug = Plug::new(network, self.member, deliver);
-            return Ok((Box::new(move |to, frames| plug.send(to, frames)), None));
-        }
-        if let Some(own) = self.transport.clone() {
-            own.transport.start(transport::Inbox(deliver));
-            return Ok((Box::new(move |to, frames| own.send(to, &frames)), None));
-        }
-        let sockets = self.open_sockets(context, port, address)?;
-        let sender = Arc::clone(&sockets.transport);
-        Ok((Box::new(move |to, frames| sender.send_batched(to, &frames)), Some(sockets)))
-    }
-
-    fn open_sockets(
-        &self,
-        context: &Arc<NodeContext<M>>,
-        Port { listener, tls, addresses }: Port,
-        address: Option<SocketAddr>,
-    ) -> std::io::Result<Sockets> {
-        let identity = PeerIdentity { cluster_id: self.cluster, member_id: self.member, boot: entropy() };
-        let inbox = Arc::clone(&context.inbox);
-        let deliver = Arc::new(move |received: Vec<Received>| {
-            let only_frames = received.iter().all(|news| matches!(news, Received::Frame { .. }));
-            let event = Event::Received(received);
-            if only_frames {
-                inbox.add(event); // the task that has read them runs the engine next, see `tend_with`
-            } else {
-                inbox.post(event);
-            }
-        });
-        // The others are dialed only when this member knows its own address, which the first message contains.
-        let known = self.peers.keys().map(|id| (*id, Vec::new())).collect();
-        let (tls, connector) = tls.unzip();
-        let listeners: Vec<_> = listener.map(|socket| Listener { socket, tls }).into_iter().collect();
-        let listens = !listeners.is_empty();
-        let options = TransportOptions::default();
-        let transport = Arc::new(Transport::start(identity, listeners, known, connector.clone(), deliver, options)?);
-        let (tended, busy) = (Arc::clone(&context.inbox), Arc::clone(&context.common));
-        transport.tend_with(Tend {
-            turn: Box::new(move || tended.turn()),
-            gathers: Box::new(move || busy.proposals.is_busy()),
-        });
-        let reachable = address.filter(|address| !address.ip().is_unspecified()).map(|address| address.to_string());
-        transport.set_own_addresses(self.advertise.clone().or(reachable).into_iter().collect());
-        transport.set_peers(addresses.peers(&BTreeSet::new()));
-        let mut tasks = JoinSet::new();
-        if listens {
-            context.introductions.get_or_init(|| Introductions {
-                transport: Arc::downgrade(&transport),
-                connector: connector.clone(),
-                done: Default::default(),
-            });
-            tasks.spawn(addresses.follow(Arc::clone(&transport), connector, Arc::clone(&context.common)));
-        }
-        Ok(Sockets { tasks, transport })
-    }
-}
-
-/// Runs work that reads files or looks up a name, and so must not block a thread that runs tasks. It has a thread of its own,
-/// because what others free of a thread's memory is often not used again while that thread idles in a pool.
-async fn on_thread<T: Send + 'static>(
-    member: NodeId,
-    work: impl FnOnce() -> Result<T, StartError> + Send + 'static,
-) -> Result<T, StartError> {
-    let ((sender, done), runtime) = (oneshot::channel(), Handle::current());
-    let thread = std::thread::Builder::new().name("kontiki-open".to_owned());
-    let run = move || {
-        let _runtime = runtime.enter(); // for state machines that wait for futures
-        drop(sender.send(work()));
-    };
-    thread.spawn(run).map_err(io("start a thread of", member))?;
-    done.await.map_err(|_| StartError::Storage("cannot open the data: a thread has panicked".to_owned()))?
-}
-
-fn threads() -> Result<Arc<dyn Workers>, StartError> {
-    let runtime = Handle::try_current()
-        .map_err(|_| StartError::Settings("a node must be started in a tokio runtime".to_owned()))?;
-    Ok(Arc::new(Threads::new(runtime)))
-}
-
-/// The group that begins with an export.
-fn import<M: BatchMachine>(
-    common: &Arc<Common<M>>,
-    group: GroupId,
-    file: Checkpoint,
-) -> Result<NewGroup<Adapter<M>>, StartError> {
-    let reservation = Reservation::if_unknown(common, group).ok_or_else(|| {
-        StartError::Settings(format!(
-            "Builder::import: this node has had group {} before. If that is from this export, leave the call out; otherwise use an \
-             empty directory",
-            group.0
-        ))
-    })?;
-    let members = common.share(Configuration::of([common.member]));
-    let state = export::load(common, group, &members, file)?;
-    Adapter::new_group(reservation, Some((members, state))).map_err(|source| StartError::Machine { group, source })
-}
-
-fn bind(address: &str) -> Result<TcpListener, StartError> {
-    TcpListener::bind(address).map_err(|source| StartError::Listen { address: address.to_owned(), source })
 }
 
 impl<M: BatchMachine> Node<M> {

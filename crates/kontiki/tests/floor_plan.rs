@@ -61,7 +61,7 @@ fn arrows_point_down() {
             let below =
                 *floors.get(other.as_str()).unwrap_or_else(|| panic!("{name} uses {other}, which has no floor"));
             let listed = TEST_ONLY_ARROWS.iter().any(|(from, to, _)| *from == name && *to == other);
-            let allowed = below < floor || (table == "dev-dependencies" && listed);
+            let allowed = below < floor || (table == "dev-dependencies" && (listed || name == other)); // to turn on features
             assert!(
                 allowed,
                 "{name} (floor {floor}) uses {other} (floor {below}) in [{table}]: arrows point down. Move the code to \
