@@ -6,7 +6,7 @@
 
 use std::io::Read;
 
-use kontiki_embed::{Bytes, Error, GroupId, Network, Node, NodeId, RestoreError, Snapshot, StateMachine};
+use kontiki_embed::{Bytes, GroupId, Network, Node, NodeId, RestoreError, Snapshot, StateMachine};
 
 const GROUP: GroupId = GroupId(1);
 
@@ -29,23 +29,6 @@ impl StateMachine for Text {
     }
 }
 
-/// Only the leader changes the membership. The others know who that is.
-async fn replace(nodes: &[Node<Text>], lost: NodeId, new: NodeId) -> Result<(), Error> {
-    let mut leader = nodes[0].id();
-    loop {
-        let node = nodes.iter().find(|node| node.id() == leader).unwrap_or(&nodes[0]);
-        let group = node.group(GROUP);
-        match group.add_learner(new).await {
-            Err(Error::NotLeader { leader: Some(other) }) => leader = other,
-            added => {
-                added?;
-                group.promote(new).await?; // waits until the new member has everything
-                return group.remove(lost).await;
-            }
-        }
-    }
-}
-
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let network = Network::new([1, 2, 3].map(NodeId));
@@ -59,7 +42,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let new = Node::builder(NodeId(4)).in_memory().network(&network).join();
     let new = new.start(|_group| Text::default()).await?;
     nodes[0].group(GROUP).propose(", and more").await?; // there is a leader again after this
-    replace(&nodes, NodeId(3), new.id()).await?;
+    // This adds the new member as a learner, lets it vote when it has caught up, and removes the lost one.
+    nodes[0].group(GROUP).via_leader().replace(NodeId(3), new.id()).await?;
     let text = new.group(GROUP).read(|text| text.0.clone()).await?; // it now knows everything that was done before
     println!("the voters are {:?}", new.group(GROUP).members()?.voters);
     println!("member 4 has: {text}");

@@ -153,7 +153,11 @@ impl<M: BatchMachine> Adapter<M> {
         &self.replica
     }
 
-    fn set_configuration(&self, configuration: Arc<Configuration>) {
+    /// These are the members at `index`.
+    fn set_configuration(&self, index: Index, configuration: Arc<Configuration>) {
+        if self.replica.status().excluded && self.common.is_member(self.group(), &configuration) {
+            self.replica.include(index);
+        }
         self.replica.set_configuration(configuration);
         self.common.has_other_members.store(true, Relaxed);
     }
@@ -207,7 +211,7 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
                 if !self.common.replicas.are_several() {
                     tracing::info!(voters = ?members.voters, learners = ?members.learners, "the group has these members");
                 }
-                self.set_configuration(Arc::clone(members));
+                self.set_configuration(*index, Arc::clone(members));
             }
             place += 1;
             if let Some(command) = command
@@ -316,10 +320,12 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
 
     fn mended(&mut self, mend: Mend) {
         tracing::info!(group = self.group().0, %mend, "a damaged group is repaired");
+        self.replica.set_loss(None);
     }
 
     fn stopped(&mut self, reason: &EngineError) {
         tracing::error!(group = self.group().0, %reason, "a group has stopped");
+        self.replica.set_loss(Some(reason.to_string()));
     }
 
     fn receive_begin(&mut self, meta: &SnapshotMeta) -> Result<bool, MachineError> {
@@ -430,7 +436,7 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
 
     fn excluded(&mut self, exclusion: Exclusion) {
         tracing::warn!(group = self.group().0, %exclusion, "this member does not belong to the group");
-        self.replica.exclude();
+        self.replica.exclude(exclusion);
     }
 
     fn repeats_lost_commands(&self) -> bool {

@@ -28,7 +28,8 @@ pub type Failure = Box<dyn std::error::Error + Send + Sync>;
 ///
 /// A start then executes only the commands that the database lacks. `examples/sqlite.rs` is a complete service.
 pub trait BatchMachine: Send + Sized + 'static {
-    /// True if the state machine keeps its state on disk by itself. Otherwise the node saves its snapshots.
+    /// True if the state machine keeps its state on disk by itself. Otherwise the node saves its snapshots, and the state machine
+    /// **must be empty at each start**, because it gets the last snapshot and all commands after it.
     const DURABLE: bool = false;
 
     /// Executes committed commands, in order, and ends with [`Batch::finish`] or [`Batch::apply_each`].
@@ -52,6 +53,7 @@ pub trait BatchMachine: Send + Sized + 'static {
     fn save_snapshot(&self) -> Result<Snapshot, Failure>;
 
     /// Reads a state that [`BatchMachine::save_snapshot`] has returned, here or on another member. `self` is new and empty.
+    /// This needs no sync of its own, if [`make_durable`](BatchMachine::make_durable) covers what it writes.
     ///
     /// # Errors
     /// If this is not a state that `self` can read, or if it cannot be stored.
@@ -65,7 +67,7 @@ pub trait BatchMachine: Send + Sized + 'static {
         Err("a durable state machine must implement BatchMachine::stored_records".into())
     }
 
-    /// Makes all batches so far durable, so that they survive a power failure. The log is then cut behind the last of them.
+    /// Makes all batches so far durable, so that they survive a power failure. The log can then be cut behind the last of them.
     ///
     /// # Errors
     /// If that fails. The replica stops, and the log keeps the commands.

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_engine::{ChangeOutcome, Event, Inbox, Orders};
+use kontiki_engine::{Event, Inbox, Orders};
 use kontiki_raft::GroupId;
 use kontiki_world::{Clock, before};
 use tokio::sync::{oneshot, watch};
@@ -15,6 +15,7 @@ use crate::adapter::common::{Common, Signal};
 use crate::addresses::Introductions;
 use crate::batch::BatchMachine;
 use crate::error::Error;
+use crate::remote::{Answer, Change, endangers};
 use crate::settings::Settings;
 
 /// What a node and the handles of its groups share.
@@ -61,18 +62,24 @@ impl<M: BatchMachine> NodeContext<M> {
     }
 
     /// This is also called within a turn.
-    fn obey(&self, group: GroupId, signal: Signal) {
+    fn obey(self: &Arc<Self>, group: GroupId, signal: Signal) {
         match signal {
             Signal::Wake => _ = self.inbox.post(Event::Read(group)),
-            Signal::Change(id, change) => {
-                self.inbox.post(match change.of_members() {
-                    Ok(change) => Event::ChangeMembership { group, id, changes: vec![change] },
-                    Err(to) => {
-                        self.common.remote_changes.end(id, ChangeOutcome::Done);
-                        Event::Transfer(group, Some(to))
+            Signal::Change(id, Change::Remove(member)) => {
+                let weak = Arc::downgrade(self);
+                self.orders.followers(group, move |peers| {
+                    let Some(context) = weak.upgrade() else { return };
+                    let is_reachable = |id| peers.iter().any(|peer| peer.id == id && peer.active);
+                    let members =
+                        context.common.replicas.get(group).map(|replica| replica.configuration()).unwrap_or_default();
+                    match endangers(&members, context.common.member, member, is_reachable) {
+                        Some(answer) => context.common.remote_changes.end(id, answer),
+                        None => context.begin_change(group, id, Change::Remove(member)),
                     }
                 });
+                self.inbox.post(Event::Received(Vec::new()));
             }
+            Signal::Change(id, change) => self.begin_change(group, id, change),
             // The node may stop next. If the turn still takes place, the others need not wait for an election timeout.
             Signal::Halt => {
                 self.orders.halt(group);
@@ -80,6 +87,17 @@ impl<M: BatchMachine> NodeContext<M> {
             }
             Signal::Stop(reason) => self.fail(reason),
         }
+    }
+
+    /// Begins a change for which a member has asked.
+    fn begin_change(&self, group: GroupId, id: u64, change: Change) {
+        self.inbox.post(match change.of_members() {
+            Ok(change) => Event::ChangeMembership { group, id, changes: vec![change] },
+            Err(to) => {
+                self.common.remote_changes.end(id, Answer::Done);
+                Event::Transfer(group, Some(to))
+            }
+        });
     }
 
     /// Runs work that may block or runs the program's code, on the threads for state machines.

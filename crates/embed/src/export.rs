@@ -22,7 +22,7 @@ use crate::states::save::write_whole;
 impl<M: BatchMachine> Group<M> {
     /// Writes the state to a file on this machine, as a backup or for [`Builder::import`](crate::Builder::import). It has everything
     /// that was acknowledged before the call; returns its last entry. Commands go on meanwhile, and writing has no time limit. The
-    /// file gets its name only when it is complete and durable, and then replaces one with the same name.
+    /// file gets its name only when it is complete and durable, and then replaces an export with the same name, but no other file.
     ///
     /// # Errors
     /// As [`Group::read`], and [`Error::Rejected`] if the file cannot be written.
@@ -37,6 +37,9 @@ impl<M: BatchMachine> Group<M> {
         };
         let write = move |captured: Result<(Head, Snapshot), Failure>| {
             let ((head, snapshot), partial) = (captured?, PathBuf::from(partial));
+            if RealDisk.exists(&path)? && !is_export(&path) {
+                return Err("there is something else than an export: choose another name".into());
+            }
             let written = write_whole(Writer::create(&RealDisk, &partial)?, id, &head, snapshot);
             let named = written.and_then(|()| Ok(give_name(&RealDisk, &partial, &path)?));
             named.map(|()| head.meta.position.index).inspect_err(|_| drop(RealDisk.remove(&partial)))
@@ -44,6 +47,14 @@ impl<M: BatchMachine> Group<M> {
         let written: Result<Index, Failure> = self.read_apart(capture, write).await?;
         written.map_err(|error| Error::Rejected { reason: format!("cannot export to {shown}: {error}") })
     }
+}
+
+fn is_export(path: &Path) -> bool {
+    let read = |file| Reader::of_file(file).and_then(|mut reader| Head::read_any(&mut reader)).ok();
+    let has_no_members = |(_, head): (_, Head)| head.meta.configuration.voters.is_empty();
+    // An empty file is a name that somebody has reserved.
+    let is_empty = path.metadata().is_ok_and(|about| about.is_file() && about.len() == 0);
+    is_empty || std::fs::File::open(path).ok().and_then(read).is_some_and(has_no_members)
 }
 
 /// Opens an export of a group, and checks all of it.

@@ -35,6 +35,15 @@ pub fn groups_to_force(
         StartError::Storage(format!("{} {problem}: start once without Builder::force_new_cluster", path.display()))
     };
     let Some(earlier) = read(disk, &path).map_err(unreadable)? else {
+        if ends.clone().next().is_none() {
+            return Err(StartError::Settings(format!(
+                "Builder::force_new_cluster goes on with the data of a member, but {} has never received any: use another member",
+                dir.display()
+            )));
+        }
+        tracing::warn!(
+            "Builder::force_new_cluster: this node goes on alone, and the other members must never run again"
+        );
         let written = replace(disk, &path, |writer| {
             ends.clone().try_for_each(|(group, last)| {
                 let mut block = Vec::new();

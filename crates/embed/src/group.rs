@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::{Buf, Bytes};
 use kontiki_engine::Event;
-use kontiki_raft::{GroupId, Index};
+use kontiki_raft::{Exclusion, GroupId, Index};
 
 use crate::adapter::running::submit_at_once;
 use crate::batch::BatchMachine;
@@ -231,7 +231,10 @@ impl<M: BatchMachine> Group<M> {
             return Err(Error::OtherHistory(Box::new(conflict)));
         }
         if status.excluded {
-            let reason = format!("{} is not a member of this group any more", self.context.common.member);
+            let mut reason = format!("{} is not a member of this group any more", self.context.common.member);
+            if let Some(Exclusion::Stranger { .. }) = replica.exclusion() {
+                reason += ": the group knows it with other data. Check Builder::data_dir; if that data is lost, replace the member";
+            }
             return Err(Error::Rejected { reason });
         }
         match status.failed.then(|| replica.failure()).flatten() {

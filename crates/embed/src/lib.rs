@@ -201,7 +201,7 @@
 //!
 //! A member that has lost its disk has also forgotten its votes, so it must never come back under its ID. Start a new
 //! one with [`Builder::join`]. Then call [`Group::replace`] for each group, at the leader or
-//! [through it](Group::via_leader). `examples/replace_member.rs` shows its steps. [`Group::watch`] follows leaders and members.
+//! [through it](Group::via_leader). `examples/replace_member.rs` does this. [`Group::watch`] follows leaders and members.
 //!
 //! # Two histories
 //!

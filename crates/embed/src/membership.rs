@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use kontiki_engine::{ChangeOutcome, Event};
-use kontiki_raft::{ChangeRefusal, NodeId};
+use kontiki_raft::{ChangeRefusal, MemberChange, NodeId};
 
 use crate::batch::BatchMachine;
 use crate::error::Error;
 use crate::group::Group;
-use crate::remote::{Answer, Change, Question};
+use crate::remote::{Answer, Change, Question, endangers};
+use crate::watch::Report;
 
 /// Pause before something is tried again that is not possible yet.
 const AGAIN: Duration = Duration::from_millis(20);
@@ -50,7 +51,8 @@ impl<M: BatchMachine> Group<M> {
         self.change(Change::Promote(learner)).await
     }
 
-    /// Removes a member. It can never come back under the same ID with an empty directory.
+    /// Removes a member. After that it can be added again. This is refused while the other voters would have no majority that can be
+    /// reached.
     ///
     /// # Errors
     /// [`Error::NotLeader`] on other members than the leader; see [`Group::via_leader`].
@@ -119,7 +121,8 @@ impl<M: BatchMachine> Group<M> {
     }
 
     /// Says who should lead. Among the voters that are up to date, one with the highest priority does, some election timeouts after
-    /// it has become available. The default is 100. A member with 0 never stands for election.
+    /// it has become available. The default is 100. A member with 0 leads only after a [transfer](Group::transfer), so a
+    /// group that has only such followers does not survive its leader.
     ///
     /// # Errors
     /// [`Error::NotLeader`] on other members than the leader; see [`Group::via_leader`].
@@ -141,18 +144,33 @@ impl<M: BatchMachine> Group<M> {
         };
         let deadline = context.deadline();
         loop {
-            let mut expected = context.common.changes.expect(0)?;
-            context.post(Event::ChangeMembership { group: self.id(), id: expected.token(), changes: vec![change] })?;
-            let outcome = context.until(deadline, expected.result()).await.flatten().ok_or(Error::Unknown)?;
-            if let ChangeOutcome::Refused(ChangeRefusal::NotLeader(leader)) = outcome {
-                return Err(Error::NotLeader { leader });
-            }
-            match outcome.into() {
+            match self.change_here(change, deadline).await? {
                 Answer::Done => return Ok(()),
                 Answer::TooEarly(_) if context.clock.now() + AGAIN < deadline => context.pause(AGAIN).await,
                 Answer::TooEarly(reason) | Answer::Refused(reason) => return Err(Error::Rejected { reason }),
                 Answer::Unknown | Answer::UnderWay | Answer::Compared(..) => return Err(Error::Unknown),
             }
+        }
+    }
+
+    async fn change_here(&self, change: MemberChange, deadline: Duration) -> Result<Answer, Error> {
+        let context = &*self.context;
+        if let MemberChange::Remove(member) = change
+            && let Report { status, followers, .. } = self.report().await?
+            && status.leads
+        {
+            let is_reachable = |id| followers.iter().any(|follower| follower.id == id && follower.reachable);
+            if let Some(answer) =
+                endangers(&self.replica()?.configuration(), context.common.member, member, is_reachable)
+            {
+                return Ok(answer);
+            }
+        }
+        let mut expected = context.common.changes.expect(0)?;
+        context.post(Event::ChangeMembership { group: self.id(), id: expected.token(), changes: vec![change] })?;
+        match context.until(deadline, expected.result()).await.flatten().ok_or(Error::Unknown)? {
+            ChangeOutcome::Refused(ChangeRefusal::NotLeader(leader)) => Err(Error::NotLeader { leader }),
+            outcome => Ok(outcome.into()),
         }
     }
 

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 
 use bytes::{Buf, BufMut, Bytes};
 use kontiki_engine::ChangeOutcome;
-use kontiki_raft::{ChangeRefusal, Index, MemberChange, NodeId};
+use kontiki_raft::{ChangeRefusal, Configuration, Index, MemberChange, NodeId};
 
 use crate::digests::Comparison;
 use crate::waiting::lock;
@@ -35,6 +35,24 @@ impl Change {
             Change::Transfer(id) => Err(id),
         }
     }
+}
+
+/// Why the leader `own` should not remove a member now: too few of the other voters can be reached. Such a change could never be
+/// committed, and nothing after it either. `is_reachable` is asked about the leader's peers.
+pub fn endangers(
+    members: &Configuration,
+    own: NodeId,
+    removed: NodeId,
+    is_reachable: impl Fn(NodeId) -> bool,
+) -> Option<Answer> {
+    let left = members.voters.iter().copied().filter(|id| *id != removed);
+    let (voters, gone): (_, Vec<_>) =
+        (left.clone().count(), left.filter(|id| *id != own && !is_reachable(*id)).collect());
+    let gone_text = gone.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ");
+    let reason = format!(
+        "without {removed} the group would have no majority, because {gone_text} cannot be reached: start or remove that first"
+    );
+    (members.is_voter(removed) && !gone.is_empty() && 2 * gone.len() >= voters).then_some(Answer::TooEarly(reason))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,6 +151,9 @@ impl From<ChangeOutcome> for Answer {
             ChangeOutcome::Refused(refusal) => refusal,
         };
         match refusal {
+            ChangeRefusal::Behind { matched: Index(0), .. } => Answer::TooEarly(format!(
+                "{refusal}. Unless a snapshot is on its way, it was never reached: check its ID, and that it runs with Builder::join"
+            )),
             ChangeRefusal::NotLeader(_)
             | ChangeRefusal::Transferring
             | ChangeRefusal::TooEarly
@@ -168,7 +189,7 @@ impl Changes {
         known
     }
 
-    pub fn end(&self, id: u64, outcome: ChangeOutcome) {
+    pub fn end(&self, id: u64, outcome: impl Into<Answer>) {
         if let Some((_, answer)) = lock(&self.0).iter_mut().rev().find(|(other, _)| *other == id) {
             *answer = outcome.into();
         }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use kontiki_engine::Progress;
-use kontiki_raft::{Attributes, Configuration, GroupId, Index, NodeId, Term};
+use kontiki_raft::{Attributes, Configuration, Exclusion, GroupId, Index, NodeId, Term};
 use tokio::sync::Notify;
 
 use crate::conflict::Conflict;
@@ -80,6 +80,7 @@ struct View {
 #[derive(Default)]
 struct Rare {
     conflict: Option<Conflict>,
+    exclusion: Option<Exclusion>,
     failure: Option<String>,
     digests: Digests,
     divergence: Option<Divergence>,
@@ -234,10 +235,32 @@ impl<M> Replica<M> {
     }
 
     /// Takes note that this replica is not a member.
-    pub fn exclude(&self) {
+    pub fn exclude(&self, exclusion: Exclusion) {
         let mut view = lock(&self.view);
-        view.status.excluded = true;
+        (view.status.excluded, view.rare().exclusion) = (true, Some(exclusion));
         view.notify();
+    }
+
+    pub fn exclusion(&self) -> Option<Exclusion> {
+        lock(&self.view).rare.as_ref()?.exclusion
+    }
+
+    /// The configuration at `index` counts this replica as a member. So an earlier one no longer keeps it out.
+    pub fn include(&self, index: Index) {
+        let mut view = lock(&self.view);
+        if view.rare.as_mut().and_then(|rare| rare.exclusion.take_if(|exclusion| exclusion.at() < index)).is_some() {
+            view.status.excluded = false;
+            view.notify();
+        }
+    }
+
+    /// Says why a damaged replica cannot be repaired for now, or that it is repaired.
+    pub fn set_loss(&self, reason: Option<String>) {
+        let mut view = lock(&self.view);
+        if !view.status.failed {
+            view.rare().failure = reason;
+            view.notify();
+        }
     }
 
     /// The state machine cannot go on.

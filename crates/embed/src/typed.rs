@@ -91,7 +91,7 @@ impl Encoded<'_> {
     /// If it is newer than `C`, or does not fit it.
     pub fn decode<C: TypedCommand>(self) -> Result<C, Failure> {
         let newer = |what: &dyn std::fmt::Display| {
-            format!("{what}: upgrade this member to the program that has proposed it").into()
+            format!("{what}: upgrade this member to a program that reads the type with which it was proposed").into()
         };
         match self.version.cmp(&C::VERSION) {
             std::cmp::Ordering::Less => C::from_older(self),
@@ -133,7 +133,8 @@ impl Outcome {
 }
 
 impl Batch<'_> {
-    /// Like [`Batch::apply_each`], for typed commands. One that was proposed as plain bytes does nothing, on all members.
+    /// Like [`Batch::apply_each`], for typed commands. One that was proposed as plain bytes does nothing, on all members, and its
+    /// result is a text that says so.
     ///
     /// # Errors
     /// The first error of `apply`, or if this program cannot read a command.

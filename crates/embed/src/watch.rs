@@ -22,7 +22,7 @@ pub struct Report {
     pub members: Members,
     /// On the leader: the other members. Empty on all others.
     pub followers: Vec<Follower>,
-    /// Why this replica has stopped.
+    /// Why this replica has stopped: its state machine cannot go on, or it has lost data that no other member offers.
     pub failure: Option<String>,
     /// Where the state here has begun to differ from that of another member. The leader knows this of each follower.
     pub divergence: Option<Divergence>,

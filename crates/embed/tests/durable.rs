@@ -13,7 +13,7 @@ use crate::support::{GROUP, Sum, add, quick, soon};
 
 /// A [`Sum`] in one file.
 #[derive(Default, Serialize, Deserialize)]
-struct SumFile {
+struct SumFile<const DURABLE: bool = true> {
     sum: u64,
     records: BTreeMap<u32, Vec<u8>>,
     #[serde(skip)]
@@ -31,8 +31,8 @@ fn open(place: &Place<'_>) -> Result<SumFile, Failure> {
     Ok(SumFile { path, ..stored })
 }
 
-impl BatchMachine for SumFile {
-    const DURABLE: bool = true;
+impl<const DURABLE: bool> BatchMachine for SumFile<DURABLE> {
+    const DURABLE: bool = DURABLE;
 
     fn apply_batch(&mut self, batch: Batch<'_>) -> Result<Applied, Failure> {
         let applied = batch.apply_each(|command| {
@@ -132,6 +132,9 @@ async fn each_group_has_a_directory_for_as_long_as_it_exists() {
 async fn mistakes_of_the_state_machine_show_at_once() {
     let text = Node::builder(NodeId(1)).in_memory().open(open).await.unwrap_err().to_string();
     assert!(text.contains("use Builder::data_dir"), "{text}");
+    let text =
+        Node::builder(NodeId(1)).in_memory().start(|_| SumFile::<false>::default()).await.unwrap_err().to_string();
+    assert!(text.contains("set BatchMachine::DURABLE"), "{text}");
     let dir = tempfile::tempdir().unwrap();
     let forgetful = |place: &Place<'_>| Ok(SumFile { forgets_records: true, ..open(place)? });
     let node = Node::builder(NodeId(1)).data_dir(dir.path()).open(forgetful).await.unwrap();

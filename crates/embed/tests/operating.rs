@@ -1,6 +1,8 @@
 //! What operators of a program need: a status to wait for, changes at any member, exports, and groups that return.
 
-use kontiki_embed::{Error, GroupId, Network, Node, NodeId, Report};
+use std::time::Duration;
+
+use kontiki_embed::{Error, GroupId, Network, Node, NodeId, Report, Settings};
 
 use crate::support::{GROUP, OTHER, Sum, add, leader, quick, soon, sum, three, three_probes};
 
@@ -59,6 +61,29 @@ async fn a_follower_passes_changes_on_to_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_member_can_be_added_again_but_not_removed_at_the_cost_of_the_majority() {
+    let network = Network::new(ALL);
+    let nodes = three(&network, Settings { request_timeout: Duration::from_secs(3), ..quick() }).await;
+    let at = leader(&nodes).await;
+    let [leading, second, third] = [at, (at + 1) % 3, (at + 2) % 3].map(|place| nodes[place].group(GROUP));
+    let (second_id, third_id) = (ALL[(at + 1) % 3], ALL[(at + 2) % 3]);
+    second.via_leader().remove(third_id).await.unwrap();
+    soon(third.wait_until(|report| report.status.excluded)).await.unwrap();
+    second.via_leader().add_learner(third_id).await.unwrap();
+    second.via_leader().promote(third_id).await.unwrap();
+    soon(third.wait_until(|report| !report.status.excluded)).await.unwrap();
+    assert_eq!(add(&third, 1).await, Ok(1));
+
+    network.disconnect(third_id);
+    let via_leader = second.via_leader();
+    let (one, other) = tokio::join!(leading.remove(second_id), via_leader.remove(second_id));
+    for text in [one, other].map(|refused| refused.unwrap_err().to_string()) {
+        assert!(text.contains(&format!("{third_id} cannot be reached")), "{text}");
+    }
+    assert_eq!(add(&second, 1).await, Ok(2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_preferred_member_leads_whenever_it_can() {
     let (network, nodes) = three_probes(quick(), |_, _| Ok(1)).await;
     let groups = [GROUP, OTHER].map(|id| nodes[0].group(id).via_leader());
@@ -89,6 +114,8 @@ async fn a_new_cluster_begins_with_an_export() {
     assert!(
         node.group(GROUP).export(place.path().join("no/folder")).await.unwrap_err().to_string().contains("no/folder")
     );
+    node.group(GROUP).export(&file).await.unwrap();
+    node.group(GROUP).export(old.join("identity")).await.expect_err("only an export is replaced");
     node.shutdown().await;
 
     std::fs::write(&cut, std::fs::read(&file).unwrap().split_last().unwrap().1).unwrap();

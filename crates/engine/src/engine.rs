@@ -381,7 +381,13 @@ impl<S: StateMachine> Engine<S> {
         if pause > tick * self.pause_ticks() {
             self.last_tick = now - tick;
             if self.sleep.is_none() || self.groups.len() == 1 {
-                tracing::warn!(?pause, "the process was paused; this member steps down in the groups that it leads");
+                // Before the first tick, the time has gone into opening the state machines.
+                if self.ticks > 0 {
+                    tracing::warn!(
+                        ?pause,
+                        "the process was paused; this member steps down in the groups that it leads"
+                    );
+                }
                 return self.call_unpacked(|group, shared| group.input(shared, Input::Paused));
             }
         }

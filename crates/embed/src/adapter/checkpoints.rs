@@ -77,7 +77,7 @@ impl<M: BatchMachine> Adapter<M> {
         debug_assert!(meta.position.index >= self.saved.meta.position.index, "a checkpoint never replaces a later one");
         let content = self.capture(&meta)?;
         // Only the engine knows the members after a state was lost, and a snapshot of a durable state machine needs them.
-        self.set_configuration(Arc::clone(&meta.configuration));
+        self.set_configuration(meta.position.index, Arc::clone(&meta.configuration));
         let (common, group) = (Arc::clone(&self.common), self.group());
         let request = common.states.request(group, Some(content));
         self.replica.unsaved.store(0, Relaxed);
@@ -181,7 +181,7 @@ impl<M: BatchMachine> Adapter<M> {
         let (states, path) = (&self.common.states, self.common.states.path(group));
         give_name(&*states.disk, &states.received_path(group), &path)
             .map_err(|error| disk_failure(group, &path, &error))?;
-        self.set_configuration(Arc::clone(&saved.meta.configuration));
+        self.set_configuration(meta.position.index, Arc::clone(&saved.meta.configuration));
         self.use_checkpoint(saved);
         self.replica.unsaved.store(0, Relaxed);
         self.work().has_imported = M::DURABLE;

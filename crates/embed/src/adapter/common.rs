@@ -102,6 +102,12 @@ impl<M> Common<M> {
         lock(&self.configurations).share(&configuration.into())
     }
 
+    /// True if these members include the replica of a group here, and not another one with its ID.
+    pub fn is_member(&self, group: GroupId, members: &Configuration) -> bool {
+        let known = members.attributes(self.member).incarnation;
+        members.is_member(self.member) && known.is_none_or(|known| known == self.incarnations.of(group))
+    }
+
     pub fn signal(&self, group: GroupId, signal: Signal) {
         if let Some(signals) = self.signals.get() {
             signals(group, signal);

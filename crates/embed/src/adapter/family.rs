@@ -101,9 +101,7 @@ impl<M: BatchMachine> Adapter<M> {
                 Err(reason) => refuse(Error::Rejected { reason }),
                 Ok(part) => {
                     state.add_children(&[child]);
-                    let (own, incarnation) = (common.member, common.incarnations.of(replica.id));
-                    let is_member = members.is_member(own)
-                        && members.attributes(own).incarnation.is_none_or(|disk| disk == incarnation);
+                    let is_member = common.is_member(replica.id, &members);
                     let mut new =
                         child_of(common, replica.id, child, is_member.then_some((members, State::new(part))))?;
                     new.machine.set_creator(creator);

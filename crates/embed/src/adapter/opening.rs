@@ -85,7 +85,10 @@ impl<M: BatchMachine> Common<M> {
         catch(|| {
             let mut machine = (self.machines.make)(&Place { group, dir, disk, is_real: self.machines.has_real_files })?;
             if !M::DURABLE {
-                return Ok((machine, None));
+                // It would keep its state, and get all commands since the last checkpoint again.
+                let forgotten =
+                    "it implements stored_records, but is not declared durable: set BatchMachine::DURABLE to true";
+                return if machine.stored_records().is_ok() { Err(forgotten.into()) } else { Ok((machine, None)) };
             }
             // After the end of a process, its last batches can be read although a power failure would still lose them.
             machine.make_durable()?;
@@ -163,7 +166,17 @@ impl<M: BatchMachine> Common<M> {
 
     /// What the state machine has by itself. `note` says what it has reported as durable.
     fn kept_state(&self, group: GroupId, note: Option<Head>, is_damaged: bool) -> Result<(State<M>, Saved), Failure> {
-        let mut state = match self.open_machine(group)? {
+        let advise = |error| {
+            match M::DURABLE {
+            true => format!(
+                "{error}; if its files in {} are damaged, move them away, and this member fetches the state from the others",
+                self.machine_dir(group).display()
+            )
+            .into(),
+            false => error,
+        }
+        };
+        let mut state = match self.open_machine(group).map_err(advise)? {
             // The damaged checkpoint may be a snapshot of which it has loaded a part.
             (machine, None) if M::DURABLE && is_damaged => {
                 drop(machine);

@@ -82,7 +82,7 @@ impl<M: BatchMachine> Receiving<M> {
                 Ok(false)
             }
             Err(LoadError::File(file)) if file.problem.is_damage() => {
-                tracing::warn!(group = group.0, problem = %file.problem, "a received snapshot is damaged");
+                tracing::warn!(group = group.0, problem = %file.problem, "a received snapshot is damaged, or its sender could not complete it");
                 Ok(false)
             }
             Err(LoadError::File(file)) => Err(file.of(group)),
