@@ -125,10 +125,19 @@ impl Network {
     /// Sends frames. They are lost if one of the two members is cut off or does not run.
     fn send(&self, from: NodeId, to: NodeId, frames: Vec<Frame>) {
         let state = lock(&self.state);
-        if let Some(deliver) = state.running.get(&to).filter(|_| state.reaches(from, to)) {
+        if let Some(deliver) = state.running.get(&to).filter(|_| state.reaches(from, to)).cloned() {
+            drop(state); // the receiver may answer at once
             deliver(frames.into_iter().map(|frame| Received::Frame { from, frame }).collect());
         }
     }
+}
+
+/// True if this is about one command at most. The sender then runs the receiver's engine itself, as the task that reads a socket does
+/// (decision 30): a caller waits for just this, and waking a thread takes longer than the turn. News of connections is never light,
+/// because it is delivered under the lock of the network.
+pub(crate) fn is_light(news: &[Received]) -> bool {
+    let is_short = |news: &Received| matches!(news, Received::Frame { frame: Frame::Raft { payloads, .. }, .. } if payloads.len() <= 1);
+    news.len() <= 2 && news.iter().all(is_short)
 }
 
 /// A member on a network. It leaves when this is dropped, which happens when its engine ends.

@@ -10,7 +10,7 @@ use kontiki_transport::{Frame, Received, decode, encode, split_frame};
 /// A message takes no more frames when it has this many bytes.
 const MESSAGE_BYTES: usize = 1 << 20;
 
-/// Receives what other members send. It returns at once, and sends nothing.
+/// Receives what other members send. For a [`Transport`] it returns at once, and sends nothing.
 pub(crate) type Deliver = Arc<dyn Fn(Vec<Received>) + Send + Sync>;
 
 /// Carries messages between members, in place of the node's own TCP connections: for example over TLS, QUIC, or the

@@ -24,7 +24,7 @@ use crate::builder::Builder;
 use crate::context::{Life, NodeContext};
 use crate::error::{StartError, io};
 use crate::export;
-use crate::network::Plug;
+use crate::network::{Plug, is_light};
 use crate::node::{Machines, Node, Running, Sockets};
 use crate::place::Place;
 use crate::states::Checkpoint;
@@ -139,9 +139,12 @@ impl<M: BatchMachine> Builder<M> {
         port: Port,
         address: Option<SocketAddr>,
     ) -> std::io::Result<(Sender, Option<Sockets>)> {
-        let inbox = Arc::clone(&context.inbox);
+        let (inbox, is_in_memory) = (Arc::clone(&context.inbox), self.network.is_some());
         let deliver: Deliver = Arc::new(move |news| {
-            inbox.post(Event::Received(news));
+            match is_in_memory && is_light(&news) {
+                true => inbox.post_and_turn(Event::Received(news)),
+                false => inbox.post(Event::Received(news)),
+            };
         });
         if let Some(network) = &self.network {
             let plug = Plug::new(network, self.member, deliver);
