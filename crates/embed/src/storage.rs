@@ -154,7 +154,7 @@ fn add_groups<M: BatchMachine>(
     let mut groups: Vec<GroupId> = identity.groups().chain(recovered.keys().copied()).collect();
     groups.sort_unstable();
     groups.dedup();
-    let (seed, mut parents) = (common.entropy.draw(), Vec::new());
+    let (seed, mut parents, mut opened) = (common.entropy.draw(), Vec::new(), Vec::with_capacity(groups.len()));
     for group in groups {
         let failed = |source| StartError::Machine { group, source };
         if engine.was_removed(group) {
@@ -166,7 +166,10 @@ fn add_groups<M: BatchMachine>(
             common.share(Configuration::of(identity.founders(group).unwrap_or_default().iter().copied()));
         let found = common.find_state(group, stored.remove(&group).unwrap_or_default())?;
         parents.extend(Some(found.state.children()).filter(|all| !all.is_empty()).map(|all| (group, all.to_vec())));
-        let adapter = Adapter::open(common, group, Arc::clone(&configuration), found);
+        opened.push((group, Adapter::open(common, group, Arc::clone(&configuration), found), configuration));
+    }
+    // In one loop, the blocks of the replicas would lie between those of the engine, which it soon frees. That wastes a tenth of the memory.
+    for (group, adapter, configuration) in opened {
         let start = GroupStart {
             group,
             configuration,
