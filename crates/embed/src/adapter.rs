@@ -62,6 +62,8 @@ pub struct Adapter<M> {
     replica: Arc<Replica<M>>,
     /// The last durable checkpoint.
     saved: Saved,
+    /// Bytes of the commands since the last checkpoint began.
+    unsaved: u64,
     /// `None` in an idle group.
     work: Option<Box<Work<M>>>,
 }
@@ -145,7 +147,7 @@ impl<M: BatchMachine> Adapter<M> {
 
     /// An adapter without a checkpoint.
     fn new(common: Arc<Common<M>>, replica: Arc<Replica<M>>) -> Adapter<M> {
-        Adapter { common, replica, saved: Saved::default(), work: None }
+        Adapter { common, replica, saved: Saved::default(), unsaved: 0, work: None }
     }
 
     #[cfg(feature = "simulator")]
@@ -182,7 +184,7 @@ impl<M: BatchMachine> Adapter<M> {
     fn hand_out(&mut self, entries: Vec<Committed>) {
         let commands = entries.iter().filter_map(|entry| entry.command.as_ref());
         let bytes = commands.map(|command| command.len() as u64 + COMMAND_OVERHEAD).sum::<u64>();
-        self.replica.unsaved.fetch_add(bytes, Relaxed);
+        self.unsaved += bytes;
         let Some(last) = entries.last() else { return };
         // Raft's own entries are all that most of many groups ever get. An idle lane stays idle, unless a local read comes.
         if bytes == 0 && !M::DURABLE && lock(&self.replica.lane).state().is_some() {
@@ -218,7 +220,7 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
                 && let Some((proposer, Request::Split(child, argument))) = entry::decode(command)
             {
                 let (index, argument) = (*index, command.slice_ref(argument));
-                self.replica.unsaved.fetch_add(command.len() as u64 + COMMAND_OVERHEAD, Relaxed);
+                self.unsaved += command.len() as u64 + COMMAND_OVERHEAD;
                 self.hand_out(
                     entries.drain(..std::mem::take(&mut place)).filter(|entry| entry.index < index).collect(),
                 );
@@ -239,20 +241,20 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
     }
 
     fn unsaved_bytes(&self) -> u64 {
-        self.replica.unsaved.load(Relaxed)
+        self.unsaved
     }
 
     /// A checkpoint writes the whole state. If the log may grow as large as the state, the disk writes at most twice as
     /// much as the commands need. That of a durable state machine is only a note.
     fn wants_checkpoint(&self) -> bool {
-        self.unsaved_bytes() >= self.saved.bytes.max(CHECKPOINT_BYTES_MIN)
+        self.unsaved >= self.saved.bytes.max(CHECKPOINT_BYTES_MIN)
             || self.work.as_ref().is_some_and(|work| work.wants_checkpoint())
             || self.replica.wants_checkpoint()
     }
 
     /// The size of the state is not known, but it seldom grows by more than its commands.
     fn shares_checkpoints(&self) -> bool {
-        !M::DURABLE && self.saved.bytes <= SMALL_BYTES as u64 && self.unsaved_bytes() <= SHARED_UNSAVED_MAX
+        !M::DURABLE && self.saved.bytes <= SMALL_BYTES as u64 && self.unsaved <= SHARED_UNSAVED_MAX
     }
 
     fn begin_checkpoint(
@@ -291,8 +293,7 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
             replica.note_applied(Index(0), 0, Vec::new());
             common.new_state(replica.id)
         });
-        self.replica.unsaved.store(0, Relaxed);
-        (self.saved, self.work().lost) = (Saved::default(), true);
+        (self.saved, self.unsaved, self.work().lost) = (Saved::default(), 0, true);
         (self.work().receiving, self.work().scrub, self.work().has_imported) = (None, None, false);
         Ok(())
     }

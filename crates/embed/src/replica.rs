@@ -1,7 +1,7 @@
 //! The part of a group that its handles and the engine share: what is known about it, its state, and what waits for that.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use kontiki_engine::Progress;
@@ -58,8 +58,6 @@ pub struct Replica<M> {
     pub id: GroupId,
     pub reads: Gathering<M>,
     pub lane: Mutex<Lane<M>>,
-    /// Bytes of the commands since the last checkpoint began. Only the adapter uses it, but would need a larger block of memory.
-    pub unsaved: AtomicU64,
     view: Mutex<View>,
     /// Commands that were applied since [`Replica::take_count`].
     commands: AtomicU32,
@@ -128,7 +126,6 @@ impl<M> Replica<M> {
             id,
             reads: Gathering::default(),
             lane: Mutex::new(Lane::Idle(state)),
-            unsaved: AtomicU64::new(0),
             view: Mutex::new(View { status, configuration, rare: None }),
             commands: AtomicU32::new(0),
             closed: AtomicBool::new(false),

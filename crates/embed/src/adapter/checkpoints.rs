@@ -4,7 +4,6 @@
 //! task that *captures* the state, takes no entries until that has run, and has the checkpoint ready when the engine asks again. The
 //! thread that writes checkpoints for all groups never waits for one of them.
 
-use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -80,7 +79,7 @@ impl<M: BatchMachine> Adapter<M> {
         self.set_configuration(meta.position.index, Arc::clone(&meta.configuration));
         let (common, group) = (Arc::clone(&self.common), self.group());
         let request = common.states.request(group, Some(content));
-        self.replica.unsaved.store(0, Relaxed);
+        self.unsaved = 0;
         self.work().writing = Some(Arc::clone(&request));
         Some(Box::new(move || Ok(common.states.complete(group, &request)?.map(|bytes| Saved { meta, bytes }))))
     }
@@ -183,7 +182,7 @@ impl<M: BatchMachine> Adapter<M> {
             .map_err(|error| disk_failure(group, &path, &error))?;
         self.set_configuration(meta.position.index, Arc::clone(&saved.meta.configuration));
         self.use_checkpoint(saved);
-        self.replica.unsaved.store(0, Relaxed);
+        self.unsaved = 0;
         self.work().has_imported = M::DURABLE;
         let (born, index) = (self.born(), meta.position.index);
         self.change(move |common, replica, old| {
