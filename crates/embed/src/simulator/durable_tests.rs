@@ -121,6 +121,9 @@ impl<const DURABLE: bool> BatchMachine for Ledger<DURABLE> {
     }
 
     fn stored_records(&mut self) -> Result<Vec<Record>, Failure> {
+        if !DURABLE {
+            return Err("it has no file".into());
+        }
         Ok(self.records.iter().map(|(key, value)| Record { key: *key, value: value.clone() }).collect())
     }
 
