@@ -168,7 +168,7 @@ fn add_groups<M: BatchMachine>(
         parents.extend(Some(found.state.children()).filter(|all| !all.is_empty()).map(|all| (group, all.to_vec())));
         opened.push((group, Adapter::open(common, group, Arc::clone(&configuration), found), configuration));
     }
-    // In one loop, the blocks of the replicas would lie between those of the engine, which it soon frees. That wastes a tenth of the memory.
+    // In one loop, the blocks of the replicas could lie between those of the engine, which it soon frees, and keep their pages.
     for (group, adapter, configuration) in opened {
         let start = GroupStart {
             group,

@@ -2,7 +2,7 @@
 //!
 //! The engine asks for a checkpoint at the last entry that it has handed out, where the state may not be yet. So the adapter adds a
 //! task that *captures* the state, takes no entries until that has run, and has the checkpoint ready when the engine asks again. The
-//! thread that writes checkpoints for all groups never waits for one of them.
+//! thread that writes checkpoints for all groups never waits for the commands of one.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
