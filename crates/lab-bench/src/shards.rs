@@ -2,8 +2,9 @@
 //! cluster.
 //!
 //! It measures the memory of empty stores, timestamps and a scan ([`reads`]), then a steady writer with and without
-//! splits, and many splits ([`splits`]). [`report`] has all results.
+//! splits, transactions on one key ([`hot_key`]), and many splits ([`splits`]). [`report`] has all results.
 
+mod hot_key;
 mod reads;
 mod report;
 mod splits;
@@ -73,6 +74,11 @@ async fn measure(args: &BenchArgs) -> Result<Report, Failure> {
     let splitter = Some(&cluster.other);
     let writer_with_splits = splits::waits(client, &written, &value, time, splitter).await.map_err(failed("writes"))?;
     let scan = reads::scan(client, &scanned, args.keys, &value, time).await.map_err(failed("the scan"))?;
+    let mut hot_key = Vec::new();
+    for clients in [1, args.clients] {
+        let measured = hot_key::commits(client, &prefix("hot"), clients, time / 2).await;
+        hot_key.push(measured.map_err(|error| Failure::error(format!("transactions on one key: {error}")))?);
+    }
     for prefix in [scanned, written] {
         client.raw(Space::Encoded).delete_span(reads::span(&prefix)).await.map_err(failed("deleting the keys"))?;
     }
@@ -86,7 +92,7 @@ async fn measure(args: &BenchArgs) -> Result<Report, Failure> {
         splits.push(report::Splits { resident_bytes: cluster.resident_bytes(), ..measured.map_err(failed("splits"))? });
         cluster.end().await;
     }
-    Ok(Report { environment, empty_resident_bytes, timestamps, scan, writer, writer_with_splits, splits })
+    Ok(Report { environment, empty_resident_bytes, timestamps, scan, writer, writer_with_splits, hot_key, splits })
 }
 
 fn failed(part: &'static str) -> impl Fn(Error) -> Failure {

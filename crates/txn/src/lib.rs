@@ -23,7 +23,7 @@ mod timestamp;
 mod versions;
 
 pub use memory::Memory;
-pub use record::{check_row, key_of_put};
+pub use record::{check_row, holder_of, key_of_put};
 pub use reply::{Acquired, ConflictReason, KeyError, Kind, LockInfo, Pair, Reply, Secondaries, Status, Version, Wait};
 pub use request::{
     Acquire, Bounds, CheckStatus, Guard, Isolation, Mutation, MutationKind, Prewrite, Read, View, Write,

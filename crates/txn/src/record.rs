@@ -105,6 +105,12 @@ pub fn key_of_put<'k>(row_key: &'k [u8], content: &Bytes) -> Option<&'k [u8]> {
     (record.kind == Kind::Put && !record.protected).then_some(encoded)
 }
 
+/// The transaction that has the lock with this content. `None` if it cannot be read.
+#[must_use]
+pub fn holder_of(lock: &[u8]) -> Option<Timestamp> {
+    postcard::take_from_bytes::<(Kind, Timestamp)>(lock).ok().map(|((_, start), _)| start)
+}
+
 fn encode(content: &impl Serialize) -> Bytes {
     postcard::to_stdvec(content).expect("numbers and bytes can always be encoded").into()
 }

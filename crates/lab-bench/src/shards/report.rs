@@ -16,7 +16,18 @@ pub struct Report {
     pub scan: Scan,
     pub writer: Waits,
     pub writer_with_splits: Waits,
+    pub hot_key: Vec<HotKey>,
     pub splits: Vec<Splits>,
+}
+
+/// How fast so many clients commit pessimistic transactions on one key.
+#[derive(Debug, Serialize)]
+pub struct HotKey {
+    pub clients: usize,
+    pub commits_per_second: f64,
+    /// The fewest and the most commits of a client.
+    pub fewest: u64,
+    pub most: u64,
 }
 
 /// How fast so many clients get timestamps, `at_once` in each request.
@@ -95,6 +106,10 @@ impl Report {
                 let times = format!("{median_ms:>9.2}  {p99_ms:>7.2}  {longest_ms:>10.2}");
                 let _ = writeln!(text, "  {splits:>6}  {writes:>7}  {times}{note}");
             }
+        }
+        text.push_str("\nPessimistic transactions on one key\n  clients  commits/s  fewest of a client  most\n");
+        for HotKey { clients, commits_per_second, fewest, most } in &self.hot_key {
+            let _ = writeln!(text, "  {clients:>7}  {commits_per_second:>9.0}  {fewest:>18}  {most:>4}");
         }
         text.push_str("\nSplits\n   count  clients  in a request  seconds  until placement knows  memory afterwards\n");
         for Splits { count, at_once, clients, seconds, seconds_until_known: known, resident_bytes } in &self.splits {

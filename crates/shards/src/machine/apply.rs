@@ -141,6 +141,14 @@ impl Applying<'_, '_> {
                 if planted(bug::LOCK_ONLY_AT_LEADER) && head.store != self.shared.id() {
                     changes.retain(|(column, _, value)| *column != Column::Lock || value.is_none());
                 }
+                // Every end of a transaction leaves a version. A pessimistic lock that is only given up leaves none.
+                let has_ended = changes.iter().any(|(column, ..)| *column == Column::Write);
+                for (_, key, lock) in changes.iter().filter(|(column, ..)| *column == Column::Lock) {
+                    match lock {
+                        Some(lock) => self.state.lock_waits.locked(key, lock),
+                        None => self.state.lock_waits.unlocked(key, has_ended, || self.shared.now()),
+                    }
+                }
                 changes.into_iter().for_each(|change| self.change(change));
             }
             Command::Collect(changes, safe_point) => {
@@ -197,10 +205,7 @@ impl Applying<'_, '_> {
         usage.written += (key.len() + value.as_ref().map_or(0, Bytes::len)) as u64 + ROW_OVERHEAD;
         match (column, &value) {
             (Column::Plain | Column::Encoded, Some(row)) => usage.expire_at(raw_value::expiry(row)),
-            (Column::Lock, None) => {
-                self.state.lock_waits.wake(&key);
-                return self.writer.erase(self.record.layout.key(column, &key));
-            }
+            (Column::Lock, None) => return self.writer.erase(self.record.layout.key(column, &key)),
             (_, None) => self.shared.has_deleted.store(true, Relaxed),
             _ => {}
         }

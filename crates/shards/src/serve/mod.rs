@@ -16,6 +16,7 @@ mod safe_points;
 mod steering;
 mod time;
 mod txn;
+mod waiting;
 
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -1,4 +1,4 @@
-//! Runs the rules of transactions at a range: with latches, lock queues, and the bound for commits that the range chooses.
+//! Runs the rules of transactions at a range: with latches, and the bound for commits that the range chooses.
 //!
 //! A commit in one phase, or an asynchronous one, gets a timestamp after every read of its keys. So the leader remembers the
 //! newest read. It does not know the reads at earlier leaders, or in ranges that had its keys before. But these came before
@@ -13,9 +13,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_txn::{
-    Acquire, Bounds, KeyError, MutationKind, Outcome, Prewrite, Read, Reply, Timestamp, Wait, Write, key,
-};
+use kontiki_txn::{Acquire, Bounds, MutationKind, Outcome, Prewrite, Read, Reply, Timestamp, Write, key};
 use kontiki_world::before;
 
 use crate::api::{Column, Error, Response, Span};
@@ -30,8 +28,6 @@ use crate::storage::RangeRows;
 
 /// A client's timestamp is believed if it is at most so many milliseconds ahead of what this store knows.
 const TRUSTED_AHEAD_MS: u64 = 5_000;
-/// Longest wait for a lock.
-const LOCK_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The locks of a whole range are ended in portions of so many.
 const LOCKS_AT_A_TIME: u32 = 256;
 
@@ -155,7 +151,11 @@ impl Core {
     ///
     /// Leader and bounds may change at any moment. That does no harm: the entry names the term and the version of the context,
     /// and has no effect in any other. The checks on the way only end such a write early.
-    async fn evaluate<'s>(&self, context: &'s RequestContext, write: &Write) -> Result<(Latched<'s>, Outcome), Error> {
+    pub(super) async fn evaluate<'s>(
+        &self,
+        context: &'s RequestContext,
+        write: &Write,
+    ) -> Result<(Latched<'s>, Outcome), Error> {
         debug_assert!(context.leads, "only the leader has the latches of a range");
         let keys = write.keys();
         self.check_write(context, write, &keys)?;
@@ -248,7 +248,7 @@ impl Core {
     }
 
     /// Replicates the changes of a write. If it has none, a quorum confirms that its reply is current.
-    async fn conclude(
+    pub(super) async fn conclude(
         &self,
         context: &RequestContext,
         write: &Write,
@@ -270,47 +270,6 @@ impl Core {
             Command::Write(changes)
         };
         self.propose(context, &command, Some(latched)).await.map(|_| reply)
-    }
-
-    pub(super) async fn write_when_free(
-        &self,
-        context: &RequestContext,
-        write: &Write,
-        millis: u64,
-    ) -> Result<Reply, Error> {
-        let since = self.now();
-        let timeout = Duration::from_millis(millis).min(LOCK_WAIT_MAX);
-        let until = (since + timeout).min(since + context.deadline.saturating_sub(since) / 2);
-        let waiter = match write {
-            Write::Acquire(acquire) => acquire.start,
-            Write::Prewrite(prewrite) => prewrite.start,
-            _ => return self.write(context, write).await,
-        };
-        loop {
-            let (latched, outcome) = self.evaluate(context, write).await?;
-            let wait = match &outcome.reply {
-                Reply::Refused(errors) if self.now() < until => match &errors[..] {
-                    [KeyError::Locked(lock), ..] => Wait { waiter, holder: lock.start, key: lock.key.clone() },
-                    _ => return self.conclude(context, write, latched, outcome).await,
-                },
-                _ => return self.conclude(context, write, latched, outcome).await,
-            };
-            // The lock cannot go while the latches are held, so the wake-up is not missed.
-            let mut woken = context.replica.state().lock_waits.add(wait.clone(), since);
-            drop(latched);
-            self.counts.lock_waits.fetch_add(1, Relaxed);
-            let question = Question::Wait(wait.clone(), until.saturating_sub(self.now()).as_millis() as u64);
-            if let Some(Answer::Deadlock(chain)) = self.ask(&self.placement, &question, until).await {
-                if woken.try_recv() == Err(tokio::sync::oneshot::error::TryRecvError::Closed) {
-                    continue;
-                }
-                self.counts.deadlocks.fetch_add(1, Relaxed);
-                return Ok(Reply::Refused(vec![KeyError::Deadlock { wait, chain }]));
-            }
-            before(&*self.clock, until, woken).await;
-            // The question is sent at once, and nobody waits for the answer.
-            self.ask(&self.placement, &Question::WaitEnded(wait), Duration::ZERO).await;
-        }
     }
 
     pub(super) async fn resolve_all(
@@ -359,17 +318,6 @@ impl Core {
         let command = Command::Clear(vec![Column::Lock, Column::Write, Column::Data], span.encoded());
         self.check_readable(context, &command)?;
         self.propose(context, &command, None).await
-    }
-
-    pub(super) fn lock_waits(&self) -> Response {
-        let (mut waits, now) = (Vec::new(), self.now());
-        for replica in self.ranges() {
-            let state = replica.state();
-            waits.extend(
-                state.lock_waits.all().map(|(wait, since)| (wait, now.saturating_sub(since).as_millis() as u64)),
-            );
-        }
-        Response::Waits(waits)
     }
 }
 

@@ -61,6 +61,7 @@ fn need(core: &Core, replica: &Replica, period: Duration, searched: &mut BTreeMa
     let expiry = core.second_of_expiry();
     let (settings, now, mut state) = (&core.settings, core.now(), replica.state());
     let middle = state.load.end_period(period, now);
+    state.lock_waits.tidy();
     let record = state.led_by(core.id()).filter(|record| !record.bounds.frozen)?;
     let (usage, span, used) = (record.usage, &record.bounds.span, state.load.used);
     let table = core.table();
