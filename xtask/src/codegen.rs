@@ -22,7 +22,7 @@ const PACKAGES: [(&str, &str); 6] = [
 ];
 
 /// The packages of TiKV and PD. Each becomes a file of the same name.
-const TIKV_PACKAGES: [&str; 7] = ["deadlock", "errorpb", "keyspacepb", "kvrpcpb", "metapb", "pdpb", "tikvpb"];
+const TIKV_PACKAGES: [&str; 8] = ["cdcpb", "deadlock", "errorpb", "keyspacepb", "kvrpcpb", "metapb", "pdpb", "tikvpb"];
 
 /// File name → formatted text.
 type Files = BTreeMap<String, String>;

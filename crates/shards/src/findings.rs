@@ -1,11 +1,15 @@
 //! What needs an operator's attention, and what to do about it.
 
+mod zones;
+
+use crate::api::Policy;
 use crate::{
     Closure, ClusterStatus, Descriptor, ENCODED_KEYS_MARK, FOUNDING_MARK, RangeInfo, Setting, Span, StoreId,
     StoreState, StoreStatus,
 };
 
 pub use crate::RESTORE_MARK;
+pub use zones::survival;
 
 /// Something that an operator should know.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,6 +119,7 @@ pub fn with_marks(cluster: &ClusterStatus, ranges: &[RangeInfo], marks: &[Settin
         );
         found.insert(found.partition_point(|finding| finding.is_problem), finding);
     }
+    found.extend(zones::of(cluster, ranges, &Policy::read(marks)));
     found
 }
 

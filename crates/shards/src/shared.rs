@@ -9,7 +9,7 @@ use kontiki_txn::{Fault, Timestamp};
 use kontiki_world::{Clock, Entropy};
 use tokio::sync::{Notify, watch};
 
-use crate::api::{Error, RangeId, StoreId, StoreInfo};
+use crate::api::{Error, Policy, Profile, RangeId, StoreId, StoreInfo};
 use crate::clocks::{Clocks, Time};
 use crate::lives::Lives;
 use crate::lock::lock;
@@ -34,6 +34,10 @@ pub struct StoreContext {
     pub table_changed: Notify,
     /// Copies of parts of the table.
     pub stores: watch::Sender<Vec<StoreInfo>>,
+    /// With the revision of the settings from which it was read. `None` until the store has a table.
+    policy: Mutex<Option<(u64, Arc<Policy>)>>,
+    /// What this store wants placement to record about it.
+    pub profile: Mutex<Profile>,
     safe_point: AtomicU64,
     pub is_closed: AtomicBool,
     /// Ranges about which placement should hear soon.
@@ -137,6 +141,8 @@ impl StoreContext {
             table: Mutex::default(),
             table_changed: Notify::new(),
             stores: watch::Sender::default(),
+            policy: Mutex::default(),
+            profile: Mutex::default(),
             safe_point: AtomicU64::new(0),
             is_closed: AtomicBool::new(false),
             unreported: PendingRanges::default(),
@@ -203,12 +209,27 @@ impl StoreContext {
         if !self.stores.borrow().iter().eq(table.stores.values()) {
             self.stores.send_replace(table.stores.values().cloned().collect());
         }
+        let revision = table.globals.revision;
+        if lock(&self.policy).as_ref().is_none_or(|(known, _)| *known != revision) {
+            let policy = Policy::read(table.settings_in(&Policy::span()));
+            *lock(&self.policy) = Some((revision, Arc::new(policy)));
+        }
         let changed = std::mem::take(&mut table.changed);
         drop(table);
         if !changed.is_empty() {
             self.replanned.add(changed);
         }
         self.table_changed.notify_waiters();
+    }
+
+    /// The policy, unless the store has no table yet. Any lock may be held.
+    pub fn known_policy(&self) -> Option<Arc<Policy>> {
+        lock(&self.policy).as_ref().map(|(_, policy)| Arc::clone(policy))
+    }
+
+    /// The policy, as far as this store knows it.
+    pub fn policy(&self) -> Arc<Policy> {
+        self.known_policy().unwrap_or_default()
     }
 
     /// The safe point of garbage collection, as far as this store knows it.

@@ -7,6 +7,10 @@
 /// The generated code. The modules have the names that its paths expect (`super::metapb::Region`).
 #[allow(missing_docs, clippy::all, reason = "the code is generated")]
 mod generated {
+    /// The change feed.
+    pub mod cdcpb {
+        include!("generated/cdcpb.rs");
+    }
     /// Transactions that wait for each other.
     pub mod deadlock {
         include!("generated/deadlock.rs");
@@ -37,7 +41,7 @@ mod generated {
     }
 }
 
-pub use generated::{deadlock, errorpb, keyspacepb, kvrpcpb, metapb, pdpb, tikvpb};
+pub use generated::{cdcpb, deadlock, errorpb, keyspacepb, kvrpcpb, metapb, pdpb, tikvpb};
 
 /// Runs the example in the README as a test.
 #[cfg(doctest)]

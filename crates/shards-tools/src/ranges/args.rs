@@ -61,6 +61,15 @@ pub(super) enum Command {
     },
     /// List the stores
     Stores,
+    /// List the zones, say which losses the cluster survives, or choose where leaders are
+    Zones {
+        /// Keep the leaders in these zones, the best first, as long as they have a replica that works
+        #[arg(long, value_name = "ZONE", value_delimiter = ',', num_args = 1.., value_parser = crate::store::label)]
+        prefer: Vec<String>,
+        /// Spread the leaders over all zones again
+        #[arg(long, conflicts_with = "prefer")]
+        prefer_none: bool,
+    },
     /// Show the range of a key
     Locate {
         /// The key

@@ -15,6 +15,7 @@ mod locks;
 mod recover;
 mod status;
 mod steer;
+mod zones;
 
 use std::process::ExitCode;
 
@@ -46,7 +47,9 @@ async fn answer(args: &RangesArgs) -> Result<Answer, Failure> {
     let Some(command) = &args.command else { return Ok(status::overview(&open().await?).await) };
     match command {
         Command::List { store } => status::list(&open().await?, store.map(StoreId)).await,
-        Command::Stores => Ok(status::stores(&open().await?.status)),
+        Command::Stores => Ok(status::stores(&open().await?).await),
+        Command::Zones { prefer, prefer_none: false } if prefer.is_empty() => zones::list(&open().await?).await,
+        Command::Zones { prefer, .. } => zones::prefer(&open().await?, prefer).await,
         Command::Locate { key, form } => status::locate(&open().await?, key, form).await,
         Command::Split { keys, form } => steer::split(&open().await?, keys, form).await,
         Command::Merge { range, wait } => steer::merge(&open().await?, RangeId(*range), *wait).await,

@@ -2,12 +2,13 @@
 
 use std::ffi::OsStr;
 use std::fmt::Write as _;
+use std::time::Duration;
 
 use kontiki_cli::Failure;
 use kontiki_cli::output::gotext::size;
 use kontiki_cli::output::table::Table;
 use kontiki_shards::health::Health;
-use kontiki_shards::{ClusterStatus, Placement, RangeInfo, Span, StoreId, StoreState, StoreStatus};
+use kontiki_shards::{ClusterStatus, Level, Placement, Policy, RangeInfo, Span, StoreId, StoreState, StoreStatus};
 use kontiki_tikv::operator::findings::{self, Finding, count};
 use kontiki_tikv::operator::json;
 use kontiki_tikv::operator::keys::{self, Form};
@@ -20,15 +21,20 @@ use super::cluster::{Cluster, failed, printable, unexpected};
 
 /// The overview shows so many ranges, so that the findings stay on the screen.
 const OVERVIEW_RANGES: usize = 20;
+/// Longest wait for labels and limits, which are only an addition to a list.
+pub const POLICY_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub async fn overview(cluster: &Cluster) -> Answer {
     let health = Health::look(cluster.status.clone(), &cluster.client, &*cluster.remote).await;
-    let Health { status, ranges, findings: found, verdict, .. } = &health;
+    let Health { status, ranges, findings: found, verdict, policy, survival, .. } = &health;
     let mut text = format!("{}\n", summary(status, verdict));
+    if !survival.is_empty() {
+        let _ = writeln!(text, "{}", findings::survival(survival));
+    }
     for Finding { is_problem, what, advice } in found {
         let _ = write!(text, "\n{} {what}\n  do: {advice}\n", if *is_problem { "PROBLEM" } else { "NOTE" });
     }
-    let _ = write!(text, "\n{}", store_table(status.stores.iter().filter(|store| is_member(store))));
+    let _ = write!(text, "\n{}", store_table(status.stores.iter().filter(|store| is_member(store)), policy));
     if !ranges.is_empty() {
         let _ = write!(text, "\n{}", range_table(status, &ranges[..ranges.len().min(OVERVIEW_RANGES)]));
     }
@@ -58,12 +64,25 @@ fn summary(status: &ClusterStatus, verdict: &Verdict) -> String {
     )
 }
 
-pub fn stores(status: &ClusterStatus) -> Answer {
-    let stores: Value = status.stores.iter().map(json::store).collect();
-    Answer::new(store_table(status.stores.iter()), json!({ "stores": stores }))
+pub async fn stores(cluster: &Cluster) -> Answer {
+    // The stores are listed also while placement has no majority.
+    let policy = tokio::time::timeout(POLICY_TIMEOUT, cluster.client.policy()).await;
+    let (policy, stores) = (policy.ok().and_then(Result::ok).unwrap_or_default(), &cluster.status.stores);
+    let labelled = |store: &StoreStatus| {
+        let mut json = json::store(store);
+        json["labels"] = json::labels(policy.labels(store.info.id));
+        json
+    };
+    Answer::new(
+        store_table(stores.iter(), &policy),
+        json!({ "stores": stores.iter().map(labelled).collect::<Value>() }),
+    )
 }
 
-fn store_table<'a>(stores: impl Iterator<Item = &'a StoreStatus>) -> String {
+/// It has a column for each label that any store has.
+fn store_table<'a>(stores: impl Iterator<Item = &'a StoreStatus>, policy: &Policy) -> String {
+    let is_used = |level: &Level| policy.stores.values().any(|store| store.labels.get(*level).is_some());
+    let levels: Vec<Level> = Level::ALL.into_iter().filter(is_used).collect();
     let row = |store: &StoreStatus| {
         let quota = store.load.quota.map(|quota| format!(" of {}", size(quota))).unwrap_or_default();
         vec![
@@ -81,8 +100,13 @@ fn store_table<'a>(stores: impl Iterator<Item = &'a StoreStatus>) -> String {
             store.load.requests.to_string(),
         ]
     };
-    let titles = ["store", "state", "address", "replicas", "leaders", "data", "requests/s"];
-    Table::new(&titles, stores.map(row).collect()).draw()
+    let labelled = |store: &StoreStatus| {
+        let labels = levels.iter().map(|level| policy.labels(store.info.id).get(*level).unwrap_or("-").to_owned());
+        row(store).into_iter().chain(labels).collect()
+    };
+    let mut titles = vec!["store", "state", "address", "replicas", "leaders", "data", "requests/s"];
+    titles.extend(levels.iter().map(|level| level.name()));
+    Table::new(&titles, stores.map(labelled).collect()).draw()
 }
 
 pub async fn list(cluster: &Cluster, store: Option<StoreId>) -> Result<Answer, Failure> {

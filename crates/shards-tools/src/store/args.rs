@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use kontiki_cli::logging::{LogFlags, LogSettings};
 use kontiki_cli::units::{shown, size, time};
-use kontiki_shards::Settings;
+use kontiki_shards::{Labels, Level, Profile, Settings};
 
 use super::tls::TlsArgs;
 
@@ -82,12 +82,36 @@ pub struct StoreArgs {
     /// Give up a request that no majority has confirmed after this time [default: 10s]
     #[arg(long, value_name = "DURATION", value_parser = time::<200>)]
     pub request_timeout: Option<Duration>,
+    #[command(flatten, next_help_heading = "Where this store is")]
+    pub place: PlaceArgs,
+
     #[command(flatten, next_help_heading = "Ranges (use the same values for all stores)")]
     pub ranges: RangeArgs,
     #[command(flatten, next_help_heading = "TLS")]
     pub tls: TlsArgs,
     #[command(flatten, next_help_heading = "Logging")]
     pub log: LogArgs,
+}
+
+/// The labels of a store.
+#[derive(Args, Debug)]
+pub struct PlaceArgs {
+    /// The zone of this store. The replicas of each range are spread over the zones, so that three zones survive the loss of one
+    #[arg(long, value_name = "NAME", value_parser = label)]
+    zone: Option<String>,
+
+    /// Its rack. Replicas in one zone are spread over the racks
+    #[arg(long, value_name = "NAME", value_parser = label)]
+    rack: Option<String>,
+
+    /// Its machine, if that runs several stores
+    #[arg(long, value_name = "NAME", value_parser = label)]
+    host: Option<String>,
+}
+
+/// Reads the name of a zone, a rack or a host.
+pub fn label(text: &str) -> Result<String, String> {
+    Labels::check(text.trim()).map(|()| text.trim().to_owned())
 }
 
 /// When ranges split, merge and move.
@@ -131,6 +155,15 @@ pub struct LogArgs {
 }
 
 impl StoreArgs {
+    /// What the store says about itself.
+    pub fn profile(&self) -> Result<Profile, String> {
+        let (mut profile, PlaceArgs { zone, rack, host }) = (Profile::default(), &self.place);
+        for (level, label) in Level::ALL.into_iter().zip([zone, rack, host]) {
+            label.iter().try_for_each(|label| profile.labels.set(level, label))?;
+        }
+        Ok(profile)
+    }
+
     /// The settings of the store.
     pub fn settings(&self) -> Result<Settings, String> {
         let (usual, ranges) = (Settings::default(), self.ranges);

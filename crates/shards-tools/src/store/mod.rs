@@ -19,6 +19,7 @@ mod join;
 mod ports;
 mod tls;
 
+pub(crate) use args::label;
 pub use args::{RangeArgs, StoreArgs};
 use join::Contacts;
 use ports::Ports;
@@ -174,7 +175,7 @@ fn prepare(args: &StoreArgs) -> Result<(NodeOptions, ServerOptions, Option<Arc<C
     let mut options = NodeOptions::new(&args.data_dir, ports.client.url.to_string(), ports.peer.listener)?;
     (options.peer_url, options.peer_tls) = (ports.peer.url.to_string(), peer_tls);
     (options.waiting, options.settings, options.accept_older_data) = (waiting, settings, args.accept_older_data);
-    options.replaces = args.replace.map(StoreId);
+    (options.replaces, options.profile) = (args.replace.map(StoreId), args.profile()?);
     if let Some(contacts) = contacts.clone().filter(|_| is_new) {
         options.join = Some(contacts.clone());
         options.contacts = Some(contacts);

@@ -4,21 +4,29 @@ mod closure;
 mod cluster;
 mod error;
 mod holds;
+mod policy;
 mod range;
 mod request;
 mod response;
+mod rights;
+mod scope;
 mod span;
 mod warning;
+mod zones;
 
 pub use closure::{Closure, FOUNDING_MARK};
 pub use cluster::{ClusterStatus, Counters, Keyspace, StoreId, StoreInfo, StoreLoad, StoreState, StoreStatus};
 pub use error::Error;
 pub use holds::{Hold, SafePoints};
+pub use policy::{Decision, KeyspaceLimits, Policy, Profile};
 pub use range::{Column, Descriptor, Epoch, Plan, RangeId, RangeInfo, Target};
 pub use request::{
     Backup, ENCODED_KEYS_MARK, KEY_BYTES_MAX, Operation, Placement, REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX,
     RESTORE_MARK, Raw, RawPut, Request, Space, Steer,
 };
 pub use response::{Checksum, Response, Row, Setting};
+pub use rights::{Right, Rights};
+pub use scope::Scope;
 pub use span::Span;
 pub use warning::Warning;
+pub use zones::{Labels, Level, Survival};

@@ -19,6 +19,26 @@ impl Span {
         Span { start: start.into(), end: end.into() }
     }
 
+    /// The span of just this key.
+    #[must_use]
+    pub fn only(key: &[u8]) -> Span {
+        Span::new(key.to_vec(), [key, &[0]].concat())
+    }
+
+    /// The keys that begin with these bytes.
+    #[must_use]
+    pub fn with_prefix(prefix: &[u8]) -> Span {
+        let mut end = prefix[..prefix.iter().rposition(|byte| *byte < u8::MAX).map_or(0, |last| last + 1)].to_vec();
+        end.last_mut().into_iter().for_each(|last| *last += 1);
+        Span::new(prefix.to_vec(), end)
+    }
+
+    /// True if it has all keys of the other span.
+    #[must_use]
+    pub fn covers(&self, other: &Span) -> bool {
+        self.start <= other.start && (self.end.is_empty() || !other.end.is_empty() && other.end <= self.end)
+    }
+
     /// True if the key is in the span.
     #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {

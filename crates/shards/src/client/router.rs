@@ -13,7 +13,8 @@ use super::backoff::Backoff;
 use super::cache::{Cache, Route};
 use super::error::unexpected;
 use crate::api::{
-    Descriptor, Error, Operation, Placement, RangeInfo, Raw, Request, Response, Span, Steer, StoreId, Target,
+    Decision, Descriptor, Error, Operation, Placement, Policy, RangeInfo, Raw, Request, Response, Span, Steer, StoreId,
+    Target,
 };
 use crate::service::Service;
 
@@ -148,6 +149,25 @@ impl Client {
             Response::Timestamp(timestamp) => Ok(timestamp),
             _ => Err(unexpected()),
         }
+    }
+
+    /// What operators have decided.
+    ///
+    /// # Errors
+    /// If placement cannot be reached.
+    pub async fn policy(&self) -> Result<Policy, Error> {
+        match self.call(Request::Placement(Placement::Settings(Policy::span()))).await? {
+            Response::Settings(_, settings) => Ok(Policy::read(&settings)),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Changes the policy.
+    ///
+    /// # Errors
+    /// If placement cannot be reached. After [`Error::Unknown`], the change may still take effect.
+    pub async fn decide(&self, decision: &Decision) -> Result<(), Error> {
+        self.call(Request::Placement(decision.request())).await.map(drop)
     }
 
     /// All ranges that have keys of a span, which is in the form of [`Descriptor::span`].

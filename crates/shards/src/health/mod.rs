@@ -13,6 +13,7 @@ use crate::{StoreId, StoreInfo, StoreLoad, StoreState, StoreStatus};
 use futures_util::future::{BoxFuture, join_all, join3};
 use kontiki_verdict::{Condition, Group, Member, Observation, Remedy, Trouble, Verdict, judge};
 
+use crate::api::{Policy, Survival};
 use crate::findings::{self, Finding};
 pub use checkup::Checkup;
 
@@ -47,6 +48,10 @@ pub struct Health {
     pub verdict: Verdict,
     /// Of the stores that the cluster relies on.
     pub conditions: BTreeMap<StoreId, Condition>,
+    /// Empty if placement has not answered.
+    pub policy: Policy,
+    /// Empty if no store has a label, or the ranges are not known.
+    pub survival: Vec<Survival>,
 }
 
 impl Health {
@@ -235,7 +240,9 @@ fn conclude(
         troubles: refusals.map(|finding| trouble(true, finding)).chain(problems).collect(),
         recovery: "`kontiki ranges recover`".to_owned(),
     };
-    Health { conditions, verdict: judge(&seen), findings: found, status, ranges }
+    let policy = Policy::read(marks);
+    let survival = if ranges.is_empty() { Vec::new() } else { Survival::of(&status, &ranges, &policy) };
+    Health { conditions, verdict: judge(&seen), findings: found, status, ranges, policy, survival }
 }
 
 /// What only asking a store shows.

@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use kontiki_tls::{Acceptor, Connector};
 use tokio::sync::watch;
 
-use crate::api::StoreId;
+use crate::api::{Profile, StoreId};
 use crate::founding::Standing;
 use crate::service::Service;
 use crate::settings::Settings;
@@ -72,6 +72,8 @@ pub struct NodeOptions {
     pub listen_before_founding: Duration,
     /// Use the data even if other stores know that it is an older copy: see [`Store::open_older_copy`](crate::Store::open_older_copy).
     pub accept_older_data: bool,
+    /// Where the store is, and how long it wants old versions to be kept.
+    pub profile: Profile,
     /// Sizes and times.
     pub settings: Settings,
     /// The sizes of the log.
@@ -96,6 +98,7 @@ impl NodeOptions {
             waiting: watch::Sender::default(),
             listen_before_founding: Duration::from_millis(1_500),
             accept_older_data: false,
+            profile: Profile::default(),
             settings: Settings::default(),
             log: kontiki_log::Options::default(),
         })

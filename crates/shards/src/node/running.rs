@@ -81,7 +81,9 @@ impl Node {
         let founders =
             options.contacts.as_ref().filter(|_| identity.founder).map(|contacts| contacts.list().len() as u64);
         let how = Opening { accepts_older: options.accept_older_data, founders };
-        let NodeOptions { dir, client_url, peer_listener, peer_url, peer_tls, settings, log, replaces, .. } = options;
+        let NodeOptions {
+            dir, client_url, peer_listener, peer_url, peer_tls, settings, log, replaces, profile, ..
+        } = options;
         let clock: Arc<dyn Clock> = Arc::new(RealClock::default());
         let state = StoreState::Serving;
         let setup = Setup {
@@ -99,6 +101,7 @@ impl Node {
         let opening = move || Ok((open(&locked, &mut identity, setup, how)?, identity));
         let (Opened { store, engine, inbox, tasks }, identity) = on_thread(&dir, opening).await?;
         store.watch_files(directory.watch()?);
+        store.change_profile(|own| *own = profile);
         refuse_twin(&store, &peer_url, peer_tls.as_ref(), &dir).await?;
 
         let port = PeerPort { listener: peer_listener, url: peer_url, tls: peer_tls };

@@ -1,8 +1,10 @@
-//! Decides where replicas and leaders should be. Missing replicas come first, then even shares of data, then of leaders.
+//! Decides where replicas and leaders should be. Missing replicas come first, then the spread over zones, racks and
+//! hosts, then even shares of data, then of leaders.
 
 use std::collections::BTreeMap;
 
-use crate::api::{Plan, RangeId, RangeInfo, StoreId};
+use crate::api::{Plan, Policy, RangeId, RangeInfo, StoreId};
+use crate::placement::spread::Locations;
 use crate::placement::table::Globals;
 
 /// Limit for the replicas that one store receives at the same time.
@@ -37,10 +39,18 @@ struct Share {
     arriving: u64,
 }
 
+impl Share {
+    fn is_busy(&self) -> bool {
+        self.arriving >= ARRIVING_MAX
+    }
+}
+
 struct Round<'r> {
     fitness: &'r BTreeMap<StoreId, Fitness>,
     /// Stores that must lead nothing.
     wrong_clocks: &'r [StoreId],
+    policy: &'r Policy,
+    locations: Locations,
     shares: BTreeMap<StoreId, Share>,
     /// What an empty replica weighs.
     replica_weight: u64,
@@ -50,14 +60,14 @@ struct Round<'r> {
 /// The plans that should be changed now.
 pub fn plans(
     ranges: &[RangeInfo],
-    globals: &Globals,
+    (globals, policy): (&Globals, &Policy),
     fitness: &BTreeMap<StoreId, Fitness>,
     wrong_clocks: &[StoreId],
     range_bytes: u64,
 ) -> Vec<(RangeId, u64, Plan)> {
     let shares = fitness.keys().map(|id| (*id, Share::default())).collect();
-    let mut round =
-        Round { fitness, wrong_clocks, shares, replica_weight: (range_bytes / 4).max(1), plans: BTreeMap::new() };
+    let (locations, replica_weight) = (Locations::of(policy), (range_bytes / 4).max(1));
+    let mut round = Round { fitness, wrong_clocks, policy, locations, shares, replica_weight, plans: BTreeMap::new() };
     let (ranges, replicas) = (ranges.iter(), globals.replicas as usize);
     ranges.clone().for_each(|range| round.count(range));
     // Ranges that are closest to losing their quorum are repaired first.
@@ -68,6 +78,7 @@ pub fn plans(
     urgent.into_iter().for_each(|range| round.repair(range, replicas));
     if globals.balancing {
         let settled = ranges.filter(|range| range.plan == Plan::default() && !range.descriptor.frozen);
+        settled.clone().for_each(|range| round.spread_apart(range));
         settled.clone().for_each(|range| round.spread_data(range));
         settled.for_each(|range| round.spread_leaders(range));
     }
@@ -75,7 +86,12 @@ pub fn plans(
 }
 
 /// The voters that placement itself should have.
-pub fn placement_voters(present: &[StoreId], fitness: &BTreeMap<StoreId, Fitness>, replicas: u64) -> Vec<StoreId> {
+pub fn placement_voters(
+    present: &[StoreId],
+    fitness: &BTreeMap<StoreId, Fitness>,
+    replicas: u64,
+    locations: &Locations,
+) -> Vec<StoreId> {
     let wanted = replicas.max(3) as usize;
     let of = |id: &StoreId| fitness.get(id).copied().unwrap_or(Fitness::Lost);
     let others = fitness.keys().filter(|id| !present.contains(id) && of(id) >= Fitness::Tight);
@@ -85,6 +101,17 @@ pub fn placement_voters(present: &[StoreId], fitness: &BTreeMap<StoreId, Fitness
     // A store that leaves is kept only as long as the ranges need it, too.
     while voters.len() > replicas as usize && voters.last().is_some_and(|id| of(id) <= Fitness::Leaving) {
         voters.pop();
+    }
+    // Each exchange lowers the crowding, so this ends. A silent voter keeps its place, because it may come back.
+    loop {
+        let works = |id: &StoreId| of(id) >= Fitness::Tight;
+        let others = || fitness.keys().copied().filter(|id| works(id) && !voters.contains(id));
+        let exchanges =
+            (0..voters.len()).filter(|at| works(&voters[*at])).flat_map(|at| others().map(move |to| (at, to)));
+        let judged = exchanges
+            .map(|(at, to)| (locations.change(&voters, voters[at], to), present.contains(&voters[at]), at, to));
+        let Some((_, _, at, to)) = judged.min().filter(|(change, ..)| *change < [0; 3]) else { break };
+        voters[at] = to;
     }
     voters.sort_unstable();
     voters
@@ -121,16 +148,22 @@ impl Round<'_> {
         2 * voters.iter().filter(|id| !matches!(self.of(**id), Fitness::Lost | Fitness::Silent)).count() > voters.len()
     }
 
-    /// The emptiest store that can take another replica now.
-    fn destination(&self, taken: &[StoreId]) -> Option<StoreId> {
-        let is_free = |id: &StoreId, share: &Share| {
-            self.of(*id) == Fitness::Fit && !taken.contains(id) && share.arriving < ARRIVING_MAX
-        };
-        self.shares
-            .iter()
-            .filter(|(id, share)| is_free(id, share))
-            .min_by_key(|(_, share)| share.data)
-            .map(|(id, _)| *id)
+    fn data(&self, store: StoreId) -> u64 {
+        self.shares.get(&store).map_or(0, |share| share.data)
+    }
+
+    /// The stores that could take another replica, now or after those that are arriving.
+    fn takers(&self, taken: &[StoreId]) -> impl Iterator<Item = (StoreId, &Share)> {
+        let stores = self.shares.iter().map(|(id, share)| (*id, share));
+        stores.filter(|(id, _)| self.of(*id) == Fitness::Fit && !taken.contains(id))
+    }
+
+    /// The emptiest of the stores that are farthest from `staying`. If these are busy, the range waits for them: elsewhere the
+    /// replica would have to move again, and the group could lose its majority with one zone until then.
+    fn destination(&self, taken: &[StoreId], staying: &[StoreId]) -> Option<StoreId> {
+        let rank =
+            |(id, share): &(StoreId, &Share)| (self.locations.crowding(*id, staying), share.is_busy(), share.data);
+        self.takers(taken).min_by_key(rank).filter(|(_, share)| !share.is_busy()).map(|(id, _)| id)
     }
 
     fn plan(&mut self, range: &RangeInfo, plan: Plan) {
@@ -171,15 +204,20 @@ impl Round<'_> {
             return;
         }
         let mut voters = present.clone();
-        while voters.iter().filter(|id| is_good(id)).count() < replicas
+        let mut good: Vec<StoreId> = present.iter().copied().filter(is_good).collect();
+        while good.len() < replicas
             && self.has_quorum(range)
-            && let Some(new) = self.destination(&voters)
+            && let Some(new) = self.destination(&voters, &good)
         {
             voters.push(new);
+            good.push(new);
         }
-        let data = |id: &StoreId| self.shares.get(id).map_or(0, |share| share.data);
-        voters.sort_by_key(|id| (std::cmp::Reverse(self.of(*id)), data(id)));
-        voters.truncate(replicas);
+        while voters.len() > replicas {
+            let burden =
+                |id: &StoreId| (std::cmp::Reverse(self.of(*id)), self.locations.crowding(*id, &voters), self.data(*id));
+            let worst = voters.iter().copied().max_by_key(burden);
+            voters.retain(|id| Some(*id) != worst);
+        }
         if voters.len() != present.len() || voters.iter().any(|id| !present.contains(id)) {
             self.plan_voters(range, voters);
         }
@@ -189,17 +227,50 @@ impl Round<'_> {
         !self.plans.contains_key(&range.descriptor.id)
     }
 
-    fn spread_data(&mut self, range: &RangeInfo) {
-        let present = &range.descriptor.voters;
-        if !self.is_untouched(range) || present.iter().any(|id| self.of(*id) < Fitness::Tight) {
+    fn may_move(&self, range: &RangeInfo) -> bool {
+        self.is_untouched(range) && range.descriptor.voters.iter().all(|id| self.of(*id) >= Fitness::Tight)
+    }
+
+    fn plan_move(&mut self, range: &RangeInfo, from: StoreId, to: StoreId) {
+        self.plan_voters(range, range.descriptor.voters.iter().map(|id| if *id == from { to } else { *id }).collect());
+    }
+
+    /// Moves a replica away from the others, if a zone, rack or host has more of them than necessary.
+    fn spread_apart(&mut self, range: &RangeInfo) {
+        let (present, locations) = (&range.descriptor.voters, &self.locations);
+        if locations.are_unknown() || !self.may_move(range) {
             return;
         }
-        let data = |id: &StoreId| self.shares.get(id).map_or(0, |share| share.data);
-        let (Some(from), Some(to)) = (present.iter().max_by_key(|id| data(id)), self.destination(present)) else {
+        let crowded = present.iter().copied().filter(|id| locations.crowding(*id, present) != [0; 3]);
+        let moves = crowded.flat_map(|from| self.takers(present).map(move |(to, share)| (from, to, share)));
+        let best = moves.min_by_key(|(from, to, share)| {
+            (locations.change(present, *from, *to), share.is_busy(), share.data, std::cmp::Reverse(self.data(*from)))
+        });
+        if let Some((from, to, share)) = best
+            && locations.change(present, from, to) < [0; 3]
+            && !share.is_busy()
+        {
+            self.plan_move(range, from, to);
+        }
+    }
+
+    /// Moves a replica to an emptier store, but never closer to the others. So this does not undo `spread_apart`, and both end.
+    fn spread_data(&mut self, range: &RangeInfo) {
+        let (present, weight) = (&range.descriptor.voters, self.weight(range));
+        if !self.may_move(range) {
             return;
-        };
-        if is_worth_moving(self.weight(range), data(from), data(&to)) {
-            self.plan_voters(range, present.iter().map(|id| if id == from { to } else { *id }).collect());
+        }
+        let mut sources = present.clone();
+        sources.sort_by_key(|id| self.data(*id));
+        let found = sources.into_iter().rev().find_map(|from| {
+            let data = self.data(from);
+            let emptier =
+                self.takers(present).filter(|(_, to)| !to.is_busy() && is_worth_moving(weight, data, to.data));
+            let apart = emptier.filter(|(to, _)| self.locations.change(present, from, *to) <= [0; 3]);
+            apart.min_by_key(|(_, share)| share.data).map(|(to, _)| (from, to))
+        });
+        if let Some((from, to)) = found {
+            self.plan_move(range, from, to);
         }
     }
 
@@ -213,9 +284,11 @@ impl Round<'_> {
             .voters
             .iter()
             .filter(|id| self.of(**id) >= Fitness::Tight && !self.wrong_clocks.contains(id));
-        let Some(to) = fit.min_by_key(|id| leading(id)).copied().filter(|to| *to != from) else { return };
+        let rank = |id: &StoreId| self.policy.leader_rank(*id);
+        let Some(to) = fit.min_by_key(|id| (rank(id), leading(id))).copied().filter(|to| *to != from) else { return };
         let weight = range.load + LEADER_WEIGHT;
-        if self.of(from) == Fitness::Leaving || is_worth_moving(weight, leading(&from), leading(&to)) {
+        let is_more_even = rank(&to) == rank(&from) && is_worth_moving(weight, leading(&from), leading(&to));
+        if self.of(from) == Fitness::Leaving || rank(&to) < rank(&from) || is_more_even {
             self.share(from).leading = self.share(from).leading.saturating_sub(weight);
             self.share(to).leading += weight;
             self.plan(range, Plan { voters: None, leader: Some(to) });
@@ -238,7 +311,13 @@ mod tests {
     fn settle(table: &mut Table, stores: &[Fitness]) -> Vec<(usize, usize)> {
         let fitness: BTreeMap<_, _> = (1..).map(StoreId).zip(stores.iter().copied()).collect();
         for round in 0.. {
-            let plans = plans(&table.ranges.all().cloned().collect::<Vec<_>>(), &table.globals, &fitness, &[], 1 << 20);
+            let plans = plans(
+                &table.ranges.all().cloned().collect::<Vec<_>>(),
+                (&table.globals, &Policy::default()),
+                &fitness,
+                &[],
+                1 << 20,
+            );
             assert!(round < 100, "it never ends: {plans:?}");
             if plans.is_empty() {
                 break;
@@ -285,7 +364,10 @@ mod tests {
         let voters = |present: &[u64], stores: &[Fitness]| {
             let fitness = (1..).map(StoreId).zip(stores.iter().copied()).collect();
             let present: Vec<_> = present.iter().copied().map(StoreId).collect();
-            placement_voters(&present, &fitness, 3).into_iter().map(|id| id.0).collect::<Vec<_>>()
+            placement_voters(&present, &fitness, 3, &Locations::default())
+                .into_iter()
+                .map(|id| id.0)
+                .collect::<Vec<_>>()
         };
         assert_eq!(voters(&[1], &[Fit, Silent, Fit]), [1, 3]);
         assert_eq!(voters(&[1, 2, 3], &[Fit, Silent, Fit, Fit]), [1, 2, 3]);

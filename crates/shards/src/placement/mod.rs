@@ -9,6 +9,7 @@ pub mod leader;
 pub mod members;
 mod oracle;
 mod ranges;
+pub mod spread;
 mod table;
 
 pub use table::Table;

@@ -7,7 +7,7 @@ use kontiki_txn::{Fault, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::api::{
-    Closure, Error, Keyspace, RESTORE_MARK, RangeId, Response, Row, Setting, StoreId, StoreInfo, StoreState,
+    Closure, Error, Keyspace, RESTORE_MARK, RangeId, Response, Row, Setting, Span, StoreId, StoreInfo, StoreState,
 };
 use crate::codec::{decode, encode};
 use crate::command::Update;
@@ -105,6 +105,11 @@ impl Table {
     pub fn keyspaces(&self) -> Vec<Keyspace> {
         let others = self.keyspaces.iter().map(|(id, name)| Keyspace { id: *id, name: name.clone() });
         [Keyspace { id: 0, name: "DEFAULT".to_owned() }].into_iter().chain(others).collect()
+    }
+
+    /// The settings with keys in a span, in order.
+    pub fn settings_in<'t>(&'t self, span: &'t Span) -> impl Iterator<Item = &'t Setting> {
+        self.settings.range(span.start.clone()..).map(|(_, setting)| setting).take_while(|it| span.ends_after(&it.key))
     }
 
     /// Why the cluster serves no keys, if that is so.

@@ -59,8 +59,7 @@ impl Core {
             Placement::Settings(span) => {
                 self.refresh_table(deadline).await?;
                 let table = self.table();
-                let found = table.settings.range(span.start.clone()..).take_while(|(key, _)| span.ends_after(key));
-                Ok(Response::Settings(table.globals.revision, found.map(|(_, setting)| setting.clone()).collect()))
+                Ok(Response::Settings(table.globals.revision, table.settings_in(&span).cloned().collect()))
             }
             Placement::PutSetting(key, value) => self.update(Update::PutSetting(key, value), deadline).await,
             Placement::DeleteSettings(span) => self.update(Update::DeleteSettings(span), deadline).await,

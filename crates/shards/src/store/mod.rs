@@ -20,7 +20,8 @@ use kontiki_world::{Clock, Disk, Entropy};
 use tokio::sync::watch;
 
 use crate::api::{
-    Closure, Descriptor, Error, RangeId, Request, Response, Row, SafePoints, StoreId, StoreInfo, StoreState,
+    Closure, Descriptor, Error, Policy, Profile, RangeId, Request, Response, Row, SafePoints, StoreId, StoreInfo,
+    StoreState,
 };
 use crate::machine::Machine;
 use crate::replica::Replica;
@@ -112,6 +113,18 @@ impl Store {
     /// The error says what to do.
     pub async fn call(&self, request: Request) -> Result<Response, Error> {
         self.0.call(request).await
+    }
+
+    /// What operators have decided, as far as this store knows.
+    #[must_use]
+    pub fn policy(&self) -> Arc<Policy> {
+        self.0.policy()
+    }
+
+    /// Changes what this store says about itself. Placement records it with the next report. To begin with a profile, call this
+    /// before the [tasks](Opened::tasks) run, or use [`NodeOptions`](crate::NodeOptions).
+    pub fn change_profile(&self, change: impl FnOnce(&mut Profile)) {
+        change(&mut crate::lock::lock(&self.0.profile));
     }
 
     /// The state of garbage collection.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::api::StoreLoad;
+use crate::api::{Profile, Span, StoreLoad};
 use crate::command::Update;
 use crate::lock::lock;
 use crate::question::{Answer, Question};
@@ -12,18 +12,22 @@ use crate::serve::core::Core;
 pub async fn run(core: Arc<Core>) {
     let interval = core.settings.report_interval;
     let mut counted = (core.now(), 0);
-    let mut recorded = core.stores.subscribe();
+    let (mut recorded, mut saved) = (core.stores.subscribe(), core.policy());
     loop {
         let (now, requests) = (core.now(), core.counts.requests.load(Relaxed));
         let rate = (requests - counted.1) * 1_000 / ((now - counted.0).as_millis() as u64).max(1);
         counted = (now, requests);
+        publish_profile(&core).await;
         let is_heard = report(&core, StoreLoad { requests: rate, ..core.load() }).await;
         if is_heard {
             core.exchange_health().await;
         }
         core.review_backups();
         // After a restart without a majority, the last checkpoint is all that a store knows of its cluster.
-        if recorded.has_changed().unwrap_or(false) {
+        let policy = core.policy();
+        if recorded.has_changed().unwrap_or(false) || (&policy.rights, &policy.stores) != (&saved.rights, &saved.stores)
+        {
+            saved = policy;
             recorded.mark_unchanged();
             core.save_then(|| ());
         }
@@ -31,6 +35,21 @@ pub async fn run(core: Arc<Core>) {
         let stores = core.stores.borrow().len();
         let pause = if is_heard && lock(&core.heard).1.len() == stores { interval } else { interval / 10 };
         core.clock.sleep_until(now + pause).await;
+    }
+}
+
+/// Lets placement record this store's flags. It does so before its first report, from which on it gets replicas.
+async fn publish_profile(core: &Core) {
+    let (profile, key) = (lock(&core.profile).clone(), Profile::key(core.id()));
+    let Some(policy) = core.known_policy() else { return };
+    let update = match policy.stores.get(&core.id()) {
+        Some(recorded) if *recorded == profile => return,
+        None if profile == Profile::default() => return,
+        Some(_) if profile == Profile::default() => Update::DeleteSettings(Span::only(&key)),
+        Some(_) | None => Update::PutSetting(key, profile.value()),
+    };
+    if let Err(error) = core.update(update, core.now() + core.settings.election_timeout()).await {
+        tracing::debug!(%error, "placement has not recorded the labels of this store");
     }
 }
 

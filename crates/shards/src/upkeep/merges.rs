@@ -8,6 +8,7 @@ use kontiki_world::before;
 
 use crate::api::{Error, Plan, RangeId, StoreId};
 use crate::command::{Command, Update};
+use crate::placement::spread::Locations;
 use crate::record::Record;
 use crate::replica::Replica;
 use crate::serve::core::Core;
@@ -93,12 +94,15 @@ pub async fn bring_together(core: &Core, replica: &Replica) -> Result<(), Error>
     };
     let Some(mut theirs) = previous.filter(|_| !is_moving) else { return Ok(()) };
     theirs.retain(|store| core.is_up(*store));
-    let Some(to) = theirs.first().filter(|_| !theirs.iter().any(|store| own.voters.contains(store))) else {
+    if theirs.iter().any(|store| own.voters.contains(store)) {
         return Ok(());
-    };
-    let from = own.voters.iter().min_by_key(|store| (core.is_up(**store), **store == core.id()));
-    let mut voters: Vec<StoreId> =
-        own.voters.iter().map(|store| if Some(store) == from { *to } else { *store }).collect();
+    }
+    let locations = Locations::of(&core.policy());
+    let moves = own.voters.iter().flat_map(|from| theirs.iter().map(move |to| (*from, *to)));
+    let best = moves
+        .min_by_key(|(from, to)| (core.is_up(*from), locations.change(&own.voters, *from, *to), *from == core.id()));
+    let Some((from, to)) = best else { return Ok(()) };
+    let mut voters: Vec<StoreId> = own.voters.iter().map(|store| if *store == from { to } else { *store }).collect();
     voters.sort_unstable();
     let plans = vec![(own.id, own.epoch.members, Plan { voters: Some(voters), leader: None })];
     core.update(Update::Plans(plans), core.now() + core.settings.election_timeout()).await.map(drop)

@@ -12,6 +12,7 @@ use crate::command::Update;
 use crate::lock::lock;
 use crate::placement::balance::{self, Fitness};
 use crate::placement::members::{self, Step, Wanted};
+use crate::placement::spread::Locations;
 use crate::serve::core::Core;
 
 /// The pause between two rounds grows by its length for every so many ranges.
@@ -35,17 +36,25 @@ pub async fn run(core: Arc<Core>) {
             continue; // it has just joined, and would count as silent
         }
         let fitness: BTreeMap<_, _> = stores.iter().map(|store| (store.id, fitness(&core, store))).collect();
+        let policy = core.policy();
+        let wanted = balance::placement_voters(&voters(&present), &fitness, globals.replicas, &Locations::of(&policy));
+        // Clients get their timestamps from this leader, so it belongs into their zone, too.
+        let rank = |store: &StoreId| policy.leader_rank(*store);
+        let can_lead = |store: &StoreId| fitness.get(store) >= Some(&Fitness::Tight) && !core.has_wrong_clock(*store);
+        let leader = wanted.iter().copied().filter(can_lead).min_by_key(rank);
         keep_members(
             &core,
             &present,
             &stores,
-            &balance::placement_voters(&voters(&present), &fitness, globals.replicas),
+            &wanted,
+            leader.filter(|to| globals.balancing && rank(to) < rank(&core.id())),
         );
         let wrong_clocks: Vec<StoreId> = lock(&core.clocks).wrong.keys().copied().collect();
         if settled.as_ref() == Some(&(applied, fitness.clone(), wrong_clocks.clone())) {
             continue;
         }
-        let plans = balance::plans(&core.all_ranges(), &globals, &fitness, &wrong_clocks, core.settings.range_bytes);
+        let plans =
+            balance::plans(&core.all_ranges(), (&globals, &policy), &fitness, &wrong_clocks, core.settings.range_bytes);
         settled = plans.is_empty().then_some((applied, fitness, wrong_clocks));
         if !plans.is_empty()
             && let Err(error) = core.update(Update::Plans(plans), core.now() + core.settings.election_timeout()).await
@@ -79,10 +88,16 @@ fn fitness(core: &Core, store: &StoreInfo) -> Fitness {
 }
 
 /// Every store has a replica of placement, and some of them vote.
-fn keep_members(core: &Core, present: &Configuration, stores: &[StoreInfo], voters: &[StoreId]) {
+fn keep_members(
+    core: &Core,
+    present: &Configuration,
+    stores: &[StoreInfo],
+    voters: &[StoreId],
+    leader: Option<StoreId>,
+) {
     let learners: Vec<StoreId> =
         stores.iter().filter(|store| store.state != StoreState::Removed).map(|store| store.id).collect();
-    let (wanted, group) = (Wanted { voters, learners: &learners, leader: None }, GroupId(RangeId::PLACEMENT.0));
+    let (wanted, group) = (Wanted { voters, learners: &learners, leader }, GroupId(RangeId::PLACEMENT.0));
     match members::step(present, &wanted, core.id(), |store| core.is_up(store)) {
         None => {}
         Some(Step::Change(changes)) => core.post(Event::ChangeMembership { group, id: 0, changes }),

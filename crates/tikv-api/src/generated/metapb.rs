@@ -21,6 +21,20 @@ pub struct Store {
     #[prost(enumeration = "NodeState", tag = "13")]
     pub node_state: i32,
 }
+/// More fields of `Store`. Two messages that follow each other are read as one.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StoreExtension {
+    #[prost(message, repeated, tag = "4")]
+    pub labels: ::prost::alloc::vec::Vec<StoreLabel>,
+}
+/// Says where a store is.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoreLabel {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub value: ::prost::alloc::string::String,
+}
 /// Shows which of two descriptions of a region is newer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RegionEpoch {

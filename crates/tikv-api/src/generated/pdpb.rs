@@ -482,6 +482,15 @@ pub struct AllocIdExtension {
     #[prost(uint32, tag = "2")]
     pub count: u32,
 }
+/// Has the same bytes as `GetStoreResponse` and `GetAllStoresResponse`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribedStores {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Each is a `metapb.Store` followed by a `metapb.StoreExtension`.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub stores: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ErrorType {

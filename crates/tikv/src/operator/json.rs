@@ -1,7 +1,7 @@
 //! The cluster as JSON. Timestamps and the ID of the cluster are strings, because many readers round such large numbers.
 
 use kontiki_shards::health::Health;
-use kontiki_shards::{ClusterStatus, Keyspace, RangeInfo, StoreState, StoreStatus};
+use kontiki_shards::{ClusterStatus, Keyspace, Labels, RangeInfo, StoreState, StoreStatus, Survival};
 use kontiki_verdict::{Condition, State};
 use serde_json::{Value, json};
 
@@ -37,6 +37,7 @@ pub fn health(health: &Health) -> Value {
     let (mut json, verdict) = (cluster(&health.status, &health.findings), &health.verdict);
     json["healthy"] = (verdict.state == State::Healthy).into();
     for (place, store) in health.status.stores.iter().enumerate() {
+        json["stores"][place]["labels"] = labels(health.policy.labels(store.info.id));
         json["stores"][place]["trouble"] = match health.conditions.get(&store.info.id) {
             Some(Condition::CutOff) if health.status.placement.leader.is_none() => "no majority".into(),
             Some(Condition::CutOff) => "cut off".into(),
@@ -48,6 +49,7 @@ pub fn health(health: &Health) -> Value {
             }
         };
     }
+    json["survival"] = survival(&health.survival);
     json["verdict"] = json!({
         "state": verdict.state.word(),
         "consequence": verdict.consequence,
@@ -55,6 +57,19 @@ pub fn health(health: &Health) -> Value {
         "spare": verdict.spare,
     });
     json
+}
+
+/// The labels of a store, by their names.
+#[must_use]
+pub fn labels(labels: &Labels) -> Value {
+    labels.all().collect()
+}
+
+/// Which losses a cluster survives.
+#[must_use]
+pub fn survival(levels: &[Survival]) -> Value {
+    let vital: Value = levels.iter().map(|survival| (survival.level.name(), survival.vital.clone())).collect();
+    json!({ "text": kontiki_shards::findings::survival(levels), "vital": vital })
 }
 
 /// A store.

@@ -1,10 +1,13 @@
 //! `/metrics`, in the text format of Prometheus. No metric has a label for each range, however many there are.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use kontiki_net::ConnectionCounters;
 use kontiki_net::metrics::{Process, Text};
-use kontiki_shards::{ClusterStatus, Counters, DiskStatus, Request, Response, Store, StoreState, StoreStatus, Warning};
+use kontiki_shards::{
+    ClusterStatus, Counters, DiskStatus, Level, Request, Response, Store, StoreState, StoreStatus, Warning,
+};
 use kontiki_verdict::{State, Verdict};
 
 use crate::shared::Server;
@@ -24,6 +27,7 @@ pub(super) async fn text(server: &Server) -> String {
         let health = Box::pin(Health::look(status, &server.client, &server.examiner)).await;
         cluster(&mut text, &health.status, &server.store);
         verdict(&mut text, &health.verdict);
+        survival(&mut text, &health);
     }
     server.calls.write(&mut text);
     connections(&mut text, &server.connections);
@@ -170,6 +174,22 @@ fn verdict(text: &mut Text, verdict: &Verdict) {
     for state in State::ALL {
         text.sample(NAME, &[("state", state.word())], u8::from(state == verdict.state));
     }
+}
+
+fn survival(text: &mut Text, health: &Health) {
+    const NAME: &str = "kontiki_cluster_survives_loss";
+    text.family(
+        NAME,
+        "gauge",
+        "1 if every range would keep its majority after the loss of any one zone, rack or host.",
+    );
+    for survival in &health.survival {
+        text.sample(NAME, &[("of", survival.level.name())], u8::from(survival.vital.is_empty()));
+    }
+    let zones = health.status.stores.iter().filter(|store| store.info.state != StoreState::Removed);
+    let zones: BTreeSet<&str> =
+        zones.filter_map(|store| health.policy.labels(store.info.id).get(Level::Zone)).collect();
+    single(text, "kontiki_cluster_zones", "Zones that have stores.", zones.len());
 }
 
 fn connections(text: &mut Text, counters: &ConnectionCounters) {

@@ -61,15 +61,16 @@ async fn route(server: &Server, request: &Request<Bytes>) -> Result<Response<Byt
             Ok(responses::typed(StatusCode::OK, METRICS_TYPE, metrics::text(server).await))
         }
         "/config" => get().map(|()| pd::config()),
-        "/pd/api/v1/regions" => {
+        // Older releases of PD have these two without the version.
+        "/pd/health" | "/pd/ping" => {
             get()?;
-            pd::regions(server).await
+            pd::answer(server, &path["/pd/".len()..]).await
         }
-        "/pd/api/v1/stores" => {
+        _ => {
+            let rest = path.strip_prefix("/pd/api/v1/").ok_or_else(Refusal::not_found)?;
             get()?;
-            pd::stores(server).await
+            pd::answer(server, rest).await
         }
-        _ => Err(Refusal::not_found()),
     }
 }
 

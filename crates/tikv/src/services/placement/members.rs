@@ -4,6 +4,7 @@ use kontiki_shards::{ClusterStatus, Keyspace, Placement, StoreState, StoreStatus
 use kontiki_tikv_api::keyspacepb::{self, KeyspaceMeta};
 use kontiki_tikv_api::metapb::{self, NodeState};
 use kontiki_tikv_api::pdpb::{self, ErrorType, Member, ServiceMode};
+use prost::Message as _;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
@@ -14,7 +15,7 @@ use crate::services::placement::regions::{LEADER_TIMEOUT, LOOK_AGAIN};
 use crate::shared::Server;
 
 /// The release of TiKV whose behaviour clients may expect. Some choose their features by it.
-const TIKV_VERSION: &str = "8.5.0";
+pub(crate) const TIKV_VERSION: &str = "8.5.0";
 
 /// Every store answers everything, but the leader of placement has the timestamps without a further hop.
 ///
@@ -65,22 +66,33 @@ pub(crate) async fn new_id(server: &Server, request: pdpb::AllocIdRequest) -> Re
     Ok(pdpb::AllocIdResponse { header: checked(server, request.header)?, id: number(server, Placement::NewId).await? })
 }
 
-pub(crate) async fn store(server: &Server, request: pdpb::GetStoreRequest) -> Result<pdpb::GetStoreResponse, Status> {
+pub(crate) async fn store(server: &Server, request: pdpb::GetStoreRequest) -> Result<pdpb::DescribedStores, Status> {
     let (header, id) = (checked(server, request.header)?, request.store_id);
-    let store = find(server, |cluster| cluster.stores.iter().find(|store| store.info.id.0 == id).map(describe)).await?;
+    let store = find(server, |cluster| cluster.stores.iter().find(|store| store.info.id.0 == id).cloned()).await?;
     // The Go client looks for these words, and never asks for that store again.
     let missing = || failed(server, ErrorType::Unknown, format!("invalid store ID {id}, not found"));
-    Ok(pdpb::GetStoreResponse { header: if store.is_some() { header } else { missing() }, store })
+    Ok(described(server, if store.is_some() { header } else { missing() }, store.as_slice()))
 }
 
 pub(crate) async fn stores(
     server: &Server,
     request: pdpb::GetAllStoresRequest,
-) -> Result<pdpb::GetAllStoresResponse, Status> {
+) -> Result<pdpb::DescribedStores, Status> {
     let header = checked(server, request.header)?;
     let mut stores = cluster(server).await?.stores;
     stores.retain(|store| !request.exclude_tombstone_stores || store.info.state != StoreState::Removed);
-    Ok(pdpb::GetAllStoresResponse { header, stores: stores.iter().map(describe).collect() })
+    Ok(described(server, header, &stores))
+}
+
+/// Clients choose the nearest replica by the labels.
+fn described(server: &Server, header: Option<pdpb::ResponseHeader>, stores: &[StoreStatus]) -> pdpb::DescribedStores {
+    let policy = server.store.policy();
+    let encode = |store: &StoreStatus| {
+        let label = |(key, value): (&str, &str)| metapb::StoreLabel { key: key.to_owned(), value: value.to_owned() };
+        let more = metapb::StoreExtension { labels: policy.labels(store.info.id).all().map(label).collect() };
+        [describe(store).encode_to_vec(), more.encode_to_vec()].concat().into()
+    };
+    pdpb::DescribedStores { header, stores: stores.iter().map(encode).collect() }
 }
 
 fn describe(store: &StoreStatus) -> metapb::Store {

@@ -1,7 +1,7 @@
 //! The services `pdpb.PD` and `keyspacepb.Keyspace`. Every store answers them.
 
 mod header;
-pub(super) mod members;
+pub(crate) mod members;
 pub(super) mod regions;
 pub(super) mod safe_points;
 mod timestamps;
