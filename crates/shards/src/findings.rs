@@ -1,5 +1,6 @@
 //! What needs an operator's attention, and what to do about it.
 
+mod space;
 mod zones;
 
 use crate::api::Policy;
@@ -9,6 +10,7 @@ use crate::{
 };
 
 pub use crate::RESTORE_MARK;
+pub(crate) use space::old_versions;
 pub use zones::survival;
 
 /// Something that an operator should know.
@@ -119,7 +121,8 @@ pub fn with_marks(cluster: &ClusterStatus, ranges: &[RangeInfo], marks: &[Settin
         );
         found.insert(found.partition_point(|finding| finding.is_problem), finding);
     }
-    found.extend(zones::of(cluster, ranges, &Policy::read(marks)));
+    let policy = Policy::read(marks);
+    found.extend(zones::of(cluster, ranges, &policy).into_iter().chain(space::of(cluster, ranges, &policy)));
     found
 }
 

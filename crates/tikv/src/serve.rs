@@ -59,6 +59,7 @@ pub async fn serve_with_limits(
 fn begin(store: Store, options: ServerOptions, limits: Limits) -> io::Result<Serving> {
     let mut serving = Serving::default();
     let server = Box::new(Server::new(store, options.connector, options.console, &serving));
+    serving.run(server.store.tend(server.client.clone()));
     #[cfg(feature = "console")]
     if server.console {
         serving.run(Box::pin(crate::web::console::record(server.store.clone(), Arc::clone(&server.timeline))));

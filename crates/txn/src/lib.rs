@@ -12,6 +12,7 @@
 //! - If a request should wait for a lock, the caller repeats it when the lock is gone, and looks for deadlocks.
 
 mod batch;
+mod census;
 pub mod key;
 mod memory;
 mod record;
@@ -22,6 +23,7 @@ mod snapshot;
 mod timestamp;
 mod versions;
 
+pub use census::Census;
 pub use memory::Memory;
 pub use record::{check_row, holder_of, key_of_put};
 pub use reply::{Acquired, ConflictReason, KeyError, Kind, LockInfo, Pair, Reply, Secondaries, Status, Version, Wait};

@@ -17,6 +17,9 @@ use kontiki_lab_processes::error::DemoError;
 use kontiki_lab_processes::plan::Plan;
 use kontiki_lab_processes::stores::Stores;
 
+/// The load of the demo replaces values all the time.
+const GC_KEEP: &str = "--gc-keep=10m";
+
 const HELP: &str = "\
 kill N        kill store N
 stop N        let it stop cleanly
@@ -41,7 +44,9 @@ impl Sharded<'_> {
     /// Runs the demo until the user or a signal ends it.
     pub async fn play(&self, mut screen: Screen) -> Result<(), DemoError> {
         let mut endings = Endings::listen()?;
-        let mut stores = Stores::new(self.directory, &self.plan, self.ranges.words())?.with_relays();
+        let mut stores =
+            Stores::new(self.directory, &self.plan, [self.ranges.words(), vec![GC_KEEP.to_owned()]].concat())?
+                .with_relays();
         let started = tokio::select! {
             started = stores.start_all() => Some(started),
             () = endings.next() => None,

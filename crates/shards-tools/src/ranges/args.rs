@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand, ValueEnum, value_parser};
 use kontiki_cli::goflags::duration;
 use kontiki_cli::output::Form;
+use kontiki_cli::units::size;
 
 const EXAMPLES: &str = "\
 Without a command, this shows what needs attention, the stores and the ranges. Its exit status is 1 if there is a problem.
@@ -151,7 +152,7 @@ pub(super) enum Command {
         #[arg(value_parser = value_parser!(u64).range(1..))]
         number: u64,
     },
-    /// List and create the keyspaces of API version 2
+    /// List and create the keyspaces of API version 2, and set their limits
     #[command(subcommand)]
     Keyspace(KeyspaceCommand),
     /// Print the value of a key. The exit status is 1 if there is none
@@ -242,7 +243,41 @@ pub(super) enum KeyspaceCommand {
     Create {
         /// The name that clients use
         name: String,
+        #[command(flatten)]
+        limits: LimitArgs,
     },
+    /// Change the limits of a keyspace
+    #[command(group(clap::ArgGroup::new("any").args(["keep", "quota"]).multiple(true).required(true)))]
+    Set {
+        /// The keyspace
+        name: String,
+        #[command(flatten)]
+        limits: LimitArgs,
+    },
+}
+
+/// What is not given stays as it is.
+#[derive(Args, Debug)]
+pub(super) struct LimitArgs {
+    /// Remove its old versions after this time, such as 7d, and let nobody remove them before; `none` for the cluster's time
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| or_none(text, crate::store::keep))]
+    pub keep: Option<OrNone<Duration>>,
+    /// Refuse new data while it has more than this, such as 100GiB, without counting replicas; `none` for no limit
+    #[arg(long, value_name = "SIZE", value_parser = |text: &str| or_none(text, size::<{ 64 << 10 }, { 1 << 60 }>))]
+    pub quota: Option<OrNone<u64>>,
+}
+
+/// A value, or the word `none`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct OrNone<T>(pub Option<T>);
+
+fn or_none<T>(text: &str, read: fn(&str) -> Result<T, String>) -> Result<OrNone<T>, String> {
+    if text.trim().eq_ignore_ascii_case("none") {
+        return Ok(OrNone(None));
+    }
+    read(text)
+        .map(|value| OrNone(Some(value)))
+        .map_err(|problem| format!("{problem}. To remove the limit, write `none`"))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

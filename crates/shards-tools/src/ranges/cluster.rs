@@ -148,6 +148,14 @@ impl Cluster {
         }
     }
 
+    /// The number of a keyspace that the user has named.
+    pub fn keyspace(&self, name: &str) -> Result<u32, Failure> {
+        let found = self.status.keyspaces.iter().find(|keyspace| keyspace.name == name);
+        let missing =
+            || format!("there is no keyspace {}: see `kontiki ranges keyspace list`", keys::quote(name.as_bytes()));
+        found.map(|keyspace| keyspace.id).ok_or_else(|| Failure::error(missing()))
+    }
+
     pub async fn settings(&self, span: Span) -> Result<Vec<Setting>, Failure> {
         match self.ask(Placement::Settings(span)).await? {
             Response::Settings(_, settings) => Ok(settings),

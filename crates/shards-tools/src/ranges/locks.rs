@@ -8,7 +8,7 @@ use std::time::Duration;
 use kontiki_cli::Failure;
 use kontiki_cli::output::table::Table;
 use kontiki_cli::progress::Progress;
-use kontiki_shards::{Keyspace, Operation, Placement, Response, Span};
+use kontiki_shards::{Keyspace, Operation, Placement, Response, Scope, Span};
 use kontiki_tikv::operator::findings::{count, duration, list as store_list};
 use kontiki_tikv::operator::keys::{self, Form};
 use kontiki_tikv::operator::locks::{self, Lock};
@@ -158,6 +158,10 @@ pub async fn collect_garbage(cluster: &Cluster, keep: Duration, by_timestamps: b
     let mut text = match safe_point.cmp(&wanted) {
         Ordering::Greater => format!("The safe point is at {at} already, and cannot go back."),
         Ordering::Equal => format!("The safe point is at {at}. The stores remove older versions in the background."),
+        Ordering::Less if cluster.client.policy().await.map_err(failed)?.promised(Scope::All).is_some() => format!(
+            "The safe point of the whole cluster is only at {at}, because a keyspace or a service keeps versions longer. \
+             `kontiki ranges keyspace list` shows how far the others have come."
+        ),
         Ordering::Less => format!("The safe point is only at {at}, because a service still needs later versions."),
     };
     if let Some(clocks) = behind {

@@ -11,6 +11,7 @@ mod args;
 mod backup;
 mod cluster;
 mod data;
+mod keyspaces;
 mod locks;
 mod recover;
 mod status;
@@ -67,8 +68,11 @@ async fn answer(args: &RangesArgs) -> Result<Answer, Failure> {
         }
         Command::Balance { switch } => steer::balance(&open().await?, *switch == Switch::On).await,
         Command::Replicas { number } => steer::replicas(&open().await?, *number).await,
-        Command::Keyspace(KeyspaceCommand::List) => Ok(status::keyspaces(&open().await?.status)),
-        Command::Keyspace(KeyspaceCommand::Create { name }) => steer::create_keyspace(&open().await?, name).await,
+        Command::Keyspace(KeyspaceCommand::List) => Ok(keyspaces::list(&open().await?).await),
+        Command::Keyspace(KeyspaceCommand::Create { name, limits }) => {
+            keyspaces::create(&open().await?, name, limits).await
+        }
+        Command::Keyspace(KeyspaceCommand::Set { name, limits }) => keyspaces::set(&open().await?, name, limits).await,
         Command::Get { key, form } => data::get(&open().await?, key, form).await,
         Command::Put { key, value, ttl, form } => data::write(&open().await?, key, Some(value), *ttl, form).await,
         Command::Delete { key, form } => data::write(&open().await?, key, None, None, form).await,

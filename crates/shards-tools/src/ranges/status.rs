@@ -1,4 +1,4 @@
-//! The commands that show the cluster: its state, its stores, its ranges and its keyspaces.
+//! The commands that show the cluster: its state, its stores and its ranges.
 
 use std::ffi::OsStr;
 use std::fmt::Write as _;
@@ -157,10 +157,4 @@ pub async fn locate(cluster: &Cluster, key: &OsStr, flags: &KeyFlags) -> Result<
         let _ = writeln!(text, "As a raw key of API version 1 (--raw-v1), it is in range {other}.");
     }
     Ok(Answer::new(text, json::range(&cluster.status, &range)))
-}
-
-pub fn keyspaces(status: &ClusterStatus) -> Answer {
-    let rows =
-        status.keyspaces.iter().map(|keyspace| vec![keyspace.id.to_string(), keys::escape(keyspace.name.as_bytes())]);
-    Answer::new(Table::new(&["id", "name"], rows.collect()).draw(), json!({ "keyspaces": status.keyspaces }))
 }

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use kontiki_cli::Failure;
 use kontiki_cli::output::gotext;
 use kontiki_cli::progress::Progress;
-use kontiki_shards::{ClusterStatus, Placement, RangeId, RangeInfo, Response, Span, Steer, StoreId, StoreState};
+use kontiki_shards::{ClusterStatus, Placement, RangeId, RangeInfo, Span, Steer, StoreId, StoreState};
 use kontiki_tikv::operator::findings::{self, Finding, count};
-use kontiki_tikv::operator::keys::{self, Form};
+use kontiki_tikv::operator::keys::Form;
 use kontiki_tikv::operator::{drain, reshape};
 use serde_json::{Value, json};
 
@@ -223,12 +223,4 @@ pub async fn replicas(cluster: &Cluster, number: u64) -> Result<Answer, Failure>
         text += " With fewer than 3, a range stops when one of its stores does.";
     }
     Ok(Answer::new(text, json!({ "replicas": number })))
-}
-
-pub async fn create_keyspace(cluster: &Cluster, name: &str) -> Result<Answer, Failure> {
-    let Response::Number(id) = cluster.steer(Steer::CreateKeyspace(name.to_owned())).await? else {
-        return Err(unexpected());
-    };
-    let text = format!("The keyspace {} has the number {id}.", keys::quote(name.as_bytes()));
-    Ok(Answer::new(text, json!({ "id": id, "name": name })))
 }

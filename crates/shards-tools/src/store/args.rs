@@ -69,6 +69,11 @@ pub struct StoreArgs {
     /// Refuse writes that take space while this store has more data than this, for example 100GiB [default: no limit]
     #[arg(long, value_name = "SIZE", value_parser = size::<{ 64 * KIB }, { 1024 * TIB }>)]
     pub quota_bytes: Option<u64>,
+    /// Remove old versions of transactional keys after this time, for example 24h. Older transactions fail. The longest time of
+    /// all stores counts, and only if all have one [default: keep them until somebody collects them]
+    #[arg(long, value_name = "DURATION", value_parser = keep)]
+    pub gc_keep: Option<Duration>,
+
     /// Memory for changes that are in the log, but not yet in the tables [default: 64MiB]
     #[arg(long, value_name = "SIZE", value_parser = size::<{ 64 * KIB }, TIB>)]
     pub memory_bytes: Option<u64>,
@@ -107,6 +112,15 @@ pub struct PlaceArgs {
     /// Its machine, if that runs several stores
     #[arg(long, value_name = "NAME", value_parser = label)]
     host: Option<String>,
+}
+
+/// Reads how long old versions are kept.
+pub fn keep(text: &str) -> Result<Duration, String> {
+    let keep = kontiki_backups::time::span_of(text)?;
+    if keep < Duration::from_secs(1) {
+        return Err("it must be at least 1s, and should be longer than any transaction".to_owned());
+    }
+    Ok(keep)
 }
 
 /// Reads the name of a zone, a rack or a host.
@@ -161,6 +175,7 @@ impl StoreArgs {
         for (level, label) in Level::ALL.into_iter().zip([zone, rack, host]) {
             label.iter().try_for_each(|label| profile.labels.set(level, label))?;
         }
+        profile.keep = self.gc_keep;
         Ok(profile)
     }
 

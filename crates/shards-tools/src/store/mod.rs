@@ -19,8 +19,8 @@ mod join;
 mod ports;
 mod tls;
 
-pub(crate) use args::label;
 pub use args::{RangeArgs, StoreArgs};
+pub(crate) use args::{keep, label};
 use join::Contacts;
 use ports::Ports;
 

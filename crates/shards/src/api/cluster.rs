@@ -5,6 +5,7 @@ use kontiki_txn::{Timestamp, key};
 use serde::{Deserialize, Serialize};
 
 use crate::api::range::RangeInfo;
+use crate::api::scope::Scope;
 
 /// Identifies a store and its disk, from 1. It is never used again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -87,6 +88,13 @@ pub struct Keyspace {
 }
 
 impl Keyspace {
+    /// The bytes of those ranges that have only keys of the keyspace with this number. One with limits or rights has all its keys
+    /// in such ranges.
+    pub fn bytes<'r>(number: u32, ranges: impl IntoIterator<Item = &'r RangeInfo>) -> u64 {
+        let own = ranges.into_iter().filter(|range| Scope::keyspace_of_range(&range.descriptor.span) == Some(number));
+        own.map(|range| range.bytes).sum()
+    }
+
     /// The bound after its raw keys. Once a range ends there, it stays so: if the range of a raw scan has no end, TiKV's
     /// Rust client scans a second time and returns the keys twice.
     #[must_use]

@@ -7,11 +7,15 @@ use bytes::Bytes;
 use kontiki_txn::Timestamp;
 
 use crate::api::response::Setting;
+use crate::api::scope::Scope;
 use crate::api::span::Span;
 
 const PREFIX: &str = "/kontiki/service-safe-points/";
 /// The key after all that begin with the prefix.
 const PREFIX_END: &str = "/kontiki/service-safe-points0";
+
+/// The entries that hold only one keyspace have its number and a slash after this.
+const SCOPED_PREFIX: &str = "/kontiki/scoped-holds/";
 
 /// The entry of a service that still needs old versions, such as a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,9 +55,21 @@ impl Hold {
     /// The entry in a setting, if it is one.
     #[must_use]
     pub fn read(setting: &Setting) -> Option<Hold> {
-        let service = Bytes::copy_from_slice(setting.key.strip_prefix(PREFIX.as_bytes())?);
+        Hold::read_scoped(setting).filter(|(scope, _)| *scope == Scope::All).map(|(_, hold)| hold)
+    }
+
+    /// The same, also for an entry that holds only some keys.
+    pub(crate) fn read_scoped(setting: &Setting) -> Option<(Scope, Hold)> {
+        let (scope, service) = match setting.key.strip_prefix(SCOPED_PREFIX.as_bytes()) {
+            Some(rest) => {
+                let (scope, service) = rest.split_at(rest.iter().position(|byte| *byte == b'/')?);
+                (Scope::read(str::from_utf8(scope).ok()?)?, &service[1..])
+            }
+            None => (Scope::All, setting.key.strip_prefix(PREFIX.as_bytes())?),
+        };
         let (safe_point, expires) = str::from_utf8(&setting.value).ok()?.split_once(' ')?;
-        Some(Hold { service, safe_point: Timestamp(safe_point.parse().ok()?), expires: expires.parse().ok()? })
+        let (safe_point, expires) = (Timestamp(safe_point.parse().ok()?), expires.parse().ok()?);
+        Some((scope, Hold { service: Bytes::copy_from_slice(service), safe_point, expires }))
     }
 
     /// The seconds that it still holds. Negative if it has expired.
@@ -72,8 +88,9 @@ impl Hold {
         Hold { service, safe_point, expires: seconds(now).saturating_add(ttl) }
     }
 
-    pub(crate) fn key(service: &[u8]) -> Bytes {
-        [PREFIX.as_bytes(), service].concat().into()
+    pub(crate) fn key(scope: Scope, service: &[u8]) -> Bytes {
+        let prefix = if scope == Scope::All { PREFIX.to_owned() } else { format!("{SCOPED_PREFIX}{scope}/") };
+        [prefix.as_bytes(), service].concat().into()
     }
 
     pub(crate) fn value(&self) -> Bytes {

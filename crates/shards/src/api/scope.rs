@@ -38,6 +38,19 @@ impl Scope {
         (first == letter).then(|| u32::from_be_bytes([0, high, middle, low]))
     }
 
+    /// The number of the keyspace that has all keys of a range with these bounds, if there is one.
+    #[must_use]
+    pub fn keyspace_of_range(span: &Span) -> Option<u32> {
+        [Scope::RAW, Scope::TRANSACTIONAL].into_iter().find_map(|letter| {
+            Scope::keyspace_of(letter, &span.start).filter(|number| Scope::span(letter, *number).encoded().covers(span))
+        })
+    }
+
+    /// True if they have keys in common.
+    pub(crate) fn overlaps(self, other: Scope) -> bool {
+        self == other || self == Scope::All || other == Scope::All
+    }
+
     /// The opposite of its text.
     pub(crate) fn read(text: &str) -> Option<Scope> {
         match text {

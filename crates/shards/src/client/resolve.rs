@@ -62,17 +62,28 @@ impl Client {
             let reason = format!("the safe point {safe_point} is in the future: the present timestamp is {now}");
             return Err(Error::Invalid(reason).into());
         }
-        // A lock that remained could lose the version of its primary key, which shows that it has committed.
-        let (mut cursor, until) = (Cursor::new(Span::default(), true), Timestamp(safe_point.0.saturating_sub(1)));
-        while let Some(locks) = self.next_locks(&mut cursor, until, usize::MAX).await? {
-            if let Some(lock) = self.resolve_for(Timestamp::ZERO, &locks, true).await?.blocking {
-                return Err(KeyError::Locked(lock).into());
-            }
-        }
+        self.end_transactions(safe_point, &|_| true).await?;
         match self.call(Request::Placement(Placement::RaiseSafePoint(safe_point))).await? {
             Response::Timestamp(safe_point) => Ok(safe_point),
             _ => Err(unexpected().into()),
         }
+    }
+
+    /// Ends the transactions that began before a timestamp and have a lock that is in the way, also if they live. A lock that
+    /// remained could lose the version of its primary key, which shows that it has committed.
+    pub(crate) async fn end_transactions(
+        &self,
+        before: Timestamp,
+        is_in_the_way: &(dyn Fn(&LockInfo) -> bool + Sync),
+    ) -> Result<(), TxnError> {
+        let (mut cursor, until) = (Cursor::new(Span::default(), true), Timestamp(before.0.saturating_sub(1)));
+        while let Some(mut locks) = self.next_locks(&mut cursor, until, usize::MAX).await? {
+            locks.retain(is_in_the_way);
+            if let Some(lock) = self.resolve_for(Timestamp::ZERO, &locks, true).await?.blocking {
+                return Err(KeyError::Locked(lock).into());
+            }
+        }
+        Ok(())
     }
 
     async fn next_locks(

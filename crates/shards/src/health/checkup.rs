@@ -26,6 +26,8 @@ pub struct Checkup {
     pub misses: Vec<StoreId>,
     /// Stores to whose ports for stores it has no connection.
     pub unconnected: Vec<StoreId>,
+    /// About how many bytes the ranges that it leads have, and how many of them are old versions.
+    pub bytes: (u64, u64),
 }
 
 impl Checkup {
@@ -51,6 +53,7 @@ impl Checkup {
         let refuses = |warning: &&Warning| matches!(warning, Warning::DiskFull { .. } | Warning::RefusesClients { .. });
         Checkup {
             is_cut_off: !reaches_placement,
+            bytes: store.old_versions(),
             does_disk_hang: store.does_disk_hang(),
             is_disk_full: warnings.contains(&Warning::DiskFull { store: store.id() }),
             unconnected,

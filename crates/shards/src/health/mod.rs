@@ -52,6 +52,8 @@ pub struct Health {
     pub policy: Policy,
     /// Empty if no store has a label, or the ranges are not known.
     pub survival: Vec<Survival>,
+    /// About how many bytes of one replica of all ranges are old versions.
+    pub old_bytes: u64,
 }
 
 impl Health {
@@ -242,7 +244,10 @@ fn conclude(
     };
     let policy = Policy::read(marks);
     let survival = if ranges.is_empty() { Vec::new() } else { Survival::of(&status, &ranges, &policy) };
-    Health { conditions, verdict: judge(&seen), findings: found, status, ranges, policy, survival }
+    let add = |(all, old): (u64, u64), it: &Checkup| (all.saturating_add(it.bytes.0), old.saturating_add(it.bytes.1));
+    let bytes = checkups.values().fold((0, 0), add);
+    found.extend(findings::old_versions(&status, &policy, bytes));
+    Health { conditions, verdict: judge(&seen), findings: found, status, ranges, policy, survival, old_bytes: bytes.1 }
 }
 
 /// What only asking a store shows.

@@ -8,12 +8,14 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use kontiki_world::RealClock;
 
 use super::error::{NodeError, io};
 use super::options::NodeOptions;
 use super::running::Node;
 use crate::Store;
 use crate::api::{Error, Placement, Request, Response, Span, StoreId};
+use crate::client::Client;
 use crate::service::Service;
 use crate::settings::Settings;
 
@@ -121,7 +123,9 @@ impl LocalCluster {
         options.listen_before_founding = Duration::ZERO; // the system has just chosen the port
         options.log = kontiki_log::Options { segment_bytes: 1 << 20, reserve: false, ..options.log };
         options.join = (!self.stores.is_empty()).then(|| self.service());
-        self.patiently("a store does not start", Node::start(options)).await?
+        let mut node = self.patiently("a store does not start", Node::start(options)).await??;
+        node.spawn(node.store().tend(Client::new(self.service(), Arc::new(RealClock::default()))));
+        Ok(node)
     }
 
     /// Takes requests to the stores that are running.

@@ -129,6 +129,11 @@ impl Node {
         Ok(Node { store, ending, tasks, parts: Some((threads, transport)), directory })
     }
 
+    /// Runs a task until the store stops.
+    pub(super) fn spawn(&mut self, task: crate::Task) {
+        self.tasks.spawn(task);
+    }
+
     /// True if a start in this directory would found or join a cluster.
     #[must_use]
     pub fn is_new(dir: &Path) -> bool {

@@ -7,7 +7,8 @@ use kontiki_txn::{Fault, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::api::{
-    Closure, Error, Keyspace, RESTORE_MARK, RangeId, Response, Row, Setting, Span, StoreId, StoreInfo, StoreState,
+    Closure, Error, Keyspace, RESTORE_MARK, RangeId, Response, Row, Scope, Setting, Span, StoreId, StoreInfo,
+    StoreState,
 };
 use crate::codec::{decode, encode};
 use crate::command::Update;
@@ -105,6 +106,22 @@ impl Table {
     pub fn keyspaces(&self) -> Vec<Keyspace> {
         let others = self.keyspaces.iter().map(|(id, name)| Keyspace { id: *id, name: name.clone() });
         [Keyspace { id: 0, name: "DEFAULT".to_owned() }].into_iter().chain(others).collect()
+    }
+
+    /// The scope of a transactional key.
+    pub fn scope_of(&self, key: &[u8]) -> Scope {
+        let exists = |number: &u32| *number == 0 || self.keyspaces.contains_key(number);
+        Scope::keyspace_of(Scope::TRANSACTIONAL, key).filter(exists).map_or(Scope::Unnamed, Scope::Keyspace)
+    }
+
+    /// The scopes that have transactional keys in a range with these bounds.
+    pub fn scopes_in(&self, span: &Span) -> Vec<Scope> {
+        if let Some(scope @ Scope::Keyspace(_)) = Scope::keyspace_of_range(span).map(|_| self.scope_of(&span.start)) {
+            return vec![scope];
+        }
+        let is_inside = |number: &u32| Scope::span(Scope::TRANSACTIONAL, *number).encoded().intersect(span).is_some();
+        let numbers = [0].into_iter().chain(self.keyspaces.keys().copied());
+        numbers.filter(is_inside).map(Scope::Keyspace).chain([Scope::Unnamed]).collect()
     }
 
     /// The settings with keys in a span, in order.

@@ -66,6 +66,8 @@ pub struct State {
     /// The term and version for which `newest_read` also covers the reads at earlier leaders.
     pub newest_read_for: (u64, u64),
     pub load: Load,
+    /// About how many bytes were old versions at the last census here.
+    pub old_bytes: u64,
     /// The rows at the entry with this index, until their digest is begun.
     pub to_digest: Option<(u64, RangeRows)>,
     /// At the leader: the last entry for which replicas have reported digests, and these.

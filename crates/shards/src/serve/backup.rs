@@ -115,7 +115,7 @@ impl Core {
     pub(super) async fn ingest(&self, context: &RequestContext, rows: &[Row]) -> Result<Response, Error> {
         // The last row of a page may be as long as a whole request.
         check_size(rows.iter().map(|row| row.key.len() + row.value.len()).sum::<usize>() / 2)?;
-        self.check_quota(context)?;
+        self.check_stores(context)?;
         for row @ Row { key, .. } in rows {
             context.check_key(&key.slice(..key.len().min(crate::api::KEY_BYTES_MAX)), key)?;
             if !is_readable(row) {

@@ -60,8 +60,13 @@ pub fn check_size(bytes: usize) -> Result<(), Error> {
 }
 
 impl Core {
-    /// Refuses to add data to a range that has a replica on a full store.
+    /// Refuses to add data to a range that is in a full keyspace, or has a replica on a full store.
     pub fn check_quota(&self, context: &RequestContext) -> Result<(), Error> {
+        self.check_keyspace(&context.span).and_then(|()| self.check_stores(context))
+    }
+
+    /// Refuses to add data to a range that has a replica on a full store.
+    pub fn check_stores(&self, context: &RequestContext) -> Result<(), Error> {
         let members = std::sync::Arc::clone(&context.check(&context.replica.state())?.configuration);
         self.check_room(members.voters.iter().map(|id| StoreId(id.0)))
     }

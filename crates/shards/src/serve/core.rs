@@ -47,6 +47,8 @@ pub struct Core {
     pub healths: Mutex<BTreeMap<StoreId, Health>>,
     /// The ranges with damaged rows here, and whether this store is about to give them up.
     pub damaged: Mutex<BTreeMap<RangeId, bool>>,
+    /// The bytes and the quota of each keyspace that has one. Any lock may be held when this is taken.
+    pub quotas: Mutex<BTreeMap<u32, (u64, u64)>>,
     /// While writers are slowed, the time on the clock from which the next one may go on.
     pub next_write: Mutex<Duration>,
     pub backups: Mutex<BTreeMap<u64, Captured>>,
@@ -118,6 +120,7 @@ impl Core {
             heard: Mutex::default(),
             healths: Mutex::default(),
             damaged: Mutex::default(),
+            quotas: Mutex::default(),
             next_write: Mutex::default(),
             backups: Mutex::default(),
             held_until: AtomicU64::new(0),

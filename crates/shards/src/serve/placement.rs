@@ -55,7 +55,7 @@ impl Core {
                 Ok(Response::Cluster(Box::new(self.status())))
             }
             Placement::NewId => Ok(Response::Number(self.new_ids(1, deadline).await?.start)),
-            Placement::RaiseSafePoint(wanted) => self.raise_safe_point(wanted, deadline).await,
+            Placement::RaiseSafePoint(wanted) => self.raise_safe_points(wanted, deadline).await,
             Placement::Settings(span) => {
                 self.refresh_table(deadline).await?;
                 let table = self.table();

@@ -154,6 +154,12 @@ impl Core {
         if context.span.start.is_empty() {
             return Err(Error::Invalid(format!("range {id} is the first one: merge the next range into it instead")));
         }
+        // The merged range would take the later safe point, also for the keyspace that keeps its versions longer.
+        if self.policy().is_bound(&context.span.start) {
+            return Err(Error::Invalid(format!(
+                "range {id} begins at the bound of a keyspace that has limits, rights or a safe point"
+            )));
+        }
         let leader = self.table().ranges.before(&context.span.start).and_then(|before| before.leader);
         if !leader.is_some_and(|leader| self.is_up(leader)) {
             return Err(Error::Unavailable(format!("the range before range {id} has no leader now: try again later")));

@@ -95,7 +95,8 @@ impl Core {
         // one, and it is read together with the rows.
         let (rows, collected) = self.rows(context, |record| record.usage.safe_point)?;
         let rows = Budgeted::for_keys(rows, if let Read::Get { keys, .. } = read { &keys[..] } else { &[] });
-        kontiki_txn::read(&rows, read, collected.max(self.safe_point())).map_err(|fault| rows.explain(self, fault))
+        kontiki_txn::read(&rows, read, collected.max(self.safe_point_in(&context.span)))
+            .map_err(|fault| rows.explain(self, fault))
     }
 
     /// Makes sure that later commits come after a read, and waits for those that may come before it.
@@ -243,7 +244,7 @@ impl Core {
             rows.span = Span::new("\0", "\0");
         }
         let is_early = planted(bug::GARBAGE_COLLECTED_EARLY) && matches!(write, Write::CollectGarbage { .. });
-        let safe_point = if is_early { newest_read } else { collected.max(self.safe_point()) };
+        let safe_point = if is_early { newest_read } else { collected.max(self.safe_point_in(&context.span)) };
         Ok((rows, Bounds { newest_read, safe_point }))
     }
 
@@ -265,7 +266,7 @@ impl Core {
         let command = if matches!(write, Write::CollectGarbage { .. }) {
             self.counts.collected.fetch_add(changes.len() as u64, Relaxed);
             // The safe point only grows, so the record gets at least the one by which these changes were chosen.
-            Command::Collect(changes, self.safe_point())
+            Command::Collect(changes, self.safe_point_in(&context.span))
         } else {
             Command::Write(changes)
         };

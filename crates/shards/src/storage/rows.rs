@@ -34,6 +34,11 @@ impl RangeRows {
         self.read(column, span, reverse, true)
     }
 
+    /// The same for those who read many rows once, and so leave the cache to others.
+    pub fn once(&self, column: Column, span: &Span, reverse: bool) -> Rows<'_> {
+        self.read(column, span, reverse, false)
+    }
+
     fn read(&self, column: Column, span: &Span, reverse: bool, fills_cache: bool) -> Rows<'_> {
         let mut pieces = self.span.intersect(span).map(|span| self.layout.pieces(column, &span)).unwrap_or_default();
         if reverse {

@@ -1,6 +1,7 @@
 //! The handle of an open store.
 
 mod disk;
+mod garbage;
 mod meetings;
 mod open;
 mod recovery;
@@ -13,16 +14,14 @@ pub(crate) use open::Opening;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use kontiki_engine::{Engine, Inbox};
-use kontiki_txn::Timestamp;
 use kontiki_world::{Clock, Disk, Entropy};
 use tokio::sync::watch;
 
 use crate::api::{
-    Closure, Descriptor, Error, Policy, Profile, RangeId, Request, Response, Row, SafePoints, StoreId, StoreInfo,
-    StoreState,
+    Closure, Descriptor, Error, Policy, Profile, RangeId, Request, Response, Row, StoreId, StoreInfo, StoreState,
 };
+use crate::client::Client;
 use crate::machine::Machine;
 use crate::replica::Replica;
 use crate::serve::core::Core;
@@ -127,31 +126,12 @@ impl Store {
         change(&mut crate::lock::lock(&self.0.profile));
     }
 
-    /// The state of garbage collection.
-    ///
-    /// # Errors
-    /// If placement has no quorum.
-    pub async fn safe_points(&self) -> Result<SafePoints, Error> {
-        self.0.safe_points(self.0.deadline()).await
-    }
-
-    /// Announces that garbage will be collected up to `wanted`, as far as the services allow, and returns how far that is.
-    /// From then on no service can hold anything before it. [`Client::collect_garbage`](crate::Client::collect_garbage)
-    /// does this by itself.
-    ///
-    /// # Errors
-    /// If `wanted` is in the future, or placement has no quorum.
-    pub async fn announce_safe_point(&self, wanted: Timestamp) -> Result<Timestamp, Error> {
-        self.0.announce_safe_point(wanted, self.0.deadline()).await
-    }
-
-    /// Keeps the safe point from passing `wanted` for `ttl` seconds. Without a positive `ttl`, it removes the entry of the
-    /// service. The service holds unless [`SafePoints::lowest`] of the result is later than `wanted`.
-    ///
-    /// # Errors
-    /// If the service has no name, or placement has no quorum.
-    pub async fn hold_safe_point(&self, service: Bytes, wanted: Timestamp, ttl: i64) -> Result<SafePoints, Error> {
-        self.0.hold_safe_point(service, wanted, ttl).await
+    /// Work in the background that needs other stores: collecting garbage when its time has come, and the resolved timestamps of
+    /// change feeds. Run it beside the [other tasks](Opened::tasks), with a client that reaches all stores. It ends when the store
+    /// has stopped. [`LocalCluster`](crate::LocalCluster) and the server of `kontiki-tikv` do that themselves.
+    #[must_use]
+    pub fn tend(&self, client: Client) -> Task {
+        crate::upkeep::with_client(Arc::clone(&self.0), client)
     }
 
     /// True if the cluster has the [mark](crate::ENCODED_KEYS_MARK) for encoded keys, or this store is about to set it.

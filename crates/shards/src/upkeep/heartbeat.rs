@@ -23,6 +23,7 @@ pub async fn run(core: Arc<Core>) {
             core.exchange_health().await;
         }
         core.review_backups();
+        core.review_quotas();
         // After a restart without a majority, the last checkpoint is all that a store knows of its cluster.
         let policy = core.policy();
         if recorded.has_changed().unwrap_or(false) || (&policy.rights, &policy.stores) != (&saved.rights, &saved.stores)

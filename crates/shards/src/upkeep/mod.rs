@@ -1,6 +1,7 @@
 //! The tasks of a store that no client waits for. Each looks at the present state, does the next step, and looks again. So
 //! none of them has anything to remember when a leader changes or the process ends.
 
+mod collector;
 mod compaction;
 mod comparison;
 mod digests;
@@ -14,9 +15,12 @@ mod scheduler;
 mod sizes;
 mod versions;
 
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 
+use futures_util::future::select;
+
+use crate::client::Client;
 use crate::serve::core::Core;
 
 /// Work in the background. It uses only the store's clock, so it needs no particular runtime, and never ends by itself.
@@ -39,4 +43,17 @@ pub fn tasks(core: &Arc<Core>) -> Vec<Task> {
         Box::pin(digests::compare(Arc::clone(core))),
         Box::pin(scheduler::run(Arc::clone(core))),
     ]
+}
+
+/// The work that needs other stores. It ends when the store has stopped, because the client may keep the store alive.
+pub fn with_client(core: Arc<Core>, client: Client) -> Task {
+    Box::pin(async move {
+        let stopped = async {
+            while !core.placement.state().is_gone {
+                core.pause(core.settings.report_interval).await;
+            }
+        };
+        let work = collector::run(&core, &client);
+        select(pin!(work), pin!(stopped)).await;
+    })
 }

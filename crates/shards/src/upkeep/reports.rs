@@ -46,7 +46,7 @@ fn news(core: &Core, replica: &Replica) -> Option<RangeInfo> {
         ..RangeInfo::default()
     };
     drop(state);
-    let table = core.table();
+    let (has_quota, table) = (core.quota_of(&report.descriptor.span).is_some(), core.table());
     let differs = |a: u64, b: u64, step: u64| a.abs_diff(b) > (a.max(b) / 8).max(step) || (a == 0) != (b == 0);
     let is_news = table.ranges.get(replica.id).is_none_or(|known| {
         known.descriptor != report.descriptor
@@ -54,6 +54,7 @@ fn news(core: &Core, replica: &Replica) -> Option<RangeInfo> {
                 && report.term >= known.term
                 && (known.leader != report.leader
                     || differs(known.bytes, report.bytes, 0)
+                    || has_quota && known.bytes.abs_diff(report.bytes) > known.bytes / 1_024
                     || differs(known.load, report.load, LOAD_STEP))
     });
     (is_news && table.ranges.accepts(&report)).then_some(report)

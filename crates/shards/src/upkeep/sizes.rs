@@ -18,6 +18,8 @@ use crate::upkeep::merges::bring_together;
 
 /// Limit for the ranges that a store works on at the same time.
 const RANGES_MAX: usize = 4;
+/// Limit for the bounds of keyspaces in one split.
+const BOUNDS_MAX: usize = 256;
 /// A range counts as idle after so many rounds without a request.
 const IDLE_ROUNDS: u32 = 3;
 /// A range is searched for expired values at most once in so many rounds.
@@ -26,6 +28,8 @@ const EXPIRY_ROUNDS: u32 = 30;
 /// What a range needs, the most urgent first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Need {
+    /// The bounds of keyspaces that need ranges of their own.
+    Bounds(Vec<Bytes>),
     SplitAt(Bytes),
     /// A measurement, and a split if it is too large.
     Measurement,
@@ -64,6 +68,11 @@ fn need(core: &Core, replica: &Replica, period: Duration, searched: &mut BTreeMa
     state.lock_waits.tidy();
     let record = state.led_by(core.id()).filter(|record| !record.bounds.frozen)?;
     let (usage, span, used) = (record.usage, &record.bounds.span, state.load.used);
+    let policy = core.policy();
+    let bounds: Vec<Bytes> = policy.bounds_inside(span).take(BOUNDS_MAX).cloned().collect();
+    if !bounds.is_empty() {
+        return Some(Need::Bounds(bounds));
+    }
     let table = core.table();
     let is_hot = table.globals.balancing && settings.range_load > 0 && state.load.rate > settings.range_load;
     if let Some(key) = middle.filter(|key| is_hot && span.contains(key)) {
@@ -80,14 +89,18 @@ fn need(core: &Core, replica: &Replica, period: Duration, searched: &mut BTreeMa
     if is_large {
         searched.insert(replica.id, now);
     }
-    if has_expired || is_large || is_uncertain(usage, settings.range_bytes, is_idle) {
+    // Until it is measured, a value that replaces another one counts in addition. That must not fill a keyspace.
+    let is_tight = core.quota_of(span).is_some_and(|(bytes, quota)| {
+        bytes > quota / 4 * 3 && usage.changed() > usage.measured / if bytes > quota { 1_024 } else { 16 }
+    });
+    if has_expired || is_large || is_tight || is_uncertain(usage, settings.range_bytes, is_idle) {
         return Some(Need::Measurement);
     }
     let is_settled = table.globals.balancing && now >= used.max(state.reshaped) + settings.merge_after;
     if !is_settled || usage.bytes_max() > merge_bytes_max(core) || span.start.is_empty() {
         return None;
     }
-    if table.keyspaces().iter().any(|keyspace| keyspace.raw_end() == span.start) {
+    if policy.is_bound(&span.start) || table.keyspaces().iter().any(|keyspace| keyspace.raw_end() == span.start) {
         return None;
     }
     let previous = table.ranges.before(&span.start).filter(|previous| !previous.descriptor.frozen)?;
@@ -120,6 +133,7 @@ async fn meet(core: &Core, replica: Arc<Replica>, need: Need, until: Duration) {
     let Some(context) = core.own_context(&replica).filter(|_| core.now() < until) else { return };
     let met: Result<(), Error> = async {
         match need {
+            Need::Bounds(bounds) => drop(core.split(&context, bounds).await?),
             Need::SplitAt(key) => {
                 let bound = if core.needs_encoded_bounds(&context)? { encoded_bound(key) } else { key };
                 core.split(&context, [bound].into_iter().filter(|key| context.span.contains(key)).collect()).await?;

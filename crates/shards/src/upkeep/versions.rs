@@ -1,4 +1,7 @@
 //! Garbage collection: after the safe point has moved, removes the versions that no transaction can read any more.
+//!
+//! The safe point moves again and again, so a range is searched only if its last census has seen versions that are garbage
+//! by now, or if it has changed since.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,39 +9,70 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_txn::{Timestamp, Write, find_garbage};
+use kontiki_txn::{Census, Timestamp, Write, find_garbage};
 
-use crate::api::{Error, RESTORE_MARK};
+use crate::api::{Error, RESTORE_MARK, RangeId};
+use crate::record::Usage;
 use crate::serve::core::Core;
 use crate::serve::routing::RequestContext;
 
 /// The search pauses after so many rows.
 const ROWS_AT_A_TIME: usize = 512;
 
+/// A round takes no more censuses that only the status needs when it has read ranges with so many bytes.
+const CENSUS_BYTES_MAX: u64 = 64 << 20;
+
+/// What is known of a range with some bounds.
+struct Known {
+    version: u64,
+    /// It is done for this safe point.
+    collected: Timestamp,
+    census: Census,
+    /// The usage of the range before that census.
+    usage: Usage,
+}
+
 pub async fn run(core: Arc<Core>) {
-    // The ranges that are done for this safe point, with their versions.
-    let (mut safe_point, mut done) = (Timestamp::ZERO, BTreeMap::new());
+    let mut known: BTreeMap<RangeId, Known> = BTreeMap::new();
     loop {
         core.pause(core.settings.report_interval).await;
-        if core.safe_point() > safe_point {
-            safe_point = core.safe_point();
-            done.clear();
-        }
-        if safe_point == Timestamp::ZERO || core.table().settings.contains_key(RESTORE_MARK) {
+        if core.table().settings.contains_key(RESTORE_MARK) {
             continue;
         }
-        for replica in core.ranges() {
-            let Some(context) =
-                core.own_context(&replica).filter(|context| done.get(&replica.id) != Some(&context.version))
-            else {
-                continue;
-            };
-            match collect(&core, &context, safe_point).await {
-                Ok(()) => drop(done.insert(replica.id, context.version)),
-                Err(error) => tracing::debug!(range = replica.id.0, %error, "garbage could not be collected"),
+        let (mut before, mut budget) = (std::mem::take(&mut known), CENSUS_BYTES_MAX);
+        for context in core.ranges().iter().filter_map(|replica| core.own_context(replica)) {
+            let id = context.replica.id;
+            let mut last = before.remove(&id).filter(|last| last.version == context.version);
+            if let Err(error) = look(&core, &context, &mut last, &mut budget).await {
+                tracing::debug!(range = id.0, %error, "garbage could not be collected");
             }
+            known.extend(last.map(|last| (id, last)));
         }
     }
+}
+
+async fn look(core: &Core, context: &RequestContext, last: &mut Option<Known>, budget: &mut u64) -> Result<(), Error> {
+    let usage = || Ok::<_, Error>(context.check(&context.replica.state())?.usage);
+    let (now, safe_point) = (usage()?, core.safe_point_in(&context.span));
+    let has_moved = safe_point > last.as_ref().map_or(Timestamp::ZERO, |last| last.collected);
+    let may_have_garbage = |last: &Known| last.usage.written != now.written || last.census.has_garbage(safe_point);
+    // A new measurement also shows how large the long values are.
+    let is_outdated = |last: &Known| {
+        let changed = now.written.saturating_sub(last.usage.written).max(now.measured.abs_diff(last.usage.measured));
+        changed > last.usage.measured / 4
+            && (now.measured_at, now.measured) != (last.usage.measured_at, last.usage.measured)
+    };
+    if has_moved && last.as_ref().is_none_or(may_have_garbage) {
+        collect(core, context, safe_point).await?;
+    } else if *budget > 0 && last.as_ref().is_none_or(is_outdated) {
+        *budget = budget.saturating_sub(now.measured);
+    } else {
+        last.iter_mut().for_each(|last| last.collected = safe_point);
+        return Ok(());
+    }
+    let (version, usage) = (context.version, usage()?);
+    *last = Some(Known { version, collected: safe_point, census: core.census(context).await?, usage });
+    Ok(())
 }
 
 async fn collect(core: &Core, context: &RequestContext, safe_point: Timestamp) -> Result<(), Error> {

@@ -49,6 +49,7 @@ pub fn health(health: &Health) -> Value {
             }
         };
     }
+    json["old_version_bytes"] = health.old_bytes.into();
     json["survival"] = survival(&health.survival);
     json["verdict"] = json!({
         "state": verdict.state.word(),

@@ -182,7 +182,7 @@ pub(crate) fn unsupported(what: &str) -> Status {
     let help = if what.starts_with("/etcdserverpb.") || what.starts_with("/v3") {
         "of etcd's API it has only Range, Put and DeleteRange, for the settings of TiKV's clients"
     } else if what.contains("SafePoint") || what.contains("GC") {
-        "it has one safe point for all keyspaces, which UpdateGCSafePoint raises and SetGCBarrier holds back"
+        "UpdateGCSafePoint and AdvanceGCSafePoint raise its safe points, and SetGCBarrier holds them back"
     } else {
         "it serves raw keys and transactions, but not the coprocessor, pipelined transactions or TiKV's own tools"
     };

@@ -6,7 +6,7 @@ use std::fmt::Display;
 use kontiki_net::ConnectionCounters;
 use kontiki_net::metrics::{Process, Text};
 use kontiki_shards::{
-    ClusterStatus, Counters, DiskStatus, Level, Request, Response, Store, StoreState, StoreStatus, Warning,
+    ClusterStatus, Counters, DiskStatus, Keyspace, Level, Request, Response, Store, StoreState, StoreStatus, Warning,
 };
 use kontiki_verdict::{State, Verdict};
 
@@ -28,6 +28,7 @@ pub(super) async fn text(server: &Server) -> String {
         cluster(&mut text, &health.status, &server.store);
         verdict(&mut text, &health.verdict);
         survival(&mut text, &health);
+        space(&mut text, &health);
     }
     server.calls.write(&mut text);
     connections(&mut text, &server.connections);
@@ -190,6 +191,28 @@ fn survival(text: &mut Text, health: &Health) {
     let zones: BTreeSet<&str> =
         zones.filter_map(|store| health.policy.labels(store.info.id).get(Level::Zone)).collect();
     single(text, "kontiki_cluster_zones", "Zones that have stores.", zones.len());
+}
+
+fn space(text: &mut Text, Health { status, ranges, policy, old_bytes, .. }: &Health) {
+    let keep = policy.keep(status.stores.iter().map(|store| &store.info)).unwrap_or_default().as_secs();
+    let bytes: u64 = ranges.iter().map(|range| range.bytes).sum();
+    for (name, help, value) in [
+        ("gc_keep_seconds", "How long old versions are kept, or 0 if they are not collected by themselves.", keep),
+        ("data_bytes", "Data of one replica of all ranges.", bytes),
+        ("old_version_bytes", "About how much of that is old versions of transactional keys.", *old_bytes),
+    ] {
+        single(text, &format!("kontiki_cluster_{name}"), help, value);
+    }
+    let quota = |keyspace: &Keyspace| policy.keyspaces.get(&keyspace.id)?.quota_bytes;
+    let mut each = |name: &str, help: &str, value: &dyn Fn(&Keyspace) -> Option<u64>| {
+        text.family(name, "gauge", help);
+        for (keyspace, value) in status.keyspaces.iter().filter_map(|it| Some((it, quota(it).and_then(|_| value(it))?)))
+        {
+            text.sample(name, &[("keyspace", &keyspace.name)], value);
+        }
+    };
+    each("kontiki_keyspace_quota_bytes", "The quota of a keyspace, if it has one.", &quota);
+    each("kontiki_keyspace_bytes", "Data of a keyspace that has a quota.", &|it| Some(Keyspace::bytes(it.id, ranges)));
 }
 
 fn connections(text: &mut Text, counters: &ConnectionCounters) {

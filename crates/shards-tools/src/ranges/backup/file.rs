@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind, Read, Write};
 
 use bytes::{Buf as _, BufMut as _, Bytes};
-use kontiki_shards::{Column, Keyspace, Row};
+use kontiki_shards::{Column, Keyspace, Policy, Row, Setting};
 use kontiki_txn::Timestamp;
 
 const MAGIC: &[u8; 16] = kontiki_cli::file_kinds::RANGES_MAGIC;
@@ -34,6 +34,15 @@ pub struct Head {
     pub settings: Vec<(Bytes, Bytes)>,
     /// The starts of all ranges but the first.
     pub bounds: Vec<Bytes>,
+}
+
+impl Head {
+    /// The policy among its settings.
+    pub fn policy(&self) -> Policy {
+        let setting =
+            |(key, value): &(Bytes, Bytes)| Setting { key: key.clone(), value: value.clone(), ..Setting::default() };
+        Policy::read(&self.settings.iter().map(setting).collect::<Vec<_>>())
+    }
 }
 
 /// The number of rows, and the bytes of their keys and values.

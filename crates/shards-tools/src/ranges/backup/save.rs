@@ -11,7 +11,7 @@ use kontiki_cli::Failure;
 use kontiki_cli::file_kinds::{is_live_data, is_snapshot};
 use kontiki_cli::pipes::open_stream;
 use kontiki_cli::progress::Progress;
-use kontiki_shards::{Closure, Placement, Request, Response, Span};
+use kontiki_shards::{Closure, Placement, Policy, Request, Response, Span};
 use kontiki_txn::Timestamp;
 use kontiki_world::data_dir::directory_of;
 use tempfile::NamedTempFile;
@@ -116,11 +116,11 @@ fn temporary(path: &Path, directory: &Path) -> io::Result<NamedTempFile> {
 async fn begin(cluster: &Cluster) -> Result<(Captured<'_>, Head), Failure> {
     const ATTEMPTS: usize = 3;
     for _ in 0..ATTEMPTS {
-        let before = safe_point(cluster).await?;
+        let before = (safe_point(cluster).await?, cluster.client.policy().await.map_err(failed)?.safe_points);
         let captured = Captured::take(cluster).await?;
         let head = head(cluster, &captured).await;
         match head {
-            Ok(head) if head.safe_point == before => return Ok((captured, head)),
+            Ok(head) if (head.safe_point, head.policy().safe_points) == before => return Ok((captured, head)),
             // The captured ranges may have locks from before the new safe point, whose commits would then be collected.
             Ok(_) => captured.end().await,
             Err(failure) => {
@@ -158,7 +158,11 @@ async fn head(cluster: &Cluster, captured: &Captured<'_>) -> Result<Head, Failur
         timestamp,
         safe_point,
         keyspaces: status.keyspaces,
-        settings: settings.into_iter().map(|setting| (setting.key, setting.value)).collect(),
+        settings: settings
+            .into_iter()
+            .filter(|setting| !Policy::span_of_stores().contains(&setting.key))
+            .map(|setting| (setting.key, setting.value))
+            .collect(),
         bounds: captured.ranges.iter().skip(1).map(|(_, range)| range.descriptor.span.start.clone()).collect(),
     })
 }

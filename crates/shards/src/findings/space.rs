@@ -1,0 +1,56 @@
+//! What needs attention in the use of space: old versions, and the quotas of keyspaces.
+
+use crate::api::{ClusterStatus, Keyspace, Policy, RangeInfo, StoreId, StoreState};
+use crate::findings::{Finding, duration, list};
+
+/// Fewer bytes of old versions are not worth a word.
+const OLD_BYTES_MIN: u64 = 16 << 20;
+
+pub(super) fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], policy: &Policy) -> Vec<Finding> {
+    let quota = |keyspace: &Keyspace| {
+        let (quota, name) = (policy.keyspaces.get(&keyspace.id)?.quota_bytes?, &keyspace.name);
+        let (bytes, advice) =
+            (Keyspace::bytes(keyspace.id, ranges), "Delete data, or raise it with `kontiki ranges keyspace set`.");
+        // This is what a quota is for, so the cluster is healthy.
+        let what = if bytes > quota {
+            "is over its quota, and refuses new data"
+        } else {
+            "has used more than 90% of its quota"
+        };
+        (bytes > quota / 10 * 9).then(|| Finding::note(format!("Keyspace {name:?} {what}."), advice))
+    };
+    cluster.keyspaces.iter().filter_map(quota).chain(disagreement(cluster, policy)).collect()
+}
+
+fn disagreement(cluster: &ClusterStatus, policy: &Policy) -> Option<Finding> {
+    let stores = cluster.stores.iter().map(|store| &store.info).filter(|store| store.state != StoreState::Removed);
+    let keep = |store: &StoreId| policy.stores.get(store).and_then(|profile| profile.keep);
+    let (counts, ids) = (policy.keep(stores.clone()), stores.map(|store| store.id));
+    let (deciding, others): (Vec<StoreId>, Vec<StoreId>) = ids.partition(|store| keep(store) == counts);
+    others.first()?;
+    let what = match counts {
+        Some(keep) => format!("old versions are kept for {}, as these say", duration(keep.as_millis() as u64)),
+        None => "old versions are not collected, because these have none".to_owned(),
+    };
+    Some(Finding::note(
+        format!("The stores differ in --gc-keep, so {what}: {}.", list(&deciding)),
+        "Give all stores the same.",
+    ))
+}
+
+/// The finding for a cluster with so many bytes in all, and so many of old versions.
+pub(crate) fn old_versions(cluster: &ClusterStatus, policy: &Policy, (all, old): (u64, u64)) -> Option<Finding> {
+    let advice = match policy.keep(cluster.stores.iter().map(|store| &store.info)) {
+        None => "Restart all stores with --gc-keep 24h, or collect them once with `kontiki ranges gc --keep 24h`."
+            .to_owned(),
+        Some(keep) => format!(
+            "They are kept for {}, and longer if a keyspace or a service asks for that: see `kontiki ranges keyspace list`. If \
+             space is short, lower --gc-keep.",
+            duration(keep.as_millis() as u64)
+        ),
+    };
+    let what = || {
+        format!("Old versions of transactional keys take about {}% of the data.", old.saturating_mul(100) / all.max(1))
+    };
+    (old > OLD_BYTES_MIN && old > all / 2).then(|| Finding::note(what(), advice))
+}
