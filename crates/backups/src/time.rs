@@ -78,6 +78,11 @@ pub fn span_of(text: &str) -> Result<Duration, String> {
     }
 }
 
+/// [`moment_of`] on this machine, which also reads `now`.
+pub fn local_moment_of(text: &str) -> Result<u64, String> {
+    if text.trim().eq_ignore_ascii_case("now") { Ok(now()) } else { moment_of(text, now(), &TimeZone::system()) }
+}
+
 /// Reads a moment. Without a zone it is in `local`, and without a date it is on the day of `now`.
 pub fn moment_of(text: &str, now: u64, local: &TimeZone) -> Result<u64, String> {
     let text = text.trim();

@@ -21,6 +21,9 @@ pub const CLAIMED_STORE_SERVES: u8 = 123;
 pub const FORGOTTEN_JOIN_SERVES: u8 = 124;
 pub const SILENCE_COUNTS_AS_EMPTY: u8 = 125;
 pub const OLDER_COPY_RUNS: u8 = 126;
+pub const RESOLVED_PAST_LOCK: u8 = 140;
+pub const FEED_MISSES_SPLIT: u8 = 141;
+pub const RESOLVED_BEFORE_APPLIED: u8 = 142;
 
 /// The writes that do not see the versions of their keys with [`LATE_PREWRITE_LOCKS`]: the prewrite that takes the lock,
 /// and the request that could remove it.

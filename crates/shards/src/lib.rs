@@ -38,7 +38,7 @@ mod strangers;
 mod upkeep;
 
 pub use api::*;
-pub use client::{Client, RawClient, Transaction, TxnError, TxnOptions};
+pub use client::{Changes, Client, Feed, RawClient, Transaction, TxnError, TxnOptions};
 pub use founding::{NextStep, Standing};
 pub use machine::Machine;
 #[cfg(unix)]

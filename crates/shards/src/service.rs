@@ -2,7 +2,7 @@
 
 use futures_util::future::BoxFuture;
 
-use crate::api::{Error, Request, Response, StoreId};
+use crate::api::{Error, ExtendedRequest, ExtendedResponse, Request, Response, StoreId};
 
 /// Takes requests to the stores of a cluster.
 pub trait Service: Send + Sync + 'static {
@@ -11,4 +11,15 @@ pub trait Service: Send + Sync + 'static {
     /// If the request was certainly not delivered, the error is [`Error::Unavailable`]. If it may have been, but no
     /// response came, it is [`Error::Unknown`].
     fn call(&self, store: Option<StoreId>, request: Request) -> BoxFuture<'_, Result<Response, Error>>;
+
+    /// The same for [`Store::call_extended`](crate::Store::call_extended). Without it there is no change feed, and followers ask
+    /// their leader also for reads of the past.
+    fn call_extended(
+        &self,
+        store: StoreId,
+        request: ExtendedRequest,
+    ) -> BoxFuture<'_, Result<ExtendedResponse, Error>> {
+        drop((store, request));
+        Box::pin(std::future::ready(Err(Error::Invalid("this service does not pass on extended requests".to_owned()))))
+    }
 }

@@ -108,6 +108,8 @@ pub struct Counts {
     pub slowed: AtomicU64,
     pub comparisons: AtomicU64,
     pub mismatches: AtomicU64,
+    pub fed_changes: AtomicU64,
+    pub resolved_reads: AtomicU64,
 }
 
 impl PendingRanges {

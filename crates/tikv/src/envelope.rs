@@ -4,11 +4,12 @@
 //! request itself. A response is a `Result<Response, Error>`.
 //!
 //! An *inquiry* has another first byte, and asks for the [`Introduction`] of the store. That comes as the pairs of a response.
-//! Two more first bytes stand for a [rescue](kontiki_shards::rescue) and a [`Checkup`]. To all three, a store of an earlier release answers with [`Error::Invalid`].
+//! More first bytes stand for a [rescue](kontiki_shards::rescue), a [`Checkup`] and an [`ExtendedRequest`]. To all of them,
+//! a store of an earlier release answers with [`Error::Invalid`].
 
 use bytes::Bytes;
 use kontiki_shards::rescue::{Step, Survey};
-use kontiki_shards::{Error, Request, Response, StoreId};
+use kontiki_shards::{Error, ExtendedRequest, ExtendedResponse, Request, Response, StoreId};
 
 use crate::grpc::Frame;
 use crate::introduction::Introduction;
@@ -23,6 +24,9 @@ const INQUIRY: u8 = 0x80;
 const RESCUE: u8 = 0x81;
 /// The first byte of a request for the [`Checkup`].
 const CHECKUP: u8 = 0x82;
+/// The first byte of an [`ExtendedRequest`].
+const EXTENDED: u8 = 0x83;
+const EXTENSION: &str = "extended";
 const INTRODUCTION: &str = "introduction";
 const PEER_URL: &str = "peer-url";
 const FINDINGS: &str = "checkup";
@@ -132,4 +136,25 @@ pub(crate) fn pack_survey(survey: &Survey) -> Response {
 
 pub(crate) fn unpack_survey(response: &Response) -> Option<Survey> {
     postcard::from_bytes(pair(response, SURVEY)?).ok()
+}
+
+pub(crate) fn pack_extended(to: Addressee, request: &ExtendedRequest) -> Result<Bytes, Error> {
+    let mut frame = Frame::with_capacity(128);
+    postcard::to_io(&(EXTENDED, to.cluster, to.store, request), frame.buffer()).expect("a vector grows");
+    frame.finish().map_err(|status| Error::Invalid(status.message().to_owned()))
+}
+
+/// `None` if it is something else.
+pub(crate) fn unpack_extended(bytes: &[u8]) -> Option<(Addressee, ExtendedRequest)> {
+    let (cluster, store, request) = postcard::from_bytes(bytes.strip_prefix(&[EXTENDED])?).ok()?;
+    Some((Addressee { cluster, store }, request))
+}
+
+pub(crate) fn pack_extension(response: &ExtendedResponse) -> Response {
+    Response::Pairs(vec![(EXTENSION.into(), postcard::to_extend(response, Vec::new()).expect("a vector grows").into())])
+}
+
+pub(crate) fn unpack_extension(response: &Response) -> Result<ExtendedResponse, Error> {
+    let read = pair(response, EXTENSION).and_then(|bytes| postcard::from_bytes(bytes).ok());
+    read.ok_or_else(|| Error::Invalid("the response cannot be read: use the same release as the store".into()))
 }

@@ -13,6 +13,7 @@
 
 mod batch;
 mod census;
+mod changes;
 pub mod key;
 mod memory;
 mod record;
@@ -24,6 +25,7 @@ mod timestamp;
 mod versions;
 
 pub use census::Census;
+pub use changes::{KeyChange, resolved_by_locks};
 pub use memory::Memory;
 pub use record::{check_row, holder_of, key_of_put};
 pub use reply::{Acquired, ConflictReason, KeyError, Kind, LockInfo, Pair, Reply, Secondaries, Status, Version, Wait};

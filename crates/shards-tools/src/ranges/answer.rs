@@ -24,6 +24,11 @@ impl Answer {
         Answer { text: text.into(), json, failure: None, is_on_standard_error: false }
     }
 
+    /// For a command that has printed its output by itself.
+    pub fn nothing() -> Answer {
+        Answer::new("", Value::Null)
+    }
+
     /// The same output, after which the command ends with this failure, if there is one.
     pub fn failing(self, failure: Option<Failure>) -> Answer {
         Answer { failure, ..self }
@@ -37,6 +42,7 @@ impl Answer {
     pub fn print(self, form: Form) -> Result<(), Failure> {
         let mut text = match form {
             Form::Simple => self.text,
+            Form::Json if self.json.is_null() => String::new(),
             Form::Json => self.json.to_string(),
         };
         if !text.is_empty() && !text.ends_with('\n') {

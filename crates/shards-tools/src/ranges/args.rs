@@ -5,9 +5,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum, value_parser};
+use kontiki_backups::time;
 use kontiki_cli::goflags::duration;
 use kontiki_cli::output::Form;
 use kontiki_cli::units::size;
+use kontiki_txn::Timestamp;
 
 const EXAMPLES: &str = "\
 Without a command, this shows what needs attention, the stores and the ranges. Its exit status is 1 if there is a problem.
@@ -189,6 +191,14 @@ pub(super) enum Command {
         #[command(flatten)]
         form: KeyFlags,
     },
+    /// Print the changes of transactional keys as they commit, until it is stopped
+    #[command(mut_arg("txn", |arg| arg.hide(true)), mut_arg("raw_v1", |arg| arg.hide(true)))]
+    Watch {
+        #[command(flatten)]
+        keys: WatchArgs,
+        #[command(flatten)]
+        form: KeyFlags,
+    },
     /// Show what transactions have locked, and who waits for them
     #[command(mut_arg("txn", |arg| arg.hide(true)), mut_arg("raw_v1", |arg| arg.hide(true)))]
     Locks {
@@ -316,6 +326,38 @@ pub(super) struct SpanArgs {
     /// Show at most so many
     #[arg(long, value_name = "NUMBER", default_value_t = 100, value_parser = value_parser!(u32).range(1..=1_000_000))]
     pub limit: u32,
+}
+
+#[derive(Args, Debug)]
+pub(super) struct WatchArgs {
+    /// The first key. By default, the lowest one
+    pub start: Option<OsString>,
+    /// The key after the last one. By default, there is no limit
+    pub end: Option<OsString>,
+    /// Only keys that begin with START
+    #[arg(long, requires = "start", conflicts_with = "end")]
+    pub prefix: bool,
+    /// Begin after this timestamp, or at a time such as "10m ago" or 2026-03-01T14:05:00Z [default: now]
+    #[arg(long, value_name = "MOMENT", value_parser = moment)]
+    pub since: Option<Timestamp>,
+    /// End when all changes up to this timestamp or time are printed; `now` is allowed
+    #[arg(long, value_name = "MOMENT", value_parser = moment)]
+    pub until: Option<Timestamp>,
+    /// Also print the value before each change
+    #[arg(long)]
+    pub previous: bool,
+    /// Also print the resolved timestamps. All changes up to one are printed before it, so --since can go on there
+    #[arg(long)]
+    pub resolved: bool,
+}
+
+/// Reads a timestamp or a time. A time stands for the end of its millisecond.
+pub(super) fn moment(text: &str) -> Result<Timestamp, String> {
+    // Smaller numbers are before 1974, so they were meant as something else.
+    match text.trim().parse() {
+        Ok(number) if number == 0 || number > 1 << 55 => Ok(Timestamp(number)),
+        _ => time::local_moment_of(text).map(|millis| Timestamp(Timestamp::of_millis(millis + 1).0 - 1)),
+    }
 }
 
 /// How long a command waits for a change that takes time.

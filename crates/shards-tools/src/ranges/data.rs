@@ -11,11 +11,11 @@ use super::answer::Answer;
 use super::args::{KeyFlags, SpanArgs};
 use super::cluster::{Cluster, failed, txn_failed};
 
-fn shown(flags: &KeyFlags, bytes: &[u8]) -> String {
+pub fn shown(flags: &KeyFlags, bytes: &[u8]) -> String {
     if flags.hex { keys::hex(bytes) } else { keys::escape(bytes) }
 }
 
-fn bytes_json(bytes: &[u8]) -> Value {
+pub fn bytes_json(bytes: &[u8]) -> Value {
     json!({ "text": keys::escape(bytes), "hex": keys::hex(bytes) })
 }
 

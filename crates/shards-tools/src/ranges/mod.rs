@@ -16,6 +16,7 @@ mod locks;
 mod recover;
 mod status;
 mod steer;
+mod watch;
 mod zones;
 
 use std::process::ExitCode;
@@ -77,6 +78,7 @@ async fn answer(args: &RangesArgs) -> Result<Answer, Failure> {
         Command::Put { key, value, ttl, form } => data::write(&open().await?, key, Some(value), *ttl, form).await,
         Command::Delete { key, form } => data::write(&open().await?, key, None, None, form).await,
         Command::Scan { keys, form } => data::scan(&open().await?, keys, form).await,
+        Command::Watch { keys, form } => watch::run(&open().await?, keys, form, args.connection.write_out).await,
         Command::Locks { keys, form } => locks::list(&open().await?, keys, form).await,
         Command::Unlock { transaction: Some(start), force, .. } => locks::unlock(&open().await?, *start, *force).await,
         Command::Unlock { transaction: None, .. } => locks::unlock_expired(&open().await?).await,

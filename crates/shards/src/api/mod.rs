@@ -3,6 +3,7 @@
 mod closure;
 mod cluster;
 mod error;
+mod extended;
 mod holds;
 mod policy;
 mod range;
@@ -17,6 +18,8 @@ mod zones;
 pub use closure::{Closure, FOUNDING_MARK};
 pub use cluster::{ClusterStatus, Counters, Keyspace, StoreId, StoreInfo, StoreLoad, StoreState, StoreStatus};
 pub use error::Error;
+pub use extended::{ChangesRequest, Claim, ExtendedRequest, ExtendedResponse, Page};
+pub(crate) use extended::{Position, Resolved};
 pub use holds::{Hold, SafePoints};
 pub use policy::{Decision, KeyspaceLimits, Policy, Profile};
 pub use range::{Column, Descriptor, Epoch, Plan, RangeId, RangeInfo, Target};

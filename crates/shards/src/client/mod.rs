@@ -8,6 +8,7 @@ mod cache;
 mod commit;
 mod cursor;
 mod error;
+mod feed;
 mod heartbeat;
 mod raw;
 mod reads;
@@ -16,6 +17,7 @@ mod router;
 mod transaction;
 
 pub use error::TxnError;
+pub use feed::{Changes, Feed};
 pub use raw::RawClient;
 pub use router::Client;
 pub use transaction::{Transaction, TxnOptions};

@@ -13,13 +13,13 @@ use super::backoff::Backoff;
 use super::cache::{Cache, Route};
 use super::error::unexpected;
 use crate::api::{
-    Decision, Descriptor, Error, Operation, Placement, Policy, RangeInfo, Raw, Request, Response, Span, Steer, StoreId,
-    Target,
+    Decision, Descriptor, Error, ExtendedRequest, ExtendedResponse, Operation, Placement, Policy, RangeInfo, Raw,
+    Request, Response, Span, Steer, StoreId, Target,
 };
 use crate::service::Service;
 
 /// After every so many failures, the client asks placement whether the range has moved.
-const FAILURES_BEFORE_RELOAD: u32 = 3;
+pub(super) const FAILURES_BEFORE_RELOAD: u32 = 3;
 const RANGES_IN_A_PAGE: u32 = 1024;
 
 /// A client of a cluster. Its clones share what they know about the ranges.
@@ -123,6 +123,14 @@ impl Client {
     /// If the store refuses it or cannot be reached.
     pub async fn call_store(&self, store: StoreId, request: Request) -> Result<Response, Error> {
         self.shared.service.call(Some(store), request).await
+    }
+
+    /// Sends an extended request to one store, once.
+    ///
+    /// # Errors
+    /// If the store refuses it or cannot be reached.
+    pub async fn call_extended(&self, store: StoreId, request: ExtendedRequest) -> Result<ExtendedResponse, Error> {
+        self.shared.service.call_extended(store, request).await
     }
 
     /// Sends an operation to the leader of the range that has this key, which is in the form of [`Descriptor::span`].
@@ -231,7 +239,7 @@ impl Client {
         self.clone().with_patience(self.timeout / 4)
     }
 
-    fn cache(&self) -> MutexGuard<'_, Cache> {
+    pub(super) fn cache(&self) -> MutexGuard<'_, Cache> {
         self.shared.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -298,7 +306,7 @@ impl Client {
     }
 
     /// The last error is often only that of a store that does not lead, which says little by itself.
-    fn give_up(&self, range: &Descriptor, last: Error) -> Error {
+    pub(super) fn give_up(&self, range: &Descriptor, last: Error) -> Error {
         match last {
             Error::Busy | Error::Unknown(_) => last,
             _ => Error::Unavailable(format!(
@@ -308,7 +316,7 @@ impl Client {
         }
     }
 
-    fn choose(&self, route: &Route, any_replica: bool) -> Option<StoreId> {
+    pub(super) fn choose(&self, route: &Route, any_replica: bool) -> Option<StoreId> {
         let voters = &route.range.voters;
         if any_replica && !voters.is_empty() {
             return Some(voters[self.shared.turn.fetch_add(1, Ordering::Relaxed) % voters.len()]);
@@ -317,7 +325,7 @@ impl Client {
     }
 
     /// Corrects the cache after an error. Returns true if another try can succeed.
-    fn learn(&self, route: &Route, store: Option<StoreId>, error: &Error) -> bool {
+    pub(super) fn learn(&self, route: &Route, store: Option<StoreId>, error: &Error) -> bool {
         let (mut cache, range) = (self.cache(), &*route.range);
         match error {
             Error::NotLeader { leader: Some(leader), .. } if Some(*leader) != store => {
@@ -350,7 +358,7 @@ impl Client {
 
     /// Asks placement for the range again. If it has not changed, the client continues its round of the replicas, because
     /// the leader that placement knows may be the store that has failed.
-    async fn reload(&self, key: &[u8]) {
+    pub(super) async fn reload(&self, key: &[u8]) {
         let before = self.cache().find(key).cloned();
         if let (Some(before), Ok(now)) = (before, self.load(key).await)
             && before.range == now.range

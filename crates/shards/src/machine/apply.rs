@@ -205,6 +205,7 @@ impl Applying<'_, '_> {
         usage.written += (key.len() + value.as_ref().map_or(0, Bytes::len)) as u64 + ROW_OVERHEAD;
         match (column, &value) {
             (Column::Plain | Column::Encoded, Some(row)) => usage.expire_at(raw_value::expiry(row)),
+            (Column::Write, Some(_)) => self.state.commits.note(&key),
             (Column::Lock, None) => return self.writer.erase(self.record.layout.key(column, &key)),
             (_, None) => self.shared.has_deleted.store(true, Relaxed),
             _ => {}

@@ -289,7 +289,7 @@ impl StateMachine for Machine {
         let record = staging.install(state.record.as_ref()).ok_or_else(incomplete)?;
         let announced = Machine::announce(shared, id, &record);
         let damaged = announced.is_err() && record.is_damaged(&shared.storage.damage());
-        (state.record, state.reshaped) = (Some(record), shared.now());
+        (state.record, state.reshaped, state.commits) = (Some(record), shared.now(), Default::default());
         (state.to_digest, state.mismatch) = (None, None);
         state.lose_track("the replica was replaced by a snapshot");
         drop(state);
@@ -440,7 +440,10 @@ impl StateMachine for Machine {
 
     fn observe(&mut self, progress: Progress) {
         self.set_leadership(progress.term, progress.leader);
-        self.replica.state().is_held_back = progress.applied < progress.commit;
+        let mut state = self.replica.state();
+        state.is_held_back = progress.applied < progress.commit;
+        state.is_settled = progress.applied == progress.last && !progress.mending;
+        drop(state);
         if self.replica.id == RangeId::PLACEMENT {
             self.shared.is_log_full.store(progress.low_space, Relaxed); // this group never sleeps
             self.shared.does_log_hang.store(progress.disk_stalled, Relaxed);

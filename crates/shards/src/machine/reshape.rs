@@ -71,6 +71,7 @@ impl Applying<'_, '_> {
         let mut state = replica.state();
         (state.leader, state.is_heir) = (self.state.leader, self.state.leader == Some(own));
         state.is_founder = state.is_heir && self.state.term == term;
+        state.commits = self.state.commits.for_part();
         drop(state);
         let mut registry = self.shared.registry();
         let is_known = registry.replicas.contains_key(&id) || registry.removed.contains(&id);

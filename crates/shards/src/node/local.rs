@@ -14,7 +14,7 @@ use super::error::{NodeError, io};
 use super::options::NodeOptions;
 use super::running::Node;
 use crate::Store;
-use crate::api::{Error, Placement, Request, Response, Span, StoreId};
+use crate::api::{Error, ExtendedRequest, ExtendedResponse, Placement, Request, Response, Span, StoreId};
 use crate::client::Client;
 use crate::service::Service;
 use crate::settings::Settings;
@@ -55,6 +55,14 @@ impl LocalService {
 impl Service for LocalService {
     fn call(&self, store: Option<StoreId>, request: Request) -> BoxFuture<'_, Result<Response, Error>> {
         Box::pin(async move { self.find(store)?.call(request).await })
+    }
+
+    fn call_extended(
+        &self,
+        store: StoreId,
+        request: ExtendedRequest,
+    ) -> BoxFuture<'_, Result<ExtendedResponse, Error>> {
+        Box::pin(async move { self.find(Some(store))?.call_extended(request).await })
     }
 }
 

@@ -66,6 +66,8 @@ pub struct Table {
     pub settings: BTreeMap<Bytes, Setting>,
     /// Ranges that have changed since somebody took this set. It is not replicated.
     pub changed: BTreeSet<RangeId>,
+    /// Counts the updates that can matter for plans. It is not replicated.
+    pub updates: u64,
 }
 
 /// Rows to write, or without a value to delete.
@@ -137,6 +139,7 @@ impl Table {
     /// Applies an update, and adds the rows that it changes.
     pub fn apply(&mut self, update: Update, rows: &mut Changes) -> Result<Response, Error> {
         let before = self.globals;
+        self.updates += u64::from(!matches!(update, Update::TimestampLimit(_)));
         let response = self.change(update, rows);
         if self.globals != before {
             rows.push(row(GLOBALS, 0, Some(&self.globals)));

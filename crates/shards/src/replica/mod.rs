@@ -1,5 +1,6 @@
 //! What the engine and the requests share of a replica: its record, its leadership, and everybody who waits.
 
+pub mod commits;
 pub mod latches;
 pub mod load;
 pub mod lock_waits;
@@ -15,10 +16,11 @@ use tokio::sync::{Notify, oneshot};
 use self::latches::{Latches, Ticket};
 use self::load::Load;
 use self::lock_waits::LockWaits;
-use crate::api::{Error, RangeId, Response, StoreId};
+use crate::api::{Error, RangeId, Resolved, Response, StoreId};
 use crate::lock::lock;
 use crate::question::Answer;
 use crate::record::Record;
+use crate::replica::commits::Commits;
 use crate::storage::{Generation, RangeRows};
 
 /// A replica of a range, or of placement.
@@ -49,6 +51,8 @@ pub struct State {
     pub is_gone: bool,
     /// True if the last turn of the engine has left committed entries to apply.
     pub is_held_back: bool,
+    /// True if at the end of that turn the whole log was applied.
+    pub is_settled: bool,
     /// When the last part of a snapshot arrived.
     pub received: Duration,
     /// When the replica was created, or its bounds last changed.
@@ -65,6 +69,11 @@ pub struct State {
     pub newest_read: Timestamp,
     /// The term and version for which `newest_read` also covers the reads at earlier leaders.
     pub newest_read_for: (u64, u64),
+    pub commits: Commits,
+    /// The newest resolved timestamp that this replica could use when it looked, and a later one that it may not have reached.
+    pub resolved: [Option<Resolved>; 2],
+    /// An applied entry, and how far the locks that it has left let the range be resolved.
+    pub resolved_by_locks: (u64, Timestamp),
     pub load: Load,
     /// About how many bytes were old versions at the last census here.
     pub old_bytes: u64,
@@ -121,6 +130,21 @@ impl State {
     pub fn led_by(&self, own: StoreId) -> Option<&Record> {
         let leads = self.leader == Some(own) && !self.is_gone;
         self.record.as_ref().filter(|record| leads && record.applied.term.0 == self.term)
+    }
+
+    /// The latest timestamp up to which the rows here have all changes, now and for ever.
+    pub fn resolved(&self) -> Option<Resolved> {
+        let record = self.record.as_ref().filter(|_| !self.is_gone)?;
+        let holds = |it: &Resolved| it.version == record.bounds.epoch.version && it.index <= record.applied.index.0;
+        self.resolved.into_iter().flatten().filter(holds).max_by_key(|it| it.at)
+    }
+
+    /// Takes note of a resolved timestamp. One that has not been reached is kept, or a replica that is always a little behind
+    /// would never reach any.
+    pub fn resolve(&mut self, new: Resolved) {
+        let applied = self.record.as_ref().map_or(0, |record| record.applied.index.0);
+        let ahead = self.resolved[1].filter(|ahead| ahead.index > applied && ahead.version == new.version);
+        self.resolved = [self.resolved(), ahead.or(Some(new))];
     }
 
     /// Tells a proposer the fate of its entry.

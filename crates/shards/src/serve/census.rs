@@ -32,6 +32,8 @@ impl Core {
         let mut state = context.replica.state();
         context.check(&state)?;
         state.old_bytes = census.old_bytes(usage.measured);
+        // The store has led all the time, so the rows have changed only by entries, which the index has seen.
+        state.commits.complete(census.newest());
         Ok(census)
     }
 }

@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use kontiki_engine::{Event, Inbox, Orders};
 use kontiki_txn::Fault;
 use kontiki_world::before;
@@ -17,7 +19,7 @@ use crate::lock::lock;
 use crate::machine::{Machine, stop};
 use crate::question::{Health, Heard};
 use crate::replica::Replica;
-use crate::shared::StoreContext;
+use crate::shared::{PendingRanges, StoreContext};
 use crate::storage::RangeRows;
 
 /// With more requests than this, it is faster if the engine handles them together on its own thread.
@@ -33,6 +35,7 @@ pub struct Core {
     /// The replica of placement.
     pub placement: Arc<Replica>,
     pub requests: Gauge,
+    pub extended_requests: Gauge,
     /// Bytes of the proposals for which somebody waits.
     pub proposed_bytes: Gauge,
     /// It begins at a random number, so that entries from before a restart find nobody.
@@ -57,11 +60,18 @@ pub struct Core {
     pub released: Notify,
     /// True from a write of encoded keys until placement has the mark for them.
     pub has_seen_encoded_keys: AtomicBool,
+    /// The ranges whose resolved timestamps somebody waits for.
+    pub followed: PendingRanges,
+    /// Notified after a round has raised resolved timestamps.
+    pub resolved: Notify,
+    pub backup_handler: OnceLock<BackupHandler>,
     /// Only a store on a real disk has this.
     pub are_files_gone: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     /// The connections to the other stores, if they are real.
     pub transport: OnceLock<std::sync::Weak<kontiki_transport::Transport>>,
 }
+
+type BackupHandler = Box<dyn Fn(Bytes) -> BoxFuture<'static, Result<Bytes, Error>> + Send + Sync>;
 
 /// The part of a backup that is on this store.
 pub struct Captured {
@@ -113,6 +123,7 @@ impl Core {
             orders,
             placement,
             requests: Gauge::default(),
+            extended_requests: Gauge::default(),
             proposed_bytes: Gauge::default(),
             tokens: AtomicU64::new(shared.entropy.draw()),
             ids: Mutex::default(),
@@ -126,6 +137,9 @@ impl Core {
             held_until: AtomicU64::new(0),
             released: Notify::new(),
             has_seen_encoded_keys: AtomicBool::new(false),
+            followed: PendingRanges::default(),
+            resolved: Notify::new(),
+            backup_handler: OnceLock::new(),
             are_files_gone: OnceLock::new(),
             transport: OnceLock::new(),
             shared,

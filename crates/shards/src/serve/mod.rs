@@ -5,6 +5,7 @@ mod backup;
 pub mod bounds;
 mod budget;
 mod census;
+mod changes;
 pub mod consensus;
 pub mod core;
 mod disks;
@@ -13,6 +14,7 @@ mod prefetch;
 mod quotas;
 mod raw;
 pub mod reshape;
+mod resolved;
 pub mod routing;
 pub mod safe_points;
 mod steering;
@@ -24,7 +26,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use self::core::Core;
 use self::routing::RequestContext;
-use crate::api::{Error, Operation, Placement, Request, Response, Target};
+use crate::api::{Error, ExtendedRequest, ExtendedResponse, Operation, Placement, Request, Response, Target};
 
 /// Limit for the requests that a store works on.
 const REQUESTS_MAX: u64 = 100_000;
@@ -44,6 +46,12 @@ impl Core {
                 if self.is_closed.load(Relaxed) {
                     Box::pin(self.admit(&operation, deadline)).await?;
                 }
+                if let Operation::Read(read) = &operation
+                    && target.any_replica
+                    && let Some(reply) = self.read_resolved(target, read)
+                {
+                    return Ok(Response::Txn(reply));
+                }
                 self.operate(target, &operation).await
             }
             Request::Placement(request) => Box::pin(self.placement(request, deadline)).await,
@@ -51,6 +59,27 @@ impl Core {
             Request::Backup(step) => Box::pin(self.backup(step, deadline)).await,
             Request::Waits => Ok(self.lock_waits()),
             Request::Counters => Ok(Response::Counters(Box::new(self.counters()))),
+        }
+    }
+
+    pub async fn call_extended(&self, request: ExtendedRequest) -> Result<ExtendedResponse, Error> {
+        // These calls mostly wait, so they do not count among the requests, which would make the store look busy.
+        let _counted = self.extended_requests.enter(1, REQUESTS_MAX)?;
+        if let Some(reason) = self.strangers.refusal(|| self.now()).or_else(|| Some(self.closure()?.to_string())) {
+            return Err(Error::Unavailable(reason));
+        }
+        match request {
+            ExtendedRequest::Changes(request) => Ok(ExtendedResponse::Changes(self.changes(&request).await)),
+            ExtendedRequest::Confirm(claims) => {
+                Ok(ExtendedResponse::Confirmed(claims.iter().map(|it| self.confirm_claim(it)).collect()))
+            }
+            ExtendedRequest::Backup(bytes) => match self.backup_handler.get() {
+                Some(handler) => handler(bytes).await.map(ExtendedResponse::Bytes),
+                None => Err(Error::Invalid(format!(
+                    "store {} has no place for backups: give all stores --backup-to",
+                    self.id()
+                ))),
+            },
         }
     }
 

@@ -13,13 +13,17 @@ pub(crate) use open::Opening;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use kontiki_engine::{Engine, Inbox};
 use kontiki_world::{Clock, Disk, Entropy};
 use tokio::sync::watch;
 
 use crate::api::{
-    Closure, Descriptor, Error, Policy, Profile, RangeId, Request, Response, Row, StoreId, StoreInfo, StoreState,
+    Closure, Descriptor, Error, ExtendedRequest, ExtendedResponse, Policy, Profile, RangeId, Request, Response, Row,
+    StoreId, StoreInfo, StoreState,
 };
 use crate::client::Client;
 use crate::machine::Machine;
@@ -114,6 +118,23 @@ impl Store {
         self.0.call(request).await
     }
 
+    /// Carries out a request of a change feed, a backup or another store, as [`Store::call`] does.
+    ///
+    /// # Errors
+    /// The error says what to do.
+    pub async fn call_extended(&self, request: ExtendedRequest) -> Result<ExtendedResponse, Error> {
+        self.0.call_extended(request).await
+    }
+
+    /// Sets what answers [`ExtendedRequest::Backup`]. Only the first handler counts. It must not own a handle of this store, which
+    /// would then never be freed.
+    pub fn handle_backups_with(
+        &self,
+        handler: impl Fn(Bytes) -> BoxFuture<'static, Result<Bytes, Error>> + Send + Sync + 'static,
+    ) {
+        self.0.backup_handler.get_or_init(|| Box::new(handler));
+    }
+
     /// What operators have decided, as far as this store knows.
     #[must_use]
     pub fn policy(&self) -> Arc<Policy> {
@@ -183,6 +204,18 @@ impl Store {
     #[must_use]
     pub fn failure(&self) -> watch::Receiver<Option<String>> {
         self.0.failure.subscribe()
+    }
+
+    /// How many changes this store has given to feeds since its start.
+    #[must_use]
+    pub fn fed_changes(&self) -> u64 {
+        self.0.counts.fed_changes.load(Relaxed)
+    }
+
+    /// How many reads of the past it has answered without another store.
+    #[must_use]
+    pub fn resolved_reads(&self) -> u64 {
+        self.0.counts.resolved_reads.load(Relaxed)
     }
 
     /// True if so many requests wait that the engine should handle them together.

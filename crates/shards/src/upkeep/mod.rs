@@ -11,6 +11,7 @@ mod merges;
 mod repairs;
 mod replicas;
 mod reports;
+mod resolver;
 mod scheduler;
 mod sizes;
 mod versions;
@@ -18,10 +19,11 @@ mod versions;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 
-use futures_util::future::select;
+use futures_util::future::{join3, select};
 
 use crate::client::Client;
 use crate::serve::core::Core;
+use crate::shared::PendingRanges;
 
 /// Work in the background. It uses only the store's clock, so it needs no particular runtime, and never ends by itself.
 pub type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -53,7 +55,12 @@ pub fn with_client(core: Arc<Core>, client: Client) -> Task {
                 core.pause(core.settings.report_interval).await;
             }
         };
-        let work = collector::run(&core, &client);
+        let stuck = PendingRanges::default();
+        let work = join3(
+            collector::run(&core, &client),
+            resolver::run(&core, &client, &stuck),
+            resolver::clear_locks(&core, &client, &stuck),
+        );
         select(pin!(work), pin!(stopped)).await;
     })
 }

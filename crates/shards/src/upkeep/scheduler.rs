@@ -28,9 +28,10 @@ pub async fn run(core: Arc<Core>) {
         let ranges = core.table().ranges.all().len();
         core.pause((interval / 10 * (1 + ranges / RANGES_PER_PAUSE) as u32).min(2 * interval)).await;
         core.finish_founding().await;
-        let led = core.placement.state().led_by(core.id()).map(|record| (record.configuration.clone(), record.applied));
+        let led =
+            core.placement.state().led_by(core.id()).map(|record| (record.configuration.clone(), record.applied.term));
         let heard = lock(&core.heard).0;
-        let Some((present, applied)) = led.filter(|_| core.now() < heard + 2 * interval) else { continue };
+        let Some((present, term)) = led.filter(|_| core.now() < heard + 2 * interval) else { continue };
         let (globals, stores) = (core.table().globals, core.stores.borrow().clone());
         if stores.iter().any(|store| core.heard_of(store.id).is_none()) {
             continue; // it has just joined, and would count as silent
@@ -50,6 +51,7 @@ pub async fn run(core: Arc<Core>) {
             leader.filter(|to| globals.balancing && rank(to) < rank(&core.id())),
         );
         let wrong_clocks: Vec<StoreId> = lock(&core.clocks).wrong.keys().copied().collect();
+        let applied = (term, core.table().updates);
         if settled.as_ref() == Some(&(applied, fitness.clone(), wrong_clocks.clone())) {
             continue;
         }

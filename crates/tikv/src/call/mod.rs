@@ -6,6 +6,7 @@
 
 mod batch;
 mod command;
+mod feed;
 mod in_order;
 
 use std::pin::pin;
@@ -50,7 +51,7 @@ pub(crate) async fn serve(
         Err(status) => return grpc::respond(respond, Err(status)),
     };
     let limit = timeout(&head.headers);
-    if matches!(method, Method::BatchCommands | Method::Tso | Method::QueryRegion) {
+    if matches!(method, Method::BatchCommands | Method::Tso | Method::QueryRegion | Method::EventFeed) {
         return Box::pin(stream(server, &share, method, limit, incoming, respond)).await;
     }
     // Pinned here, because `within` would hold the large future twice.
@@ -89,6 +90,7 @@ async fn stream(
     let work = async {
         match method {
             Method::BatchCommands => batch::serve(server, share, &mut incoming, &mut outgoing).await,
+            Method::EventFeed => Box::pin(feed::serve(server, share, &mut incoming, &mut outgoing)).await,
             _ => in_order::serve(server, share, method, &mut incoming, &mut outgoing).await,
         }
     };

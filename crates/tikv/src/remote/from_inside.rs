@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use kontiki_shards::{Client, Error, Request, Response, Service, Store, StoreId, StoreState};
+use kontiki_shards::{
+    Client, Error, ExtendedRequest, ExtendedResponse, Request, Response, Service, Store, StoreId, StoreState,
+};
 use kontiki_tls::Connector;
 use kontiki_world::RealClock;
 
@@ -42,6 +44,20 @@ impl Service for Inside {
             };
             let to = Addressee { cluster: Some(self.store.cluster()), store };
             self.pool.call(&self.address(other)?, to, &request).await?
+        })
+    }
+
+    fn call_extended(
+        &self,
+        store: StoreId,
+        request: ExtendedRequest,
+    ) -> BoxFuture<'_, Result<ExtendedResponse, Error>> {
+        Box::pin(async move {
+            if store == self.store.id() {
+                return self.store.call_extended(request).await;
+            }
+            let to = Addressee { cluster: Some(self.store.cluster()), store: Some(store) };
+            self.pool.call_extended(&self.address(store)?, to, &request).await
         })
     }
 }

@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use futures_util::future::BoxFuture;
 use kontiki_shards::rescue::{Step, Survey};
 use kontiki_shards::{
-    ClusterStatus, Error, Placement, Request, Response, Service, Standing, StoreId, StoreInfo, StoreState,
+    ClusterStatus, Error, ExtendedRequest, ExtendedResponse, Placement, Request, Response, Service, Standing, StoreId,
+    StoreInfo, StoreState,
 };
 use kontiki_tls::Connector;
 use tokio::time::Instant;
@@ -119,11 +120,7 @@ impl Remote {
     }
 
     async fn call_for_rescue(&self, store: StoreId, step: Option<&Step>) -> Result<Response, Error> {
-        let known = self.known().stores.get(&store).cloned();
-        let recorded = match known {
-            Some(address) => address,
-            None => self.look_up(store).await?,
-        };
+        let recorded = self.address_of(store).await?;
         let frame = envelope::pack_rescue(Addressee { cluster: self.known().cluster, store: Some(store) }, step);
         let frame = frame.finish().map_err(|it| Error::Invalid(it.message().to_owned()))?;
         self.pool.send(&recorded, frame, CALL_TIMEOUT).await?
@@ -177,6 +174,11 @@ impl Remote {
     ) -> Result<Result<Response, Error>, Lost> {
         let to = Addressee { cluster: self.known().cluster, store: Some(store) };
         self.pool.call(address, to, request).await
+    }
+
+    async fn address_of(&self, store: StoreId) -> Result<Address, Error> {
+        let known = self.known().stores.get(&store).cloned();
+        if let Some(address) = known { Ok(address) } else { self.look_up(store).await }
     }
 
     /// Asks for the present address of a store.
@@ -242,6 +244,22 @@ impl Service for Remote {
                 Some(store) => self.call_store(store, &request).await,
                 None => self.call_any(&request).await,
             }
+        })
+    }
+
+    fn call_extended(
+        &self,
+        store: StoreId,
+        request: ExtendedRequest,
+    ) -> BoxFuture<'_, Result<ExtendedResponse, Error>> {
+        Box::pin(async move {
+            let address = self.address_of(store).await?;
+            let to = Addressee { cluster: self.known().cluster, store: Some(store) };
+            let result = self.pool.call_extended(&address, to, &request).await;
+            if matches!(result, Err(Error::StoreNotMatch { .. } | Error::Unavailable(_))) {
+                drop(self.look_up(store).await); // it may have moved, and the caller tries again
+            }
+            result
         })
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_shards::{Error, Operation, Request, Response};
+use kontiki_shards::{Error, ExtendedRequest, ExtendedResponse, Operation, Request, Response};
 use kontiki_tls::Connector;
 use tokio::time::{Instant, timeout};
 
@@ -49,6 +49,16 @@ impl Pool {
             _ => CALL_TIMEOUT,
         };
         self.send(address, frame, limit).await
+    }
+
+    /// Sends an extended request once.
+    pub(super) async fn call_extended(
+        &self,
+        address: &Address,
+        to: Addressee,
+        request: &ExtendedRequest,
+    ) -> Result<ExtendedResponse, Error> {
+        envelope::unpack_extension(&self.send(address, envelope::pack_extended(to, request)?, CALL_TIMEOUT).await??)
     }
 
     /// Sends a finished frame once, and waits at most so long for the response.

@@ -151,6 +151,10 @@ async fn own_call(server: &Server, bytes: &[u8]) -> Result<Response, Error> {
             None => Box::pin(server.store.survey()).await.map(|survey| envelope::pack_survey(&survey)),
         };
     }
+    if let Some((to, request)) = envelope::unpack_extended(bytes) {
+        check_addressee(server, to)?;
+        return Box::pin(server.store.call_extended(request)).await.map(|response| envelope::pack_extension(&response));
+    }
     let (to, request) = envelope::unpack_request(bytes)?;
     check_addressee(server, to)?;
     server.store.call(request).await

@@ -61,5 +61,6 @@ methods! {
     "grpc.health.v1.Health": Check;
     "etcdserverpb.KV": Range Put DeleteRange;
     "etcdserverpb.Cluster": MemberList;
+    "cdcpb.ChangeData": EventFeed;
     "kontiki.Shards": Call;
 }

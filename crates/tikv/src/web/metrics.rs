@@ -21,6 +21,14 @@ pub(super) async fn text(server: &Server) -> String {
         store(&mut text, &counters);
     }
     disk(&mut text, &server.store.disk());
+    single(
+        &mut text,
+        "kontiki_store_fed_changes_total",
+        "Changes that this store has given to feeds.",
+        server.store.fed_changes(),
+    );
+    let help = "Reads of the past that this store has answered without another one.";
+    single(&mut text, "kontiki_store_resolved_reads_total", help, server.store.resolved_reads());
     waiting(&mut text, false);
     warnings(&mut text, &server.store);
     if let Ok(status) = responses::cluster(&server.store).await {

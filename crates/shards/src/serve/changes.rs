@@ -1,0 +1,122 @@
+//! Answers the readers of change feeds (decision 49).
+//!
+//! The changes are the versions in the rows, and a reader asks for those between two timestamps. So a store keeps nothing for a
+//! reader, however slow that is, and the answer is the same after a split, a merge, a move or an election.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_txn::{Fault, KeyChange, Timestamp};
+
+use crate::api::{ChangesRequest, Column, Error, Page, Position, Span, Target};
+use crate::serve::core::Core;
+use crate::serve::routing::RequestContext;
+use crate::storage::RangeRows;
+
+/// A response ends with the change that makes it larger than this. Tests reach it.
+const RESPONSE_BYTES: usize = if cfg!(debug_assertions) { 4 << 10 } else { 1 << 20 };
+/// A row that is passed over counts so many bytes, which limits the work of a request.
+const SKIPPED_BYTES: usize = 64;
+/// What a census counts.
+const CENSUS_BYTES: usize = RESPONSE_BYTES / 16;
+
+impl Core {
+    pub(super) async fn changes(&self, request: &ChangesRequest) -> Vec<Result<Page, Error>> {
+        let has_news = |(target, _, position): &(Target, Span, Position)| {
+            let resolved = self.replica(target.range).and_then(|replica| replica.state().resolved());
+            let needed = position.begun.as_ref().map_or(position.resolved.next(), |(until, _)| *until);
+            resolved.is_some_and(|resolved| resolved.at >= needed)
+        };
+        self.followed.add(request.parts.iter().map(|(target, ..)| target.range));
+        if request.waits {
+            let until = self.now() + self.settings.report_interval / 2;
+            self.wait_for(&self.resolved, until, || request.parts.iter().any(has_news).then_some(())).await;
+        }
+        let (mut pages, mut budget) = (Vec::with_capacity(request.parts.len()), RESPONSE_BYTES);
+        for (target, span, position) in &request.parts {
+            pages.push(match self.context(*target, false, Duration::ZERO).await {
+                Ok(_) if budget == 0 => Ok(Page { next: position.clone(), has_more: true, ..Page::default() }),
+                Ok(context) => self.page(&context, request, (span, position), &mut budget).await,
+                Err(error) => Err(error),
+            });
+        }
+        pages
+    }
+
+    async fn page(
+        &self,
+        context: &RequestContext,
+        request: &ChangesRequest,
+        (span, position): (&Span, &Position),
+        budget: &mut usize,
+    ) -> Result<Page, Error> {
+        if !context.span.covers(span) {
+            return Err(Error::Invalid(format!("the span of a feed is not within range {}", context.replica.id)));
+        }
+        if !context.replica.state().commits.follow(self.now()) {
+            *budget = budget.saturating_sub(CENSUS_BYTES).max(1);
+            Box::pin(self.census(context)).await?;
+        }
+        let (after, unchanged) = (position.resolved, Page { next: position.clone(), ..Page::default() });
+        let rest = position
+            .begun
+            .as_ref()
+            .map_or(Some(span.clone()), |(_, done)| span.intersect(&Span::new("", done.clone())));
+        let (rows, listed, until, resolved) = {
+            let state = context.replica.state();
+            let record = context.check(&state)?;
+            // What was committed after the safe point is all there, and so is the value before it.
+            let collected = record.usage.safe_point.max(self.safe_point_in(&context.span));
+            if after < collected {
+                return Ok(Page { collected: Some(collected), ..unchanged });
+            }
+            let resolved = state.resolved().map_or(Timestamp::ZERO, |resolved| resolved.at.min(request.until));
+            let until = position.begun.as_ref().map_or(resolved, |(until, _)| *until);
+            if until > resolved || until <= after {
+                return Ok(unchanged);
+            }
+            let listed = rest.as_ref().map_or(Some(Vec::new()), |rest| state.commits.between(after, until, rest));
+            (record.rows(self.storage.view()), listed, until, resolved)
+        };
+        let found = match listed {
+            Some(keys) => {
+                // A version that is gone was a rollback, or its span was destroyed.
+                let row = |key: Bytes| rows.row(Column::Write, &key).map(|row| Some((key, row?))).transpose();
+                read(&rows, keys.into_iter().filter_map(row), (after, until), request.with_previous, budget)
+            }
+            None => {
+                let all = rows.once(Column::Write, &rest.unwrap_or_default(), true);
+                read(&rows, all, (after, until), request.with_previous, budget)
+            }
+        };
+        let (changes, last) = found.map_err(|fault| self.redirect(context, self.fail(fault)))?;
+        self.counts.fed_changes.fetch_add(changes.len() as u64, Relaxed);
+        let has_more = last.is_some() || until < resolved;
+        let next =
+            Position { resolved: if last.is_some() { after } else { until }, begun: last.map(|last| (until, last)) };
+        Ok(Page { changes, next, has_more, collected: None })
+    }
+}
+
+/// The changes between two timestamps among these versions, and the key of the last row if the budget has ended there.
+fn read(
+    rows: &RangeRows,
+    versions: impl Iterator<Item = Result<(Bytes, Bytes), Fault>>,
+    (after, until): (Timestamp, Timestamp),
+    with_previous: bool,
+    budget: &mut usize,
+) -> Result<(Vec<KeyChange>, Option<Bytes>), Fault> {
+    let mut changes = Vec::new();
+    for version in versions {
+        let (key, content) = version?;
+        let is_wanted = (after.next()..=until).contains(&KeyChange::timestamp_of(&key));
+        let change = if is_wanted { KeyChange::read(rows, &key, &content, with_previous)? } else { None };
+        *budget = budget.saturating_sub(change.as_ref().map_or(SKIPPED_BYTES, KeyChange::bytes));
+        changes.extend(change);
+        if *budget == 0 {
+            return Ok((changes, Some(key)));
+        }
+    }
+    Ok((changes, None))
+}

@@ -1,0 +1,159 @@
+//! Raises the resolved timestamps of the ranges that this store leads, without waking those that sleep (decision 49).
+//!
+//! A round takes a timestamp `now`, and then looks at each range. No further change can commit at or before `now`, but for those
+//! whose locks or latches are there:
+//!
+//! - A commit in two phases gets its timestamp after its locks are written, so after `now`.
+//! - A commit that this leader chooses is after the newest read, which the round raises to `now`.
+//! - Another leader asks for a timestamp before it chooses a commit. That is after `now` if a majority shows that there was no
+//!   such leader yet. A range that has entries under way is awake, and asks as for a read. For all others, one call to each store
+//!   asks whether its replicas are still in the same term.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
+use kontiki_txn::{Kind, Read, Reply, Timestamp};
+use kontiki_world::before;
+
+use crate::api::{Claim, ExtendedRequest, ExtendedResponse, Resolved, Span, StoreId};
+use crate::bug::{self, planted};
+use crate::client::Client;
+use crate::replica::Replica;
+use crate::serve::core::Core;
+use crate::serve::routing::RequestContext;
+use crate::shared::PendingRanges;
+
+/// Ranges that somebody follows get so many rounds in the time between two reports. All others get one,
+const ROUNDS_FOR_FEEDS: u32 = 5;
+/// and wait for one more report with every so many replicas.
+const RANGES_PER_REPORT: usize = 5_000;
+/// Limit for the ranges that ask their followers at the same time.
+const BARRIERS_MAX: usize = 1_024;
+/// A lock that holds a feed back by so many milliseconds may belong to a client that has died.
+const STUCK_MS: u64 = 1_000;
+const LOCKS_AT_A_TIME: u32 = 1_024;
+
+/// A timestamp that is resolved if the leader was still current.
+struct Candidate {
+    context: RequestContext,
+    resolved: Resolved,
+    claim: Claim,
+    followers: Vec<StoreId>,
+    /// True if no entry is under way. Then the replicas cannot have other members or bounds than the leader has applied.
+    is_settled: bool,
+    confirmations: usize,
+}
+
+pub async fn run(core: &Core, client: &Client, stuck: &PendingRanges) {
+    let (interval, mut next_for_all) = (core.settings.report_interval, core.now());
+    loop {
+        before(&*core.clock, next_for_all, core.followed.bell.notified()).await;
+        let (began, followed) = (core.now(), core.followed.take());
+        let mut replicas: Vec<Arc<Replica>> = followed.iter().filter_map(|id| core.replica(*id)).collect();
+        if began >= next_for_all {
+            let (all, millis) = (core.ranges(), core.time().map_or(0, |time| time.earliest_ms));
+            next_for_all = began + interval * (1 + all.len() / RANGES_PER_REPORT) as u32;
+            all.iter().for_each(|replica| replica.state().commits.tidy(began, millis));
+            if core.has_encoded_keys() {
+                replicas = all;
+            }
+        }
+        replicas.retain(|replica| replica.state().led_by(core.id()).is_some());
+        if replicas.is_empty() || core.closure().is_some() {
+            continue;
+        }
+        if let Ok(now) = core.timestamps(1, core.deadline()).await {
+            let mut candidates: Vec<Candidate> =
+                replicas.iter().filter_map(|replica| look(core, replica, now)).collect();
+            ask_stores(core, client, &mut candidates).await;
+            let is_followed = |candidate: &Candidate| followed.contains(&candidate.claim.range);
+            let is_stuck = |it: &&Candidate| is_followed(it) && it.resolved.at.physical() + STUCK_MS < now.physical();
+            stuck.add(candidates.iter().filter(is_stuck).map(|candidate| candidate.claim.range));
+            let steps: Vec<_> =
+                candidates.iter().map(|candidate| conclude(core, candidate, is_followed(candidate))).collect();
+            stream::iter(steps).buffer_unordered(BARRIERS_MAX).count().await;
+            core.resolved.notify_waiters();
+        }
+        core.clock.sleep_until(began + interval / ROUNDS_FOR_FEEDS).await;
+    }
+}
+
+fn look(core: &Core, replica: &Arc<Replica>, now: Timestamp) -> Option<Candidate> {
+    let (context, mut state) = (core.own_context(replica)?, replica.state());
+    // The newest read, the latches and the rows are all of one moment.
+    state.newest_read = state.newest_read.max(now);
+    let announced = state.latches.commits(&Span::default()).map(|(_, from)| Timestamp(from.0.saturating_sub(1))).min();
+    let record = context.check(&state).ok()?;
+    let (index, followers) = (record.applied.index.0, record.other_voters(core.id()));
+    let claim = Claim { range: replica.id, term: context.term, epoch: record.bounds.epoch, resolved: state.resolved() };
+    let is_settled = state.is_settled && !record.configuration.is_joint();
+    let (known, mut by_locks) = state.resolved_by_locks;
+    let rows = (known != index).then(|| record.rows(core.storage.view()));
+    drop(state);
+    if let Some(rows) = rows {
+        by_locks = kontiki_txn::resolved_by_locks(&rows).map_err(|fault| core.fail(fault)).ok()?;
+        replica.state().resolved_by_locks = (index, by_locks);
+    }
+    let at = now.min(announced.unwrap_or(now)).min(if planted(bug::RESOLVED_PAST_LOCK) { now } else { by_locks });
+    let resolved = Resolved { version: context.version, index, at };
+    Some(Candidate { context, resolved, claim, followers, is_settled, confirmations: 0 })
+}
+
+/// Lets the other stores confirm the candidates. That also tells them what the last round has resolved.
+async fn ask_stores(core: &Core, client: &Client, candidates: &mut [Candidate]) {
+    let mut asked: BTreeMap<StoreId, Vec<usize>> = BTreeMap::new();
+    for (place, candidate) in candidates.iter().enumerate() {
+        candidate.followers.iter().for_each(|store| asked.entry(*store).or_default().push(place));
+    }
+    asked.retain(|store, _| core.is_up(*store));
+    let calls = asked.iter().map(|(store, places)| {
+        let claims = places.iter().map(|place| candidates[*place].claim).collect();
+        client.within(timeout(core), client.call_extended(*store, ExtendedRequest::Confirm(claims)))
+    });
+    let responses = join_all(calls).await;
+    for (places, response) in asked.values().zip(responses) {
+        if let Some(Ok(ExtendedResponse::Confirmed(confirmed))) = response {
+            places
+                .iter()
+                .zip(confirmed)
+                .for_each(|(place, is_so)| candidates[*place].confirmations += usize::from(is_so));
+        }
+    }
+}
+
+/// How long a store or a range may hold up a round.
+fn timeout(core: &Core) -> Duration {
+    core.settings.election_timeout() / 2
+}
+
+async fn conclude(core: &Core, candidate: &Candidate, is_followed: bool) {
+    let context = RequestContext { deadline: core.now() + timeout(core), ..core.renewed(&candidate.context) };
+    let is_confirmed = candidate.is_settled && 2 * (candidate.confirmations + 1) > candidate.followers.len() + 1;
+    // If the other stores cannot confirm, only a reader is worth waking the range for.
+    if is_confirmed || (is_followed || !candidate.is_settled) && core.barrier(&context).await.is_ok() {
+        context.replica.state().resolve(candidate.resolved);
+    }
+}
+
+/// Ends the transactions that hold feeds back, if they are decided or have expired. Otherwise only a reader of their keys would.
+pub async fn clear_locks(core: &Core, client: &Client, stuck: &PendingRanges) {
+    loop {
+        core.pause(core.settings.report_interval).await;
+        for context in stuck.take().into_iter().filter_map(|id| core.own_context(&core.replica(id)?)) {
+            let Ok((rows, ())) = core.rows(&context, |_| ()) else { continue };
+            // These are the locks that keep the resolved timestamp where it is.
+            let Ok(until) = kontiki_txn::resolved_by_locks(&rows) else { continue };
+            let until = Timestamp(until.0.saturating_add(Timestamp::of_millis(STUCK_MS).0));
+            let read = Read::Locks { start: "".into(), end: "".into(), until, limit: LOCKS_AT_A_TIME };
+            let Ok(Reply::Locks(mut locks)) = kontiki_txn::read(&rows, &read, Timestamp::ZERO) else { continue };
+            drop(rows);
+            locks.retain(|lock| lock.kind != Kind::Pessimistic);
+            if let Err(error) = client.resolve(&locks, false).await {
+                tracing::debug!(range = context.replica.id.0, %error, "locks that hold a feed back could not be resolved");
+            }
+        }
+    }
+}
