@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use kontiki_net::{Arrival, Body, Calls, Limits, Service, Settings, calls, open_files_limit};
 
+use crate::access::Caller;
 use crate::grpc::STREAM_WINDOW;
 use crate::remote::relay::Relay;
 use crate::shared::{Server, Share};
@@ -54,24 +55,31 @@ pub(crate) fn connection_settings(limits: Limits) -> Settings {
 }
 
 impl Service for Server {
-    fn calls<'a>(&'a self, _: &'a Arrival) -> Box<dyn Calls + 'a> {
+    fn calls<'a>(&'a self, arrival: &'a Arrival) -> Box<dyn Calls + 'a> {
         let share = Arc::new(Share::of(&self.budget, Relay::new(self.connector.clone())));
         // The runtime's limit for one turn of a task would make it poll all other calls in vain. Their work is limited
         // anyway, by what the connection has read.
         calls(move |request, respond| {
-            tokio::task::unconstrained(call::serve(self, Arc::clone(&share), request, respond))
+            tokio::task::unconstrained(call::serve(
+                self,
+                Arc::clone(&share),
+                arrival.common_name.clone(),
+                request,
+                respond,
+            ))
         })
     }
 
-    fn respond<'a>(&'a self, _: &'a Arrival, request: Request<Body>) -> BoxFuture<'a, Response<Body>> {
+    fn respond<'a>(&'a self, arrival: &'a Arrival, request: Request<Body>) -> BoxFuture<'a, Response<Body>> {
         Box::pin(async move {
             let (mut head, body) = request.into_parts();
             // HTTP/2 has the host in the URI.
             if let Some(Ok(host)) = head.uri.authority().map(|host| HeaderValue::from_str(host.as_str())) {
                 head.headers.insert(header::HOST, host);
             }
+            let caller = Caller::new(arrival.common_name.clone(), &head.headers);
             let response = match tokio::time::timeout(READ_TIMEOUT, read_body(body)).await {
-                Ok(Ok(body)) => web::respond(self, Request::from_parts(head, body)).await,
+                Ok(Ok(body)) => web::respond(self, &caller, Request::from_parts(head, body)).await,
                 Ok(Err(status)) => bad_body(status),
                 Err(_) => bad_body(StatusCode::REQUEST_TIMEOUT),
             };

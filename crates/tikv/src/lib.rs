@@ -4,6 +4,7 @@
 //! that their clients make, HTTP, and a call of our own. [`Remote`] and [`client`] use that call to reach the stores of
 //! other processes.
 
+mod access;
 mod call;
 mod convert;
 mod endpoint;

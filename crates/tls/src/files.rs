@@ -144,3 +144,10 @@ pub(crate) fn revocation_lists(
     RevocationLists::new(&lists, place, authorities, i64::try_from(now).unwrap_or(i64::MAX))
         .map_err(|problem| TlsError::file(flag, path, problem))
 }
+
+/// The common name of the first certificate in a file. `None` if it has none, or cannot be read.
+#[must_use]
+pub fn common_name_in(path: &Path) -> Option<String> {
+    let chain = certificates("cert-file", path).ok()?;
+    Certificate::read(chain.first()?).ok()?.common_name().filter(|name| !name.is_empty())
+}

@@ -63,6 +63,8 @@ pub use explained::Explained;
 #[cfg(feature = "rustls")]
 pub use failure::{CERTIFICATE_REFUSED, CERTIFICATE_WANTED, CertificateProblem, HandshakeFailure, explain};
 #[cfg(feature = "rustls")]
+pub use files::common_name_in;
+#[cfg(feature = "rustls")]
 pub use keys::TokenKey;
 #[cfg(feature = "rustls")]
 pub use linger::linger;

@@ -157,6 +157,9 @@ pub(super) enum Command {
     /// List and create the keyspaces of API version 2, and set their limits
     #[command(subcommand)]
     Keyspace(KeyspaceCommand),
+    /// Say what the owners of client certificates may do. Until the first right is granted, everybody may do everything
+    #[command(subcommand)]
+    Access(AccessCommand),
     /// Print the value of a key. The exit status is 1 if there is none
     Get {
         /// The key
@@ -264,6 +267,37 @@ pub(super) enum KeyspaceCommand {
         #[command(flatten)]
         limits: LimitArgs,
     },
+}
+
+#[derive(Subcommand, Debug)]
+pub(super) enum AccessCommand {
+    /// List the rights
+    List,
+    /// Give rights to the certificates with a common name
+    #[command(group(clap::ArgGroup::new("any").args(["read", "write", "monitor", "steer"]).multiple(true).required(true)))]
+    Grant(RightArgs),
+    /// Take rights away: those that are named, or else all
+    Revoke(RightArgs),
+    /// Remove all rights, so that every client may do everything again
+    Off,
+}
+
+#[derive(Args, Debug)]
+pub(super) struct RightArgs {
+    /// The common name (CN) in the certificate
+    pub name: String,
+    /// Read these keyspaces, and follow their changes. '*' means all keys, including those of API version 1
+    #[arg(long, value_name = "KEYSPACE", value_delimiter = ',')]
+    pub read: Vec<String>,
+    /// Read and change these keyspaces, or with '*' all keys
+    #[arg(long, value_name = "KEYSPACE", value_delimiter = ',')]
+    pub write: Vec<String>,
+    /// See the metrics, the status and the console. They show the keys at which ranges begin, but no values
+    #[arg(long)]
+    pub monitor: bool,
+    /// Do everything, including backups and the granting of rights
+    #[arg(long)]
+    pub steer: bool,
 }
 
 /// What is not given stays as it is.

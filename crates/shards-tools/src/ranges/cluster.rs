@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use kontiki_cli::Failure;
 use kontiki_cli::probe;
+use kontiki_shards::health::Health;
 pub use kontiki_shards::health::printable;
 use kontiki_shards::{Client, ClusterStatus, Error, Placement, RangeId, RangeInfo, Request, Response, Service as _};
 use kontiki_shards::{Setting, Span, Standing, Steer, StoreId, StoreState, StoreStatus, TxnError};
@@ -36,6 +37,8 @@ pub struct Cluster {
     pub status: ClusterStatus,
     /// How long a request is tried again.
     pub time_limit: Duration,
+    /// The common name in the certificate of this command.
+    pub name: Option<String>,
     tls: Option<Arc<Connector>>,
 }
 
@@ -80,9 +83,12 @@ impl Cluster {
                     // The first response has named all other stores.
                     let remote = Arc::new(remote);
                     let client = Client::new(remote.clone(), Arc::new(RealClock::default())).with_patience(time_limit);
-                    return Ok(Cluster { client, remote, status: *status, time_limit, tls });
+                    let name = flags.cert.as_deref().and_then(kontiki_tls::common_name_in);
+                    return Ok(Cluster { client, remote, status: *status, time_limit, name, tls });
                 }
                 Ok(_) => return Err(unexpected()),
+                // A store has answered, and would refuse this again.
+                Err(Error::Invalid(reason)) if flags.cert.is_some() => return Err(Failure::error(printable(&reason))),
                 Err(Error::Unknown(reason)) => failed.push((endpoint, reason)),
                 Err(error) => failed.push((endpoint, error.to_string())),
             }
@@ -94,6 +100,23 @@ impl Cluster {
         let advice = "Give the address of a store with --endpoints or KONTIKI_ENDPOINTS. \
                       `kontiki demo --sharded` starts a cluster to try.";
         Err(Failure::connection(reasons.join("\n  ")).advising(Some(advice.to_owned())))
+    }
+
+    /// Refuses a user who may not monitor the cluster. The stores would hide so much that it looks broken.
+    pub async fn check_may_monitor(&self) -> Result<(), Failure> {
+        match timeout(INTRODUCTION_TIMEOUT, self.client.call_store(self.status.store, Request::Counters)).await {
+            Ok(Err(error @ Error::Invalid(_))) => Err(failed(error)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Asks all stores how they are.
+    pub async fn health(&self) -> Result<Health, Failure> {
+        // Without certificates there are no rights, and the first store may not answer at the address that it advertises.
+        if self.name.is_some() {
+            self.check_may_monitor().await?;
+        }
+        Ok(Health::look(self.status.clone(), &self.client, &*self.remote).await)
     }
 
     /// What the stores that count as up tell about themselves, if they answer.

@@ -6,6 +6,7 @@
 //!
 //! Each command returns an [`Answer`], which has both forms of the output.
 
+mod access;
 mod answer;
 mod args;
 mod backup;
@@ -25,7 +26,7 @@ use kontiki_shards::{RangeId, StoreId};
 
 use answer::Answer;
 pub use args::RangesArgs;
-use args::{Command, KeyspaceCommand, Switch};
+use args::{AccessCommand, Command, KeyspaceCommand, Switch};
 use cluster::Cluster;
 use kontiki_cli::Failure;
 
@@ -46,7 +47,7 @@ pub fn run(args: &RangesArgs) -> ExitCode {
 
 async fn answer(args: &RangesArgs) -> Result<Answer, Failure> {
     let open = async || Cluster::open(&args.connection).await;
-    let Some(command) = &args.command else { return Ok(status::overview(&open().await?).await) };
+    let Some(command) = &args.command else { return status::overview(&open().await?).await };
     match command {
         Command::List { store } => status::list(&open().await?, store.map(StoreId)).await,
         Command::Stores => Ok(status::stores(&open().await?).await),
@@ -74,6 +75,10 @@ async fn answer(args: &RangesArgs) -> Result<Answer, Failure> {
             keyspaces::create(&open().await?, name, limits).await
         }
         Command::Keyspace(KeyspaceCommand::Set { name, limits }) => keyspaces::set(&open().await?, name, limits).await,
+        Command::Access(AccessCommand::List) => access::list(&open().await?).await,
+        Command::Access(AccessCommand::Grant(rights)) => access::grant(&open().await?, rights).await,
+        Command::Access(AccessCommand::Revoke(rights)) => access::revoke(&open().await?, rights).await,
+        Command::Access(AccessCommand::Off) => access::turn_off(&open().await?).await,
         Command::Get { key, form } => data::get(&open().await?, key, form).await,
         Command::Put { key, value, ttl, form } => data::write(&open().await?, key, Some(value), *ttl, form).await,
         Command::Delete { key, form } => data::write(&open().await?, key, None, None, form).await,

@@ -24,8 +24,8 @@ const OVERVIEW_RANGES: usize = 20;
 /// Longest wait for labels and limits, which are only an addition to a list.
 pub const POLICY_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub async fn overview(cluster: &Cluster) -> Answer {
-    let health = Health::look(cluster.status.clone(), &cluster.client, &*cluster.remote).await;
+pub async fn overview(cluster: &Cluster) -> Result<Answer, Failure> {
+    let health = cluster.health().await?;
     let Health { status, ranges, findings: found, verdict, policy, survival, .. } = &health;
     let mut text = format!("{}\n", summary(status, verdict));
     if !survival.is_empty() {
@@ -43,7 +43,7 @@ pub async fn overview(cluster: &Cluster) -> Answer {
     }
     let mut json = json::health(&health);
     json["ranges"] = range_json(status, ranges);
-    Answer::new(text, json).failing((verdict.state != State::Healthy).then(Failure::silent))
+    Ok(Answer::new(text, json).failing((verdict.state != State::Healthy).then(Failure::silent)))
 }
 
 fn is_member(store: &StoreStatus) -> bool {

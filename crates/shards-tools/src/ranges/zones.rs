@@ -23,7 +23,7 @@ fn by_zone<'a>(status: &'a ClusterStatus, policy: &'a Policy) -> BTreeMap<Option
 
 pub async fn list(cluster: &Cluster) -> Result<Answer, Failure> {
     let policy = cluster.client.policy().await.map_err(failed)?;
-    let Health { status, survival, .. } = Health::look(cluster.status.clone(), &cluster.client, &*cluster.remote).await;
+    let Health { status, survival, .. } = cluster.health().await?;
     let (mut rows, mut zones) = (Vec::new(), Vec::new());
     for (zone, stores) in by_zone(&status, &policy) {
         let ids = |is_up| stores.iter().filter(|it| it.is_up == is_up).map(|it| it.info.id).collect::<Vec<StoreId>>();

@@ -175,7 +175,7 @@ impl StoreArgs {
         for (level, label) in Level::ALL.into_iter().zip([zone, rack, host]) {
             label.iter().try_for_each(|label| profile.labels.set(level, label))?;
         }
-        profile.keep = self.gc_keep;
+        (profile.keep, profile.name) = (self.gc_keep, self.tls.own_name());
         Ok(profile)
     }
 

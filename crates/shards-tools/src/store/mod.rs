@@ -32,6 +32,9 @@ const READY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Most stores join at once. Until then, early clients are better off waiting than being refused.
 const JOIN_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// How often a store looks at the name in its certificate.
+const NAME_INTERVAL: Duration = Duration::from_secs(2);
+
 const AFTER_PANIC: &str = "All acknowledged writes are on disk: start the store again. If the error returns, replace \
                            it by a new store with an empty data directory, and report this line";
 
@@ -105,6 +108,7 @@ async fn serve(args: &StoreArgs) -> Result<(), Problem> {
     let outcome = tokio::select! {
         () = announce(&node, &address) => unreachable!("it never returns"),
         () = comparing => unreachable!("it never returns"),
+        () = follow_name(&node, args) => unreachable!("it never returns"),
         name = signals.next() => {
             tracing::info!(signal = name, "stopping");
             Ok(())
@@ -200,6 +204,26 @@ async fn announce(node: &Node, address: &str) {
     tracing::info!(store, cluster, address, "ready to serve client requests");
     notify::ready();
     std::future::pending().await
+}
+
+/// Tells the cluster if a new certificate has another name. Never returns.
+async fn follow_name(node: &Node, args: &StoreArgs) {
+    let mut has_warned = false;
+    loop {
+        tokio::time::sleep(NAME_INTERVAL).await;
+        match args.tls.own_name() {
+            Some(name) => node.store().change_profile(|profile| profile.name = Some(name)),
+            // A file that is just being replaced changes nothing.
+            None if has_warned || node.store().profile().name.is_some() || node.store().policy().rights.is_empty() => {}
+            None => {
+                has_warned = true;
+                tracing::error!(
+                    "this cluster has access control, so this store refuses all clients, or the other stores refuse it: start it \
+                     with --trusted-ca-file, a --cert-file that has a common name, and without --allow-plaintext"
+                );
+            }
+        }
+    }
 }
 
 /// Waits for a clean stop, and ends the process if there is none.

@@ -108,6 +108,12 @@ impl TlsArgs {
         (self.cert_file.is_some() && !self.allow_plaintext, self.peer_cert_file.is_some() && !self.allow_plaintext)
     }
 
+    /// The name with which this store calls the others, if it asks all its own clients for their names.
+    pub fn own_name(&self) -> Option<String> {
+        let file = self.client_cert_file.as_ref().or(self.cert_file.as_ref());
+        kontiki_tls::common_name_in(file.filter(|_| self.trusted_ca_file.is_some() && !self.allow_plaintext)?)
+    }
+
     fn client_connector(&self) -> Result<Connector, String> {
         let authorities = [&self.cacert, &self.trusted_ca_file, &self.peer_trusted_ca_file];
         let files = ConnectorFiles {

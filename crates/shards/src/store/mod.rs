@@ -23,7 +23,7 @@ use tokio::sync::watch;
 
 use crate::api::{
     Closure, Descriptor, Error, ExtendedRequest, ExtendedResponse, Policy, Profile, RangeId, Request, Response, Row,
-    StoreId, StoreInfo, StoreState,
+    Span, StoreId, StoreInfo, StoreState,
 };
 use crate::client::Client;
 use crate::machine::Machine;
@@ -141,8 +141,34 @@ impl Store {
         self.0.policy()
     }
 
-    /// Changes what this store says about itself. Placement records it with the next report. To begin with a profile, call this
-    /// before the [tasks](Opened::tasks) run, or use [`NodeOptions`](crate::NodeOptions).
+    /// The same, unless this store has not received the state of placement yet, and so cannot know who may do what.
+    #[must_use]
+    pub fn known_policy(&self) -> Option<Arc<Policy>> {
+        self.0.known_policy()
+    }
+
+    /// The policy with everything that placement has committed before this call.
+    ///
+    /// # Errors
+    /// If placement has no quorum.
+    pub async fn current_policy(&self) -> Result<Arc<Policy>, Error> {
+        self.0.refresh_table(self.0.deadline()).await.map(|()| self.0.policy())
+    }
+
+    /// The bounds of a range, if this store has a replica of it.
+    #[must_use]
+    pub fn span_of(&self, range: RangeId) -> Option<Span> {
+        Some(self.0.replica(range)?.state().record.as_ref()?.bounds.span.clone())
+    }
+
+    /// What this store says about itself.
+    #[must_use]
+    pub fn profile(&self) -> Profile {
+        crate::lock::lock(&self.0.profile).clone()
+    }
+
+    /// Changes that. Placement records it with the next report. To begin with a profile, call this before the
+    /// [tasks](Opened::tasks) run, or use [`NodeOptions`](crate::NodeOptions).
     pub fn change_profile(&self, change: impl FnOnce(&mut Profile)) {
         change(&mut crate::lock::lock(&self.0.profile));
     }

@@ -10,6 +10,7 @@ use kontiki_tikv_api::tikvpb::{BatchCommandsRequest, BatchCommandsResponse};
 use prost::Message as _;
 use tonic::Status;
 
+use crate::access::Caller;
 use crate::call::command::{self, Answered};
 use crate::grpc::{self, Frame, Message, MessageReader, ResponseStream};
 use crate::services;
@@ -24,6 +25,7 @@ const MESSAGE_BYTES: usize = 1 << 20;
 pub(super) async fn serve(
     server: &Server,
     share: &Share,
+    caller: &Caller,
     incoming: &mut MessageReader,
     outgoing: &mut ResponseStream,
 ) -> Result<(), Status> {
@@ -42,7 +44,7 @@ pub(super) async fn serve(
         }
         while end.is_none() && may_grow(running.len() + ready.len()) {
             if let Some((id, request)) = waiting.next() {
-                running.push(command::run(server, share, id, request, charge.clone()));
+                running.push(command::run(server, share, caller, id, request, charge.clone()));
                 continue;
             }
             charge = None;

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use prost::{Message, decode_length_delimiter as read_number, length_delimiter_len as number_bytes};
 use tonic::Code;
 
+use crate::access::Caller;
 use crate::convert;
 use crate::grpc::{Charge, Frame};
 use crate::services;
@@ -63,13 +64,14 @@ fn method(field: usize) -> Option<Method> {
 pub(super) async fn run(
     server: &Server,
     share: &Share,
+    caller: &Caller,
     id: u64,
     command: Bytes,
     _charge: Option<Arc<Charge>>,
 ) -> Answered {
     let Some((field, request)) = open(command) else { return Answered { id, field: None } };
     let result = match method(field) {
-        Some(method) => services::answer(server, share, method, request).await,
+        Some(method) => services::answer(server, share, caller, method, request).await,
         // A bare number is encoded like a message that has it as its first field.
         None if field == EMPTY => Ok(Frame::of(&u64::decode(request).unwrap_or_default())),
         None => Err(services::unsupported(&format!("command {field} of BatchCommands"))),

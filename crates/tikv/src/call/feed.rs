@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Instant;
 
-use kontiki_shards::{Error, Feed, Placement, RangeId, Request, Response, Span, TxnError};
+use kontiki_shards::{Error, Feed, Placement, RangeId, Request, Response, Right, Span, TxnError};
 use kontiki_tikv_api::cdcpb::{self, ChangeDataEvent, ChangeDataRequest, change_data_request::Other};
 use kontiki_txn::{KeyChange, Timestamp};
 use tonic::Status;
 
+use crate::access::{Caller, Session};
 use crate::grpc::{Frame, MessageReader, ResponseStream, decode};
 use crate::services;
 use crate::shared::{Method, Server, Share};
@@ -26,6 +27,7 @@ const ROOM_BYTES: usize = 1 << 20;
 struct Registration {
     region: u64,
     request: u64,
+    right: Right,
     /// The last resolved timestamp that was sent, or else the one at which it begins.
     resolved: Timestamp,
     is_initialized: bool,
@@ -42,6 +44,7 @@ struct Stream {
 pub(super) async fn serve(
     server: &Server,
     share: &Share,
+    caller: &Caller,
     incoming: &mut MessageReader,
     outgoing: &mut ResponseStream,
 ) -> Result<(), Status> {
@@ -65,12 +68,15 @@ pub(super) async fn serve(
                     continue;
                 };
                 let began = Instant::now();
-                let taken = stream.take(server, decode(message.bytes)?).await;
+                let taken = stream.take(&services::session(server, caller).await?, decode(message.bytes)?).await;
                 server.calls.record(Method::EventFeed, began.elapsed(), taken.is_err());
                 taken?;
             }
             found = step => match found? {
                 Ok(found) => {
+                    // A right may have been taken away.
+                    let session = services::session(server, caller).await?;
+                    stream.registrations.values().try_for_each(|registration| session.need(registration.right))?;
                     for event in stream.events(found) {
                         let frame = Frame::of(&event);
                         let room = share.unsent.until_room(frame.message().len()).await;
@@ -87,7 +93,7 @@ pub(super) async fn serve(
 }
 
 impl Stream {
-    async fn take(&mut self, server: &Server, request: ChangeDataRequest) -> Result<(), Status> {
+    async fn take(&mut self, server: &Session<'_>, request: ChangeDataRequest) -> Result<(), Status> {
         let (region, id) = (request.region_id, request.request_id);
         match request.other {
             Some(Other::NotifyTxnStatus(_)) => return Ok(()),
@@ -114,13 +120,15 @@ impl Stream {
                 "a stream can follow {REGISTRATIONS_MAX} regions: open another one"
             )));
         }
-        let after = Timestamp(request.checkpoint_ts);
-        self.feed.follow(self.next_tag, span_of(server, &request).await?, after);
+        let (after, span) = (Timestamp(request.checkpoint_ts), span_of(server, &request).await?);
+        let right = Session::right_to_follow(&span);
+        server.need(right)?;
+        self.feed.follow(self.next_tag, span, after);
         if request.extra_op() == cdcpb::ExtraOp::ReadOldValue {
             self.feed.include_previous();
         }
         self.registrations
-            .insert(self.next_tag, Registration { region, request: id, resolved: after, is_initialized: false });
+            .insert(self.next_tag, Registration { region, request: id, right, resolved: after, is_initialized: false });
         self.next_tag += 1;
         Ok(())
     }

@@ -7,6 +7,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use tonic::Status;
 
+use crate::access::{Caller, Session};
 use crate::grpc::{MessageReader, ResponseStream};
 use crate::services::{self, placement};
 use crate::shared::{Method, Server, Share};
@@ -18,6 +19,7 @@ const TOGETHER_MAX: usize = 1024;
 pub(super) async fn serve(
     server: &Server,
     share: &Share,
+    caller: &Caller,
     method: Method,
     incoming: &mut MessageReader,
     outgoing: &mut ResponseStream,
@@ -33,10 +35,10 @@ pub(super) async fn serve(
         });
         let Some(first) = next.await? else { return Ok(()) };
         if method != Method::Tso {
-            outgoing.send(services::answer(server, share, method, first.bytes).await?.finish()?)?;
+            outgoing.send(services::answer(server, share, caller, method, first.bytes).await?.finish()?)?;
             continue;
         }
-        let began = Instant::now();
+        let (began, server) = (Instant::now(), &services::session(server, caller).await?);
         let mut counts = vec![placement::timestamps_wanted(server, first.bytes)?];
         poll_fn(|context| Poll::Ready(add_arrived(server, incoming, &mut counts, context))).await?;
         let frames: Result<Bytes, Status> = placement::hand_out(server, &counts).await;
@@ -48,7 +50,7 @@ pub(super) async fn serve(
 
 /// Adds the counts of the requests that have arrived in the meantime.
 fn add_arrived(
-    server: &Server,
+    server: &Session<'_>,
     incoming: &mut MessageReader,
     counts: &mut Vec<u32>,
     context: &mut Context<'_>,

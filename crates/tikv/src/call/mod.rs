@@ -21,6 +21,7 @@ use http::Request;
 use kontiki_net::grpc::{timeout, within};
 use tonic::{Code, Status};
 
+use crate::access::Caller;
 use crate::grpc::{self, BATCH_BYTES_MAX, MESSAGE_BYTES_MAX, Message, MessageReader, ResponseStream};
 use crate::remote::relay::{self, FORWARDED_HOST};
 use crate::services;
@@ -33,12 +34,17 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) async fn serve(
     server: &Server,
     share: Arc<Share>,
-    request: Request<RecvStream>,
+    name: Option<Arc<str>>,
+    mut request: Request<RecvStream>,
     respond: SendResponse<Bytes>,
 ) {
+    let caller = &Caller::new(name, request.headers());
     match request.headers().get(&FORWARDED_HOST).map_or(Ok(None), |host| relay::target(&server.store, host)) {
         Ok(None) => {}
-        Ok(Some(target)) => return Box::pin(share.relay.forward(target, request, respond)).await,
+        Ok(Some(target)) => {
+            caller.sign(server, request.headers_mut());
+            return Box::pin(share.relay.forward(target, request, respond)).await;
+        }
         Err(status) => return grpc::respond(respond, Err(status)),
     }
     let (head, body) = request.into_parts();
@@ -52,10 +58,10 @@ pub(crate) async fn serve(
     };
     let limit = timeout(&head.headers);
     if matches!(method, Method::BatchCommands | Method::Tso | Method::QueryRegion | Method::EventFeed) {
-        return Box::pin(stream(server, &share, method, limit, incoming, respond)).await;
+        return Box::pin(stream(server, &share, caller, method, limit, incoming, respond)).await;
     }
     // Pinned here, because `within` would hold the large future twice.
-    let result = within(limit, pin!(single(server, &share, method, incoming))).await;
+    let result = within(limit, pin!(single(server, &share, caller, method, incoming))).await;
     if let (Some(limit), Err(status)) = (limit, &result)
         && status.code() == Code::DeadlineExceeded
     {
@@ -65,7 +71,13 @@ pub(crate) async fn serve(
     grpc::respond(respond, result);
 }
 
-async fn single(server: &Server, share: &Share, method: Method, mut incoming: MessageReader) -> Result<Bytes, Status> {
+async fn single(
+    server: &Server,
+    share: &Share,
+    caller: &Caller,
+    method: Method,
+    mut incoming: MessageReader,
+) -> Result<Bytes, Status> {
     let mut only = pin!(grpc::only(&mut incoming));
     // Most requests have arrived together with their headers, and need no timer.
     let Message { bytes, charge: _charge } = match only.as_mut().now_or_never() {
@@ -74,12 +86,13 @@ async fn single(server: &Server, share: &Share, method: Method, mut incoming: Me
             .await
             .map_err(|_| Status::deadline_exceeded(format!("the request has not arrived in {REQUEST_TIMEOUT:?}")))??,
     };
-    services::answer(server, share, method, bytes).await?.finish()
+    services::answer(server, share, caller, method, bytes).await?.finish()
 }
 
 async fn stream(
     server: &Server,
     share: &Share,
+    caller: &Caller,
     method: Method,
     limit: Option<Duration>,
     mut incoming: MessageReader,
@@ -88,10 +101,11 @@ async fn stream(
     // The Rust client waits for the headers before it sends its first request.
     let Ok(mut outgoing) = ResponseStream::open(respond) else { return };
     let work = async {
+        services::session(server, caller).await?;
         match method {
-            Method::BatchCommands => batch::serve(server, share, &mut incoming, &mut outgoing).await,
-            Method::EventFeed => Box::pin(feed::serve(server, share, &mut incoming, &mut outgoing)).await,
-            _ => in_order::serve(server, share, method, &mut incoming, &mut outgoing).await,
+            Method::BatchCommands => batch::serve(server, share, caller, &mut incoming, &mut outgoing).await,
+            Method::EventFeed => Box::pin(feed::serve(server, share, caller, &mut incoming, &mut outgoing)).await,
+            _ => in_order::serve(server, share, caller, method, &mut incoming, &mut outgoing).await,
         }
     };
     let result = within(limit, work).await;

@@ -7,10 +7,10 @@ use kontiki_api::rpc::{self, ResponseHeader};
 use kontiki_shards::{Placement, Setting, Span, StoreState};
 use tonic::Status;
 
+use crate::access::Session;
 use crate::services::outcome::{cluster, number, settings};
-use crate::shared::Server;
 
-pub(super) async fn range(server: &Server, request: rpc::RangeRequest) -> Result<rpc::RangeResponse, Status> {
+pub(super) async fn range(server: &Session<'_>, request: rpc::RangeRequest) -> Result<rpc::RangeResponse, Status> {
     let filters =
         [request.min_mod_revision, request.max_mod_revision, request.min_create_revision, request.max_create_revision];
     if request.revision > 0 || filters != [0; 4] || request.sort_target != i32::from(SortTarget::Key) {
@@ -30,7 +30,7 @@ pub(super) async fn range(server: &Server, request: rpc::RangeRequest) -> Result
     Ok(rpc::RangeResponse { header: header(server, revision), kvs, more, count: count as i64 })
 }
 
-pub(super) async fn put(server: &Server, request: rpc::PutRequest) -> Result<rpc::PutResponse, Status> {
+pub(super) async fn put(server: &Session<'_>, request: rpc::PutRequest) -> Result<rpc::PutResponse, Status> {
     if request.lease != 0 || request.prev_kv || request.ignore_value || request.ignore_lease {
         return Err(unsupported("leases, or puts that use the previous value"));
     }
@@ -40,7 +40,7 @@ pub(super) async fn put(server: &Server, request: rpc::PutRequest) -> Result<rpc
 }
 
 pub(super) async fn delete(
-    server: &Server,
+    server: &Session<'_>,
     request: rpc::DeleteRangeRequest,
 ) -> Result<rpc::DeleteRangeResponse, Status> {
     let span = span(&request.key, &request.range_end)?;
@@ -51,7 +51,10 @@ pub(super) async fn delete(
 }
 
 /// The Go client asks this regularly, to keep its endpoints up to date.
-pub(super) async fn members(server: &Server, _: rpc::MemberListRequest) -> Result<rpc::MemberListResponse, Status> {
+pub(super) async fn members(
+    server: &Session<'_>,
+    _: rpc::MemberListRequest,
+) -> Result<rpc::MemberListResponse, Status> {
     let stores = cluster(server).await?.stores.into_iter().map(|store| store.info);
     let members = stores.filter(|store| store.state != StoreState::Removed).map(|store| rpc::Member {
         id: store.id.0,
@@ -87,7 +90,7 @@ fn pair(setting: Setting) -> KeyValue {
     }
 }
 
-fn header(server: &Server, revision: u64) -> Option<ResponseHeader> {
+fn header(server: &Session<'_>, revision: u64) -> Option<ResponseHeader> {
     let (cluster_id, member_id) = (server.store.cluster(), server.store.id().0);
     Some(ResponseHeader { cluster_id, member_id, revision: revision as i64, raft_term: 0 })
 }

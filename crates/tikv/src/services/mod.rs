@@ -11,10 +11,11 @@ use std::time::Instant;
 use bytes::Bytes;
 use kontiki_api::health::health_check_response::ServingStatus;
 use kontiki_api::health::{HealthCheckRequest, HealthCheckResponse};
-use kontiki_shards::{Error, Response};
+use kontiki_shards::{Error, Response, Right};
 use kontiki_tikv_api::kvrpcpb as pb;
 use tonic::Status;
 
+use crate::access::{Caller, Session};
 use crate::envelope;
 use crate::grpc::{Frame, decode};
 use crate::introduction::Introduction;
@@ -26,21 +27,46 @@ use kontiki_shards::health::Checkup;
 
 /// Answers one request, and counts it. The code of the error is `Unknown` if, and only if, a request for a region may
 /// have taken effect.
-pub(crate) async fn answer(server: &Server, share: &Share, method: Method, request: Bytes) -> Result<Frame, Status> {
+pub(crate) async fn answer(
+    server: &Server,
+    share: &Share,
+    caller: &Caller,
+    method: Method,
+    request: Bytes,
+) -> Result<Frame, Status> {
     let (began, again) = (Instant::now(), method.only_reads().then(|| request.clone()));
-    let mut outcome = dispatch(server, method, request).await;
+    let mut outcome = admit(server, caller, method, request).await;
     let bytes = outcome.as_ref().map_or(0, |outcome| outcome.frame.message().len());
     let mut room = share.unsent.room(bytes);
     if let (None, Some(request)) = (&room, again) {
         drop(outcome);
         room = Some(share.unsent.until_room(bytes).await);
-        outcome = Box::pin(dispatch(server, method, request)).await;
+        outcome = Box::pin(admit(server, caller, method, request)).await;
     }
     server.calls.record(method, began.elapsed(), outcome.as_ref().map_or(true, |outcome| outcome.failed));
     outcome?.frame.charged(&share.budget, room.unwrap_or_default())
 }
 
-async fn dispatch(server: &Server, method: Method, bytes: Bytes) -> Result<Outcome, Status> {
+async fn admit(server: &Server, caller: &Caller, method: Method, bytes: Bytes) -> Result<Outcome, Status> {
+    match method {
+        Method::Call => {
+            let result = own_call(server, caller, &bytes).await;
+            Ok(Outcome { frame: envelope::pack_response(&result), failed: result.is_err() })
+        }
+        // Probes need no right.
+        Method::Check => Ok(Outcome { frame: Frame::of(&health(server, &decode(bytes)?)?), failed: false }),
+        _ => dispatch(&session(server, caller).await?, method, bytes).await,
+    }
+}
+
+/// The session of a caller that has any right.
+pub(crate) async fn session<'s>(server: &'s Server, caller: &'s Caller) -> Result<Session<'s>, Status> {
+    let session = caller.admit(server).await.map_err(outcome::status)?;
+    session.need_any()?;
+    Ok(session)
+}
+
+async fn dispatch(server: &Session<'_>, method: Method, bytes: Bytes) -> Result<Outcome, Status> {
     match method {
         Method::RawGet => at_range::<pb::RawGetRequest>(server, bytes).await,
         Method::RawBatchGet => at_range::<pb::RawBatchGetRequest>(server, bytes).await,
@@ -71,16 +97,12 @@ async fn dispatch(server: &Server, method: Method, bytes: Bytes) -> Result<Outco
         Method::KvResolveLock => at_range::<pb::ResolveLockRequest>(server, bytes).await,
         Method::KvDeleteRange => at_range::<pb::DeleteRangeRequest>(server, bytes).await,
         Method::SplitRegion => at_range::<pb::SplitRegionRequest>(server, bytes).await,
-        Method::Call => {
-            let result = own_call(server, &bytes).await;
-            Ok(Outcome { frame: envelope::pack_response(&result), failed: result.is_err() })
-        }
         // These are rare, and their futures are large.
         _ => Box::pin(dispatch_rare(server, method, bytes)).await.map(|frame| Outcome { frame, failed: false }),
     }
 }
 
-async fn dispatch_rare(server: &Server, method: Method, bytes: Bytes) -> Result<Frame, Status> {
+async fn dispatch_rare(server: &Session<'_>, method: Method, bytes: Bytes) -> Result<Frame, Status> {
     macro_rules! run {
         ($function:path) => {
             Frame::of(&$function(server, decode(bytes)?).await?)
@@ -124,7 +146,6 @@ async fn dispatch_rare(server: &Server, method: Method, bytes: Bytes) -> Result<
         Method::SetGCBarrier => run!(safe_points::set_barrier),
         Method::DeleteGCBarrier => run!(safe_points::delete_barrier),
         Method::GetGCState => run!(safe_points::describe),
-        Method::Check => Frame::of(&health(server, &decode(bytes)?)?),
         Method::Range => run!(etcd::range),
         Method::Put => run!(etcd::put),
         Method::DeleteRange => run!(etcd::delete),
@@ -133,19 +154,24 @@ async fn dispatch_rare(server: &Server, method: Method, bytes: Bytes) -> Result<
     })
 }
 
-async fn own_call(server: &Server, bytes: &[u8]) -> Result<Response, Error> {
+async fn own_call(server: &Server, caller: &Caller, bytes: &[u8]) -> Result<Response, Error> {
     if let Some(joiner) = envelope::unpack_inquiry(bytes) {
-        if let Some((cluster, address)) = joiner {
+        let session = caller.at_once(server);
+        if let Some((cluster, address)) = joiner.filter(|_| session.may(Right::Steer)) {
             server.store.joined_by(&address, cluster);
         }
-        return Ok(envelope::pack_introduction(&Introduction::of(&server.store)));
+        let mut introduction = Introduction::of(&server.store);
+        introduction.warnings.retain(|_| session.may(Right::Monitor));
+        return Ok(envelope::pack_introduction(&introduction));
     }
     if let Some(to) = envelope::unpack_checkup_request(bytes) {
         check_addressee(server, to)?;
+        caller.at_once(server).need(Right::Monitor)?;
         return Ok(envelope::pack_checkup(&Box::pin(Checkup::of(&server.store, &server.client)).await));
     }
     if let Some((to, step)) = envelope::unpack_rescue(bytes) {
         check_addressee(server, to)?;
+        caller.at_once(server).need(Right::Steer)?;
         return match step {
             Some(step) => Box::pin(server.store.rescue(step)).await.map(|()| Response::Done),
             None => Box::pin(server.store.survey()).await.map(|survey| envelope::pack_survey(&survey)),
@@ -153,11 +179,12 @@ async fn own_call(server: &Server, bytes: &[u8]) -> Result<Response, Error> {
     }
     if let Some((to, request)) = envelope::unpack_extended(bytes) {
         check_addressee(server, to)?;
-        return Box::pin(server.store.call_extended(request)).await.map(|response| envelope::pack_extension(&response));
+        let session = caller.admit(server).await?;
+        return Box::pin(session.call_extended(request)).await.map(|response| envelope::pack_extension(&response));
     }
     let (to, request) = envelope::unpack_request(bytes)?;
     check_addressee(server, to)?;
-    server.store.call(request).await
+    caller.admit(server).await?.call(request).await?
 }
 
 fn check_addressee(server: &Server, to: envelope::Addressee) -> Result<(), Error> {

@@ -5,8 +5,8 @@ use kontiki_shards::{ClusterStatus, Error, Placement, Request, Response, Setting
 use kontiki_txn::{Timestamp, key};
 use tonic::Status;
 
+use crate::access::Session;
 use crate::grpc::Frame;
-use crate::shared::Server;
 
 /// An encoded response.
 pub(crate) struct Outcome {
@@ -39,7 +39,7 @@ pub(super) fn mismatch() -> Error {
 }
 
 /// Refuses a split by one client that would stop the others.
-pub(super) fn check_bounds(server: &Server, bounds: &[Bytes]) -> Result<(), Error> {
+pub(super) fn check_bounds(server: &Session<'_>, bounds: &[Bytes]) -> Result<(), Error> {
     // A split drops what follows an encoded key.
     if bounds.iter().any(|bound| !bound.is_empty() && key::decode(bound).is_none()) && server.store.has_encoded_keys() {
         let text = "the cluster has transactions or keyspaces, whose clients cannot read a bound that is a raw key of API \
@@ -50,12 +50,12 @@ pub(super) fn check_bounds(server: &Server, bounds: &[Bytes]) -> Result<(), Erro
 }
 
 /// Asks placement.
-pub(super) async fn ask(server: &Server, request: Placement) -> Result<Response, Status> {
-    server.store.call(Request::Placement(request)).await.map_err(status)
+pub(super) async fn ask(server: &Session<'_>, request: Placement) -> Result<Response, Status> {
+    server.call(Request::Placement(request)).await?.map_err(status)
 }
 
 /// The cluster as this store knows it. A store that refuses clients shows that only to operators.
-pub(super) async fn cluster(server: &Server) -> Result<ClusterStatus, Status> {
+pub(super) async fn cluster(server: &Session<'_>) -> Result<ClusterStatus, Status> {
     if let Some(reason) = server.store.refusal() {
         return Err(Status::unavailable(reason));
     }
@@ -66,14 +66,14 @@ pub(super) async fn cluster(server: &Server) -> Result<ClusterStatus, Status> {
 }
 
 /// The cluster with everything that placement has decided. This needs its quorum.
-pub(super) async fn fresh_cluster(server: &Server) -> Result<ClusterStatus, Status> {
+pub(super) async fn fresh_cluster(server: &Session<'_>) -> Result<ClusterStatus, Status> {
     // A read of the settings waits until this store has caught up.
     ask(server, Placement::Settings(Span::new("", "\0"))).await?;
     cluster(server).await
 }
 
 /// A request to placement whose response is a timestamp.
-pub(super) async fn timestamp(server: &Server, request: Placement) -> Result<Timestamp, Status> {
+pub(super) async fn timestamp(server: &Session<'_>, request: Placement) -> Result<Timestamp, Status> {
     match ask(server, request).await? {
         Response::Timestamp(timestamp) => Ok(timestamp),
         _ => Err(status(mismatch())),
@@ -81,7 +81,7 @@ pub(super) async fn timestamp(server: &Server, request: Placement) -> Result<Tim
 }
 
 /// A request to placement whose response is a number.
-pub(super) async fn number(server: &Server, request: Placement) -> Result<u64, Status> {
+pub(super) async fn number(server: &Session<'_>, request: Placement) -> Result<u64, Status> {
     match ask(server, request).await? {
         Response::Number(number) => Ok(number),
         _ => Err(status(mismatch())),
@@ -89,7 +89,7 @@ pub(super) async fn number(server: &Server, request: Placement) -> Result<u64, S
 }
 
 /// A request to placement whose response is a revision and some settings.
-pub(super) async fn settings(server: &Server, request: Placement) -> Result<(u64, Vec<Setting>), Status> {
+pub(super) async fn settings(server: &Session<'_>, request: Placement) -> Result<(u64, Vec<Setting>), Status> {
     match ask(server, request).await? {
         Response::Settings(revision, settings) => Ok((revision, settings)),
         _ => Err(status(mismatch())),

@@ -21,9 +21,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use kontiki_net::metrics::CONTENT_TYPE as METRICS_TYPE;
-use kontiki_shards::{Placement, Request as StoreRequest};
+use kontiki_shards::{Placement, Request as StoreRequest, Right, Scope};
 use serde_json::json;
 
+use crate::access::{Caller, Denied};
 use crate::shared::Server;
 use responses::{Refusal, expect};
 
@@ -31,8 +32,21 @@ use responses::{Refusal, expect};
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Answers a request that is not gRPC.
-pub(crate) async fn respond(server: &Server, request: Request<Bytes>) -> Response<Bytes> {
+pub(crate) async fn respond(server: &Server, caller: &Caller, request: Request<Bytes>) -> Response<Bytes> {
+    if let Some(Err(Denied(text))) = right_for(&request).map(|right| caller.at_once(server).need(right)) {
+        return Refusal::new(StatusCode::FORBIDDEN, text).into_response();
+    }
     route(server, &request).await.unwrap_or_else(Refusal::into_response)
+}
+
+/// The right that a request needs. Probes need none, and neither does what clients ask before they connect.
+fn right_for(request: &Request<Bytes>) -> Option<Right> {
+    match request.uri().path() {
+        _ if ![Method::GET, Method::HEAD].contains(request.method()) => Some(Right::Steer),
+        "/health" | "/livez" | "/status" | "/config" | "/pd/ping" | "/pd/api/v1/ping" => None,
+        "/ui/locks" => Some(Right::Read(Scope::All)),
+        _ => Some(Right::Monitor),
+    }
 }
 
 async fn route(server: &Server, request: &Request<Bytes>) -> Result<Response<Bytes>, Refusal> {

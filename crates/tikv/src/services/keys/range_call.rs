@@ -8,11 +8,11 @@ use kontiki_txn::{KeyError, Reply, Timestamp};
 use prost::Message;
 use tonic::Status;
 
+use crate::access::Session;
 use crate::convert::{self, Failure};
 use crate::grpc::{Frame, decode};
 use crate::services::extensions;
 use crate::services::outcome::{Outcome, check_bounds, mismatch};
-use crate::shared::Server;
 
 /// A request that becomes one operation of a range.
 pub(crate) trait RangeCall: Addressed + Message + Default {
@@ -40,7 +40,7 @@ pub(crate) trait Fallible: Message + Default {
 }
 
 /// Serves a request for one region.
-pub(crate) async fn at_range<R: RangeCall>(server: &Server, bytes: Bytes) -> Result<Outcome, Status> {
+pub(crate) async fn at_range<R: RangeCall>(server: &Session<'_>, bytes: Bytes) -> Result<Outcome, Status> {
     let mut request: R = decode(bytes.clone())?;
     let context = request.take_context().unwrap_or_default();
     let result = async {
@@ -49,10 +49,11 @@ pub(crate) async fn at_range<R: RangeCall>(server: &Server, bytes: Bytes) -> Res
             check_bounds(server, bounds)?;
         }
         if let Some(before) = extensions::amend(&mut operation, bytes)? {
+            server.check(&operation)?;
             // If the rules refuse this, the operation itself tells the client why.
-            Box::pin(server.store.call(Request::Range(target, before))).await?;
+            Box::pin(server.call(Request::Range(target, before))).await??;
         }
-        server.store.call(Request::Range(target, operation)).await
+        server.call(Request::Range(target, operation)).await?
     };
     let result = result.await.and_then(|response| request.respond(response).ok_or_else(mismatch));
     let failed = result.is_err();
@@ -65,7 +66,7 @@ pub(crate) async fn at_range<R: RangeCall>(server: &Server, bytes: Bytes) -> Res
     Ok(Outcome { frame: Frame::of(&response), failed })
 }
 
-fn target(server: &Server, context: &Context) -> Result<Target, Error> {
+fn target(server: &Session<'_>, context: &Context) -> Result<Target, Error> {
     check_cluster(server, context)?;
     if ApiVersion::try_from(context.api_version).is_err() {
         return Err(Error::Invalid(format!("API version {} is unknown: use V1, V1TTL or V2", context.api_version)));
@@ -89,7 +90,7 @@ pub(super) fn known<E: TryFrom<i32>>(number: i32, what: &str) -> Result<E, Error
 }
 
 /// Older clients do not name their cluster.
-pub(super) fn check_cluster(server: &Server, context: &Context) -> Result<(), Error> {
+pub(super) fn check_cluster(server: &Session<'_>, context: &Context) -> Result<(), Error> {
     match (context.cluster_id, server.store.cluster()) {
         (asked, ours) if asked != 0 && asked != ours => {
             Err(Error::Invalid(format!("the request is for cluster {asked}, but this store is in cluster {ours}")))

@@ -11,6 +11,7 @@ use kontiki_tikv_api::kvrpcpb::{self as pb, ApiVersion, Context};
 use kontiki_txn::{Timestamp, key};
 use tonic::Status;
 
+use crate::access::Session;
 use crate::convert;
 use crate::services::keys::keyspace::confine;
 use crate::services::keys::range_call::{RangeCall, check_cluster, span};
@@ -68,9 +69,9 @@ impl RangeCall for pb::SplitRegionRequest {
 
 /// Old clients send this to every region. The first of these requests raises the safe point, and the stores then collect
 /// by themselves.
-pub(crate) async fn collect_garbage(server: &Server, request: pb::GcRequest) -> Result<pb::GcResponse, Status> {
+pub(crate) async fn collect_garbage(server: &Session<'_>, request: pb::GcRequest) -> Result<pb::GcResponse, Status> {
     check_cluster(server, &request.context.unwrap_or_default()).map_err(status)?;
-    let raised = safe_points::advance(server, Timestamp(request.safe_point)).await;
+    let raised = safe_points::advance(server, None, Timestamp(request.safe_point)).await;
     let error = raised.err().map(|status| convert::abort(status.message().to_owned()));
     Ok(pb::GcResponse { error, region_error: None })
 }
@@ -78,7 +79,7 @@ pub(crate) async fn collect_garbage(server: &Server, request: pb::GcRequest) -> 
 /// Clients send this to every store, and expect each to clear its own disk. Here each store asks the leaders of all
 /// ranges, so that the replicas stay equal.
 pub(crate) async fn destroy(
-    server: &Server,
+    server: &Session<'_>,
     request: pb::UnsafeDestroyRangeRequest,
 ) -> Result<pb::UnsafeDestroyRangeResponse, Status> {
     let destroyed = async {
@@ -87,6 +88,7 @@ pub(crate) async fn destroy(
             return Err(Error::Invalid("UnsafeDestroyRange needs both a start key and an end key".into()));
         }
         let span = Span::new(request.start_key, request.end_key);
+        server.check(&Operation::Destroy(span.clone()))?;
         let whole = span.encoded();
         if whole.is_empty() {
             return Ok(());
@@ -104,7 +106,7 @@ pub(crate) async fn destroy(
 }
 
 /// Removes the keys of `span` from all ranges that overlap `rest`, a span of encoded keys.
-async fn destroy_in(server: &Server, span: &Span, mut rest: Span) -> Result<(), Error> {
+async fn destroy_in(server: &Session<'_>, span: &Span, mut rest: Span) -> Result<(), Error> {
     while !rest.is_empty() {
         let (range, _) = server.client.at_key(&rest.start, |_| Operation::Destroy(span.clone())).await?;
         if range.span.end.is_empty() {
@@ -117,17 +119,17 @@ async fn destroy_in(server: &Server, span: &Span, mut rest: Span) -> Result<(), 
 
 /// Every replica can read at every timestamp, because it asks its leader first.
 pub(crate) async fn safe_timestamp(
-    server: &Server,
+    server: &Session<'_>,
     _: pb::StoreSafeTsRequest,
 ) -> Result<pb::StoreSafeTsResponse, Status> {
     Ok(pb::StoreSafeTsResponse { safe_ts: timestamp(server, Placement::Timestamps(1)).await?.0 })
 }
 
 pub(crate) async fn lock_waits(
-    server: &Server,
+    server: &Session<'_>,
     _: pb::GetLockWaitInfoRequest,
 ) -> Result<pb::GetLockWaitInfoResponse, Status> {
-    let Response::Waits(waits) = server.store.call(Request::Waits).await.map_err(status)? else {
+    let Response::Waits(waits) = server.call(Request::Waits).await?.map_err(status)? else {
         return Err(status(mismatch()));
     };
     let entries = waits.into_iter().map(|(wait, millis)| convert::wait_entry(wait, millis)).collect();

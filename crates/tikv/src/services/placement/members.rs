@@ -1,6 +1,6 @@
 //! The stores, which are also the members of placement, and the keyspaces.
 
-use kontiki_shards::{ClusterStatus, Keyspace, Placement, StoreState, StoreStatus};
+use kontiki_shards::{ClusterStatus, Keyspace, Placement, Right, Scope, StoreState, StoreStatus};
 use kontiki_tikv_api::keyspacepb::{self, KeyspaceMeta};
 use kontiki_tikv_api::metapb::{self, NodeState};
 use kontiki_tikv_api::pdpb::{self, ErrorType, Member, ServiceMode};
@@ -8,11 +8,11 @@ use prost::Message as _;
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
+use crate::access::Session;
 use crate::operator::reshape;
 use crate::services::outcome::{cluster, fresh_cluster, number, status};
 use crate::services::placement::header::{checked, failed, ours};
 use crate::services::placement::regions::{LEADER_TIMEOUT, LOOK_AGAIN};
-use crate::shared::Server;
 
 /// The release of TiKV whose behaviour clients may expect. Some choose their features by it.
 pub(crate) const TIKV_VERSION: &str = "8.5.0";
@@ -21,7 +21,7 @@ pub(crate) const TIKV_VERSION: &str = "8.5.0";
 ///
 /// Clients stay with the first leader that they are told of. So a store that knows none says so, and they ask another one.
 pub(crate) async fn members(
-    server: &Server,
+    server: &Session<'_>,
     request: pdpb::GetMembersRequest,
 ) -> Result<pdpb::GetMembersResponse, Status> {
     let header = checked(server, request.header)?;
@@ -51,22 +51,28 @@ fn member(store: &StoreStatus) -> Member {
     }
 }
 
-pub(crate) fn cluster_info(server: &Server) -> pdpb::GetClusterInfoResponse {
+pub(crate) fn cluster_info(server: &Session<'_>) -> pdpb::GetClusterInfoResponse {
     pdpb::GetClusterInfoResponse { header: ours(server), service_modes: vec![ServiceMode::PdSvcMode.into()] }
 }
 
 pub(crate) fn is_bootstrapped(
-    server: &Server,
+    server: &Session<'_>,
     request: pdpb::IsBootstrappedRequest,
 ) -> Result<pdpb::IsBootstrappedResponse, Status> {
     Ok(pdpb::IsBootstrappedResponse { header: checked(server, request.header)?, bootstrapped: true })
 }
 
-pub(crate) async fn new_id(server: &Server, request: pdpb::AllocIdRequest) -> Result<pdpb::AllocIdResponse, Status> {
+pub(crate) async fn new_id(
+    server: &Session<'_>,
+    request: pdpb::AllocIdRequest,
+) -> Result<pdpb::AllocIdResponse, Status> {
     Ok(pdpb::AllocIdResponse { header: checked(server, request.header)?, id: number(server, Placement::NewId).await? })
 }
 
-pub(crate) async fn store(server: &Server, request: pdpb::GetStoreRequest) -> Result<pdpb::DescribedStores, Status> {
+pub(crate) async fn store(
+    server: &Session<'_>,
+    request: pdpb::GetStoreRequest,
+) -> Result<pdpb::DescribedStores, Status> {
     let (header, id) = (checked(server, request.header)?, request.store_id);
     let store = find(server, |cluster| cluster.stores.iter().find(|store| store.info.id.0 == id).cloned()).await?;
     // The Go client looks for these words, and never asks for that store again.
@@ -75,7 +81,7 @@ pub(crate) async fn store(server: &Server, request: pdpb::GetStoreRequest) -> Re
 }
 
 pub(crate) async fn stores(
-    server: &Server,
+    server: &Session<'_>,
     request: pdpb::GetAllStoresRequest,
 ) -> Result<pdpb::DescribedStores, Status> {
     let header = checked(server, request.header)?;
@@ -85,7 +91,11 @@ pub(crate) async fn stores(
 }
 
 /// Clients choose the nearest replica by the labels.
-fn described(server: &Server, header: Option<pdpb::ResponseHeader>, stores: &[StoreStatus]) -> pdpb::DescribedStores {
+fn described(
+    server: &Session<'_>,
+    header: Option<pdpb::ResponseHeader>,
+    stores: &[StoreStatus],
+) -> pdpb::DescribedStores {
     let policy = server.store.policy();
     let encode = |store: &StoreStatus| {
         let label = |(key, value): (&str, &str)| metapb::StoreLabel { key: key.to_owned(), value: value.to_owned() };
@@ -116,7 +126,7 @@ fn describe(store: &StoreStatus) -> metapb::Store {
 }
 
 pub(crate) async fn keyspace(
-    server: &Server,
+    server: &Session<'_>,
     request: keyspacepb::LoadKeyspaceRequest,
 ) -> Result<keyspacepb::LoadKeyspaceResponse, Status> {
     let (header, name) = (checked(server, request.header)?, &request.name);
@@ -128,15 +138,19 @@ pub(crate) async fn keyspace(
     let keyspace = keyspace.as_ref().map(meta);
     let missing = || {
         let name: String = name.chars().take(64).collect();
-        let text =
-            format!("keyspace does not exist: create {name:?} with `kontiki ranges keyspace create`, or use DEFAULT");
+        let text = match server.may(Right::Read(Scope::All)) {
+            true => format!(
+                "keyspace does not exist: create {name:?} with `kontiki ranges keyspace create`, or use DEFAULT"
+            ),
+            false => format!("keyspace does not exist, or {}", server.denied(&format!("use {name:?}")).0),
+        };
         failed(server, ErrorType::EntryNotFound, text)
     };
     Ok(keyspacepb::LoadKeyspaceResponse { header: if keyspace.is_some() { header } else { missing() }, keyspace })
 }
 
 pub(crate) async fn keyspaces(
-    server: &Server,
+    server: &Session<'_>,
     request: keyspacepb::GetAllKeyspacesRequest,
 ) -> Result<keyspacepb::GetAllKeyspacesResponse, Status> {
     let header = checked(server, request.header)?;
@@ -151,7 +165,7 @@ fn meta(keyspace: &Keyspace) -> KeyspaceMeta {
 }
 
 /// Looks for something in the cluster. What this store knows may be old, so it catches up before it reports none.
-async fn find<T>(server: &Server, look: impl Fn(&ClusterStatus) -> Option<T>) -> Result<Option<T>, Status> {
+async fn find<T>(server: &Session<'_>, look: impl Fn(&ClusterStatus) -> Option<T>) -> Result<Option<T>, Status> {
     if let Some(found) = look(&cluster(server).await?) {
         return Ok(Some(found));
     }

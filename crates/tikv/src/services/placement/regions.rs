@@ -8,10 +8,10 @@ use kontiki_tikv_api::pdpb::{self, ErrorType, OperatorStatus, ResponseHeader};
 use tokio::time::{Instant, sleep};
 use tonic::Status;
 
+use crate::access::Session;
 use crate::convert::{leader, region};
 use crate::services::outcome::{ask, check_bounds, mismatch, status};
 use crate::services::placement::header::{checked, failed};
-use crate::shared::Server;
 
 /// Ranges that placement is asked for at a time.
 const PAGE: usize = 1024;
@@ -22,7 +22,7 @@ pub(super) const LEADER_TIMEOUT: Duration = Duration::from_millis(400);
 pub(super) const LOOK_AGAIN: Duration = Duration::from_millis(10);
 
 /// Clients pause for long when a region has no leader, and the leader of a new one reports within a moment. So this waits for it.
-async fn ranges(server: &Server, request: Placement) -> Result<Vec<RangeInfo>, Status> {
+async fn ranges(server: &Session<'_>, request: Placement) -> Result<Vec<RangeInfo>, Status> {
     let until = Instant::now() + LEADER_TIMEOUT;
     loop {
         let Response::Ranges(ranges) = ask(server, request.clone()).await? else { return Err(status(mismatch())) };
@@ -33,19 +33,19 @@ async fn ranges(server: &Server, request: Placement) -> Result<Vec<RangeInfo>, S
     }
 }
 
-async fn locate(server: &Server, key: Bytes) -> Result<Option<RangeInfo>, Status> {
+async fn locate(server: &Session<'_>, key: Bytes) -> Result<Option<RangeInfo>, Status> {
     Ok(ranges(server, Placement::Locate(key)).await?.pop())
 }
 
 /// The range before the one that has this key.
-async fn locate_previous(server: &Server, key: Bytes) -> Result<Option<RangeInfo>, Status> {
+async fn locate_previous(server: &Session<'_>, key: Bytes) -> Result<Option<RangeInfo>, Status> {
     match locate(server, key).await?.map(|range| range.descriptor.span.start) {
         Some(start) if !start.is_empty() => Ok(ranges(server, Placement::LocateBefore(start)).await?.pop()),
         Some(_) | None => Ok(None),
     }
 }
 
-async fn look_up(server: &Server, id: u64) -> Result<Option<RangeInfo>, Status> {
+async fn look_up(server: &Session<'_>, id: u64) -> Result<Option<RangeInfo>, Status> {
     if RangeId(id) == RangeId::PLACEMENT {
         return Ok(None);
     }
@@ -53,7 +53,7 @@ async fn look_up(server: &Server, id: u64) -> Result<Option<RangeInfo>, Status> 
 }
 
 /// Adds the ranges with keys of a span until there are `limit`. Keys that the last range already has are skipped.
-async fn extend(server: &Server, found: &mut Vec<RangeInfo>, mut span: Span, limit: i32) -> Result<(), Status> {
+async fn extend(server: &Session<'_>, found: &mut Vec<RangeInfo>, mut span: Span, limit: i32) -> Result<(), Status> {
     let limit = usize::try_from(limit).ok().filter(|limit| *limit > 0).unwrap_or(usize::MAX);
     while found.len() < limit {
         if let Some(end) = found.last().map(|last| &last.descriptor.span.end) {
@@ -91,28 +91,28 @@ fn listed(range: &RangeInfo) -> pdpb::Region {
 }
 
 pub(crate) async fn with_key(
-    server: &Server,
+    server: &Session<'_>,
     request: pdpb::GetRegionRequest,
 ) -> Result<pdpb::GetRegionResponse, Status> {
     Ok(one(checked(server, request.header)?, locate(server, request.region_key).await?))
 }
 
 pub(crate) async fn before_key(
-    server: &Server,
+    server: &Session<'_>,
     request: pdpb::GetRegionRequest,
 ) -> Result<pdpb::GetRegionResponse, Status> {
     Ok(one(checked(server, request.header)?, locate_previous(server, request.region_key).await?))
 }
 
 pub(crate) async fn with_id(
-    server: &Server,
+    server: &Session<'_>,
     request: pdpb::GetRegionByIdRequest,
 ) -> Result<pdpb::GetRegionResponse, Status> {
     Ok(one(checked(server, request.header)?, look_up(server, request.region_id).await?))
 }
 
 pub(crate) async fn scan(
-    server: &Server,
+    server: &Session<'_>,
     request: pdpb::ScanRegionsRequest,
 ) -> Result<pdpb::ScanRegionsResponse, Status> {
     let (header, mut found) = (checked(server, request.header)?, Vec::new());
@@ -126,7 +126,7 @@ pub(crate) async fn scan(
 }
 
 pub(crate) async fn scan_many(
-    server: &Server,
+    server: &Session<'_>,
     request: pdpb::BatchScanRegionsRequest,
 ) -> Result<pdpb::BatchScanRegionsResponse, Status> {
     let (header, mut found) = (checked(server, request.header)?, Vec::new());
@@ -140,7 +140,7 @@ pub(crate) async fn scan_many(
 }
 
 pub(crate) async fn query(
-    server: &Server,
+    server: &Session<'_>,
     request: pdpb::QueryRegionRequest,
 ) -> Result<pdpb::QueryRegionResponse, Status> {
     let mut out = pdpb::QueryRegionResponse { header: checked(server, request.header)?, ..Default::default() };
@@ -165,11 +165,12 @@ pub(crate) async fn query(
 }
 
 pub(crate) async fn split(
-    server: &Server,
+    server: &Session<'_>,
     request: pdpb::SplitRegionsRequest,
 ) -> Result<pdpb::SplitRegionsResponse, Status> {
     let (header, mut keys) = (checked(server, request.header)?, request.split_keys);
     check_items(keys.len())?;
+    server.check(&Operation::Split(keys.clone()))?;
     check_bounds(server, &keys).map_err(status)?;
     keys.sort();
     keys.dedup();
@@ -194,7 +195,7 @@ pub(crate) async fn split(
 
 /// Placement spreads the ranges over the stores by itself.
 pub(crate) fn scatter(
-    server: &Server,
+    server: &Session<'_>,
     request: pdpb::ScatterRegionRequest,
 ) -> Result<pdpb::ScatterRegionResponse, Status> {
     Ok(pdpb::ScatterRegionResponse { header: checked(server, request.header)?, finished_percentage: 100 })
@@ -202,7 +203,7 @@ pub(crate) fn scatter(
 
 /// Clients ask this to wait for a scattered region. They wait while placement moves it.
 pub(crate) async fn operator(
-    server: &Server,
+    server: &Session<'_>,
     request: pdpb::GetOperatorRequest,
 ) -> Result<pdpb::GetOperatorResponse, Status> {
     let (header, region_id) = (checked(server, request.header)?, request.region_id);

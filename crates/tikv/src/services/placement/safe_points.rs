@@ -2,26 +2,45 @@
 //!
 //! The newer calls have other words for the same things: a barrier is the entry of a service, and the transaction safe point
 //! is the one that was announced.
+//!
+//! A call can stand for [several keyspaces](Session::scopes). It then does the same in each, and answers with the worst result.
 
-use kontiki_shards::{Hold, SafePoints};
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use kontiki_shards::{Hold, Right, SafePoints, Scope};
 use kontiki_tikv_api::pdpb::{self, GcBarrierInfo, KeyspaceScope};
 use kontiki_txn::Timestamp;
 use tonic::Status;
 
-use crate::services::outcome::{fresh_cluster, status};
+use crate::access::Session;
+use crate::services::outcome::status;
 use crate::services::placement::header::checked;
-use crate::shared::Server;
 
 /// The number that stands for all keyspaces.
 const ALL_KEYSPACES: u32 = u32::MAX;
 
-async fn state(server: &Server) -> Result<SafePoints, Status> {
-    server.store.safe_points().await.map_err(status)
+/// The state of one scope, or of the one among several that has come least far.
+async fn state(server: &Session<'_>, keyspace: Option<u32>) -> Result<SafePoints, Status> {
+    let states = server.scopes(keyspace, Right::Read)?.into_iter().map(|scope| server.store.safe_points_in(scope));
+    let states = try_join_all(states).await.map_err(status)?;
+    Ok(states.into_iter().min_by_key(|state| state.collected).expect("there is a scope"))
 }
 
 /// Raises the safe point as far as the services allow, and returns it.
-pub(crate) async fn advance(server: &Server, wanted: Timestamp) -> Result<Timestamp, Status> {
-    let state = state(server).await?;
+pub(crate) async fn advance(
+    server: &Session<'_>,
+    keyspace: Option<u32>,
+    wanted: Timestamp,
+) -> Result<Timestamp, Status> {
+    let mut lowest = Timestamp::MAX;
+    for scope in server.scopes(keyspace, Right::Write)? {
+        lowest = lowest.min(advance_in(server, scope, wanted).await?);
+    }
+    Ok(lowest)
+}
+
+async fn advance_in(server: &Session<'_>, scope: Scope, wanted: Timestamp) -> Result<Timestamp, Status> {
+    let state = server.store.safe_points_in(scope).await.map_err(status)?;
     let SafePoints { now, collected, .. } = state;
     if wanted > now {
         let text = format!("the safe point {wanted} is in the future, where no transaction could begin: now is {now}");
@@ -32,40 +51,54 @@ pub(crate) async fn advance(server: &Server, wanted: Timestamp) -> Result<Timest
     if wanted <= collected {
         return Ok(collected);
     }
-    // A client resolves only the locks of its own keyspace, but the safe point is for all. With many ranges this may take
-    // longer than the client waits, so it has its own task.
-    let client = server.client.clone();
+    // A client resolves only the locks of its own keyspace, which may not be all that are in the way. With many ranges this may
+    // take longer than the client waits, so it has its own task.
+    let (store, client) = (server.store.clone(), server.client.clone());
     let failed = |error: &dyn std::fmt::Display| Status::unavailable(format!("cannot raise the safe point: {error}"));
-    let raised = tokio::spawn(async move { client.collect_garbage(wanted).await }).await;
+    let raised = tokio::spawn(async move { store.collect_garbage_in(scope, wanted, &client).await }).await;
     raised.map_err(|error| failed(&error))?.map_err(|error| failed(&error))
 }
 
+/// Sets or removes the entry of a service. Returns the state in which it is least likely to hold.
+async fn set_hold(
+    server: &Session<'_>,
+    keyspace: Option<u32>,
+    service: Bytes,
+    wanted: u64,
+    ttl: i64,
+) -> Result<SafePoints, Status> {
+    let hold = |scope| server.store.hold_safe_point_in(scope, service.clone(), Timestamp(wanted), ttl);
+    let states = try_join_all(server.scopes(keyspace, Right::Read)?.into_iter().map(hold)).await.map_err(status)?;
+    Ok(states.into_iter().max_by_key(|state| state.lowest().safe_point).expect("there is a scope"))
+}
+
 pub(crate) async fn get(
-    server: &Server,
+    server: &Session<'_>,
     request: pdpb::GetGcSafePointRequest,
 ) -> Result<pdpb::GetGcSafePointResponse, Status> {
-    let header = checked(server, request.header)?;
-    Ok(pdpb::GetGcSafePointResponse { header, safe_point: fresh_cluster(server).await?.safe_point.0 })
+    Ok(pdpb::GetGcSafePointResponse {
+        header: checked(server, request.header)?,
+        safe_point: state(server, None).await?.collected.0,
+    })
 }
 
 pub(crate) async fn raise(
-    server: &Server,
+    server: &Session<'_>,
     request: pdpb::UpdateGcSafePointRequest,
 ) -> Result<pdpb::UpdateGcSafePointResponse, Status> {
     let header = checked(server, request.header)?;
-    let new_safe_point = advance(server, Timestamp(request.safe_point)).await?.0;
+    let new_safe_point = advance(server, None, Timestamp(request.safe_point)).await?.0;
     Ok(pdpb::UpdateGcSafePointResponse { header, new_safe_point })
 }
 
 /// Sets or removes the entry of a service, and returns the lowest entry. A service that comes too late gets no entry,
 /// and sees that the lowest one is higher than its own.
 pub(crate) async fn hold(
-    server: &Server,
+    server: &Session<'_>,
     request: pdpb::UpdateServiceGcSafePointRequest,
 ) -> Result<pdpb::UpdateServiceGcSafePointResponse, Status> {
     let header = checked(server, request.header)?;
-    let held = server.store.hold_safe_point(request.service_id, Timestamp(request.safe_point), request.ttl);
-    let state = held.await.map_err(status)?;
+    let state = set_hold(server, None, request.service_id, request.safe_point, request.ttl).await?;
     let lowest = state.lowest();
     let (ttl, min_safe_point) = (lowest.seconds_left(state.now), lowest.safe_point.0);
     Ok(pdpb::UpdateServiceGcSafePointResponse { header, service_id: lowest.service, ttl, min_safe_point })
@@ -79,45 +112,45 @@ fn keyspace(scope: Option<KeyspaceScope>) -> Result<Option<u32>, Status> {
     Ok(scope.map(|scope| scope.keyspace_id).filter(|id| id >> 24 == 0))
 }
 
-/// A collector that means only one keyspace must not remove the versions of the others.
-fn check_all_keyspaces(scope: Option<KeyspaceScope>) -> Result<(), Status> {
-    let Some(id) = keyspace(scope)? else { return Ok(()) };
-    Err(Status::invalid_argument(format!(
-        "keyspace {id} has no safe point of its own: advance that of all keyspaces, with the ID {ALL_KEYSPACES}"
-    )))
-}
-
 pub(crate) async fn announce(
-    server: &Server,
+    server: &Session<'_>,
     request: pdpb::AdvanceTxnSafePointRequest,
 ) -> Result<pdpb::AdvanceTxnSafePointResponse, Status> {
     let (header, target) = (checked(server, request.header)?, Timestamp(request.target));
-    check_all_keyspaces(request.keyspace_scope)?;
-    let old = state(server).await?.announced;
-    let new = server.store.announce_safe_point(target).await.map_err(status)?.max(old);
+    let keyspace = keyspace(request.keyspace_scope)?;
+    let (scopes, old) = (server.scopes(keyspace, Right::Write)?, state(server, keyspace).await?.announced);
+    let announced = try_join_all(scopes.into_iter().map(|scope| server.store.announce_safe_point_in(scope, target)));
+    let new = announced.await.map_err(status)?.into_iter().min().unwrap_or_default().max(old);
     let describe = |hold: &Hold| format!("service {:?} still needs {}", barrier_id(hold), hold.safe_point);
-    let blocker = if new < target { state(server).await?.blocker(target).map(describe) } else { None };
+    let blocker = match new < target {
+        true => state(server, keyspace)
+            .await?
+            .blocker(target)
+            .map_or("a keyspace keeps its versions longer".to_owned(), describe),
+        false => String::new(),
+    };
     Ok(pdpb::AdvanceTxnSafePointResponse {
         header,
         old_txn_safe_point: old.0,
         new_txn_safe_point: new.0,
-        blocker_description: blocker.unwrap_or_default(),
+        blocker_description: blocker,
     })
 }
 
 pub(crate) async fn raise_announced(
-    server: &Server,
+    server: &Session<'_>,
     request: pdpb::AdvanceGcSafePointRequest,
 ) -> Result<pdpb::AdvanceGcSafePointResponse, Status> {
     let (header, target) = (checked(server, request.header)?, Timestamp(request.target));
-    check_all_keyspaces(request.keyspace_scope)?;
-    let SafePoints { collected, announced, .. } = state(server).await?;
+    let keyspace = keyspace(request.keyspace_scope)?;
+    server.scopes(keyspace, Right::Write)?;
+    let SafePoints { collected, announced, .. } = state(server, keyspace).await?;
     if target > announced {
         return Err(Status::failed_precondition(format!(
             "the safe point {target} is after the transaction safe point {announced}: call AdvanceTxnSafePoint first"
         )));
     }
-    let new_gc_safe_point = advance(server, target).await?.0;
+    let new_gc_safe_point = advance(server, keyspace, target).await?.0;
     Ok(pdpb::AdvanceGcSafePointResponse { header, old_gc_safe_point: collected.0, new_gc_safe_point })
 }
 
@@ -134,17 +167,17 @@ fn barriers(state: &SafePoints) -> impl Iterator<Item = GcBarrierInfo> {
 }
 
 pub(crate) async fn set_barrier(
-    server: &Server,
+    server: &Session<'_>,
     request: pdpb::SetGcBarrierRequest,
 ) -> Result<pdpb::SetGcBarrierResponse, Status> {
     let pdpb::SetGcBarrierRequest { header, keyspace_scope, barrier_id, barrier_ts, ttl_seconds } = request;
     let header = checked(server, header)?;
-    keyspace(keyspace_scope)?;
+    let keyspace = keyspace(keyspace_scope)?;
     if ttl_seconds <= 0 || barrier_id.as_bytes() == Hold::COLLECTOR {
         return Err(Status::invalid_argument("a barrier needs a positive time to live, and another ID than gc_worker"));
     }
-    let held = server.store.hold_safe_point(barrier_id.clone().into(), Timestamp(barrier_ts), ttl_seconds);
-    let lowest = held.await.map_err(status)?.lowest().safe_point;
+    let lowest =
+        set_hold(server, keyspace, barrier_id.clone().into(), barrier_ts, ttl_seconds).await?.lowest().safe_point;
     if lowest.0 > barrier_ts {
         let text = format!("the barrier at {barrier_ts} is too late: garbage may be collected up to {lowest} already");
         return Err(Status::failed_precondition(text));
@@ -156,25 +189,25 @@ pub(crate) async fn set_barrier(
 }
 
 pub(crate) async fn delete_barrier(
-    server: &Server,
+    server: &Session<'_>,
     request: pdpb::DeleteGcBarrierRequest,
 ) -> Result<pdpb::DeleteGcBarrierResponse, Status> {
     let header = checked(server, request.header)?;
-    keyspace(request.keyspace_scope)?;
-    let deleted_barrier_info = barriers(&state(server).await?).find(|barrier| barrier.barrier_id == request.barrier_id);
-    server.store.hold_safe_point(request.barrier_id.into(), Timestamp::ZERO, 0).await.map_err(status)?;
+    let keyspace = keyspace(request.keyspace_scope)?;
+    let deleted_barrier_info = barriers(&state(server, keyspace).await?).find(|it| it.barrier_id == request.barrier_id);
+    set_hold(server, keyspace, request.barrier_id.into(), 0, 0).await?;
     Ok(pdpb::DeleteGcBarrierResponse { header, deleted_barrier_info })
 }
 
 pub(crate) async fn describe(
-    server: &Server,
+    server: &Session<'_>,
     request: pdpb::GetGcStateRequest,
 ) -> Result<pdpb::GetGcStateResponse, Status> {
     let header = checked(server, request.header)?;
-    keyspace(request.keyspace_scope)?;
-    let state = state(server).await?;
+    let keyspace = keyspace(request.keyspace_scope)?;
+    let state = state(server, keyspace).await?;
     let gc_state = pdpb::GcState {
-        keyspace_scope: Some(KeyspaceScope { keyspace_id: ALL_KEYSPACES, keyspace_identity: None }),
+        keyspace_scope: Some(KeyspaceScope { keyspace_id: keyspace.unwrap_or(ALL_KEYSPACES), keyspace_identity: None }),
         txn_safe_point: state.announced.0,
         gc_safe_point: state.collected.0,
         gc_barriers: barriers(&state).filter(|_| !request.exclude_gc_barriers).collect(),

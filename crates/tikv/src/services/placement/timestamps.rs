@@ -6,16 +6,16 @@ use kontiki_tikv_api::pdpb;
 use kontiki_txn::Timestamp;
 use tonic::Status;
 
+use crate::access::Session;
 use crate::grpc::{Frame, decode};
 use crate::services::outcome::timestamp;
 use crate::services::placement::header::{checked, ours};
-use crate::shared::Server;
 
 /// What placement hands out at a time.
 const COUNT_MAX: u32 = 1 << 17;
 
 /// Checks a request, and returns its count.
-pub(crate) fn timestamps_wanted(server: &Server, bytes: Bytes) -> Result<u32, Status> {
+pub(crate) fn timestamps_wanted(server: &Session<'_>, bytes: Bytes) -> Result<u32, Status> {
     let pdpb::TsoRequest { header, count } = decode(bytes)?;
     checked(server, header)?;
     if !(1..=COUNT_MAX).contains(&count) {
@@ -27,7 +27,7 @@ pub(crate) fn timestamps_wanted(server: &Server, bytes: Bytes) -> Result<u32, St
 }
 
 /// The finished frames of the responses to requests with these counts.
-pub(crate) async fn hand_out(server: &Server, mut counts: &[u32]) -> Result<Bytes, Status> {
+pub(crate) async fn hand_out(server: &Session<'_>, mut counts: &[u32]) -> Result<Bytes, Status> {
     let mut frames = Vec::with_capacity(counts.len() * 40);
     while !counts.is_empty() {
         let sums = counts.iter().scan(0, |sum, count| {
@@ -48,7 +48,7 @@ pub(crate) async fn hand_out(server: &Server, mut counts: &[u32]) -> Result<Byte
 
 /// There is only one source of timestamps, so a new one is also the lowest of all sources.
 pub(crate) async fn min_timestamp(
-    server: &Server,
+    server: &Session<'_>,
     request: pdpb::GetMinTsRequest,
 ) -> Result<pdpb::GetMinTsResponse, Status> {
     let header = checked(server, request.header)?;
