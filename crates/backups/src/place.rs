@@ -3,15 +3,21 @@
 use std::path::Path;
 use std::sync::Arc;
 
+mod encrypted;
 mod folder;
 mod interface;
 mod s3;
 
 pub use interface::{Listing, PART, Place, Wrong};
-pub use s3::S3Options;
+pub use s3::PlaceOptions;
 
 /// Checks the settings of a place, without changing it. `prefix` is what the names of the flags begin with.
-pub fn open(address: &str, options: &S3Options, prefix: &'static str) -> Result<Arc<dyn Place>, Wrong> {
+pub fn open(address: &str, options: &PlaceOptions, prefix: &'static str) -> Result<Arc<dyn Place>, Wrong> {
+    let place = encrypted::Encrypted::new(open_plain(address, options, prefix)?, &options.age_key_file, prefix);
+    Ok(Arc::new(place.map_err(|problem| Wrong { flag: Some("age-key-file"), problem })?))
+}
+
+fn open_plain(address: &str, options: &PlaceOptions, prefix: &'static str) -> Result<Arc<dyn Place>, Wrong> {
     let wrong = |problem: &str| Wrong { flag: None, problem: problem.to_owned() };
     let address = address.trim();
     match address.split_once("://") {

@@ -24,6 +24,7 @@ pub mod pipes;
 pub mod probe;
 pub mod process;
 pub mod progress;
+pub mod settings;
 pub mod units;
 pub mod url;
 pub mod version;

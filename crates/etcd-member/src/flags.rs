@@ -5,7 +5,7 @@
 //! member would not do what its operator wants, for example join a cluster by discovery.
 
 pub mod complete;
-mod decode;
+
 mod environment;
 mod error;
 mod file;
@@ -13,14 +13,15 @@ mod flag;
 mod former;
 pub mod help;
 mod lookup;
-mod nearest;
+
 mod settings;
 mod table;
 mod tidy;
 mod unused;
 pub mod value;
 mod words;
-mod yaml;
+
+use kontiki_cli::settings::{decode, nearest, yaml};
 
 pub use environment::environment;
 pub use error::FlagError;

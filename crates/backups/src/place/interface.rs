@@ -30,6 +30,16 @@ pub trait Place: Send + Sync + std::fmt::Debug {
     /// The path of a file on this machine, if it is there.
     fn local(&self, path: &str) -> Option<PathBuf>;
 
+    /// The length of the content of a file that is listed with this length.
+    fn length(&self, _path: &str, listed: u64) -> Result<u64, String> {
+        Ok(listed)
+    }
+
+    /// The public keys for which files are encrypted, one in each line.
+    fn recipients(&self) -> &str {
+        ""
+    }
+
     /// Writes a small file.
     fn write(&self, path: &str, mut bytes: &[u8]) -> Result<(), String> {
         let length = bytes.len() as u64;

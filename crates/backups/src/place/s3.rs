@@ -20,7 +20,7 @@ mod xml;
 
 use self::http::{Client, Request, Response};
 use self::xml::{After, Page};
-pub use address::S3Options;
+pub use address::PlaceOptions;
 
 /// The length of a part, unless a file is too large for that.
 const PART_BYTES: u64 = 8 << 20;
@@ -46,7 +46,7 @@ pub struct S3 {
 
 impl S3 {
     /// `address` is `BUCKET/PREFIX`.
-    pub fn open(address: &str, options: &S3Options, flags: &'static str) -> Result<S3, Wrong> {
+    pub fn open(address: &str, options: &PlaceOptions, flags: &'static str) -> Result<S3, Wrong> {
         let (bucket, prefix) = address::read(address, options)?;
         let wrong = |flag, problem: &str| Wrong { flag, problem: problem.to_owned() };
         let ca_file = Some(options.ca_file.trim()).filter(|path| !path.is_empty()).map(PathBuf::from);

@@ -163,6 +163,7 @@ impl Shelf {
             if !is_good || file.ends_with(PART) {
                 backups.unfinished.push((name, format!("{folder}{file}")));
             } else if file.ends_with(SNAPSHOT) {
+                let bytes = self.place.length(&format!("{folder}{file}"), bytes)?;
                 backups.good.push(Backup { name, bytes });
             }
         }

@@ -14,7 +14,7 @@
 
 use std::collections::BTreeMap;
 
-use super::decode::decode;
+use super::decode;
 use super::former::{self, Former};
 use super::lookup::unknown;
 use super::value::Value;

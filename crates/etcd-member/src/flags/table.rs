@@ -277,6 +277,7 @@ const BACKUPS: &[Flag] = &[
         "leader",
         "Who makes backups: the \"leader\", or \"all\" members if each has a folder of its own",
     ),
+    own("backup-age-key-file", Text, "", "Encrypt the backups with the keys in this file, which age-keygen makes"),
     own("backup-s3-endpoint", Text, "", "URL of the storage. Without it: AWS_ENDPOINT_URL, or that of Amazon S3"),
     own("backup-s3-region", Text, "", "Region of the bucket. Without it: AWS_REGION, or us-east-1"),
     own(

@@ -4,7 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use clap::Args;
-use kontiki_backups::place::{self, Place, S3Options, Wrong};
+use kontiki_backups::flags::{self, PlaceArgs};
+use kontiki_backups::place::{Place, PlaceOptions};
 use kontiki_cli::Failure;
 use kontiki_cli::file_kinds::{refuse_ranges_backup, refuse_store_dir};
 use kontiki_etcd_member::flags::Settings;
@@ -15,19 +16,8 @@ pub struct PlaceFlags {
     /// The settings file of a member. It gives the defaults for the place, for S3 and for the flags about the member
     #[arg(long, value_name = "FILE")]
     config_file: Option<String>,
-    /// URL of the storage [default: AWS_ENDPOINT_URL, or that of Amazon S3]
-    #[arg(long, alias = "backup-s3-endpoint", value_name = "URL")]
-    s3_endpoint: Option<String>,
-    /// Region of the bucket [default: AWS_REGION, or us-east-1]
-    #[arg(long, alias = "backup-s3-region", value_name = "REGION")]
-    s3_region: Option<String>,
-    /// Where the bucket's name is in a URL: path, host, or auto for host with Amazon S3 and path otherwise [default:
-    /// auto]
-    #[arg(long, alias = "backup-s3-style", value_name = "STYLE")]
-    s3_style: Option<String>,
-    /// File with the certificate authorities of the storage [default: the system's]
-    #[arg(long, alias = "backup-s3-ca-file", value_name = "FILE")]
-    s3_ca_file: Option<String>,
+    #[command(flatten)]
+    place: PlaceArgs,
 }
 
 /// Where the backups are.
@@ -36,7 +26,7 @@ pub struct Location {
     flag: &'static str,
     /// A folder, or s3://BUCKET/PREFIX.
     pub address: String,
-    options: S3Options,
+    options: PlaceOptions,
     /// The member's settings file, if one was given.
     pub file: Option<Settings>,
 }
@@ -57,12 +47,7 @@ impl PlaceFlags {
                 "the settings file has no backup-to: give the place with --{flag}"
             )));
         }
-        let options = S3Options {
-            endpoint: value(self.s3_endpoint.as_ref(), "backup-s3-endpoint"),
-            region: value(self.s3_region.as_ref(), "backup-s3-region"),
-            style: value(self.s3_style.as_ref(), "backup-s3-style"),
-            ca_file: value(self.s3_ca_file.as_ref(), "backup-s3-ca-file"),
-        };
+        let options = self.place.options(&|key| value(None, key));
         Ok(Location { flag, address: value(address, "backup-to"), options, file })
     }
 }
@@ -72,8 +57,6 @@ impl Location {
     pub fn open(&self, address: &str) -> Result<Arc<dyn Place>, Failure> {
         refuse_store_dir(Path::new(address))?;
         refuse_ranges_backup(Path::new(address))?;
-        place::open(address, &self.options, "").map_err(|Wrong { flag, problem }| {
-            Failure::arguments(format!("--{}: {problem}", flag.unwrap_or(self.flag)))
-        })
+        flags::open(self.flag, address, &self.options)
     }
 }

@@ -5,9 +5,9 @@ use rusty_s3::{Bucket, UrlStyle};
 use super::credentials::variable;
 use crate::place::interface::Wrong;
 
-/// How to reach the storage. An empty text means the default.
+/// How to reach a place. An empty text means the default.
 #[derive(Clone, Debug, Default)]
-pub struct S3Options {
+pub struct PlaceOptions {
     /// Its URL.
     pub endpoint: String,
     /// Its region.
@@ -16,10 +16,12 @@ pub struct S3Options {
     pub style: String,
     /// A file with the authorities that its certificate may come from.
     pub ca_file: String,
+    /// A file with the keys of `age` with which the files are encrypted.
+    pub age_key_file: String,
 }
 
 /// The bucket of `BUCKET/PREFIX`, and the prefix, which is empty or ends with a slash.
-pub fn read(address: &str, options: &S3Options) -> Result<(Bucket, String), Wrong> {
+pub fn read(address: &str, options: &PlaceOptions) -> Result<(Bucket, String), Wrong> {
     let wrong = |flag, problem: &str| Wrong { flag, problem: problem.to_owned() };
     let (name, prefix) = address.split_once('/').unwrap_or((address, ""));
     let is_name = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
@@ -67,7 +69,7 @@ mod tests {
     fn the_style_decides_where_the_name_of_the_bucket_is() {
         let url = |style: &str| {
             let (endpoint, region) = ("https://localhost:9000".to_owned(), "here".to_owned());
-            let options = S3Options { endpoint, region, style: style.to_owned(), ..S3Options::default() };
+            let options = PlaceOptions { endpoint, region, style: style.to_owned(), ..PlaceOptions::default() };
             let (bucket, prefix) = read("shop//a/b/", &options).unwrap();
             bucket.object_url(&prefix).to_string()
         };

@@ -1,0 +1,128 @@
+//! The flags about backups that both stores have: those of a running store, and those of the commands.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_cli::{ConfigError, Failure, value_error};
+
+use crate::place::{self, Place, PlaceOptions, Wrong};
+use crate::time::{milliseconds, span_of};
+
+const OF_S3: [&str; 4] = ["backup-s3-endpoint", "backup-s3-region", "backup-s3-style", "backup-s3-ca-file"];
+const KEY_FILE: &str = "backup-age-key-file";
+const TIMES: [&str; 3] = ["backup-interval", "backup-retention", "backup-changes-interval"];
+
+/// Where and when a store makes backups.
+#[derive(Clone, Debug)]
+pub struct Schedule {
+    pub place: Arc<dyn Place>,
+    /// The time between two backups.
+    pub interval: Duration,
+    /// A backup is removed if it is older than so many milliseconds, and so many newer ones exist. None keeps all.
+    pub retention: Option<(u64, usize)>,
+    /// How often the changes are saved. None saves no changes.
+    pub changes_interval: Option<Duration>,
+}
+
+impl Schedule {
+    /// Checks the flags `--backup-…`. `text` gives the value of a flag or its default. None if there are no backups.
+    pub fn settle(
+        text: &dyn Fn(&str) -> String,
+        is_set: &dyn Fn(&str) -> bool,
+        warnings: &mut Vec<String>,
+    ) -> Result<Option<Schedule>, ConfigError> {
+        let span = |flag| span_of(&text(flag)).map_err(|problem| value_error(flag, problem));
+        let (interval, age, changes) = (span(TIMES[0])?, span(TIMES[1])?, span(TIMES[2])?);
+        if interval < Duration::from_secs(1) {
+            return Err(value_error("backup-interval", "must be at least 1s. For no backups, leave out --backup-to"));
+        }
+        let address = &text("backup-to");
+        let mut unused = |flags: &[&str], reason: &str| {
+            let given = flags.iter().filter(|flag| is_set(flag));
+            warnings.extend(given.map(|flag| format!("--{flag} has no effect, because --backup-to {reason}")));
+        };
+        if address.is_empty() {
+            unused(&[&TIMES[..], &["backup-by", KEY_FILE], &OF_S3].concat(), "is not set");
+            return Ok(None);
+        }
+        let [endpoint, region, style, ca_file] = OF_S3.map(text);
+        let place = place::open(
+            address,
+            &PlaceOptions { endpoint, region, style, ca_file, age_key_file: text(KEY_FILE) },
+            "backup-",
+        );
+        let place = place.map_err(|Wrong { flag, problem }| {
+            let full = OF_S3.into_iter().chain([KEY_FILE]).find(|full| full.strip_prefix("backup-") == flag);
+            value_error(full.unwrap_or("backup-to"), problem)
+        })?;
+        if place.local("").is_some() {
+            unused(&OF_S3, "is a folder");
+        }
+        warnings.extend(place::doubt(address).map(|doubt| format!("--backup-to uses an existing folder, but {doubt}")));
+        let data_dir = Some(text("data-dir")).filter(|dir| !dir.is_empty());
+        if place.local("").zip(data_dir).is_some_and(|(folder, data_dir)| folder.starts_with(data_dir)) {
+            warnings
+                .push("--backup-to is inside --data-dir, so the backups are lost together with the data".to_owned());
+        }
+        if place.local("").is_some_and(|folder| std::path::Path::new(&text(KEY_FILE)).starts_with(folder)) {
+            warnings.push(format!("--{KEY_FILE} is inside --backup-to, so whoever has the backups can read them"));
+        }
+        if !age.is_zero() && age < interval {
+            let [interval, age] = [TIMES[0], TIMES[1]].map(text);
+            warnings.push(format!(
+                "--backup-retention ({age}) is shorter than --backup-interval ({interval}), so only the two newest \
+                 backups are kept. The unit m means minutes, and d days"
+            ));
+        }
+        // One more backup than fit into the time, so that its first moment can be restored, too.
+        let count = usize::try_from(age.as_millis().div_ceil(interval.as_millis()) + 1).unwrap_or(usize::MAX);
+        let retention = (!age.is_zero()).then(|| (milliseconds(age), count));
+        Ok(Some(Schedule {
+            place,
+            interval,
+            retention,
+            changes_interval: Some(changes).filter(|changes| !changes.is_zero()),
+        }))
+    }
+}
+
+/// How a command reaches a place.
+#[derive(clap::Args, Debug)]
+pub struct PlaceArgs {
+    /// URL of the storage [default: AWS_ENDPOINT_URL, or that of Amazon S3]
+    #[arg(long, alias = "backup-s3-endpoint", value_name = "URL")]
+    s3_endpoint: Option<String>,
+    /// Region of the bucket [default: AWS_REGION, or us-east-1]
+    #[arg(long, alias = "backup-s3-region", value_name = "REGION")]
+    s3_region: Option<String>,
+    /// Where the bucket's name is in a URL: path, host, or auto for host with Amazon S3 and path otherwise [default:
+    /// auto]
+    #[arg(long, alias = "backup-s3-style", value_name = "STYLE")]
+    s3_style: Option<String>,
+    /// File with the certificate authorities of the storage [default: the system's]
+    #[arg(long, alias = "backup-s3-ca-file", value_name = "FILE")]
+    s3_ca_file: Option<String>,
+    /// The file from age-keygen with which the backups are encrypted
+    #[arg(long, alias = KEY_FILE, value_name = "FILE")]
+    age_key_file: Option<String>,
+}
+
+impl PlaceArgs {
+    /// `in_file` gives what a settings file has for a flag that is not given.
+    pub fn options(&self, in_file: &dyn Fn(&str) -> String) -> PlaceOptions {
+        let value = |given: &Option<String>, key: &str| given.clone().unwrap_or_else(|| in_file(key));
+        PlaceOptions {
+            endpoint: value(&self.s3_endpoint, OF_S3[0]),
+            region: value(&self.s3_region, OF_S3[1]),
+            style: value(&self.s3_style, OF_S3[2]),
+            ca_file: value(&self.s3_ca_file, OF_S3[3]),
+            age_key_file: value(&self.age_key_file, KEY_FILE),
+        }
+    }
+}
+
+/// Opens the place that a command was given with this flag.
+pub fn open(flag: &str, address: &str, options: &PlaceOptions) -> Result<Arc<dyn Place>, Failure> {
+    place::open(address, options, "")
+        .map_err(|wrong| Failure::arguments(format!("--{}: {}", wrong.flag.unwrap_or(flag), wrong.problem)))
+}

@@ -1,0 +1,273 @@
+//! Encrypts the files of a place in the format of [age](https://age-encryption.org/v1), so that `age --decrypt` opens them.
+//!
+//! Such a file has `.age` after its name, which those who use the place do not see. So a place can have files from before and
+//! after encryption was turned on, and everything that needs only names works without a key.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use age::stream::StreamWriter;
+use age::{DecryptError, Decryptor, Encryptor, IdentityFile, NoCallbacks};
+
+use super::{Listing, PART, Place};
+
+const EXTENSION: &str = ".age";
+/// The content is encrypted in chunks of so many bytes, each followed by a tag. A nonce precedes the first.
+const CHUNK_BYTES: u64 = 64 << 10;
+const TAG_BYTES: u64 = 16;
+const NONCE_BYTES: u64 = 16;
+/// Limit for a file of keys, and for the header of an encrypted file.
+const TEXT_BYTES_MAX: u64 = 1 << 20;
+
+/// A place whose new files are encrypted if there are keys.
+pub struct Encrypted {
+    inner: Arc<dyn Place>,
+    /// The text of the file of keys.
+    keys: Option<String>,
+    recipients: String,
+    /// What the names of the flags begin with.
+    prefix: &'static str,
+    /// True once a list has had a file that is not in the form in which files are written now.
+    is_mixed: AtomicBool,
+    /// The content's length of encrypted files, by their paths and their own lengths.
+    lengths: Mutex<BTreeMap<(String, u64), u64>>,
+}
+
+impl fmt::Debug for Encrypted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Encrypted")
+            .field("inner", &self.inner)
+            .field("recipients", &self.recipients)
+            .finish_non_exhaustive()
+    }
+}
+
+fn parse(keys: &str) -> io::Result<IdentityFile<NoCallbacks>> {
+    IdentityFile::from_buffer(keys.as_bytes())
+}
+
+/// The keys in a file, and their public keys. No error quotes the file.
+fn read_keys(path: &str) -> Result<(String, String), String> {
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(TEXT_BYTES_MAX).read_to_end(&mut bytes));
+    read.map_err(|error| format!("cannot read {path}: {error}. `age-keygen -o {path}` makes a key"))?;
+    let keys: String = kontiki_cli::settings::decode(&bytes).lines().map(|line| format!("{}\n", line.trim())).collect();
+    if keys.lines().any(|line| line.starts_with("age1")) {
+        return Err(format!(
+            "{path} has a public key. Backups are read back after they are written, so give the file that age-keygen made"
+        ));
+    }
+    let wrong =
+        || format!("{path} must have keys as `age-keygen` writes them (AGE-SECRET-KEY-…), without a passphrase");
+    let mut recipients = Vec::new();
+    parse(&keys).map_err(|_| wrong())?.write_recipients_file(&mut recipients).map_err(|_| wrong())?;
+    Ok((keys, String::from_utf8_lossy(&recipients).into_owned()))
+}
+
+impl Encrypted {
+    /// An empty path means no keys.
+    pub fn new(inner: Arc<dyn Place>, key_file: &str, prefix: &'static str) -> Result<Encrypted, String> {
+        let (keys, recipients) = (!key_file.is_empty()).then(|| read_keys(key_file)).transpose()?.unzip();
+        let (is_mixed, lengths) = Default::default();
+        Ok(Encrypted { inner, keys, recipients: recipients.unwrap_or_default(), prefix, is_mixed, lengths })
+    }
+
+    /// The two paths that a file can have, each with true if it is encrypted. That of a new file is first.
+    fn forms(&self, path: &str) -> [(String, bool); 2] {
+        let (file, part) = path.strip_suffix(PART).map_or((path, ""), |file| (file, PART));
+        let (plain, encrypted) = ((path.to_owned(), false), (format!("{file}{EXTENSION}{part}"), true));
+        if self.keys.is_some() { [encrypted, plain] } else { [plain, encrypted] }
+    }
+
+    /// Opens a file as it is stored.
+    fn find(&self, path: &str) -> Result<(Box<dyn Read + '_>, bool), String> {
+        let [usual, other] = self.forms(path);
+        let open = |(path, is_encrypted): (String, bool)| self.inner.read(&path).map(|file| (file, is_encrypted));
+        open(usual)
+            .or_else(|error| if self.is_mixed.load(Relaxed) { open(other).map_err(|_| error) } else { Err(error) })
+    }
+}
+
+impl Place for Encrypted {
+    fn list(&self, folder: &str) -> Result<Listing, String> {
+        let mut listing = self.inner.list(folder)?;
+        for (name, _) in &mut listing.files {
+            let (file, part) = name.strip_suffix(PART).map_or((&name[..], ""), |file| (file, PART));
+            let plain = file.strip_suffix(EXTENSION).map(|file| format!("{file}{part}"));
+            self.is_mixed.fetch_or(plain.is_some() != self.keys.is_some(), Relaxed);
+            if let Some(plain) = plain {
+                *name = plain;
+            }
+        }
+        Ok(listing)
+    }
+
+    fn write_stream(&self, path: &str, from: &mut dyn Read, estimate: u64) -> Result<(), String> {
+        let Some(keys) = &self.keys else { return self.inner.write_stream(path, from, estimate) };
+        let [(path, _), _] = self.forms(path);
+        let mut encrypting = Encrypting::new(keys, from)
+            .map_err(|error| format!("cannot encrypt {}: {error}", self.inner.show(&path)))?;
+        self.inner.write_stream(&path, &mut encrypting, estimate + estimate / CHUNK_BYTES * TAG_BYTES)
+    }
+
+    fn read(&self, path: &str) -> Result<Box<dyn Read + '_>, String> {
+        let (file, is_encrypted) = self.find(path)?;
+        if !is_encrypted {
+            return Ok(file);
+        }
+        let (shown, flag) = (self.inner.show(&format!("{path}{EXTENSION}")), format!("--{}age-key-file", self.prefix));
+        let keys = self.keys.as_ref().ok_or_else(|| format!("{shown} is encrypted: give its key with {flag}"))?;
+        let opened =
+            parse(keys).map_err(DecryptError::Io).and_then(IdentityFile::into_identities).and_then(|identities| {
+                Decryptor::new_buffered(BufReader::new(file))?
+                    .decrypt(identities.iter().map(|it| &**it as &dyn age::Identity))
+            });
+        match opened {
+            Ok(content) => Ok(Box::new(content)),
+            Err(DecryptError::NoMatchingKeys) => {
+                Err(format!("{shown} is encrypted for another key: add that one to {flag}"))
+            }
+            Err(DecryptError::Io(error)) => Err(format!("cannot read {shown}: {error}")),
+            Err(_) => Err(format!("{shown} is damaged: it does not begin like a file of age")),
+        }
+    }
+
+    fn remove(&self, path: &str) -> Result<(), String> {
+        let forms = if self.is_mixed.load(Relaxed) { 2 } else { 1 };
+        self.forms(path).iter().take(forms).try_for_each(|(path, _)| self.inner.remove(path))
+    }
+
+    fn show(&self, path: &str) -> String {
+        // The names of folders have no dot.
+        let is_file = path.rsplit('/').next().is_some_and(|name| name.contains('.'));
+        self.inner.show(
+            if is_file && !self.is_mixed.load(Relaxed) { self.forms(path)[0].0.clone() } else { path.to_owned() }
+                .as_str(),
+        )
+    }
+
+    fn local(&self, path: &str) -> Option<PathBuf> {
+        let is_encrypted = !path.is_empty() && self.inner.local(&format!("{path}{EXTENSION}"))?.exists();
+        self.inner.local(path).filter(|_| !is_encrypted)
+    }
+
+    /// This needs no key. A file that was cut gets some length that its content cannot have had.
+    fn length(&self, path: &str, listed: u64) -> Result<u64, String> {
+        if self.keys.is_none() && !self.is_mixed.load(Relaxed) {
+            return Ok(listed);
+        }
+        let (lengths, key) =
+            (|| self.lengths.lock().unwrap_or_else(PoisonError::into_inner), (path.to_owned(), listed));
+        if let Some(length) = lengths().get(&key) {
+            return Ok(*length);
+        }
+        let (file, is_encrypted) = self.find(path)?;
+        let mut length = listed;
+        if is_encrypted {
+            // The header is text, and its last line begins with three dashes.
+            for line in BufReader::new(file.take(TEXT_BYTES_MAX)).split(b'\n') {
+                let line = line.map_err(|error| format!("cannot read {}: {error}", self.show(path)))?;
+                length = length.saturating_sub(line.len() as u64 + 1);
+                if line.starts_with(b"--- ") {
+                    break;
+                }
+            }
+            length = length.saturating_sub(NONCE_BYTES);
+            length = length.saturating_sub(length.div_ceil(CHUNK_BYTES + TAG_BYTES) * TAG_BYTES);
+        }
+        lengths().insert(key, length);
+        Ok(length)
+    }
+
+    fn recipients(&self) -> &str {
+        &self.recipients
+    }
+}
+
+/// Reads the encrypted form of what another reader has. `age` itself only writes.
+struct Encrypting<'a> {
+    from: &'a mut dyn Read,
+    writer: Option<StreamWriter<Pipe>>,
+    ready: Pipe,
+}
+
+#[derive(Clone, Default)]
+struct Pipe(Rc<RefCell<VecDeque<u8>>>);
+
+impl Write for Pipe {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.borrow_mut().write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl<'a> Encrypting<'a> {
+    fn new(keys: &str, from: &'a mut dyn Read) -> Result<Encrypting<'a>, Box<dyn std::error::Error>> {
+        let (recipients, ready) = (parse(keys)?.to_recipients()?, Pipe::default());
+        let encryptor = Encryptor::with_recipients(recipients.iter().map(|it| &**it as &dyn age::Recipient))?;
+        Ok(Encrypting { from, writer: Some(encryptor.wrap_output(ready.clone())?), ready })
+    }
+}
+
+impl Read for Encrypting<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.ready.0.borrow().is_empty()
+            && let Some(mut writer) = self.writer.take()
+        {
+            if io::copy(&mut (&mut *self.from).take(CHUNK_BYTES), &mut writer)? == 0 {
+                writer.finish()?;
+            } else {
+                self.writer = Some(writer);
+            }
+        }
+        self.ready.0.borrow_mut().read(buffer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use age::secrecy::ExposeSecret;
+
+    use super::super::{PlaceOptions, open};
+
+    #[test]
+    fn files_of_any_length_come_back_only_with_their_key_and_beside_plain_ones() {
+        let dir = tempfile::tempdir().unwrap();
+        let place = |key: Option<&str>| {
+            let file = key.map(|name| dir.path().join(name));
+            if let Some(file) = file.as_ref().filter(|file| !file.exists()) {
+                let key = age::x25519::Identity::generate().to_string();
+                std::fs::write(file, format!("\u{feff}# made on Windows\r\n {} \r\n", key.expose_secret())).unwrap();
+            }
+            let age_key_file = file.map(|file| file.display().to_string()).unwrap_or_default();
+            open(dir.path().join("place").to_str().unwrap(), &PlaceOptions { age_key_file, ..Default::default() }, "")
+                .unwrap()
+        };
+        let (plain, own, other) = (place(None), place(Some("own")), place(Some("other")));
+        plain.write("a/before", b"plain").unwrap();
+        for length in [0, 1, 65_535, 65_536, 65_537, 131_072] {
+            own.write(&format!("a/{length}"), &vec![b's'; length]).unwrap();
+        }
+        for (name, listed) in [&other, &plain, &own].map(|place| place.list("a/").unwrap().files).into_iter().flatten()
+        {
+            let (path, length) = (format!("a/{name}"), name.parse().unwrap_or(5));
+            assert_eq!((own.read_all(&path).unwrap().len() as u64, plain.length(&path, listed)), (length, Ok(length)));
+        }
+        assert!(
+            !std::fs::read(dir.path().join("place/a/65536.age")).unwrap().windows(8).any(|bytes| bytes == b"ssssssss")
+        );
+        assert!(plain.read_all("a/1").unwrap_err().contains("is encrypted: give its key with --age-key-file"));
+        assert!(other.read_all("a/1").unwrap_err().contains("is encrypted for another key"));
+        own.remove("a/before").and_then(|()| plain.remove("a/1")).unwrap();
+        assert_eq!(own.list("a/").unwrap().files.len(), 5);
+    }
+}
