@@ -16,6 +16,9 @@ pub const STORE_COMMANDS: &str =
 /// The first bytes of a backup of the sharded store.
 pub const RANGES_MAGIC: &[u8; 16] = b"kontiki-ranges\n\0";
 
+/// The beginning of the folder that a sharded cluster has in a place for backups.
+pub const RANGES_FOLDER: &str = "ranges-";
+
 /// The first bytes of a file, which contain the header of either kind.
 pub fn start(path: &Path) -> Option<Vec<u8>> {
     let mut start = Vec::new();

@@ -2,7 +2,9 @@
 
 mod decode;
 pub mod nearest;
+mod sources;
 pub mod tidy;
 pub mod yaml;
 
 pub use decode::decode;
+pub use sources::Settings;

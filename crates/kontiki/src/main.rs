@@ -56,7 +56,7 @@ enum Command {
         flags: Vec<String>,
     },
     /// Run one store of a sharded cluster, which TiKV's clients can use
-    Store(Box<store::StoreArgs>),
+    Store(Box<store::StoreLine>),
     /// Show and steer a sharded cluster: its ranges, stores, keys, locks and backups
     Ranges(Box<ranges::RangesArgs>),
     /// Run a whole cluster on this machine, to try things out

@@ -24,6 +24,8 @@ pub const OLDER_COPY_RUNS: u8 = 126;
 pub const RESOLVED_PAST_LOCK: u8 = 140;
 pub const FEED_MISSES_SPLIT: u8 = 141;
 pub const RESOLVED_BEFORE_APPLIED: u8 = 142;
+pub const BACKUP_KEEPS_LATER_VERSIONS: u8 = 143;
+pub const LAYER_MISSES_REMOVAL: u8 = 144;
 
 /// The writes that do not see the versions of their keys with [`LATE_PREWRITE_LOCKS`]: the prewrite that takes the lock,
 /// and the request that could remove it.

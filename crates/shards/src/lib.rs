@@ -7,6 +7,8 @@
 //! simulator runs whole clusters of it from one seed.
 
 mod api;
+#[doc(hidden)]
+pub mod backup;
 mod bug;
 mod client;
 mod clocks;

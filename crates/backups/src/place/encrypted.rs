@@ -245,7 +245,7 @@ mod tests {
         let place = |key: Option<&str>| {
             let file = key.map(|name| dir.path().join(name));
             if let Some(file) = file.as_ref().filter(|file| !file.exists()) {
-                let key = age::x25519::Identity::generate().to_string();
+                let key = age::pq::Identity::generate().to_string();
                 std::fs::write(file, format!("\u{feff}# made on Windows\r\n {} \r\n", key.expose_secret())).unwrap();
             }
             let age_key_file = file.map(|file| file.display().to_string()).unwrap_or_default();

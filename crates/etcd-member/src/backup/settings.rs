@@ -7,7 +7,7 @@ use kontiki_backups::flags::Schedule;
 use kontiki_backups::place::Place;
 
 use super::retention::Retention;
-use crate::flags::{ConfigError, Settings, choice, value_error};
+use crate::flags::{ConfigError, Settings, choice};
 
 /// Where and when a member makes backups.
 #[derive(Clone, Debug)]

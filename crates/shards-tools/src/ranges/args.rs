@@ -2,12 +2,15 @@
 
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum, value_parser};
+use kontiki_backups::flags::PlaceArgs;
 use kontiki_backups::time;
 use kontiki_cli::goflags::duration;
 use kontiki_cli::output::Form;
+use kontiki_cli::settings::Settings;
 use kontiki_cli::units::size;
 use kontiki_txn::Timestamp;
 
@@ -34,17 +37,20 @@ pub struct RangesArgs {
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Options of all commands")]
 pub(super) struct Connection {
-    /// Addresses of stores, separated by commas. One is enough
-    #[arg(long, global = true, env = "KONTIKI_ENDPOINTS", default_value = "127.0.0.1:2379", value_delimiter = ',')]
+    /// Addresses of stores, separated by commas. One is enough [default: 127.0.0.1:2379]
+    #[arg(long, global = true, env = "KONTIKI_ENDPOINTS", value_delimiter = ',')]
     pub endpoints: Vec<String>,
+    /// The settings file of a store. It gives the defaults for the address, the certificates and the place of backups
+    #[arg(long, global = true, env = "KONTIKI_CONFIG_FILE", value_name = "FILE", value_parser = |path: &str| crate::store::read_file(path).map(Arc::new))]
+    pub config_file: Option<Arc<Settings>>,
     /// Use TLS, and trust the authorities in this file
-    #[arg(long, global = true, value_name = "FILE")]
+    #[arg(long, global = true, env = "KONTIKI_CACERT", value_name = "FILE")]
     pub cacert: Option<PathBuf>,
     /// Use TLS with this client certificate
-    #[arg(long, global = true, value_name = "FILE", requires = "key_file")]
+    #[arg(long, global = true, env = "KONTIKI_CERT", value_name = "FILE", requires = "key_file")]
     pub cert: Option<PathBuf>,
     /// The private key of that certificate
-    #[arg(long = "key", global = true, value_name = "FILE", requires = "cert")]
+    #[arg(long = "key", global = true, env = "KONTIKI_KEY", value_name = "FILE", requires = "cert")]
     pub key_file: Option<PathBuf>,
     /// How long a request is tried again
     #[arg(long, global = true, value_name = "TIME", default_value = "20s", value_parser = limit)]
@@ -231,7 +237,10 @@ pub(super) enum Command {
         #[arg(long)]
         by_timestamps: bool,
     },
-    /// Save the whole store as it is at one moment
+    /// Make, list, verify and restore the backups in a folder or in S3, such as those of `kontiki store --backup-to`
+    #[command(subcommand)]
+    Backups(BackupsCommand),
+    /// Save the whole store as it is at one moment, in one file
     Backup {
         /// The file; - is standard output. An earlier file is replaced only when the new one is complete
         file: PathBuf,
@@ -267,6 +276,84 @@ pub(super) enum KeyspaceCommand {
         #[command(flatten)]
         limits: LimitArgs,
     },
+}
+
+#[derive(Subcommand, Debug)]
+pub(super) enum BackupsCommand {
+    /// Make and verify a backup. It saves only what has changed since the last one in the place
+    Now {
+        /// A folder, or s3://BUCKET/PREFIX, to which this command writes [default: the stores write to their --backup-to]
+        #[arg(long, value_name = "PLACE")]
+        to: Option<String>,
+        #[command(flatten)]
+        place: PlaceArgs,
+        /// Save everything again, and use nothing of earlier backups
+        #[arg(long)]
+        full: bool,
+        /// Afterwards remove all but so many of the backups that this command has made
+        #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
+        keep: Option<u64>,
+    },
+    /// List the backups, and the times that can be restored. This needs no cluster
+    List {
+        #[command(flatten)]
+        source: SourceArgs,
+    },
+    /// Read the newest backup and the changes after it. The exit status is 1 if something is damaged or missing
+    Verify {
+        #[command(flatten)]
+        source: SourceArgs,
+        /// Read all backups and changes
+        #[arg(long)]
+        all: bool,
+    },
+    /// Fill an empty cluster, or with --keyspace one keyspace of a cluster that is in use
+    Restore {
+        #[command(flatten)]
+        source: SourceArgs,
+        #[command(flatten)]
+        moment: MomentArgs,
+        #[command(flatten)]
+        keyspace: RestoredKeyspace,
+    },
+}
+
+/// Where backups are read.
+#[derive(Args, Debug)]
+pub(super) struct SourceArgs {
+    /// A folder, or s3://BUCKET/PREFIX [default: the backup-to of --config-file]
+    #[arg(long, value_name = "PLACE")]
+    pub from: Option<String>,
+    /// The ID of the cluster, if several have backups there
+    #[arg(long, value_name = "ID")]
+    pub cluster: Option<u64>,
+    #[command(flatten)]
+    pub place: PlaceArgs,
+}
+
+/// What is restored. By default, the latest state.
+#[derive(Args, Debug)]
+pub(super) struct MomentArgs {
+    /// Transactional keys as they were at this time or timestamp, such as "10m ago" or 2026-03-01T14:05:00Z. Raw keys are those
+    /// of the last backup before it
+    #[arg(long, value_name = "MOMENT", value_parser = moment)]
+    pub time: Option<Timestamp>,
+    /// Only the backup with this number. With --time, it is the one to begin with
+    #[arg(long, value_name = "NUMBER")]
+    pub backup: Option<u64>,
+}
+
+#[derive(Args, Debug)]
+pub(super) struct RestoredKeyspace {
+    /// Restore only this keyspace. The cluster goes on serving the others
+    #[arg(long, value_name = "NAME")]
+    pub keyspace: Option<String>,
+    /// Put its keys into this keyspace, which is created if necessary [default: the same name]
+    #[arg(long, value_name = "NAME", requires = "keyspace")]
+    pub into: Option<String>,
+    /// Delete what that keyspace has now. Stop its clients first
+    #[arg(long, requires = "keyspace")]
+    pub replace: bool,
 }
 
 #[derive(Subcommand, Debug)]
@@ -386,7 +473,7 @@ pub(super) struct WatchArgs {
 }
 
 /// Reads a timestamp or a time. A time stands for the end of its millisecond.
-pub(super) fn moment(text: &str) -> Result<Timestamp, String> {
+pub(crate) fn moment(text: &str) -> Result<Timestamp, String> {
     // Smaller numbers are before 1974, so they were meant as something else.
     match text.trim().parse() {
         Ok(number) if number == 0 || number > 1 << 55 => Ok(Timestamp(number)),

@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use kontiki_cli::Failure;
 use kontiki_cli::probe;
+use kontiki_shards::backup::{CaptureError, Captured};
 use kontiki_shards::health::Health;
 pub use kontiki_shards::health::printable;
 use kontiki_shards::{Client, ClusterStatus, Error, Placement, RangeId, RangeInfo, Request, Response, Service as _};
@@ -20,7 +22,7 @@ use kontiki_tikv::operator::keys::{self, Form};
 use kontiki_tikv::{Introduction, Remote};
 use kontiki_tls::{Connector, ConnectorFiles};
 use kontiki_transport::is_peer_port;
-use kontiki_world::RealClock;
+use kontiki_world::{Entropy as _, RealClock};
 use tokio::time::{timeout, timeout_at};
 
 use super::args::{Connection, KeyFlags, SpanArgs};
@@ -35,8 +37,7 @@ pub struct Cluster {
     pub remote: Arc<Remote>,
     /// The cluster as it was when the command began.
     pub status: ClusterStatus,
-    /// How long a request is tried again.
-    pub time_limit: Duration,
+
     /// The common name in the certificate of this command.
     pub name: Option<String>,
     tls: Option<Arc<Connector>>,
@@ -52,9 +53,12 @@ async fn peer_port(endpoint: &str, tls: Option<&Connector>) -> Option<String> {
 impl Cluster {
     /// Asks all endpoints at the same time and once, so that neither a silent store nor a wrong address takes long.
     pub async fn open(flags: &Connection) -> Result<Cluster, Failure> {
-        let (tls, time_limit) = (connector(flags)?, flags.command_timeout);
+        let (files, endpoints) = (flags.tls_files(), flags.addresses());
+        let (name, time_limit) =
+            (files.cert_file.as_deref().and_then(kontiki_tls::common_name_in), flags.command_timeout);
+        let tls = connector(files)?;
         let mut asking = FuturesUnordered::new();
-        for endpoint in &flags.endpoints {
+        for endpoint in &endpoints {
             let remote = Remote::new(std::slice::from_ref(endpoint), tls.clone());
             let remote = remote.map_err(|error| Failure::arguments(format!("--endpoints: {error}")))?;
             asking.push(async move {
@@ -83,12 +87,11 @@ impl Cluster {
                     // The first response has named all other stores.
                     let remote = Arc::new(remote);
                     let client = Client::new(remote.clone(), Arc::new(RealClock::default())).with_patience(time_limit);
-                    let name = flags.cert.as_deref().and_then(kontiki_tls::common_name_in);
-                    return Ok(Cluster { client, remote, status: *status, time_limit, name, tls });
+                    return Ok(Cluster { client, remote, status: *status, name, tls });
                 }
                 Ok(_) => return Err(unexpected()),
                 // A store has answered, and would refuse this again.
-                Err(Error::Invalid(reason)) if flags.cert.is_some() => return Err(Failure::error(printable(&reason))),
+                Err(Error::Invalid(reason)) if name.is_some() => return Err(Failure::error(printable(&reason))),
                 Err(Error::Unknown(reason)) => failed.push((endpoint, reason)),
                 Err(error) => failed.push((endpoint, error.to_string())),
             }
@@ -186,6 +189,26 @@ impl Cluster {
         }
     }
 
+    /// Lets the stores keep all ranges as they are now.
+    pub async fn capture(&self) -> Result<Captured, Failure> {
+        Captured::take(&self.client, kontiki_world::RealEntropy.draw()).await.map_err(|error| self.not_captured(error))
+    }
+
+    pub fn not_captured(&self, error: CaptureError) -> Failure {
+        match error {
+            CaptureError::Unsteady(key, trouble) => {
+                let key = keys::bound_name(&key, &self.status.keyspaces, "the lowest key");
+                let text = format!("the ranges cannot be read at one moment: the one at {key} has no steady leader");
+                let advice = "`kontiki ranges` shows the state of the cluster. Every range needs a majority. If many ranges move, turn balancing off.";
+                let lines: Vec<String> =
+                    trouble.iter().map(|line| printable(line)).chain([advice.to_owned()]).collect();
+                Failure::error(text).advising(Some(lines.join("\n  ")))
+            }
+            CaptureError::Failed(TxnError::Store(error)) => failed(error),
+            error => Failure::error(printable(&error.to_string())),
+        }
+    }
+
     /// The name of the backup whose restore has not finished, if there is one.
     pub async fn unfinished_restore(&self) -> Result<Option<Bytes>, Failure> {
         Ok(self.settings(restore_mark()).await?.pop().map(|setting| setting.value))
@@ -207,12 +230,50 @@ pub fn restore_mark() -> Span {
     Span::new(RESTORE_MARK, [RESTORE_MARK, &[0]].concat())
 }
 
-fn connector(flags: &Connection) -> Result<Option<Arc<Connector>>, Failure> {
-    if flags.cacert.is_none() && flags.cert.is_none() {
+impl Connection {
+    /// What the settings file has for a flag of a store. Empty if nothing.
+    pub fn setting(&self, flag: &str) -> String {
+        self.config_file.as_ref().map(|file| file.text(flag)).unwrap_or_default()
+    }
+
+    /// The first of these flags that the settings file has.
+    fn first_setting(&self, flags: &[&str]) -> Option<String> {
+        flags.iter().map(|flag| self.setting(flag)).find(|text| !text.is_empty())
+    }
+
+    fn addresses(&self) -> Vec<String> {
+        if !self.endpoints.is_empty() {
+            return self.endpoints.clone();
+        }
+        // The store itself may be the one that is down.
+        let (own, others) = (self.first_setting(&["advertise", "listen"]), self.setting("join"));
+        let others = others
+            .split(',')
+            .filter(|other| !other.is_empty() && Some(*other) != own.as_deref())
+            .map(str::to_owned)
+            .collect();
+        [vec![own.unwrap_or("127.0.0.1:2379".to_owned())], others].concat()
+    }
+
+    /// Those of the flags, or else those with which the store of the settings file calls the others.
+    fn tls_files(&self) -> ConnectorFiles {
+        let uses_tls = !self.setting("cert-file").is_empty();
+        let file = |given: &Option<PathBuf>, flags: &[&str]| {
+            given.clone().or(self.first_setting(flags).filter(|_| uses_tls).map(PathBuf::from))
+        };
+        ConnectorFiles {
+            ca_file: file(&self.cacert, &["cacert", "trusted-ca-file", "peer-trusted-ca-file"]),
+            cert_file: file(&self.cert, &["client-cert-file", "cert-file"]),
+            key_file: file(&self.key_file, &["client-key-file", "key-file"]),
+            ..ConnectorFiles::default()
+        }
+    }
+}
+
+fn connector(files: ConnectorFiles) -> Result<Option<Arc<Connector>>, Failure> {
+    if files.ca_file.is_none() && files.cert_file.is_none() {
         return Ok(None);
     }
-    let (ca_file, cert_file, key_file) = (flags.cacert.clone(), flags.cert.clone(), flags.key_file.clone());
-    let files = ConnectorFiles { ca_file, cert_file, key_file, insecure_skip_verify: false, server_name: None };
     let connector = Connector::for_command_line(files).map_err(|error| Failure::arguments(error.to_string()))?;
     Ok(Some(Arc::new(connector)))
 }

@@ -9,6 +9,7 @@ use kontiki_cli::logging::{LogFlags, LogSettings};
 use kontiki_cli::units::{shown, size, time};
 use kontiki_shards::{Labels, Level, Profile, Settings};
 
+use super::backups::BackupArgs;
 use super::tls::TlsArgs;
 
 const KIB: u64 = 1 << 10;
@@ -31,6 +32,15 @@ To try three stores on this machine, run `kontiki demo --sharded`.";
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub struct StoreArgs {
+    /// Read settings from this file, in YAML or JSON. Its keys are the names of the flags. Each flag is also a variable, such as
+    /// KONTIKI_STORE_DATA_DIR. A flag counts before its variable, and a variable before the file
+    #[arg(long, value_name = "FILE")]
+    pub config_file: Option<String>,
+
+    /// Check the settings and the certificates, and end. The data directory, the ports and the place for backups are not touched
+    #[arg(long)]
+    pub check_config: bool,
+
     /// The directory for the data. It is created if it does not exist
     #[arg(long, default_value = "default.store", value_name = "DIR")]
     pub data_dir: PathBuf,
@@ -53,7 +63,7 @@ pub struct StoreArgs {
     #[arg(long, value_delimiter = ',', value_name = "HOST:PORT")]
     pub join: Vec<String>,
     /// Take the place of a store that has lost its disk. This store gets a new ID, and the old one is drained and removed
-    #[arg(long, value_name = "ID", requires = "join")]
+    #[arg(long, value_name = "ID")]
     pub replace: Option<u64>,
     /// Run even if other stores know that the data directory is an older copy. Acknowledged writes may be lost: use it
     /// for one start, and only if most stores have nothing but such copies
@@ -92,6 +102,9 @@ pub struct StoreArgs {
 
     #[command(flatten, next_help_heading = "Ranges (use the same values for all stores)")]
     pub ranges: RangeArgs,
+    #[command(flatten, next_help_heading = "Backups (use the same values for all stores)")]
+    pub backups: BackupArgs,
+
     #[command(flatten, next_help_heading = "TLS")]
     pub tls: TlsArgs,
     #[command(flatten, next_help_heading = "Logging")]
@@ -164,7 +177,7 @@ pub struct LogArgs {
     #[arg(long)]
     enable_log_rotation: bool,
     /// The size and number of log files, as for `kontiki server`
-    #[arg(long, value_name = "JSON", requires = "enable_log_rotation")]
+    #[arg(long, value_name = "JSON")]
     log_rotation_config_json: Option<String>,
 }
 
@@ -181,6 +194,13 @@ impl StoreArgs {
 
     /// The settings of the store.
     pub fn settings(&self) -> Result<Settings, String> {
+        // These are not left to clap, because the other flag may come from a variable or the file.
+        if self.replace.is_some() && self.join.is_empty() {
+            return Err("--replace needs --join, with the address of a store that runs".to_owned());
+        }
+        if self.log.log_rotation_config_json.is_some() && !self.log.enable_log_rotation {
+            return Err("--log-rotation-config-json needs --enable-log-rotation".to_owned());
+        }
         let (usual, ranges) = (Settings::default(), self.ranges);
         let ticks = usual.engine.raft.election_timeout_ticks;
         let mut engine = usual.engine;
@@ -238,8 +258,8 @@ impl RangeArgs {
 }
 
 impl LogArgs {
-    /// Starts logging for this process.
-    pub fn start(&self) -> Result<(), Box<dyn std::error::Error>> {
+    /// Checks the flags, without opening a file.
+    pub fn settle(&self, warnings: &mut Vec<String>) -> Result<LogSettings, Box<dyn std::error::Error>> {
         let outputs = self.log_outputs.split(',').map(str::trim).filter(|output| !output.is_empty());
         let flags = LogFlags {
             level: &self.log_level,
@@ -247,12 +267,7 @@ impl LogArgs {
             outputs: &outputs.map(str::to_owned).collect::<Vec<_>>(),
             rotation: self.enable_log_rotation.then(|| self.log_rotation_config_json.as_deref().unwrap_or_default()),
         };
-        let mut warnings = Vec::new();
-        LogSettings::settle(flags, &mut warnings)?.start()?;
-        for warning in warnings {
-            tracing::warn!("{warning}");
-        }
-        Ok(())
+        Ok(LogSettings::settle(flags, warnings)?)
     }
 }
 

@@ -15,13 +15,18 @@ use kontiki_tikv::{LIMITS, Limits, ServerOptions, serve_with_limits};
 use tokio::sync::{oneshot, watch};
 
 mod args;
+mod backups;
 mod join;
+mod line;
 mod ports;
 mod tls;
 
 pub use args::{RangeArgs, StoreArgs};
 pub(crate) use args::{keep, label};
 use join::Contacts;
+use kontiki_backups::flags::Schedule;
+pub use line::StoreLine;
+pub(crate) use line::read_file;
 use ports::Ports;
 
 /// Why a store did not start, or why it stopped: a text that says what is wrong, where, and what to do.
@@ -39,8 +44,8 @@ const AFTER_PANIC: &str = "All acknowledged writes are on disk: start the store 
                            it by a new store with an empty data directory, and report this line";
 
 /// Runs a store until a signal or a failure ends it.
-pub fn run(args: &StoreArgs) -> ExitCode {
-    match start(args) {
+pub fn run(line: &StoreLine) -> ExitCode {
+    match start(line) {
         Ok(()) => ExitCode::SUCCESS,
         Err(problem) => {
             eprintln!("kontiki: {problem}");
@@ -54,22 +59,41 @@ pub fn run_words(words: &[String]) -> ExitCode {
     #[derive(Parser)]
     struct Line {
         #[command(flatten)]
-        args: StoreArgs,
+        args: StoreLine,
     }
     run(&Line::parse_from(words).args)
 }
 
-fn start(args: &StoreArgs) -> Result<(), Problem> {
+fn start(line: &StoreLine) -> Result<(), Problem> {
+    let (args, mut warnings) = line.settle()?;
+    let (args, log) = (&args, args.log.settle(&mut warnings)?);
+    let schedule = args.backups.schedule(&args.data_dir, &mut warnings)?;
+    if args.check_config {
+        warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+        return check(args);
+    }
     panics::report_with(AFTER_PANIC);
-    args.log.start()?;
+    log.start()?;
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let runtime = runtime()?;
-    let ended = runtime.block_on(serve(args));
+    let ended = runtime.block_on(serve(args, schedule));
     // A thread may wait for a disk that does not respond. It must not keep the process running.
     runtime.shutdown_timeout(THREADS_TIMEOUT);
     ended
 }
 
-async fn serve(args: &StoreArgs) -> Result<(), Problem> {
+/// Checks what can be checked without touching anything.
+fn check(args: &StoreArgs) -> Result<(), Problem> {
+    args.settings().and_then(|_| args.profile())?;
+    let (secures_clients, secures_peers) = args.tls.are_required();
+    let (_, (_, peer)) = Ports::read(args, secures_clients, secures_peers)?;
+    args.tls.for_clients()?;
+    args.tls.for_peers(std::net::Ipv4Addr::UNSPECIFIED.into(), &peer.host)?;
+    args.join.iter().try_for_each(|address| ports::address("join", address, secures_clients, "cert-file").map(drop))?;
+    Ok(kontiki_cli::output::print(b"The settings are valid.\n")?)
+}
+
+async fn serve(args: &StoreArgs, schedule: Option<Schedule>) -> Result<(), Problem> {
     let mut signals = Signals::listen()?;
     let _ = kontiki_net::raise_open_files_limit(); // a failure is logged, and the store can run with the old limit
     check_file_limit()?;
@@ -101,6 +125,9 @@ async fn serve(args: &StoreArgs) -> Result<(), Problem> {
             None => std::future::pending().await,
         }
     };
+    let client = kontiki_tikv::client(node.store().clone(), server.connector.clone());
+    let backups =
+        schedule.map(|schedule| tokio::spawn(crate::regular::service::run(node.store().clone(), client, schedule)));
     let (close, closing) = oneshot::channel::<()>();
     let limits = Limits { connections_per_address_max: args.max_connections_per_address.get(), ..LIMITS };
     let mut serving =
@@ -120,6 +147,7 @@ async fn serve(args: &StoreArgs) -> Result<(), Problem> {
             return Err(format!("clients can no longer be served at {address}{}", reason.unwrap_or_default()).into());
         }
     };
+    backups.inspect(tokio::task::JoinHandle::abort);
     if !matches!(outcome, Ok(()) | Err(NodeError::Removed { .. })) {
         // Nothing can be saved any more, and the store's threads may wait for the failed disk.
         std::mem::forget(node);
@@ -152,7 +180,7 @@ fn prepare(args: &StoreArgs) -> Result<(NodeOptions, ServerOptions, Option<Arc<C
     let (tls, connector) = args.tls.for_clients()?.unzip();
     let (secures_clients, secures_peers) = args.tls.are_required();
     let ports = Ports::open(args, secures_clients, secures_peers)?;
-    let peer_tls = args.tls.for_peers(&ports.peer)?;
+    let peer_tls = args.tls.for_peers(ports.peer.local.ip(), &ports.peer.url.host)?;
     if args.tls.allow_plaintext {
         tracing::warn!("--allow-plaintext lets in everybody without a certificate: leave it out when all have one");
     }

@@ -21,6 +21,9 @@ pub struct Ports {
     pub peer: Port,
 }
 
+/// The address to listen at, and the one for others.
+pub type Addresses = (Url, Url);
+
 /// The flags of a port.
 struct Side {
     listen: &'static str,
@@ -34,8 +37,8 @@ const PEER: Side =
     Side { listen: "peer-listen", advertise: "peer-advertise", cert: "peer-cert-file", whom: "other stores" };
 
 impl Ports {
-    /// Checks the addresses and opens the ports. The last two arguments say which of them use TLS.
-    pub fn open(args: &StoreArgs, client_tls: bool, peer_tls: bool) -> Result<Ports, String> {
+    /// Checks the addresses of the ports for clients and for other stores. The last two arguments say which of them use TLS.
+    pub fn read(args: &StoreArgs, client_tls: bool, peer_tls: bool) -> Result<(Addresses, Addresses), String> {
         let client = CLIENT.read(&args.listen, args.advertise.as_deref(), client_tls)?;
         let peer = PEER.read(&args.peer_listen, args.peer_advertise.as_deref(), peer_tls)?;
         let overlap = |a: &Url, b: &Url| a.host == b.host || a.is_every_address() || b.is_every_address();
@@ -45,6 +48,12 @@ impl Ports {
         if client.1.has_same_address(&peer.1) {
             return Err("--advertise and --peer-advertise are the same address: each needs its own".to_owned());
         }
+        Ok((client, peer))
+    }
+
+    /// Checks the addresses and opens the ports.
+    pub fn open(args: &StoreArgs, client_tls: bool, peer_tls: bool) -> Result<Ports, String> {
+        let (client, peer) = Ports::read(args, client_tls, peer_tls)?;
         let ports = Ports { client: CLIENT.open(client)?, peer: PEER.open(peer)? };
         if !peer_tls && !ports.peer.local.ip().is_loopback() {
             tracing::warn!(

@@ -7,8 +7,6 @@ use clap::Args;
 use kontiki_shards::PeerTls;
 use kontiki_tls::{Acceptor, Connector, ConnectorFiles, Role, TlsError, TlsFiles, TlsUsage};
 
-use super::ports::Port;
-
 /// The flags for TLS.
 #[derive(Args, Debug)]
 pub struct TlsArgs {
@@ -128,8 +126,8 @@ impl TlsArgs {
         })
     }
 
-    /// Reads the files for other stores. `None` without TLS.
-    pub fn for_peers(&self, port: &Port) -> Result<Option<PeerTls>, String> {
+    /// Reads the files for other stores, to which this one listens and is advertised like this. `None` without TLS.
+    pub fn for_peers(&self, listening: std::net::IpAddr, advertised: &str) -> Result<Option<PeerTls>, String> {
         let cert = ("peer-cert-file", self.peer_cert_file.is_some());
         let key = ("peer-key-file", self.peer_key_file.is_some());
         let trusted = ("peer-trusted-ca-file", self.peer_trusted_ca_file.is_some());
@@ -159,7 +157,7 @@ impl TlsArgs {
         let acceptor = self.acceptor(Role::Peer, files.clone())?;
         let connector = Connector::for_peers(&files).map_err(|error| error.to_string())?;
         let usage = if self.allow_plaintext { TlsUsage::Preferred } else { TlsUsage::Required };
-        let connector = connector.with_usage(usage).for_member_at(port.local.ip(), &port.url.host);
+        let connector = connector.with_usage(usage).for_member_at(listening, advertised);
         Ok(Some(PeerTls { acceptor: Arc::new(acceptor), connector: Arc::new(connector) }))
     }
 }

@@ -49,7 +49,7 @@ impl From<KeyError> for TxnError {
 }
 
 /// The error for a response that does not belong to its request.
-pub(super) fn unexpected() -> Error {
+pub(crate) fn unexpected() -> Error {
     Error::Invalid("the response of the store does not fit the request: check that both have the same version".into())
 }
 

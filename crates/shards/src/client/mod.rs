@@ -17,6 +17,7 @@ mod router;
 mod transaction;
 
 pub use error::TxnError;
+pub(crate) use error::unexpected;
 pub use feed::{Changes, Feed};
 pub use raw::RawClient;
 pub use router::Client;

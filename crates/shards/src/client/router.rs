@@ -225,6 +225,14 @@ impl Client {
         self.clock().now()
     }
 
+    pub(crate) fn timeout(&self) -> Duration {
+        self.timeout
+    }
+
+    pub(crate) async fn pause(&self, time: Duration) {
+        self.clock().sleep_until(self.now() + time).await;
+    }
+
     /// Waits for a future, but not for longer than `timeout`.
     pub(crate) async fn within<F: Future>(&self, timeout: Duration, future: F) -> Option<F::Output> {
         kontiki_world::before(self.clock(), self.now() + timeout, future).await

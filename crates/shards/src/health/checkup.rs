@@ -28,6 +28,8 @@ pub struct Checkup {
     pub unconnected: Vec<StoreId>,
     /// About how many bytes the ranges that it leads have, and how many of them are old versions.
     pub bytes: (u64, u64),
+    /// Why it cannot save backups or changes.
+    pub backup_problems: Vec<String>,
 }
 
 impl Checkup {
@@ -54,6 +56,7 @@ impl Checkup {
         Checkup {
             is_cut_off: !reaches_placement,
             bytes: store.old_versions(),
+            backup_problems: store.backup_status().problems.iter().flatten().cloned().collect(),
             does_disk_hang: store.does_disk_hang(),
             is_disk_full: warnings.contains(&Warning::DiskFull { store: store.id() }),
             unconnected,

@@ -62,7 +62,7 @@ impl Core {
     fn hold(&self, backup: u64) -> Result<(), Error> {
         let led = self.ranges().into_iter().filter_map(|replica| {
             let term = replica.state().led_by(self.id())?.applied.term.0;
-            Some((replica.id, CapturedRange { replica, term, rows: None }))
+            Some((replica.id, CapturedRange { replica, term, rows: None, index: 0 }))
         });
         let captured = Captured { ranges: led.collect(), holds_until: Some(self.now() + HOLD_MAX), used: self.now() };
         let mut backups = lock(&self.backups);
@@ -83,6 +83,7 @@ impl Core {
             let state = range.replica.state();
             // Followers may have shown entries to clients that the leader has not applied.
             let record = state.led_by(self.id()).filter(|_| state.term == range.term && !state.is_held_back);
+            range.index = record.map_or(0, |record| record.applied.index.0);
             range.rows = record.map(|record| (record.descriptor(*id), record.rows(self.storage.view())));
         }
         let is_in_time = captured.holds_until.take_if(|_| self.now() < until).is_some();

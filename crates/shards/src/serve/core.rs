@@ -65,6 +65,7 @@ pub struct Core {
     /// Notified after a round has raised resolved timestamps.
     pub resolved: Notify,
     pub backup_handler: OnceLock<BackupHandler>,
+    pub backup_status: Mutex<crate::backup::Status>,
     /// Only a store on a real disk has this.
     pub are_files_gone: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     /// The connections to the other stores, if they are real.
@@ -86,6 +87,8 @@ pub struct CapturedRange {
     pub replica: Arc<Replica>,
     pub term: u64,
     pub rows: Option<(Descriptor, RangeRows)>,
+    /// The last entry that these rows have.
+    pub index: u64,
 }
 
 /// Something of which there may be only so much at a time.
@@ -140,6 +143,7 @@ impl Core {
             followed: PendingRanges::default(),
             resolved: Notify::new(),
             backup_handler: OnceLock::new(),
+            backup_status: Mutex::default(),
             are_files_gone: OnceLock::new(),
             transport: OnceLock::new(),
             shared,

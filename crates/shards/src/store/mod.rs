@@ -1,5 +1,6 @@
 //! The handle of an open store.
 
+mod backups;
 mod disk;
 mod garbage;
 mod meetings;
@@ -15,8 +16,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use kontiki_engine::{Engine, Inbox};
 use kontiki_world::{Clock, Disk, Entropy};
 use tokio::sync::watch;
@@ -126,13 +125,10 @@ impl Store {
         self.0.call_extended(request).await
     }
 
-    /// Sets what answers [`ExtendedRequest::Backup`]. Only the first handler counts. It must not own a handle of this store, which
-    /// would then never be freed.
-    pub fn handle_backups_with(
-        &self,
-        handler: impl Fn(Bytes) -> BoxFuture<'static, Result<Bytes, Error>> + Send + Sync + 'static,
-    ) {
-        self.0.backup_handler.get_or_init(|| Box::new(handler));
+    /// True if this store leads placement now.
+    #[must_use]
+    pub fn leads_placement(&self) -> bool {
+        self.0.placement.state().led_by(self.id()).is_some()
     }
 
     /// What operators have decided, as far as this store knows.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use kontiki_shards::{Client, Descriptor, Error, Operation, Raw, Space, Span};
+use kontiki_shards::{Client, Descriptor, Error, Operation, Span};
 
 /// Most bounds in one request.
 const BOUNDS_MAX: usize = 64;
@@ -16,8 +16,7 @@ const DOUBTS_MAX: u32 = 3;
 /// A read that succeeds at the leader of any range, and costs next to nothing.
 #[must_use]
 pub fn touch(range: &Descriptor) -> Operation {
-    let spans = vec![range.span.clone()];
-    Operation::Raw(Space::Plain, Raw::Scan { spans, limit: 1, reverse: false, keys_only: true })
+    kontiki_shards::backup::Captured::touch(range)
 }
 
 /// Begins to merge a range into the one before it.

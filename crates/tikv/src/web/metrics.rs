@@ -7,6 +7,7 @@ use kontiki_net::ConnectionCounters;
 use kontiki_net::metrics::{Process, Text};
 use kontiki_shards::{
     ClusterStatus, Counters, DiskStatus, Keyspace, Level, Request, Response, Store, StoreState, StoreStatus, Warning,
+    backup,
 };
 use kontiki_verdict::{State, Verdict};
 
@@ -29,6 +30,7 @@ pub(super) async fn text(server: &Server) -> String {
     );
     let help = "Reads of the past that this store has answered without another one.";
     single(&mut text, "kontiki_store_resolved_reads_total", help, server.store.resolved_reads());
+    backups(&mut text, &server.store.backup_status());
     waiting(&mut text, false);
     warnings(&mut text, &server.store);
     if let Ok(status) = responses::cluster(&server.store).await {
@@ -100,6 +102,30 @@ fn disk(text: &mut Text, disk: &DiskStatus) {
     ] {
         single(text, &format!("kontiki_store_{name}"), help, value);
     }
+}
+
+/// These have the names and meanings that they have in the etcd store.
+fn backups(text: &mut Text, status: &backup::Status) {
+    let pending_ms = Some(status.saved_until_ms)
+        .filter(|ms| *ms > 0)
+        .map_or(0, |ms| kontiki_world::time_of_day_ms().saturating_sub(ms));
+    for (name, help, millis) in [
+        ("interval_seconds", "The time between two backups, or 0 if this store makes none.", status.interval_ms),
+        (
+            "last_success_timestamp_seconds",
+            "When the newest verified backup was taken, or 0 if there is none.",
+            status.last_success_ms,
+        ),
+        ("changes_pending_seconds", "The age of the oldest change that this store may still have to save.", pending_ms),
+    ] {
+        single(text, &format!("kontiki_backup_{name}"), help, millis as f64 / 1e3);
+    }
+    single(
+        text,
+        "kontiki_backup_failures_total",
+        "How often a backup or a file of changes could not be saved.",
+        status.failures,
+    );
 }
 
 fn waiting(text: &mut Text, waits: bool) {

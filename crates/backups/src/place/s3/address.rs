@@ -6,7 +6,7 @@ use super::credentials::variable;
 use crate::place::interface::Wrong;
 
 /// How to reach a place. An empty text means the default.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PlaceOptions {
     /// Its URL.
     pub endpoint: String,

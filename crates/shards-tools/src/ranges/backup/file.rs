@@ -3,7 +3,8 @@
 use std::io::{self, ErrorKind, Read, Write};
 
 use bytes::{Buf as _, BufMut as _, Bytes};
-use kontiki_shards::{Column, Keyspace, Policy, Row, Setting};
+pub use kontiki_shards::backup::Head;
+use kontiki_shards::{Column, Keyspace, Row};
 use kontiki_txn::Timestamp;
 
 const MAGIC: &[u8; 16] = kontiki_cli::file_kinds::RANGES_MAGIC;
@@ -22,28 +23,6 @@ const END: u8 = 6;
 
 /// A column is stored as its place in this list.
 const COLUMNS: [Column; 5] = [Column::Plain, Column::Encoded, Column::Lock, Column::Write, Column::Data];
-
-/// Everything in a backup but its rows.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Head {
-    pub cluster: u64,
-    /// Later than every timestamp in the rows.
-    pub timestamp: Timestamp,
-    pub safe_point: Timestamp,
-    pub keyspaces: Vec<Keyspace>,
-    pub settings: Vec<(Bytes, Bytes)>,
-    /// The starts of all ranges but the first.
-    pub bounds: Vec<Bytes>,
-}
-
-impl Head {
-    /// The policy among its settings.
-    pub fn policy(&self) -> Policy {
-        let setting =
-            |(key, value): &(Bytes, Bytes)| Setting { key: key.clone(), value: value.clone(), ..Setting::default() };
-        Policy::read(&self.settings.iter().map(setting).collect::<Vec<_>>())
-    }
-}
 
 /// The number of rows, and the bytes of their keys and values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,15 +1,14 @@
 //! Backups of a whole sharded store.
 //!
-//! - [`capture`] lets the stores keep their ranges as they are at one moment;
-//! - [`save`](mod@save) copies these into a file, and [`restore`](mod@restore) copies a file into an empty cluster;
+//! - [`save`](mod@save) lets the stores keep their ranges as they are at one moment, and copies these into
+//!   a file, and [`restore`](mod@restore) copies a file into an empty cluster;
 //! - [`mod@file`] has the bytes of that file.
 
-mod capture;
 mod checked;
 mod file;
 mod restore;
 mod save;
 
 pub use checked::{Checked, check};
-pub use restore::restore;
+pub use restore::{Restore, restore};
 pub use save::save;

@@ -3,18 +3,17 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use kontiki_cli::Failure;
 use kontiki_cli::progress::Progress;
-use kontiki_shards::{Descriptor, Operation, Placement, Row, Span, Steer};
+use kontiki_shards::{Decision, Descriptor, Error, Operation, Placement, Policy, Right, Row, Span, Steer};
 use kontiki_tikv::operator::findings::RESTORE_MARK;
 use kontiki_tikv::operator::{keys, reshape};
 
-use super::capture::Captured;
 use super::checked::{Checked, describe, name, refusal};
 use super::file::{Head, Totals};
 use crate::ranges::answer::{Answer, time};
-use crate::ranges::cluster::{Cluster, failed, restore_mark};
+use crate::ranges::cluster::{Cluster, failed, printable, restore_mark};
 
 /// Placement has no compare-and-swap. So a restore that begins writes a setting with this prefix, and goes on only if its
 /// own is the earliest one.
@@ -31,13 +30,83 @@ const REQUEST_BYTES: usize = 1 << 20;
 pub async fn restore(cluster: &Cluster, backup: Checked) -> Result<Answer, Failure> {
     let head = &backup.head;
     let mark = format!("cluster {} at {}, checksum {:08x}", head.cluster, time(head.timestamp), backup.checksum);
-    cluster.ask(Placement::PutSetting(claim(mark.as_bytes()).start, mark.clone().into())).await?;
-    let begun = begin(cluster, head, mark.as_bytes()).await;
-    cluster.ask(Placement::DeleteSettings(claim(mark.as_bytes()))).await?;
-    begun?;
-    let advice = "The restore has not finished. Clients are refused until you run the same command again.";
-    fill(cluster, &backup).await.map_err(|failure| failure.advising(Some(advice.to_owned())))?;
-    Ok(describe(&format!("Restored {}.", name(&backup.path)), &backup.path, head, backup.totals))
+    let unreadable = |fault| refusal(&backup.path, &fault);
+    let mut reader = backup.reader().map_err(unreadable)?;
+    let restore = Restore::begin(cluster, head, &mark).await?;
+    let pages = stream::iter(std::iter::from_fn(|| reader.rows().transpose())).map(|page| page.map_err(unreadable));
+    restore.write(pages, backup.totals.bytes).await?;
+    if reader.checksum() != backup.checksum {
+        return Err(unfinished(Failure::error(format!("{} has changed during the restore", name(&backup.path)))));
+    }
+    let remark = restore.finish().await?;
+    Ok(describe(&format!("Restored {}.{remark}", name(&backup.path)), &backup.path, head, backup.totals))
+}
+
+/// An empty cluster that is being filled. It refuses clients until the restore is finished.
+pub struct Restore<'a> {
+    cluster: &'a Cluster,
+    head: &'a Head,
+}
+
+fn unfinished(failure: Failure) -> Failure {
+    failure.advising(Some(
+        "The restore has not finished. Clients are refused until you run the same command again.".to_owned(),
+    ))
+}
+
+impl<'a> Restore<'a> {
+    /// `mark` names the backup. A restore with the same one takes up the work of another that was interrupted.
+    pub async fn begin(cluster: &'a Cluster, head: &'a Head, mark: &str) -> Result<Restore<'a>, Failure> {
+        cluster.ask(Placement::PutSetting(claim(mark.as_bytes()).start, mark.to_owned().into())).await?;
+        let begun = begin(cluster, head, mark.as_bytes()).await;
+        cluster.ask(Placement::DeleteSettings(claim(mark.as_bytes()))).await?;
+        begun?;
+        prepare(cluster, head).await.map_err(unfinished)?;
+        Ok(Restore { cluster, head })
+    }
+
+    /// Writes rows with about so many bytes, in any order.
+    pub async fn write(&self, pages: impl Stream<Item = Result<Vec<Row>, Failure>>, bytes: u64) -> Result<(), Failure> {
+        let progress = &Progress::of_bytes("Restoring", bytes);
+        pages.try_for_each_concurrent(AT_ONCE, |rows| ingest(self.cluster, rows, progress)).await.map_err(unfinished)
+    }
+
+    /// Opens the cluster. Returns what the user should know about its rights.
+    pub async fn finish(self) -> Result<String, Failure> {
+        let remark = grant_rights(self.cluster, &self.head.policy()).await.map_err(unfinished)?;
+        self.cluster.ask(Placement::DeleteSettings(restore_mark())).await.map_err(unfinished)?;
+        Ok(remark)
+    }
+}
+
+/// The user's own right comes first, because the first one closes the cluster to all others.
+async fn grant_rights(cluster: &Cluster, policy: &Policy) -> Result<String, Failure> {
+    if policy.rights.is_empty() {
+        return Ok(String::new());
+    }
+    let own = cluster.name.clone().map(|name| Decision::Grant(name, Right::Steer));
+    let grants = policy
+        .rights
+        .iter()
+        .flat_map(|(name, rights)| rights.granted().map(|right| Decision::Grant(name.clone(), right)));
+    for (place, grant) in own.into_iter().chain(grants).enumerate() {
+        match cluster.client.decide(&grant).await {
+            Err(Error::Invalid(reason)) if place == 0 => {
+                return Ok(format!(
+                    " Its rights were NOT restored, so every client may do everything: {}.",
+                    printable(&reason)
+                ));
+            }
+            granted => granted.map_err(failed)?,
+        }
+    }
+    let is_new = |name: &&String| policy.rights.get(*name).is_none_or(|rights| !rights.allow(Right::Steer));
+    let own = cluster
+        .name
+        .as_ref()
+        .filter(is_new)
+        .map(|name| format!(" Your certificate {} may steer it, too.", keys::quote(name.as_bytes())));
+    Ok(format!(" Its rights are in force.{}", own.unwrap_or_default()))
 }
 
 /// The setting with which a restore claims the cluster.
@@ -91,36 +160,26 @@ async fn check_empty(cluster: &Cluster, head: &Head) -> Result<(), Failure> {
     if cluster.status.safe_point > head.safe_point {
         return refuse("the safe point of this one was raised beyond that of the backup".to_owned());
     }
-    let captured = Captured::take(cluster).await?;
+    let captured = cluster.capture().await?;
     let first = captured.rows().try_next().await;
     captured.end().await;
-    match first? {
+    match first.map_err(failed)? {
         Some(_) => refuse("this one has keys, or versions of deleted keys".to_owned()),
         None => Ok(()),
     }
 }
 
-async fn fill(cluster: &Cluster, backup: &Checked) -> Result<(), Failure> {
-    let Head { timestamp, safe_point, keyspaces, settings, bounds, .. } = backup.head.clone();
+/// Gives placement what it must know before the rows, and makes the ranges.
+async fn prepare(cluster: &Cluster, head: &Head) -> Result<(), Failure> {
+    let Head { timestamp, safe_point, keyspaces, settings, bounds, .. } = head.clone();
     cluster.steer(Steer::Restore { timestamp, safe_point, keyspaces }).await?;
-    for (key, value) in settings {
+    for (key, value) in settings.into_iter().filter(|(key, _)| !Policy::span_of_rights().contains(key)) {
         cluster.ask(Placement::PutSetting(key, value)).await?;
     }
     let progress = Progress::of_steps("Splits left:");
     reshape::split(&cluster.client, &bounds.into_iter().collect(), |left| progress.reach(left as u64))
         .await
-        .map_err(failed)?;
-    drop(progress);
-
-    let progress = &Progress::of_bytes("Restoring", backup.totals.bytes);
-    let unreadable = |fault| refusal(&backup.path, &fault);
-    let mut reader = backup.reader().map_err(unreadable)?;
-    let pages = stream::iter(std::iter::from_fn(|| reader.rows().transpose())).map(|page| page.map_err(unreadable));
-    pages.try_for_each_concurrent(AT_ONCE, |rows| ingest(cluster, rows, progress)).await?;
-    if reader.checksum() != backup.checksum {
-        return Err(Failure::error(format!("{} has changed during the restore", name(&backup.path))));
-    }
-    cluster.ask(Placement::DeleteSettings(restore_mark())).await.map(drop)
+        .map_err(failed)
 }
 
 /// Writes rows into the ranges that have their keys now.

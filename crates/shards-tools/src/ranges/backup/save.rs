@@ -11,13 +11,13 @@ use kontiki_cli::Failure;
 use kontiki_cli::file_kinds::{is_live_data, is_snapshot};
 use kontiki_cli::pipes::open_stream;
 use kontiki_cli::progress::Progress;
-use kontiki_shards::{Closure, Placement, Policy, Request, Response, Span};
+use kontiki_shards::backup::Captured;
+use kontiki_shards::{Placement, Response};
 use kontiki_txn::Timestamp;
 use kontiki_world::data_dir::directory_of;
 use tempfile::NamedTempFile;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::capture::Captured;
 use super::checked::{describe, name};
 use super::file::{Head, Reader, Totals, Writer};
 use crate::ranges::answer::Answer;
@@ -51,6 +51,12 @@ pub async fn save(cluster: &Cluster, path: &Path) -> Result<Answer, Failure> {
 
     part.as_file().sync_all().map_err(failed)?;
     let mut headline = format!("Saved {}.", name(path));
+    if ["now", "list", "verify", "restore"].iter().any(|word| path.as_os_str() == *word) {
+        headline += &format!(
+            " That is a file. For the regular backups, the command is `kontiki ranges backups {}`.",
+            name(path)
+        );
+    }
     // A refusal would stop the nightly backups of a cluster that was restored, and so has a new ID.
     if let Some(other) = other {
         let kept = PathBuf::from(OsString::from_iter([path.as_os_str(), format!(".cluster-{other}").as_ref()]));
@@ -113,12 +119,12 @@ fn temporary(path: &Path, directory: &Path) -> io::Result<NamedTempFile> {
 }
 
 /// Captures the ranges, and then reads what placement knows.
-async fn begin(cluster: &Cluster) -> Result<(Captured<'_>, Head), Failure> {
+async fn begin(cluster: &Cluster) -> Result<(Captured, Head), Failure> {
     const ATTEMPTS: usize = 3;
     for _ in 0..ATTEMPTS {
         let before = (safe_point(cluster).await?, cluster.client.policy().await.map_err(failed)?.safe_points);
-        let captured = Captured::take(cluster).await?;
-        let head = head(cluster, &captured).await;
+        let captured = cluster.capture().await?;
+        let head = captured.head().await.map_err(|error| cluster.not_captured(error));
         match head {
             Ok(head) if (head.safe_point, head.policy().safe_points) == before => return Ok((captured, head)),
             // The captured ranges may have locks from before the new safe point, whose commits would then be collected.
@@ -139,37 +145,9 @@ async fn safe_point(cluster: &Cluster) -> Result<Timestamp, Failure> {
     }
 }
 
-async fn head(cluster: &Cluster, captured: &Captured<'_>) -> Result<Head, Failure> {
-    let (timestamp, safe_point) = (cluster.client.timestamp().await.map_err(failed)?, safe_point(cluster).await?);
-    // The view of a store can be old, but not after that store has read the settings with a quorum.
-    let (store, _) = captured.ranges[0];
-    let ask = async |request| cluster.client.call_store(store, Request::Placement(request)).await;
-    let (Response::Settings(_, settings), Response::Cluster(status)) = (
-        ask(Placement::Settings(Span::default())).await.map_err(failed)?,
-        ask(Placement::Cluster).await.map_err(failed)?,
-    ) else {
-        return Err(unexpected());
-    };
-    if let Some(closure) = Closure::of(|mark| settings.iter().any(|setting| setting.key == mark)) {
-        return Err(Failure::error(format!("no backup was made, because {closure}")));
-    }
-    Ok(Head {
-        cluster: status.cluster,
-        timestamp,
-        safe_point,
-        keyspaces: status.keyspaces,
-        settings: settings
-            .into_iter()
-            .filter(|setting| !Policy::span_of_stores().contains(&setting.key))
-            .map(|setting| (setting.key, setting.value))
-            .collect(),
-        bounds: captured.ranges.iter().skip(1).map(|(_, range)| range.descriptor.span.start.clone()).collect(),
-    })
-}
-
 async fn copy(
     cluster: &Cluster,
-    captured: &Captured<'_>,
+    captured: &Captured,
     head: &Head,
     file: &File,
     failed: impl Fn(io::Error) -> Failure,
@@ -179,7 +157,7 @@ async fn copy(
     let progress = Progress::of_bytes("Saving", estimate / copies);
     let mut writer = Writer::begin(BufWriter::new(file), head).map_err(&failed)?;
     let mut pages = captured.rows();
-    while let Some(rows) = pages.try_next().await? {
+    while let Some(rows) = pages.try_next().await.map_err(crate::ranges::cluster::failed)? {
         writer.rows(&rows).map_err(&failed)?;
         progress.advance(Totals::of(&rows).bytes);
     }

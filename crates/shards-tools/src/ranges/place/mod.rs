@@ -1,0 +1,37 @@
+//! `backups`: the commands for the backups in a place. They are those of `kontiki backup`, for the sharded store.
+
+mod inspect;
+mod keyspace;
+mod now;
+mod restore;
+mod source;
+
+use kontiki_cli::Failure;
+
+use super::answer::Answer;
+use super::args::{BackupsCommand as Command, Connection};
+use super::cluster::Cluster;
+
+pub async fn run(command: &Command, connection: &Connection) -> Result<Answer, Failure> {
+    match command {
+        Command::Now { to, place, full, keep } => {
+            if to.is_none() && place.options(&|_| String::new()) != Default::default() {
+                return Err(Failure::arguments(
+                    "without --to, the stores use their own settings for S3 and for encryption",
+                ));
+            }
+            let to = to.as_deref().map(|to| (to, place.options(&|key| connection.setting(key))));
+            now::run(&Cluster::open(connection).await?, to, *full, *keep).await
+        }
+        Command::List { source } => inspect::list(source::survey(source, connection).await?).await,
+        Command::Verify { source, all } => inspect::verify(source::survey(source, connection).await?, *all).await,
+        Command::Restore { source, moment, keyspace } => {
+            let chosen = source::choose(source, moment, connection).await?;
+            let cluster = Cluster::open(connection).await?;
+            match &keyspace.keyspace {
+                Some(name) => keyspace::restore(&cluster, chosen, name, keyspace).await,
+                None => restore::run(&cluster, chosen).await,
+            }
+        }
+    }
+}

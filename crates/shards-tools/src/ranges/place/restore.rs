@@ -1,0 +1,42 @@
+//! `backups restore` for a whole cluster.
+
+use kontiki_cli::Failure;
+use kontiki_shards::backup::Contents;
+use kontiki_shards::{Row, Span};
+use kontiki_txn::KeyChange;
+use serde_json::json;
+
+use super::source::{Chosen, in_portions};
+use crate::ranges::answer::{Answer, time};
+use crate::ranges::backup::Restore;
+use crate::ranges::cluster::Cluster;
+
+pub async fn run(cluster: &Cluster, chosen: Chosen) -> Result<Answer, Failure> {
+    let (head, at) = (&chosen.manifest.head, chosen.at);
+    // A time such as "10m ago" is another one in the next attempt, and the user is then told what to repeat.
+    let mark = format!("--cluster {} --backup {} --time {at}", head.cluster, chosen.backup.at);
+    let restore = Restore::begin(cluster, head, &mark).await?;
+    restore.write(chosen.stream(rows), chosen.bytes()).await?;
+    let text = format!("Restored {}{}", chosen.describe(), restore.finish().await?);
+    let (cluster, backup) = (head.cluster.to_string(), chosen.backup.at.to_string());
+    Ok(Answer::new(
+        text,
+        json!({ "cluster": cluster, "backup": backup, "timestamp": at.to_string(), "time": time(at) }),
+    ))
+}
+
+/// The versions keep their timestamps, so their order does not matter, and the past can be read as before.
+fn rows(chosen: &Chosen, send: &mut dyn FnMut(Vec<Row>) -> bool) -> Result<(), String> {
+    let rows_of = |changes: Vec<KeyChange>| changes.iter().flat_map(Contents::rows_of).collect();
+    for contents in chosen.contents(&Span::default()) {
+        let contents = contents?;
+        let goes_on = in_portions(contents.raw_rows().map(Ok), |row| row.key.len() + row.value.len(), send)?
+            && in_portions(contents.changes(chosen.backup.at), KeyChange::bytes, &mut |changes| {
+                send(rows_of(changes))
+            })?;
+        if !goes_on {
+            return Ok(());
+        }
+    }
+    chosen.changes(|changes| send(rows_of(changes)))
+}

@@ -1,0 +1,265 @@
+//! The backups of a running store. Each saves its ranges when it is told to. The leader of placement also decides when a backup is
+//! due, and records the changes. The files decide, so a new leader goes on where they end.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_backups::flags::Schedule;
+use kontiki_backups::time::milliseconds;
+use kontiki_shards::backup::{Order, Outcome, Summary};
+use kontiki_shards::{Client, Error, Store};
+use kontiki_txn::Timestamp;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::layers;
+use super::make::{Plan, make};
+use super::recorder::{READ_INTERVAL, Recorder, Stop};
+use super::retention::Retention;
+use super::shelf::{Shelf, reach};
+
+/// How often a store looks whether it leads.
+const LOOK: Duration = Duration::from_millis(200);
+/// Every store lists the backups at least so often.
+const LIST_INTERVAL: Duration = Duration::from_secs(60);
+/// The pauses after failures grow from the first to the second.
+const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
+/// A call waits so long for its order before it says that the work goes on.
+const CALL: Duration = Duration::from_secs(1);
+/// The outcome of an order is kept so long, in case that its response was lost.
+const OUTCOMES_KEPT: Duration = Duration::from_secs(60);
+/// The places of the two in [`Status::problems`](kontiki_shards::backup::Status).
+const BACKUPS: usize = 0;
+const CHANGES: usize = 1;
+
+/// An order that was begun.
+#[derive(Clone)]
+struct Work {
+    plan: Arc<Plan>,
+    outcome: watch::Receiver<Option<Outcome>>,
+    asked: Instant,
+}
+
+struct Service {
+    store: Store,
+    client: Client,
+    shelf: Shelf,
+    schedule: Schedule,
+    /// By the number of the capture or the order, and that of the range.
+    orders: Mutex<BTreeMap<(u64, u64), Work>>,
+    /// The changes go on without a gap from every backup at or after this timestamp. `None` while they are not recorded.
+    recorded_since: watch::Sender<Option<Timestamp>>,
+}
+
+/// Makes the backups until the future is dropped.
+pub async fn run(store: Store, client: Client, schedule: Schedule) {
+    store.backup_status().interval_ms = milliseconds(schedule.interval);
+    let shelf = Shelf { place: schedule.place.clone(), cluster: store.cluster() };
+    let service = Arc::new(Service {
+        store,
+        client,
+        shelf,
+        schedule,
+        orders: Mutex::default(),
+        recorded_since: watch::Sender::default(),
+    });
+    let weak = Arc::downgrade(&service);
+    service.store.handle_backups_with(move |order| {
+        let service = weak.upgrade().ok_or_else(|| Error::Unavailable("the store is stopping".to_owned()));
+        Box::pin(async move { service?.answer(&order).await })
+    });
+    tokio::join!(service.keep_schedule(), service.keep_recording());
+}
+
+impl Service {
+    fn is_in_charge(&self) -> bool {
+        self.store.leads_placement() && self.store.closure().is_none() && self.store.refusal().is_none()
+    }
+
+    /// Counts and logs a failure, or notes that there is none any more.
+    fn note(&self, subject: usize, problem: Option<String>) {
+        let what = ["The backup has failed", "The changes cannot be saved"][subject];
+        problem.iter().for_each(|problem| tracing::error!(problem, "{}", what.to_lowercase()));
+        let mut status = self.store.backup_status();
+        status.failures += u64::from(problem.is_some());
+        status.problems[subject] = problem.map(|problem| format!("{what}: {}.", problem.trim_end_matches(['.', ' '])));
+    }
+
+    async fn answer(self: Arc<Self>, order: &[u8]) -> Result<Bytes, Error> {
+        let Work { plan, mut outcome, .. } = self.begin(Order::decode(order).map_err(Error::Invalid)?);
+        let ended = timeout(CALL, outcome.wait_for(Option::is_some)).await.ok().and_then(|ended| ended.ok()?.clone());
+        Ok(ended
+            .unwrap_or_else(|| Outcome::Working(plan.progress[0].load(Relaxed), plan.progress[1].load(Relaxed)))
+            .encode())
+    }
+
+    /// Begins an order, unless that was done before.
+    fn begin(self: &Arc<Self>, order: Order) -> Work {
+        let (key, is_full) = match &order {
+            Order::Save(job) => ((job.capture, job.range.id.0), false),
+            Order::Now { number, is_full, .. } => ((*number, 0), *is_full),
+        };
+        let mut orders = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
+        if orders.len().is_power_of_two() {
+            orders.retain(|_, work| work.asked.elapsed() < OUTCOMES_KEPT);
+        }
+        let work = orders.entry(key).or_insert_with(|| {
+            let (plan, (ended, outcome)) =
+                (Arc::new(Plan { is_full, by_stores: true, ..Plan::default() }), watch::channel(None));
+            let (service, work) = (Arc::clone(self), Work { plan: Arc::clone(&plan), outcome, asked: Instant::now() });
+            tokio::spawn(async move {
+                ended.send_replace(Some(service.carry_out(order, &plan).await.unwrap_or_else(Outcome::Failed)))
+            });
+            work
+        });
+        work.asked = Instant::now();
+        work.clone()
+    }
+
+    async fn carry_out(&self, order: Order, plan: &Plan) -> Result<Outcome, String> {
+        match order {
+            Order::Save(job) => {
+                let mark = self
+                    .store
+                    .captured_mark(job.capture, job.range.id)
+                    .ok_or("it has restarted since the backup began")?;
+                layers::save(&self.shelf, &self.client, self.store.id(), *job, Some(mark)).await.map(Outcome::Saved)
+            }
+            Order::Now { keep, .. } => {
+                let made = now(&self.shelf, &self.client, plan, keep).await?;
+                self.store.backup_status().last_success_ms = made.backup.physical();
+                Ok(Outcome::Made(made))
+            }
+        }
+    }
+
+    async fn keep_schedule(&self) {
+        let mut pause = RETRY.0;
+        loop {
+            let (was_in_charge, mut recorded) = (self.is_in_charge(), self.recorded_since.subscribe());
+            let wait = match self.look().await {
+                Ok(wait) => {
+                    self.note(BACKUPS, None);
+                    pause = RETRY.0;
+                    wait.min(LIST_INTERVAL).min(self.schedule.interval)
+                }
+                Err(problem) => {
+                    self.note(BACKUPS, Some(problem));
+                    let wait = pause;
+                    pause = RETRY.1.min(2 * pause).min(self.schedule.interval);
+                    recorded.mark_unchanged();
+                    wait
+                }
+            };
+            let until = Instant::now() + wait;
+            while Instant::now() < until
+                && self.is_in_charge() == was_in_charge
+                && !recorded.has_changed().unwrap_or(false)
+            {
+                sleep_until(until.min(Instant::now() + LOOK)).await;
+            }
+        }
+    }
+
+    /// Makes a backup if one is due. Returns the time until the next one.
+    async fn look(&self) -> Result<Duration, String> {
+        let backups = self.shelf.with(Shelf::backups).await?;
+        self.store.backup_status().last_success_ms = backups.last().map_or(0, |newest| newest.at.physical());
+        // The changes must begin before the backup, or they would not lead on from it.
+        let since = if self.schedule.changes_interval.is_some() {
+            *self.recorded_since.borrow()
+        } else {
+            Some(Timestamp::ZERO)
+        };
+        let is_waiting = since.is_none() && self.store.backup_status().problems[CHANGES].is_none();
+        if !self.is_in_charge() || is_waiting {
+            return Ok(LIST_INTERVAL);
+        }
+        let now = self.client.timestamp().await.map_err(|error| error.to_string())?.physical();
+        let last = backups.iter().rfind(|backup| backup.is_scheduled && Some(backup.at) >= since);
+        let due = last.map_or(0, |last| last.at.physical().saturating_add(milliseconds(self.schedule.interval)));
+        if now < due {
+            return Ok(Duration::from_millis(due - now));
+        }
+        let made =
+            make(&self.shelf, &self.client, &Plan { is_scheduled: true, by_stores: true, ..Plan::default() }).await?;
+        self.store.backup_status().last_success_ms = made.backup.physical();
+        tracing::info!(file = made.file, ranges = made.ranges, bytes = made.written, "saved and verified a backup");
+        let (age, count) = self.schedule.retention.unwrap_or((u64::MAX, usize::MAX));
+        let removal = self.shelf.with(move |shelf| Retention { scheduled: true, age, count }.apply(shelf)).await;
+        removal
+            .map_err(|problem| format!("it is saved, but old ones cannot be removed: {problem}"))
+            .map(|_| Duration::ZERO)
+    }
+
+    async fn keep_recording(&self) {
+        let Some(interval) = self.schedule.changes_interval else { return };
+        let (mut pause, mut has_gap) = (RETRY.0, false);
+        loop {
+            while !self.is_in_charge() {
+                self.note(CHANGES, None);
+                self.store.backup_status().saved_until_ms = 0;
+                sleep(LOOK).await;
+            }
+            let deposed = async {
+                while self.is_in_charge() {
+                    sleep(LOOK).await;
+                }
+            };
+            let stop = tokio::select! {
+                stop = self.record(interval, &mut has_gap, &mut pause) => stop.err(),
+                () = deposed => None,
+            };
+            self.recorded_since.send_if_modified(|since| since.take().is_some());
+            match stop {
+                Some(Stop::Gap) => {
+                    has_gap = true;
+                    self.note(
+                        CHANGES,
+                        Some("some were collected as garbage before, so another backup follows".to_owned()),
+                    );
+                }
+                Some(Stop::Failed(problem)) => self.note(CHANGES, Some(problem)),
+                None => continue,
+            }
+            sleep(pause).await;
+            pause = LIST_INTERVAL.min(2 * pause);
+        }
+    }
+
+    /// Records from where the files end, or from now on if they lead nowhere. It returns only with an error.
+    async fn record(&self, interval: Duration, has_gap: &mut bool, pause: &mut Duration) -> Result<(), Stop> {
+        let (backups, segments) = self.shelf.with(|shelf| Ok((shelf.backups()?, shelf.segments()?))).await?;
+        let newest = backups.iter().rfind(|backup| backup.is_scheduled).filter(|_| !*has_gap);
+        let (since, saved) = match newest {
+            Some(newest) => (newest.at, reach(&segments, newest)),
+            None => self.client.timestamp().await.map(|now| (now, now)).map_err(|error| error.to_string())?,
+        };
+        let mut recorder = Recorder::new(&self.client, saved);
+        loop {
+            let began = Instant::now();
+            self.store.backup_status().saved_until_ms = recorder.safe_until().physical();
+            self.recorded_since.send_if_modified(|known| known.replace(since).is_none());
+            recorder.step(&self.store, &self.client, &self.shelf, interval).await?;
+            self.note(CHANGES, None);
+            (*has_gap, *pause) = (false, RETRY.0);
+            self.store.backup_status().saved_until_ms = recorder.safe_until().physical();
+            sleep_until(began + interval.min(READ_INTERVAL)).await;
+        }
+    }
+}
+
+/// Makes a backup outside the schedule. With `keep`, only so many of this kind stay.
+pub async fn now(shelf: &Shelf, client: &Client, plan: &Plan, keep: Option<u64>) -> Result<Summary, String> {
+    let made = make(shelf, client, plan).await?;
+    let Some(count) = keep.map(|keep| usize::try_from(keep).unwrap_or(usize::MAX)) else { return Ok(made) };
+    let removed = shelf.with(move |shelf| Retention { scheduled: false, age: 0, count }.apply(shelf)).await;
+    Ok(Summary {
+        removed: removed
+            .map_err(|problem| format!("{} is saved, but old backups cannot be removed: {problem}", made.file))?,
+        ..made
+    })
+}

@@ -1,0 +1,60 @@
+//! Joins the flags of a store with its variables and its settings file.
+
+use clap::{ArgMatches, Args, Command, FromArgMatches};
+use kontiki_cli::settings::Settings;
+
+use super::args::StoreArgs;
+
+/// The beginning of the variables. `KONTIKI_` alone belongs to the commands, as in `KONTIKI_ENDPOINTS`.
+const PREFIX: &str = "KONTIKI_STORE_";
+
+/// The command line of `kontiki store`, as it was typed.
+#[derive(Clone, Debug)]
+pub struct StoreLine(ArgMatches);
+
+fn command() -> Command {
+    let mut command = StoreArgs::augment_args(Command::new("store").no_binary_name(true));
+    command.build();
+    command
+}
+
+fn parse(settings: &Settings) -> Result<StoreArgs, String> {
+    let matches = command().try_get_matches_from(settings.words(&command()));
+    matches.and_then(|matches| StoreArgs::from_arg_matches(&matches)).map_err(|error| error.to_string())
+}
+
+impl StoreLine {
+    /// The settings from all sources, and warnings about them.
+    pub fn settle(&self) -> Result<(StoreArgs, Vec<String>), String> {
+        let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
+        let environment: Vec<_> = std::env::vars_os().map(|(key, value)| (text(key), text(value))).collect();
+        let settings = Settings::gather(&command(), &self.0, PREFIX, &environment)?;
+        Ok((parse(&settings)?, settings.warnings))
+    }
+}
+
+/// Reads the settings file of a store, for another command.
+pub fn read_file(path: &str) -> Result<Settings, String> {
+    Settings::of_file(&command(), path)
+}
+
+impl FromArgMatches for StoreLine {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<StoreLine, clap::Error> {
+        Ok(StoreLine(matches.clone()))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        self.0 = matches.clone();
+        Ok(())
+    }
+}
+
+impl Args for StoreLine {
+    fn augment_args(command: Command) -> Command {
+        StoreArgs::augment_args(command)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        StoreArgs::augment_args_for_update(command)
+    }
+}

@@ -1,0 +1,148 @@
+//! The bytes of the files in a place. Each is a header and some compressed blocks.
+
+use std::io::{self, ErrorKind, Read};
+
+use bytes::Bytes;
+use kontiki_txn::KeyChange;
+use serde::{Deserialize, Serialize};
+
+use crate::api::{Column, Keyspace};
+use crate::backup::capture::Head;
+use crate::backup::manifest::Piece;
+use crate::codec;
+
+const MAGIC: &[u8; 16] = b"kontiki-blocks\n\0";
+const FORMAT: u32 = 1;
+/// No block is longer, packed or not. Most have about a megabyte.
+const BLOCK_BYTES_MAX: usize = 256 << 20;
+
+/// A part of a file. New kinds are added at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Block {
+    /// Nothing follows.
+    End,
+    /// The keys of a layer's rows with the digests of their values, or without one for a row that is gone.
+    Digests(Vec<(Column, Bytes, Option<u64>)>),
+    /// The rows themselves. They follow all digests.
+    Rows(Vec<(Column, Bytes, Option<Bytes>)>),
+    /// The beginning of a manifest, and the public keys for which its layers are encrypted.
+    Head(Head, String),
+    Pieces(Vec<Piece>),
+    /// Those of one key are in order.
+    Changes(Vec<KeyChange>),
+    /// The keyspaces after these changes.
+    Keyspaces(Vec<Keyspace>),
+}
+
+impl Block {
+    /// The block as it is stored, without its length and checksum.
+    pub(super) fn pack(&self) -> Vec<u8> {
+        lz4_flex::block::compress_prepend_size(&codec::encode(self))
+    }
+}
+
+/// Makes the bytes of a file. The checksum of each block covers all before it, so one that is missing or moved is noticed.
+#[derive(Debug)]
+pub struct BlockWriter {
+    checksum: u32,
+    /// The bytes that the caller has not taken yet.
+    pub bytes: Vec<u8>,
+}
+
+impl Default for BlockWriter {
+    fn default() -> BlockWriter {
+        let mut bytes = [&MAGIC[..], &FORMAT.to_be_bytes()].concat();
+        let checksum = crc32c::crc32c(&bytes);
+        bytes.extend(checksum.to_be_bytes());
+        BlockWriter { checksum, bytes }
+    }
+}
+
+impl BlockWriter {
+    pub fn add(&mut self, block: &Block) {
+        self.add_packed(&block.pack());
+    }
+
+    pub(super) fn add_packed(&mut self, packed: &[u8]) {
+        self.checksum = crc32c::crc32c_append(self.checksum, packed);
+        self.bytes.extend((packed.len() as u32).to_be_bytes());
+        self.bytes.extend(self.checksum.to_be_bytes());
+        self.bytes.extend_from_slice(packed);
+    }
+
+    /// Returns the last bytes, and the checksum of the file.
+    pub fn finish(mut self) -> (Vec<u8>, u32) {
+        self.add(&Block::End);
+        (self.bytes, self.checksum)
+    }
+}
+
+/// Reads a file. The texts of its errors follow the name of the file.
+pub struct BlockReader<'r> {
+    input: &'r mut dyn Read,
+    checksum: u32,
+}
+
+impl<'r> BlockReader<'r> {
+    pub fn new(input: &'r mut dyn Read) -> Result<BlockReader<'r>, String> {
+        let (mut reader, mut header) = (BlockReader { input, checksum: 0 }, [0; 20]);
+        reader.fill(&mut header)?;
+        reader.checksum = crc32c::crc32c(&header);
+        if !header.starts_with(MAGIC) || reader.number()? != reader.checksum {
+            return Err("is damaged: it does not begin like a file of a backup".to_owned());
+        }
+        if !header.ends_with(&FORMAT.to_be_bytes()) {
+            return Err("has a later format: use a newer kontiki".to_owned());
+        }
+        Ok(reader)
+    }
+
+    /// `None` at the end of a file that is complete.
+    pub fn block(&mut self) -> Result<Option<Block>, String> {
+        let damaged = |what: &str| format!("is damaged: {what}");
+        let (length, stored) = (self.number()? as usize, self.number()?);
+        let mut packed = vec![
+            0;
+            Some(length)
+                .filter(|length| *length <= BLOCK_BYTES_MAX)
+                .ok_or_else(|| damaged("a length is impossible"))?
+        ];
+        self.fill(&mut packed)?;
+        self.checksum = crc32c::crc32c_append(self.checksum, &packed);
+        if stored != self.checksum {
+            return Err(damaged("a checksum is wrong"));
+        }
+        let fits = packed.first_chunk().is_some_and(|size| u32::from_le_bytes(*size) as usize <= BLOCK_BYTES_MAX);
+        let bytes = fits.then(|| lz4_flex::block::decompress_size_prepended(&packed).ok()).flatten();
+        match codec::decode(&bytes.ok_or_else(|| damaged("a block cannot be unpacked"))?, "a block")
+            .map_err(|fault| damaged(&fault.0))?
+        {
+            // Only the end of an encrypted file shows that it was not cut.
+            Block::End if self.input.read(&mut [0]).map_err(unreadable)? == 0 => Ok(None),
+            Block::End => Err(damaged("more bytes follow its end")),
+            block => Ok(Some(block)),
+        }
+    }
+
+    /// The checksum of everything so far.
+    pub fn checksum(&self) -> u32 {
+        self.checksum
+    }
+
+    fn number(&mut self) -> Result<u32, String> {
+        let mut bytes = [0; 4];
+        self.fill(&mut bytes).map(|()| u32::from_be_bytes(bytes))
+    }
+
+    fn fill(&mut self, bytes: &mut [u8]) -> Result<(), String> {
+        self.input.read_exact(bytes).map_err(unreadable)
+    }
+}
+
+fn unreadable(error: io::Error) -> String {
+    match error.kind() {
+        ErrorKind::UnexpectedEof => "is incomplete".to_owned(),
+        ErrorKind::InvalidData => format!("is damaged: {error}"),
+        _ => format!("cannot be read: {error}"),
+    }
+}

@@ -1,0 +1,29 @@
+//! What backups consist of, and how they are made and read, apart from files and schedules (`docs/internals/formats/ranges-place.md`).
+//!
+//! [`Captured`] has all ranges at one moment. A regular backup saves each as a [`Piece`]: the [`Layer`]s of the backup before, and one
+//! more with the rows that differ. The change feed leads from there to any later moment.
+#![allow(missing_docs)]
+
+mod blocks;
+mod capture;
+mod layers;
+mod manifest;
+
+pub use blocks::{Block, BlockReader, BlockWriter};
+pub use capture::{CaptureError, Captured, Head};
+pub use layers::{Contents, Digests, LayerWriter, NewLayer};
+pub use manifest::{Job, Layer, Manifest, Order, Outcome, Piece, Summary};
+
+/// The backups of a cluster, as one of its stores sees them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Status {
+    /// Zero if the store makes none.
+    pub interval_ms: u64,
+    /// The time of day of the newest good one, or zero.
+    pub last_success_ms: u64,
+    pub failures: u64,
+    /// The time of day up to which the changes are saved, or zero if this store does not save them.
+    pub saved_until_ms: u64,
+    /// Why backups, and why changes, cannot be saved at present.
+    pub problems: [Option<String>; 2],
+}
