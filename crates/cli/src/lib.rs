@@ -5,15 +5,18 @@
 //! - Output: [`output`], [`progress`], [`logging`], and a [`Failure`] with its exit code.
 //! - A [`process`] that serves: its threads and signals, its [`panics`], the message to [`notify`] systemd.
 //! - The machine: the [`owner`] of new files, [`disk_speed`], and a [`probe`] of a port.
+//! - Commands for both stores: the [`doctor`], and the arguments to [`inspect`] a data directory.
 //!
 //! This crate is internal to the program `kontiki`: its items can change in any version.
 #![allow(missing_docs, rustdoc::private_intra_doc_links)]
 
 mod config_error;
 pub mod disk_speed;
+pub mod doctor;
 mod failure;
 pub mod file_kinds;
 pub mod goflags;
+pub mod inspect;
 pub mod logging;
 pub mod notify;
 pub mod order;

@@ -2,37 +2,16 @@
 //! something is damaged, and with 2 if the check was not possible.
 
 use std::fmt::Write as _;
-use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::Args;
+use kontiki_cli::inspect::{CheckArgs, DAMAGED, UNKNOWN};
 use kontiki_cli::output::json::{Json, Object};
 use kontiki_cli::output::{Form, print};
 use kontiki_cli::progress::Progress;
 use kontiki_store::{CheckReport, CheckStep, Severity, check};
 
-/// Something is damaged.
-const DAMAGED: u8 = 1;
 /// Length of a block in the state file.
 const BLOCK_BYTES: u64 = 4096;
-/// The check was not possible.
-const UNKNOWN: u8 = 2;
-
-/// Arguments and flags of `check`.
-#[derive(Args)]
-pub struct CheckArgs {
-    /// The data directory of a stopped member
-    dir: PathBuf,
-    /// The directory of its log, if it was started with --wal-dir
-    #[arg(long, value_name = "DIR")]
-    wal_dir: Option<PathBuf>,
-    /// Also say what is lost if this member goes on alone, with --force-new-cluster
-    #[arg(long, conflicts_with = "write_out")]
-    before_force: bool,
-    /// Format of the report
-    #[arg(short, long, default_value = "simple", value_name = "FORM")]
-    write_out: Form,
-}
 
 /// Checks and reports.
 pub fn run(args: &CheckArgs) -> ExitCode {

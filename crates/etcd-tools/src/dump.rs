@@ -1,53 +1,16 @@
 //! `kontiki dump`: prints the log and the state of a stopped member, a line for each record.
 
 use std::io::{self, BufWriter, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 
 use bytes::Bytes;
-use clap::Args;
+use kontiki_cli::inspect::DumpArgs;
 use kontiki_cli::output::gotext;
 use kontiki_cli::output::json::{Json, Object};
 use kontiki_cli::output::{Form, finish};
 use kontiki_cli::progress::Progress;
 use kontiki_store::{DumpRecord, DumpValue, InspectError, KeyFilter, LogFilter, dump_keys, dump_log};
-
-/// Arguments and flags of `dump`.
-#[derive(Args)]
-pub struct DumpArgs {
-    /// The data directory of a stopped member
-    dir: PathBuf,
-    /// Print only the log: every record, in the order in which it was written
-    #[arg(long)]
-    log: bool,
-    /// Print only the keys, as they were at the last checkpoint
-    #[arg(long)]
-    keys: bool,
-    /// The directory of its log, if it was started with --wal-dir
-    #[arg(long, value_name = "DIR")]
-    wal_dir: Option<PathBuf>,
-    /// Only log entries with this index or a later one
-    #[arg(long, default_value_t = 0, hide_default_value = true, value_name = "INDEX")]
-    from: u64,
-    /// Only log entries with this index or an earlier one
-    #[arg(long, default_value_t = u64::MAX, hide_default_value = true, value_name = "INDEX")]
-    to: u64,
-    /// Only log records of this Raft group
-    #[arg(long, value_name = "GROUP")]
-    group: Option<u64>,
-    /// Only keys that begin with this text
-    #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
-    prefix: String,
-    /// Only keys that were last changed in this revision or later
-    #[arg(long, default_value_t = 0, hide_default_value = true, value_name = "REVISION")]
-    min_revision: i64,
-    /// Only keys that were last changed in this revision or earlier
-    #[arg(long, default_value_t = i64::MAX, hide_default_value = true, value_name = "REVISION")]
-    max_revision: i64,
-    /// Format of the lines. In JSON, keys and values are in base64, as with etcdctl
-    #[arg(short, long, default_value = "simple", value_name = "FORM")]
-    write_out: Form,
-}
 
 /// Prints the log, the keys, or both.
 pub fn run(args: &DumpArgs) -> ExitCode {

@@ -22,7 +22,7 @@ mod new_member;
 #[derive(clap::Parser)]
 #[allow(dead_code, reason = "the tests ask only whether a line is accepted, and never read the result")]
 enum Arguments {
-    Check(check::CheckArgs),
+    Check(kontiki_cli::inspect::CheckArgs),
     Ctl(Box<ctl::CtlArgs>),
     Import(Box<import::ImportArgs>),
     Snapshot(Box<ctl::SnapshotArgs>),

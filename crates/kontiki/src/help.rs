@@ -5,12 +5,10 @@ use std::fmt::Write as _;
 use clap::Command;
 
 /// The headings, and the commands under each.
-const GROUPS: [(&str, &[&str]); 4] = [
-    (
-        "Commands for the etcd store",
-        &["server", "ctl", "doctor", "backup", "snapshot", "import", "export", "check", "dump"],
-    ),
+const GROUPS: [(&str, &[&str]); 5] = [
+    ("Commands for the etcd store", &["server", "ctl", "backup", "snapshot", "import", "export"]),
     ("Commands for the sharded store", &["store", "ranges"]),
+    ("Commands for both stores", &["doctor", "check", "dump"]),
     ("Commands to try, measure and learn", &["demo", "playground", "bench", "sim"]),
     ("Commands about this program", &["completion", "man", "version"]),
 ];

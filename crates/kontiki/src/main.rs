@@ -5,6 +5,8 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use kontiki_cli::file_kinds::is_store_dir;
+use kontiki_cli::inspect::{CheckArgs, DumpArgs};
 use kontiki_etcd_member::version;
 use kontiki_etcd_tools::{backup_commands, check, ctl, doctor, dump, export, import};
 use kontiki_lab_bench as bench;
@@ -73,14 +75,14 @@ enum Command {
     Export(Box<export::ExportArgs>),
     /// Examine a machine and a cluster, and report what to do
     ///
-    /// This is for the etcd store. Exit status: 0 if nothing was found, 1 if something was
+    /// Exit status: 0 if nothing was found, 1 if something was
     Doctor(Box<doctor::DoctorArgs>),
-    /// Check the data directory of a stopped member
+    /// Check the data directory of a stopped member or store
     ///
-    /// This is for the etcd store. Exit status: 0 if it is intact, 1 if it is damaged, 2 if it cannot be checked
-    Check(check::CheckArgs),
-    /// Print the log and the state of a stopped member
-    Dump(dump::DumpArgs),
+    /// Exit status: 0 if it is intact, 1 if it is damaged, 2 if it cannot be checked
+    Check(CheckArgs),
+    /// Print the log and the state of a stopped member or store
+    Dump(DumpArgs),
     /// Simulate whole clusters with every kind of fault, and check that no data is lost
     Sim(sim::SimArgs),
     /// Try Raft on simulated clusters, in a browser
@@ -133,8 +135,10 @@ fn run(command: Command) -> ExitCode {
         Command::Backup(args) => backup_commands::run(*args),
         Command::Import(args) => import::run(&args),
         Command::Export(args) => export::run(*args),
-        Command::Doctor(args) => doctor::run(*args),
+        Command::Doctor(args) => doctor::run(*args, ranges::SPECIALIST),
+        Command::Check(args) if is_store_dir(&args.dir) => store::check_dir(&args),
         Command::Check(args) => check::run(&args),
+        Command::Dump(args) if is_store_dir(&args.dir) => store::dump_dir(&args),
         Command::Dump(args) => dump::run(&args),
         Command::Sim(args) => sim::run(&args),
         #[cfg(feature = "playground")]

@@ -44,6 +44,9 @@ pub use client::{Changes, Client, Feed, RawClient, Transaction, TxnError, TxnOpt
 pub use founding::{NextStep, Standing};
 pub use machine::Machine;
 #[cfg(unix)]
+#[doc(hidden)]
+pub use node::stopped;
+#[cfg(unix)]
 pub use node::{Contacts, LocalCluster, LocalService, Node, NodeError, NodeOptions, PeerTls, Waiting};
 pub use service::Service;
 pub use settings::Settings;

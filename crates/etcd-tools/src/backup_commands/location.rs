@@ -7,7 +7,7 @@ use clap::Args;
 use kontiki_backups::flags::{self, PlaceArgs};
 use kontiki_backups::place::{Place, PlaceOptions};
 use kontiki_cli::Failure;
-use kontiki_cli::file_kinds::{refuse_ranges_backup, refuse_store_dir};
+use kontiki_cli::file_kinds::{RANGES_FOLDER, refuse_ranges_backup, refuse_store_dir};
 use kontiki_etcd_member::flags::Settings;
 
 // How to reach the place.
@@ -57,6 +57,19 @@ impl Location {
     pub fn open(&self, address: &str) -> Result<Arc<dyn Place>, Failure> {
         refuse_store_dir(Path::new(address))?;
         refuse_ranges_backup(Path::new(address))?;
-        flags::open(self.flag, address, &self.options)
+        let (place, is_sharded) = (flags::open(self.flag, address, &self.options)?, |name: &str| {
+            name.strip_prefix(RANGES_FOLDER).is_some_and(|id| id.trim_end_matches('/').parse::<u64>().is_ok())
+        });
+        // Both stores may share a place. A command that writes may be the first one of the etcd store there.
+        let folders = if self.flag == "from" {
+            place.list("").map(|listed| listed.folders).unwrap_or_default()
+        } else {
+            Vec::new()
+        };
+        if address.split('/').any(is_sharded) || !folders.is_empty() && folders.iter().all(|name| is_sharded(name)) {
+            let text = format!("{address} has the backups of a sharded store, and this command is for the etcd store");
+            return Err(Failure::error(text).advising(Some("Use `kontiki ranges backups`.".to_owned())));
+        }
+        Ok(place)
     }
 }

@@ -6,10 +6,9 @@ use std::time::Duration;
 use clap::builder::PossibleValuesParser;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
+use kontiki_cli::doctor::finding::KINDS;
 use kontiki_cli::goflags;
 use kontiki_etcd_client::settings::Settings;
-
-use super::finding::KINDS;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -36,7 +35,7 @@ pub struct Options {
     /// The directory of the member's log, if it has one of its own
     #[arg(long, value_name = "DIR")]
     pub wal_dir: Option<PathBuf>,
-    /// A member's settings file. Its directories and certificates are examined, and its addresses are the default for
+    /// The settings file of a member or a store. Its directories and certificates are examined, and its addresses are the default for
     /// --endpoints
     #[arg(long, value_name = "FILE")]
     pub config_file: Option<String>,

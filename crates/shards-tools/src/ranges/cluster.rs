@@ -241,7 +241,7 @@ impl Connection {
         flags.iter().map(|flag| self.setting(flag)).find(|text| !text.is_empty())
     }
 
-    fn addresses(&self) -> Vec<String> {
+    pub fn addresses(&self) -> Vec<String> {
         if !self.endpoints.is_empty() {
             return self.endpoints.clone();
         }
@@ -256,7 +256,7 @@ impl Connection {
     }
 
     /// Those of the flags, or else those with which the store of the settings file calls the others.
-    fn tls_files(&self) -> ConnectorFiles {
+    pub fn tls_files(&self) -> ConnectorFiles {
         let uses_tls = !self.setting("cert-file").is_empty();
         let file = |given: &Option<PathBuf>, flags: &[&str]| {
             given.clone().or(self.first_setting(flags).filter(|_| uses_tls).map(PathBuf::from))

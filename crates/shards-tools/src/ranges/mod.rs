@@ -12,6 +12,7 @@ mod args;
 mod backup;
 mod cluster;
 mod data;
+mod doctor;
 mod keyspaces;
 mod locks;
 mod place;
@@ -29,6 +30,7 @@ use answer::Answer;
 pub use args::RangesArgs;
 use args::{AccessCommand, Command, KeyspaceCommand, Switch};
 use cluster::Cluster;
+pub use doctor::SPECIALIST;
 use kontiki_cli::Failure;
 
 /// Runs a command. Returns the exit code.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use kontiki_cli::Failure;
 use kontiki_cli::output::gotext;
 use kontiki_cli::progress::Progress;
-use kontiki_shards::{ClusterStatus, Placement, RangeId, RangeInfo, Span, Steer, StoreId, StoreState};
+use kontiki_shards::{ClusterStatus, Descriptor, Placement, RangeId, RangeInfo, Span, Steer, StoreId, StoreState};
 use kontiki_tikv::operator::findings::{self, Finding, count};
 use kontiki_tikv::operator::keys::Form;
 use kontiki_tikv::operator::{drain, reshape};
@@ -42,6 +42,22 @@ async fn until(
         tokio::time::sleep(POLL).await;
     }
     Ok(true)
+}
+
+/// Ends the wait for a change of a range that has lost its majority, or that needs a store which is down.
+async fn check_possible(
+    cluster: &Cluster,
+    what: &str,
+    range: &Descriptor,
+    needed: Option<StoreId>,
+) -> Result<(), Failure> {
+    let status = cluster.current().await?;
+    let reason = match needed.filter(|store| !findings::is_up(&status, *store)) {
+        Some(store) => format!("store {store} is down"),
+        None if !findings::has_majority(&status, range) => format!("range {} has no majority", range.id),
+        None => return Ok(()),
+    };
+    Err(Failure::error(format!("{what} cannot finish, because {reason}")).advising(Some(obstacles(&status))))
 }
 
 /// What may be in the way of a change.
@@ -88,7 +104,10 @@ pub async fn merge(cluster: &Cluster, id: RangeId, wait: Wait) -> Result<Answer,
     let is_done = until(cluster, wait, "the merge", async || {
         progress.reach(began.elapsed().as_secs());
         let found = cluster.find(Placement::Locate(range.span.start.clone())).await?;
-        owner = found.map_or(id, |found| found.descriptor.id);
+        owner = found.as_ref().map_or(id, |found| found.descriptor.id);
+        if let Some(found) = found.filter(|_| owner == id) {
+            check_possible(cluster, "the merge", &found.descriptor, None).await?;
+        }
         Ok(owner != id)
     });
     let is_done = is_done.await?;
@@ -97,19 +116,23 @@ pub async fn merge(cluster: &Cluster, id: RangeId, wait: Wait) -> Result<Answer,
     Ok(outcome(is_done, format!("Range {id} is now part of range {owner}."), begun, json))
 }
 
-/// Waits until a range is as it should be.
+/// Waits until a range is as it should be, as long as the store that is `needed` for that is up.
 async fn until_range(
     cluster: &Cluster,
     id: RangeId,
     wait: Wait,
-    what: &str,
+    (what, needed): (&str, StoreId),
     is_done: impl Fn(&RangeInfo) -> bool,
 ) -> Result<bool, Failure> {
     let (progress, began) = (Progress::of_steps("Waiting, seconds:"), Instant::now());
     until(cluster, wait, what, async || {
         progress.reach(began.elapsed().as_secs());
         let merged = || Failure::error(format!("range {id} has been merged into another one meanwhile"));
-        Ok(is_done(&cluster.find(Placement::Range(id)).await?.ok_or_else(merged)?))
+        let range = cluster.find(Placement::Range(id)).await?.ok_or_else(merged)?;
+        if !is_done(&range) {
+            check_possible(cluster, what, &range.descriptor, Some(needed)).await?;
+        }
+        Ok(is_done(&range))
     })
     .await
 }
@@ -126,7 +149,7 @@ pub async fn move_replica(
     cluster.store(to)?;
     cluster.steer(Steer::Move { range, from, to }).await?;
     let has_moved = |now: &RangeInfo| now.descriptor.voters.contains(&to) && !now.descriptor.has(from);
-    let is_done = until_range(cluster, range, wait, "the move", has_moved).await?;
+    let is_done = until_range(cluster, range, wait, ("the move", to), has_moved).await?;
     let text = |verb: &str| format!("The replica of range {range} {verb} from store {from} to store {to}.");
     Ok(outcome(is_done, text("has moved"), text("is moving"), json!({ "range": range, "from": from, "to": to })))
 }
@@ -135,7 +158,8 @@ pub async fn lead(cluster: &Cluster, range: RangeId, store: StoreId, wait: Wait)
     cluster.range(range).await?;
     cluster.store(store)?;
     cluster.steer(Steer::Lead(range, store)).await?;
-    let is_done = until_range(cluster, range, wait, "the change of leader", |now| now.leader == Some(store)).await?;
+    let is_done =
+        until_range(cluster, range, wait, ("the change of leader", store), |now| now.leader == Some(store)).await?;
     let text = |verb: &str| format!("Store {store} {verb} range {range}.");
     Ok(outcome(is_done, text("leads"), text("is taking over"), json!({ "range": range, "leader": store })))
 }

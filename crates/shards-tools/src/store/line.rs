@@ -18,7 +18,7 @@ fn command() -> Command {
     command
 }
 
-fn parse(settings: &Settings) -> Result<StoreArgs, String> {
+pub fn parse(settings: &Settings) -> Result<StoreArgs, String> {
     let matches = command().try_get_matches_from(settings.words(&command()));
     matches.and_then(|matches| StoreArgs::from_arg_matches(&matches)).map_err(|error| error.to_string())
 }
@@ -36,6 +36,18 @@ impl StoreLine {
 /// Reads the settings file of a store, for another command.
 pub fn read_file(path: &str) -> Result<Settings, String> {
     Settings::of_file(&command(), path)
+}
+
+/// True if a settings file, which may have errors, has a key that only a store knows.
+pub fn is_its_file(path: &str) -> bool {
+    let keys = ["listen", "advertise", "peer-listen", "peer-advertise", "join", "zone", "gc-keep"];
+    let text = kontiki_cli::settings::decode(&std::fs::read(path).unwrap_or_default());
+    let key = |part: &str| {
+        part.split_once(':')
+            .map(|(key, _)| key.trim().trim_matches(['"', '\'', '-']).to_ascii_lowercase().replace('_', "-"))
+    };
+    let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+    lines.flat_map(|line| line.split([',', '{'])).filter_map(key).any(|key| keys.contains(&&key[..]))
 }
 
 impl FromArgMatches for StoreLine {

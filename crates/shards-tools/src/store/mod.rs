@@ -16,6 +16,7 @@ use tokio::sync::{oneshot, watch};
 
 mod args;
 mod backups;
+mod inspect;
 mod join;
 mod line;
 mod ports;
@@ -23,10 +24,11 @@ mod tls;
 
 pub use args::{RangeArgs, StoreArgs};
 pub(crate) use args::{keep, label};
+pub use inspect::{check_dir, dump_dir};
 use join::Contacts;
 use kontiki_backups::flags::Schedule;
 pub use line::StoreLine;
-pub(crate) use line::read_file;
+pub(crate) use line::{is_its_file, read_file};
 use ports::Ports;
 
 /// Why a store did not start, or why it stopped: a text that says what is wrong, where, and what to do.
@@ -70,7 +72,7 @@ fn start(line: &StoreLine) -> Result<(), Problem> {
     let schedule = args.backups.schedule(&args.data_dir, &mut warnings)?;
     if args.check_config {
         warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
-        return check(args);
+        return Ok(check(args).map(|()| kontiki_cli::output::print(b"The settings are valid.\n"))??);
     }
     panics::report_with(AFTER_PANIC);
     log.start()?;
@@ -90,7 +92,14 @@ fn check(args: &StoreArgs) -> Result<(), Problem> {
     args.tls.for_clients()?;
     args.tls.for_peers(std::net::Ipv4Addr::UNSPECIFIED.into(), &peer.host)?;
     args.join.iter().try_for_each(|address| ports::address("join", address, secures_clients, "cert-file").map(drop))?;
-    Ok(kontiki_cli::output::print(b"The settings are valid.\n")?)
+    Ok(())
+}
+
+/// The same for a settings file alone.
+pub(crate) fn check_file(path: &str) -> Result<(), String> {
+    let args = line::parse(&read_file(path)?)?;
+    args.backups.schedule(&args.data_dir, &mut Vec::new())?;
+    check(&args).map_err(|problem| problem.to_string())
 }
 
 async fn serve(args: &StoreArgs, schedule: Option<Schedule>) -> Result<(), Problem> {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::findings::duration;
 use crate::{Client, Error, Request, Store, StoreId, StoreState, Warning};
 use futures_util::future::{join, join_all};
 use serde::{Deserialize, Serialize};
@@ -10,6 +11,8 @@ use serde::{Deserialize, Serialize};
 const TIMEOUT: Duration = Duration::from_millis(900);
 /// A store tries the ports of so many others, so that the work grows no faster than the cluster.
 const TRIED_MAX: usize = 4;
+/// A backup may take so long, beyond two intervals.
+const BACKUP_GRACE_MS: u64 = 600_000;
 
 /// The state of a store at this moment. New fields are added with a default, because it travels as JSON.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -30,6 +33,8 @@ pub struct Checkup {
     pub bytes: (u64, u64),
     /// Why it cannot save backups or changes.
     pub backup_problems: Vec<String>,
+    /// True if it has a schedule for backups.
+    pub has_backups: bool,
 }
 
 impl Checkup {
@@ -51,12 +56,27 @@ impl Checkup {
             let still = store.unconnected();
             unconnected.retain(|other| still.contains(other));
         }
+        let backups = store.backup_status().clone();
+        // A backup that hangs reports no failure.
+        let age = store
+            .time_of_day_ms()
+            .filter(|_| backups.last_success_ms > 0 && store.leads_placement())
+            .map(|now| now.saturating_sub(backups.last_success_ms));
+        let overdue = age.filter(|age| *age > backups.interval_ms.saturating_mul(2).saturating_add(BACKUP_GRACE_MS));
+        let overdue = overdue.map(|age| {
+            format!(
+                "The newest backup is {} old, but one is due every {}.",
+                duration(age),
+                duration(backups.interval_ms)
+            )
+        });
         let (warnings, words) = (store.warnings(), |warning: &Warning| (warning.what(), warning.advice()));
         let refuses = |warning: &&Warning| matches!(warning, Warning::DiskFull { .. } | Warning::RefusesClients { .. });
         Checkup {
             is_cut_off: !reaches_placement,
             bytes: store.old_versions(),
-            backup_problems: store.backup_status().problems.iter().flatten().cloned().collect(),
+            backup_problems: backups.problems.iter().flatten().cloned().chain(overdue).collect(),
+            has_backups: backups.interval_ms > 0,
             does_disk_hang: store.does_disk_hang(),
             is_disk_full: warnings.contains(&Warning::DiskFull { store: store.id() }),
             unconnected,

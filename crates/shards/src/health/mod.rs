@@ -54,6 +54,8 @@ pub struct Health {
     pub survival: Vec<Survival>,
     /// About how many bytes of one replica of all ranges are old versions.
     pub old_bytes: u64,
+    /// True if a store has a schedule for backups.
+    pub has_backups: bool,
 }
 
 impl Health {
@@ -250,7 +252,17 @@ fn conclude(
     let add = |(all, old): (u64, u64), it: &Checkup| (all.saturating_add(it.bytes.0), old.saturating_add(it.bytes.1));
     let bytes = checkups.values().fold((0, 0), add);
     found.extend(findings::old_versions(&status, &policy, bytes));
-    Health { conditions, verdict: judge(&seen), findings: found, status, ranges, policy, survival, old_bytes: bytes.1 }
+    Health {
+        conditions,
+        verdict: judge(&seen),
+        findings: found,
+        status,
+        ranges,
+        policy,
+        survival,
+        old_bytes: bytes.1,
+        has_backups: checkups.values().any(|checkup| checkup.has_backups),
+    }
 }
 
 /// What only asking a store shows.

@@ -117,7 +117,7 @@ fn refuse_content(path: &Path, names: &[String]) -> Result<(), NodeError> {
     Err(NodeError::Directory(format!("data directory {} {problem}", path.display())))
 }
 
-fn read_identity(dir: &Path) -> Result<Option<Identity>, NodeError> {
+pub fn read_identity(dir: &Path) -> Result<Option<Identity>, NodeError> {
     let path = dir.join(IDENTITY);
     let decoded = match fs::metadata(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
@@ -136,7 +136,7 @@ fn read_identity(dir: &Path) -> Result<Option<Identity>, NodeError> {
 }
 
 /// Refuses a store that was removed, or that has lost a part of its data.
-fn check_data(dir: &Path, identity: &Identity) -> Result<(), NodeError> {
+pub fn check_data(dir: &Path, identity: &Identity) -> Result<(), NodeError> {
     if let Some(store) = identity.store.filter(|_| identity.removed) {
         return Err(NodeError::Removed { store, dir: dir.to_owned() });
     }

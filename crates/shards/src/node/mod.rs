@@ -5,7 +5,7 @@
 //!    had a store at its address.
 //! 3. [`running`] opens the data and starts the engine. [`peers`] keeps the connections in line with placement.
 //!
-//! [`local`] starts a whole cluster in one process.
+//! [`local`] starts a whole cluster in one process, and [`stopped`] reads the directory of a store that does not run.
 
 mod directory;
 mod error;
@@ -18,6 +18,7 @@ mod options;
 mod peers;
 mod reception;
 mod running;
+pub mod stopped;
 #[cfg(test)]
 mod tests;
 

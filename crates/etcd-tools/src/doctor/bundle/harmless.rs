@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
+use kontiki_cli::doctor::certificates::Origin;
 use kontiki_cli::url::Url;
 use kontiki_etcd_member::flags::value::Value;
 use serde_json::Value as Json;
 
 use super::super::look::Seen;
-use super::super::look::certificates::Origin;
 
 /// Replaces what was left out.
 pub const LEFT_OUT: &str = "(left out)";

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom};
 
+use kontiki_cli::doctor::words::printable;
 use serde_json::{Map, Value};
 
-use super::super::words::printable;
 use super::harmless::{Harmless, LEFT_OUT, is_id, is_number};
 
 /// So much of the end of the log is taken.

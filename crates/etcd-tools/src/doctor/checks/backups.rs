@@ -1,7 +1,8 @@
 //! Whether scheduled backups happen.
 
-use super::super::finding::{Finding, Found};
-use super::super::words::span;
+use kontiki_cli::doctor::finding::{Finding, Found};
+use kontiki_cli::doctor::words::span;
+
 use super::case::Case;
 
 /// Seconds that a backup may take, beyond two intervals.

@@ -3,6 +3,7 @@
 use std::hash::{BuildHasher as _, RandomState};
 
 use kontiki_api::rpc::{RangeRequest, StatusResponse};
+use kontiki_cli::doctor::words::{shell, shell_path};
 use kontiki_cli::output::gotext;
 use kontiki_etcd_client::keys::prefix_end;
 use kontiki_etcd_client::settings::Settings;
@@ -10,7 +11,6 @@ use kontiki_etcd_client::settings::Settings;
 use super::super::args::Options;
 use super::super::look::Cluster;
 use super::super::look::member::Visit;
-use super::super::words::{shell, shell_path};
 use crate::health::judge::judge;
 use crate::health::report::{Report, Role};
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kontiki_api::rpc::RangeRequest;
+use kontiki_cli::doctor::finding::{Finding, Found};
 
-use super::super::finding::{Finding, Found};
 use super::super::look::member::Visit;
 use super::super::look::traffic::{Ranking, Traffic};
 use super::case::Case;

@@ -1,11 +1,13 @@
 //! The health of each member: its disk, its speed, its links to the others, its clock and its open files.
 
-use super::super::finding::{Finding, Found};
+use kontiki_cli::doctor::disks::{OPEN_FILES_MIN, raise_open_files};
+use kontiki_cli::doctor::finding::{Finding, Found};
+use kontiki_cli::doctor::words::span;
+
 use super::super::look::member::Visit;
 use super::super::look::metrics::{Histogram, label};
-use super::super::words::span;
 use super::case::Case;
-use super::machine::{FASTER_DISK, OPEN_FILES_MIN, RAISE_OPEN_FILES};
+use super::machine::MEMBER;
 use crate::health::report::Role;
 
 const SYNCS: &str = "etcd_disk_wal_fsync_duration_seconds";
@@ -56,7 +58,7 @@ fn disk(case: &Case<'_>, visit: &Visit, name: &str, found: &mut Found) {
     if let Some(how) = slow_syncs(case, visit) {
         let hand_over = case.hand_over(visit, |other| slow_syncs(case, other).is_none());
         let first = if hand_over.is_some() { "make another member the leader. Then " } else { "" };
-        let finding = Finding::new("slow-disk", format!("{name}: {how}"), format!("{first}{FASTER_DISK}"));
+        let finding = Finding::new("slow-disk", format!("{name}: {how}"), format!("{first}{}", MEMBER.faster_disk));
         found.add(finding.run(hand_over).run(["iostat -x 1 5".into()]));
     }
 }
@@ -126,11 +128,11 @@ fn open_files(visit: &Visit, name: &str, found: &mut Found) {
     if open >= 0.8 * (limit - FILES_RESERVED).max(limit / 2.0) {
         let what =
             format!("{name} has {open} files and connections open, and refuses clients before it reaches {limit}");
-        let advice = format!("look for a client that leaks connections, or {RAISE_OPEN_FILES}");
+        let advice = format!("look for a client that leaks connections, or {}", raise_open_files(MEMBER));
         found.add(Finding::new("open-files-nearly-used", what, advice).run(["ss -tn state established".into()]));
     } else if limit < OPEN_FILES_MIN as f64 {
         let what = format!("{name} may open only {limit} files and connections");
-        found.add(Finding::new("open-files-low", what, RAISE_OPEN_FILES));
+        found.add(Finding::new("open-files-low", what, raise_open_files(MEMBER)));
     }
 }
 

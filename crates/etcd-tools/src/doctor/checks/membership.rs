@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::super::finding::{Finding, Found, MemberLine};
+use kontiki_cli::doctor::finding::{Finding, Found, MemberLine};
+use kontiki_cli::doctor::words::{counted, shell};
+
 use super::super::look::member::Visit;
 use super::super::look::traffic::NotCounted;
-use super::super::words::{counted, shell};
 use super::case::Case;
 use crate::health::report::{self, Role, Subject};
 

@@ -2,7 +2,7 @@
 
 mod backups;
 mod case;
-mod certificates;
+
 mod load;
 mod machine;
 mod members;
@@ -13,15 +13,17 @@ pub use case::Audience;
 
 use self::case::Case;
 use super::args::Options;
-use super::finding::{Found, rank};
 use super::look::Seen;
+use kontiki_cli::doctor::certificates;
+use kontiki_cli::doctor::finding::Found;
 use kontiki_etcd_client::settings::Settings;
 
 /// Runs all checks.
 pub fn all(seen: &Seen, settings: &Settings, options: &Options, audience: Audience) -> Found {
     let mut found = Found::default();
     machine::check(seen, options, audience, &mut found);
-    certificates::check(seen, &mut found);
+    let presented = seen.cluster.iter().flat_map(|cluster| &cluster.presented);
+    certificates::check(seen.files.iter().chain(presented), seen.now, machine::MEMBER, &mut found);
     match &seen.cluster {
         Some(cluster) => {
             let case = Case::new(cluster, seen.now, settings, options, audience);
@@ -37,9 +39,6 @@ pub fn all(seen: &Seen, settings: &Settings, options: &Options, audience: Audien
         }
         None => found.gap("the cluster", "--machine-only is set"),
     }
-    let all = found.findings.len();
-    found.findings.retain(|finding| !options.ignore.iter().any(|id| id == finding.id));
-    found.ignored = all - found.findings.len();
-    found.findings.sort_by_key(|finding| rank(finding.id));
+    found.conclude(&options.ignore);
     found
 }

@@ -1,8 +1,8 @@
 //! What takes up room: history, unused space in files, and large values.
 
+use kontiki_cli::doctor::finding::{Finding, Found};
 use kontiki_cli::output::gotext::size;
 
-use super::super::finding::{Finding, Found};
 use super::super::look::member::Visit;
 use super::case::Case;
 

@@ -3,25 +3,25 @@
 
 pub mod certificates;
 pub mod config;
-pub mod machine;
+
 pub mod member;
 pub mod metrics;
-pub mod mounts;
+
 pub mod scan;
 pub mod traffic;
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use futures_util::future::join_all;
 
-use self::certificates::Certificates;
 use self::config::Config;
-use self::machine::Machine;
+
 use self::member::Visit;
 use self::scan::Scan;
 use self::traffic::Watched;
 use super::args::Options;
 use crate::health::facts::{self, Answer, Facts};
+use kontiki_cli::doctor::certificates::Certificates;
+use kontiki_cli::doctor::machine::{self, Machine};
+use kontiki_cli::doctor::now;
 use kontiki_etcd_client::trouble::Cause;
 use kontiki_etcd_client::{Connection, Context};
 
@@ -47,11 +47,6 @@ pub struct Cluster {
     pub scan: Result<Scan, String>,
     /// The writes that a watch has seen. None if all members count their requests themselves.
     pub watched: Option<Result<Watched, String>>,
-}
-
-/// The time of this machine, in seconds since 1970.
-fn now() -> f64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64()
 }
 
 /// Collects all facts.

@@ -25,6 +25,7 @@ pub const KINDS: &[(&str, Severity)] = &[
     ("no-quorum", Critical),
     ("no-leader", Critical),
     ("unreachable", Critical),
+    ("writes-fail", Critical),
     ("clusters-differ", Critical),
     ("two-histories", Critical),
     ("alarm-corrupt", Critical),
@@ -41,6 +42,7 @@ pub const KINDS: &[(&str, Severity)] = &[
     ("data-dir-unusable", Warning),
     ("member-never-started", Warning),
     ("quorum-at-risk", Warning),
+    ("cluster-problem", Warning),
     ("disk-space-low", Warning),
     ("quota-nearly-full", Warning),
     ("certificate-expiring", Warning),
@@ -68,6 +70,7 @@ pub const KINDS: &[(&str, Severity)] = &[
     ("even-voters", Notice),
     ("learner", Notice),
     ("leaders-differ", Notice),
+    ("cluster-note", Notice),
 ];
 
 /// Something that is wrong, and what to do about it.
@@ -135,6 +138,14 @@ impl Found {
     /// Adds a finding.
     pub fn add(&mut self, finding: Finding) {
         self.findings.push(finding);
+    }
+
+    /// Removes the kinds of findings that are not wanted, and sorts the others.
+    pub fn conclude(&mut self, ignored: &[String]) {
+        let all = self.findings.len();
+        self.findings.retain(|finding| !ignored.iter().any(|id| id == finding.id));
+        self.ignored = all - self.findings.len();
+        self.findings.sort_by_key(|finding| rank(finding.id));
     }
 
     /// Notes that something could not be checked.

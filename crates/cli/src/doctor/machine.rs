@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::disk_speed::{self, Disk};
 use futures_util::future::join_all;
-use kontiki_cli::disk_speed::{self, Disk};
 use rustix::process::{Resource, getrlimit};
 use serde::Serialize;
 use tokio::task::spawn_blocking;
