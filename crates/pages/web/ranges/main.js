@@ -61,7 +61,7 @@ function update(state) {
   set(overview, "data-empty", false);
   set(overview, "data-old", false);
   verdict.show(state.verdict);
-  say(summary, `${up} of ${count(state.stores.length, "store")} up, ${count(state.range_count, "range")}${moving}.${placement}`);
+  say(summary, `${up} of ${count(state.stores.length, "store")} up, ${count(state.range_count, "range")}${moving}.${placement} ${state.survival?.text ?? ""}`.trim());
   say(balance, balancing ? "Stop balancing" : "Start balancing");
   balance.hidden = false;
   redraw(findings, state.findings, () => state.findings.map((finding) =>

@@ -10,6 +10,7 @@
  * @property {string | null} trouble of a store that runs
  * @property {boolean} draining also when it has no replicas left
  * @property {string} client_url
+ * @property {{ zone?: string, rack?: string, host?: string }} [labels]
  * @property {number} replicas
  * @property {number} leaders
  * @property {number} bytes
@@ -35,6 +36,7 @@
  * @property {{ problem: boolean, what: string, advice: string }[]} findings
  * @property {{ leader: number | null }} placement
  * @property {number} range_count
+ * @property {{ text: string }} [survival] which losses the cluster survives
  * @property {number} replicas
  * @property {number} moving
  * @property {boolean} balancing

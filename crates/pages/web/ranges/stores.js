@@ -55,7 +55,8 @@ function createCard(page, demo, id) {
     deeds?.update();
     // No store can be drained without placement.
     set(button, "disabled", isOld || !state.placement.leader);
-    say(address, store.client_url.replace("http://", ""));
+    const { zone, rack, host } = store.labels ?? {};
+    say(address, [store.client_url.replace("http://", ""), zone && `zone ${zone}`, rack && `rack ${rack}`, host].filter(Boolean).join(", "));
     const ranges = whole(state.range_count);
     meters[0].update(`${whole(store.leaders)} of ${ranges}`, store.leaders, state.range_count);
     meters[1].update(`${whole(store.replicas)} of ${ranges}`, store.replicas, state.range_count);

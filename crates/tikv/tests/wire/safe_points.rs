@@ -24,7 +24,7 @@ async fn a_collection_is_announced_and_stops_at_barriers() {
     let set = async |id: &str, barrier_ts| {
         let (barrier_id, ttl_seconds) = (id.to_owned(), i64::MAX);
         let request =
-            SetGcBarrierRequest { header: None, keyspace_scope: scope(0), barrier_id, barrier_ts, ttl_seconds };
+            SetGcBarrierRequest { header: None, keyspace_scope: scope(u32::MAX), barrier_id, barrier_ts, ttl_seconds };
         let response = wire.call::<SetGcBarrierResponse>("/pdpb.PD/SetGCBarrier", request).await;
         response.map(|response| response.new_barrier_info.unwrap()).map_err(|status| status.code())
     };
@@ -43,9 +43,9 @@ async fn a_collection_is_announced_and_stops_at_barriers() {
 
     let delete = DeleteGcBarrierRequest { barrier_id: "export".into(), ..Default::default() };
     assert_eq!(wire.pd::<DeleteGcBarrierResponse>("DeleteGCBarrier", delete).await.deleted_barrier_info, Some(barrier));
-    for (keyspace, target) in [(0, now), (u32::MAX, u64::MAX)] {
-        assert_eq!(announce(keyspace, target).await.unwrap_err().code(), Code::InvalidArgument);
-    }
+    assert_eq!(announce(u32::MAX, u64::MAX).await.unwrap_err().code(), Code::InvalidArgument);
+    assert_eq!(announce(0, now).await.unwrap().new_txn_safe_point, now);
+    assert_eq!(state().await.0, needed, "a keyspace has a safe point of its own");
     assert_eq!(announce(u32::MAX, now).await.unwrap().new_txn_safe_point, now);
     assert_eq!(announce(u32::MAX, needed).await.unwrap().new_txn_safe_point, now);
     assert_eq!(state().await, (now, needed, Vec::new()));
