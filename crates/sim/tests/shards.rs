@@ -57,3 +57,15 @@ fn a_wrong_clock_a_second_cluster_and_an_old_directory_do_no_harm() {
         assert!(report.faults.contains_key(mistake), "{report:?}");
     }
 }
+
+#[test]
+fn a_hundred_stores_spread_their_ranges_over_three_zones_and_come_to_rest() {
+    let (fewest, most) = shards::spread_over_zones(100, 200).unwrap();
+    assert!(fewest >= 4 && most <= 8, "stores have {fewest} to {most} replicas, and 6 on average");
+}
+
+#[test]
+fn idle_ranges_sleep_while_a_feed_follows_them() {
+    let (awake, behind) = shards::awake_under_a_feed().unwrap();
+    assert!(awake <= 1 && behind < Duration::from_secs(1), "{awake} groups with placement, and {behind:?} behind");
+}

@@ -141,6 +141,10 @@ pub const ALL: &[(&str, &str)] = &[
     ("shards: table damaged", "a store had found a damaged block"),
     ("shards: range fetched", "such a store had repaired a replica from another one"),
     ("shards: digests compared", "a replica had compared its digest with those of a majority"),
+    ("shards: feed compared", "a copy from the change feed was equal to the store at a resolved timestamp"),
+    ("shards: past read without the leader", "a replica answered a read at a resolved timestamp alone"),
+    ("shards: backup on top of another", "a range was restored from the layers of several backups"),
+    ("shards: restore to a moment", "a backup and the changes after it gave the keys of a later moment"),
 ];
 
 /// Marks with this prefix are required of the seeds of the profile `groups`, and of no others.

@@ -1,9 +1,10 @@
 //! The last steps of a run, when the faults have ended and the clients rest. Each is repeated until it succeeds, and returns
 //! what is still missing otherwise.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kontiki_shards::{Placement, Request, Response, Span, Steer, StoreId, TxnOptions, Warning};
+use kontiki_shards::{Level, Placement, RangeInfo, Request, Response, Span, Steer, StoreId, TxnOptions, Warning};
 
 use super::checks::isolation::Lists;
 use super::checks::keys::KEYS;
@@ -61,10 +62,19 @@ pub async fn settle(worker: Arc<Worker>) -> Result<(), String> {
     let ranges = worker.client.ranges(Span::default()).await.map_err(|error| error.to_string())?;
     let stores = worker.site.stores.replicas();
     layout::is_settled(&ranges, &stores)?;
+    ranges.iter().try_for_each(|range| is_spread(&worker, range))?;
     compare_rows(&worker.site, &stores)?;
     let warnings = stores.keys().filter_map(|id| worker.site.stores.get(*id)).flat_map(|store| store.warnings());
     let mut about_disks = warnings.filter(|it| matches!(it, Warning::DiskFull { .. } | Warning::RowsDamaged { .. }));
     about_disks.next().map_or(Ok(()), |warning| Err(warning.what()))
+}
+
+/// The voters of a range are in as many zones as have a running store.
+pub fn is_spread(worker: &Worker, range: &RangeInfo) -> Result<(), String> {
+    let zone = |store: &StoreId| worker.site.habits.labels(*store).get(Level::Zone).map(str::to_owned);
+    let all: BTreeSet<_> = worker.site.stores.lock().running.keys().map(zone).collect();
+    let used: BTreeSet<_> = range.descriptor.voters.iter().map(zone).collect();
+    if used == all { Ok(()) } else { Err(format!("{range:?} is only in the zones {used:?}")) }
 }
 
 /// The dead store can be removed from the cluster, if there is one.
@@ -88,6 +98,10 @@ pub async fn count(worker: Arc<Worker>) -> Result<(), String> {
             (counters.removals, "shards: replica removed"),
             (counters.lock_waits, "shards: lock waited for"),
             (counters.collected, "shards: garbage collected"),
+            (
+                worker.site.stores.get(store).map_or(0, |store| store.resolved_reads()),
+                "shards: past read without the leader",
+            ),
         ];
         marks.into_iter().filter(|(count, _)| *count > 0).for_each(|(_, mark)| worker.site.reach(mark));
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kontiki_shards::{Settings, Space, StoreId};
+use kontiki_shards::{Labels, Level, Settings, Space, StoreId};
 
 use crate::random::{purpose, stream};
 use crate::swarm::{Dice, Plan};
@@ -39,6 +39,8 @@ pub struct Habits {
     pub copies: u64,
     /// Whether the operator also splits at raw keys that are not encoded.
     pub plain_bounds: bool,
+    /// Whether the stores are in three zones.
+    pub has_zones: bool,
 }
 
 impl Habits {
@@ -78,7 +80,17 @@ impl Habits {
             plain_bounds: dice.percent(40),
             rots_every: dice.percent(40).then(|| dice.millis(300, 6_000)),
             cuts_every: dice.percent(30).then(|| dice.millis(3_000, 10_000)),
+            has_zones: dice.percent(40),
         }
+    }
+
+    /// Where a store is.
+    pub fn labels(&self, store: StoreId) -> Labels {
+        let mut labels = Labels::default();
+        for (level, places) in [(Level::Zone, 3), (Level::Rack, 4)].into_iter().filter(|_| self.has_zones) {
+            labels.set(level, &(store.0 % places).to_string()).expect("a number is a label");
+        }
+        labels
     }
 
     /// Stores with these settings, and nothing that goes wrong.
@@ -92,6 +104,7 @@ impl Habits {
             delay: (Duration::from_micros(100), Duration::ZERO),
             mishaps: 0,
             copies: 0,
+            has_zones: false,
             ..Habits::draw(plan)
         }
     }

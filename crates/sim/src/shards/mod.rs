@@ -11,6 +11,7 @@ mod copies;
 mod driver;
 mod ending;
 mod habits;
+mod idle;
 mod machines;
 pub(crate) mod mistakes;
 mod scaling;
@@ -19,6 +20,7 @@ mod subject;
 pub(crate) mod verdict;
 mod watch;
 mod wire;
+mod zones;
 
 use std::path::Path;
 use std::time::Duration;
@@ -28,7 +30,7 @@ use tokio::sync::oneshot;
 
 use self::checks::isolation;
 use self::clients::worker::Worker;
-use self::clients::{bank, indexed, lists, neighbours, operator, raw};
+use self::clients::{bank, feed, indexed, lists, neighbours, operator, raw};
 use self::driver::{Driver, OnLine};
 use self::habits::Habits;
 use crate::marks::SharedMarks;
@@ -37,7 +39,9 @@ use crate::order::Report;
 use crate::script::{Action, RotPlace, Target};
 use crate::swarm::Plan;
 
+pub use idle::awake_under_a_feed;
 pub use scaling::{Throughput, throughput};
+pub use zones::spread_over_zones;
 
 /// The name of the profile.
 pub const PROFILE: &str = "shards";
@@ -93,6 +97,7 @@ fn start_clients(driver: &Driver<'_>) -> Clients {
     clients.push(driver.spawn(indexed::work(worker())));
     clients.push(driver.spawn(neighbours::hold_safe_points(worker())));
     clients.push(driver.spawn(neighbours::watch_bounds(worker())));
+    clients.push(driver.spawn(feed::work(worker())));
     clients
 }
 

@@ -1,7 +1,7 @@
 //! What the stores, the clients and the checks of a run share.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use kontiki_shards::{Store, StoreId};
 use kontiki_txn::Timestamp;
@@ -38,6 +38,8 @@ pub struct Stores {
     /// True when the faults have ended.
     pub healed: bool,
     pub machines: Machines,
+    /// For the clients with which stores call each other.
+    pub site: Weak<Site>,
 }
 
 /// The processes of the stores, for the subject and the clients.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use kontiki_raft::{GroupId, NodeId};
 use kontiki_shards::{Machine, Opened, Setup, Store, StoreId, StoreInfo};
 
+use super::clients::worker::Worker;
 use super::habits::Habits;
 use super::machines;
 use super::site::{SharedStores, Site};
@@ -26,6 +27,8 @@ pub const DIR: &str = "/store";
 const CLUSTER: u64 = 7;
 /// The cluster that a machine founds by mistake.
 const SECOND_CLUSTER: u64 = 8;
+/// The numbers of the clients that stores have begin here.
+const FIRST_CLIENT: u64 = 1 << 24;
 
 /// The stores. Each has the number of its member.
 pub struct Shards {
@@ -43,7 +46,9 @@ pub fn start(plan: Plan, habits: Habits, marks: &SharedMarks) -> Result<(Cluster
     cluster.tell_marks(marks.clone());
     let (spawner, journal) = (cluster.spawner().clone(), cluster.subject().journal.clone());
     let site = Site { habits, spawner, journal, marks: marks.clone(), stores, is_watched, state: Mutex::default() };
-    Ok((cluster, Arc::new(site)))
+    let site = Arc::new(site);
+    site.stores.lock().site = Arc::downgrade(&site);
+    Ok((cluster, site))
 }
 
 /// What a store tells placement about itself.
@@ -102,12 +107,15 @@ impl Subject for Shards {
         })?;
         // The power may have failed during the start. Then the tasks never run, and clients must not find the store.
         let (stores, scope) = (self.stores.clone(), birth.scope);
+        store.change_profile(|profile| profile.labels = self.habits.labels(id));
         tasks.push(Box::pin(async move {
             if is_stranger {
                 stores.lock().machines.stranger = Some(store);
-            } else {
-                stores.lock().running.insert(id, (store, scope));
+                return;
             }
+            stores.lock().running.insert(id, (store.clone(), scope));
+            let Some(site) = stores.lock().site.upgrade() else { return };
+            store.tend(Worker::new(&site, FIRST_CLIENT + id.0).client).await;
         }));
         Ok(Process { engine, inbox, tasks, waits_for_space: None, log_written: None })
     }

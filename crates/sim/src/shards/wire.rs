@@ -2,12 +2,12 @@
 //!
 //! Partitions between stores do not cut it, so clients also reach a leader that the others have replaced.
 
-use std::future::Future;
-use std::pin::Pin;
+use std::fmt::Debug;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use kontiki_shards::{Error, Placement, Request, Response, Service, StoreId};
+use futures_util::future::BoxFuture;
+use kontiki_shards::{Error, ExtendedRequest, ExtendedResponse, Placement, Request, Response, Service, Store, StoreId};
 use kontiki_world::Random;
 use tokio::sync::oneshot;
 
@@ -76,7 +76,12 @@ impl Wire {
         })
     }
 
-    async fn carry(&self, id: StoreId, request: Request) -> Result<Response, Error> {
+    async fn carry<Q: Debug + Send + 'static, R: Debug + Send + 'static>(
+        &self,
+        id: StoreId,
+        request: Q,
+        serve: fn(&Store, Q) -> BoxFuture<'_, Result<R, Error>>,
+    ) -> Result<R, Error> {
         let (site, mishap) = (&self.site, self.mishap());
         let unknown = |why: &str| Err(Error::Unknown(format!("store {id}: {why}")));
         site.spawner.sleep(self.delay()).await;
@@ -94,8 +99,8 @@ impl Wire {
             let asked = site.is_watched.then(|| (site.spawner.now(), format!("{request:?}")));
             let result = match mishap {
                 Some(Mishap::RequestLost) => None,
-                Some(Mishap::Cancelled(time)) => site.spawner.timeout(time, store.call(request)).await,
-                _ => Some(store.call(request).await),
+                Some(Mishap::Cancelled(time)) => site.spawner.timeout(time, serve(&store, request)).await,
+                _ => Some(serve(&store, request).await),
             };
             if let Some((since, request)) = asked {
                 site.note(id, "call", || format!("{request} since {since:?} gives {result:?}, mishap {mishap:?}"));
@@ -119,11 +124,15 @@ impl Wire {
 }
 
 impl Service for Wire {
-    fn call(
+    fn call_extended(
         &self,
-        store: Option<StoreId>,
-        request: Request,
-    ) -> Pin<Box<dyn Future<Output = Result<Response, Error>> + Send + '_>> {
+        store: StoreId,
+        request: ExtendedRequest,
+    ) -> BoxFuture<'_, Result<ExtendedResponse, Error>> {
+        Box::pin(self.carry(store, request, |store, request| Box::pin(store.call_extended(request))))
+    }
+
+    fn call(&self, store: Option<StoreId>, request: Request) -> BoxFuture<'_, Result<Response, Error>> {
         Box::pin(async move {
             let count = if let Request::Placement(Placement::Timestamps(count)) = request { Some(count) } else { None };
             let floor = {
@@ -133,7 +142,11 @@ impl Service for Wire {
             };
             let copy =
                 copies::draw(&self.site, &request, &mut self.random.lock().unwrap_or_else(PoisonError::into_inner));
-            let result = self.carry(store.unwrap_or_else(|| self.any_store()), request).await;
+            let result = self
+                .carry(store.unwrap_or_else(|| self.any_store()), request, |store, request| {
+                    Box::pin(store.call(request))
+                })
+                .await;
             if let Some(copy) = copy {
                 copies::send(&self.site, copy, &result);
             }

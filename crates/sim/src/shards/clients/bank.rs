@@ -2,6 +2,8 @@
 //!
 //! An account may be overdrawn. All begin empty, and one that is empty again is deleted, so the total is zero.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use kontiki_shards::{Span, Transaction, TxnError, TxnOptions};
 
@@ -56,6 +58,11 @@ async fn transfer(worker: &mut Worker, transaction: &mut Transaction, locks: boo
         }
     }
     Ok(())
+}
+
+/// The sum of the accounts among all transactional keys.
+pub fn total(worker: &Worker, values: &BTreeMap<Bytes, Bytes>) -> i64 {
+    (0..ACCOUNTS).map(|account| balance(worker, values.get(&key(account)).cloned())).sum()
 }
 
 /// Checks the total in one snapshot. False if it could not be read.
