@@ -2,8 +2,9 @@
 //! cluster.
 //!
 //! It measures the memory of empty stores, timestamps and a scan ([`reads`]), then a steady writer with and without
-//! splits, transactions on one key ([`hot_key`]), and many splits ([`splits`]). [`report`] has all results.
+//! splits, transactions on one key ([`hot_key`]), the cost of a [`feed`], and many splits ([`splits`]). [`report`] has all results.
 
+mod feed;
 mod hot_key;
 mod reads;
 mod report;
@@ -79,6 +80,8 @@ async fn measure(args: &BenchArgs) -> Result<Report, Failure> {
         let measured = hot_key::commits(client, &prefix("hot"), clients, time / 2).await;
         hot_key.push(measured.map_err(|error| Failure::error(format!("transactions on one key: {error}")))?);
     }
+    let feed = feed::cost([client, &cluster.other], &prefix("feed"), &value, args.clients, time).await;
+    let feed = feed.map_err(|error| Failure::error(format!("the change feed: {error}")))?;
     for prefix in [scanned, written] {
         client.raw(Space::Encoded).delete_span(reads::span(&prefix)).await.map_err(failed("deleting the keys"))?;
     }
@@ -92,7 +95,17 @@ async fn measure(args: &BenchArgs) -> Result<Report, Failure> {
         splits.push(report::Splits { resident_bytes: cluster.resident_bytes(), ..measured.map_err(failed("splits"))? });
         cluster.end().await;
     }
-    Ok(Report { environment, empty_resident_bytes, timestamps, scan, writer, writer_with_splits, hot_key, splits })
+    Ok(Report {
+        environment,
+        empty_resident_bytes,
+        timestamps,
+        scan,
+        writer,
+        writer_with_splits,
+        hot_key,
+        feed,
+        splits,
+    })
 }
 
 fn failed(part: &'static str) -> impl Fn(Error) -> Failure {

@@ -17,6 +17,7 @@ pub struct Report {
     pub writer: Waits,
     pub writer_with_splits: Waits,
     pub hot_key: Vec<HotKey>,
+    pub feed: FeedCost,
     pub splits: Vec<Splits>,
 }
 
@@ -28,6 +29,15 @@ pub struct HotKey {
     /// The fewest and the most commits of a client.
     pub fewest: u64,
     pub most: u64,
+}
+
+/// How fast so many clients commit keys of their own, and how many changes the feed has got meanwhile.
+#[derive(Debug, Serialize)]
+pub struct FeedCost {
+    pub clients: usize,
+    pub commits_per_second: f64,
+    pub commits_per_second_with_feed: f64,
+    pub changes_per_second: f64,
 }
 
 /// How fast so many clients get timestamps, `at_once` in each request.
@@ -111,6 +121,12 @@ impl Report {
         for HotKey { clients, commits_per_second, fewest, most } in &self.hot_key {
             let _ = writeln!(text, "  {clients:>7}  {commits_per_second:>9.0}  {fewest:>18}  {most:>4}");
         }
+        let FeedCost { clients, commits_per_second: without, commits_per_second_with_feed: with, changes_per_second } =
+            self.feed;
+        let _ = writeln!(
+            text,
+            "\nCommits of {clients} clients: {without:.0}/s, and {with:.0}/s while a feed gets {changes_per_second:.0} changes/s"
+        );
         text.push_str("\nSplits\n   count  clients  in a request  seconds  until placement knows  memory afterwards\n");
         for Splits { count, at_once, clients, seconds, seconds_until_known: known, resident_bytes } in &self.splits {
             let memory = mebibytes(resident_bytes);
