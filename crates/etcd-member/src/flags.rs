@@ -21,8 +21,6 @@ mod unused;
 pub mod value;
 mod words;
 
-use kontiki_cli::settings::{decode, nearest, yaml};
-
 pub use environment::environment;
 pub use error::FlagError;
 pub use flag::{Effect, Flag, Kind};

@@ -63,8 +63,7 @@ fn read_keys(path: &str) -> Result<(String, String), String> {
             "{path} has a public key. Backups are read back after they are written, so give the file that age-keygen made"
         ));
     }
-    let wrong =
-        || format!("{path} must have keys as `age-keygen` writes them (AGE-SECRET-KEY-…), without a passphrase");
+    let wrong = || format!("{path} must have keys as `age-keygen` writes them , without a passphrase");
     let mut recipients = Vec::new();
     parse(&keys).map_err(|_| wrong())?.write_recipients_file(&mut recipients).map_err(|_| wrong())?;
     Ok((keys, String::from_utf8_lossy(&recipients).into_owned()))
@@ -146,10 +145,15 @@ impl Place for Encrypted {
     fn show(&self, path: &str) -> String {
         // The names of folders have no dot.
         let is_file = path.rsplit('/').next().is_some_and(|name| name.contains('.'));
-        self.inner.show(
-            if is_file && !self.is_mixed.load(Relaxed) { self.forms(path)[0].0.clone() } else { path.to_owned() }
-                .as_str(),
-        )
+        let [(usual, _), (other, _)] = self.forms(path);
+        let is_other = self.is_mixed.load(Relaxed) && self.inner.local(&other).is_some_and(|file| file.exists());
+        self.inner.show(if !is_file {
+            path
+        } else if is_other {
+            &other
+        } else {
+            &usual
+        })
     }
 
     fn local(&self, path: &str) -> Option<PathBuf> {

@@ -34,10 +34,12 @@ fn is_switch(arg: &Arg) -> bool {
     matches!(arg.get_action(), ArgAction::SetTrue)
 }
 
+fn names(command: &Command) -> impl Iterator<Item = &str> {
+    command.get_arguments().filter_map(Arg::get_long)
+}
+
 fn hint(command: &Command, name: &str) -> String {
-    nearest(name, command.get_arguments().filter_map(Arg::get_long))
-        .map(|name| format!(": did you mean {name:?}?"))
-        .unwrap_or_default()
+    nearest(name, names(command)).map(|name| format!(": did you mean {name:?}?")).unwrap_or_default()
 }
 
 impl Settings {
@@ -113,6 +115,15 @@ impl Settings {
                 // A store that ignored these would run without the protection that its operator expects.
                 Node::Map(_) if name.ends_with("security") => {
                     Err(format!("{origin} is for the etcd store: here each flag is a key of its own"))
+                }
+                // The same goes for a key or a certificate whose name is misspelled.
+                _ if find(command, &format!("{name}-file")).is_some()
+                    || nearest(&name, names(command)).is_some_and(|it| it.ends_with("-file") && it != FILE) =>
+                {
+                    Err(format!(
+                        "{origin} is unknown, and looks like the name of a key or a certificate{}",
+                        hint(command, &format!("{}-file", name.trim_end_matches("file").trim_end_matches('-')))
+                    ))
                 }
                 _ => {
                     self.warnings.push(format!(

@@ -14,16 +14,17 @@
 
 use std::collections::BTreeMap;
 
-use super::decode;
 use super::former::{self, Former};
 use super::lookup::unknown;
 use super::value::Value;
-use super::yaml::{self, Entry, Node};
-use super::{Effect, Flag, FlagError, find, nearest};
+
+use super::{Effect, Flag, FlagError, find};
 
 mod maps;
 mod node;
 
+use kontiki_cli::settings::yaml::{self, Entry, Node};
+use kontiki_cli::settings::{decode, nearest};
 use maps::{MAPS, Names};
 
 /// A setting that the file contains.

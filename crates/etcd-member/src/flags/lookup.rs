@@ -1,8 +1,10 @@
 //! Finds a flag by its name, and the flag that a misspelt name may mean.
 
+use kontiki_cli::settings::nearest;
+
 use super::error::FlagError;
 use super::flag::Flag;
-use super::{former, nearest, table, unused};
+use super::{former, table, unused};
 
 /// All flags.
 pub fn all() -> impl Iterator<Item = &'static Flag> {

@@ -351,7 +351,7 @@ pub(super) struct RestoredKeyspace {
     /// Put its keys into this keyspace, which is created if necessary [default: the same name]
     #[arg(long, value_name = "NAME", requires = "keyspace")]
     pub into: Option<String>,
-    /// Delete what that keyspace has now. Stop its clients first
+    /// Delete what that keyspace has now. Stop its clients first. It needs --time or --backup
     #[arg(long, requires = "keyspace")]
     pub replace: bool,
 }

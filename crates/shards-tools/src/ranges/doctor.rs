@@ -30,24 +30,31 @@ const STORE: Process = Process {
     renew: "issue a new certificate, and replace the files of certificate and key. Stores use them for new connections without a restart",
 };
 
+fn variable(name: &str) -> Option<String> {
+    std::env::var(format!("KONTIKI_{name}")).ok().filter(|text| !text.is_empty())
+}
+
 fn recognises(referral: &Referral) -> bool {
-    referral.data_dir.as_deref().is_some_and(is_store_dir)
+    let is_vague = referral.endpoints.is_empty() && referral.config_file.is_none() && referral.data_dir.is_none();
+    is_vague && ["CONFIG_FILE", "ENDPOINTS"].into_iter().any(|name| variable(name).is_some())
+        || referral.data_dir.as_deref().is_some_and(is_store_dir)
         || referral.config_file.as_deref().is_some_and(store::is_its_file)
 }
 
 async fn examine(referral: Referral) -> Result<Found, String> {
     let Referral { endpoints, tls, config_file, data_dir, machine_only, timeout, slow_sync } = referral;
-    let mut found = Found::default();
+    let (mut found, config_file) = (Found::default(), config_file.or_else(|| variable("CONFIG_FILE")));
+    let usual = variable("ENDPOINTS").map(|all| all.split(',').map(str::to_owned).collect()).unwrap_or_default();
     if let Some((path, Err(problem))) = config_file.as_deref().map(|path| (path, store::check_file(path))) {
         let finding = Finding::new("config-invalid", problem, "correct the file. A store does not start with it");
         found.add(finding.run([format!("kontiki store --check-config --config-file={}", shell(path))]));
     }
     let flags = Connection {
-        endpoints,
+        endpoints: if endpoints.is_empty() { usual } else { endpoints },
         config_file: config_file.and_then(|path| store::read_file(&path).ok()).map(Arc::new),
-        cacert: tls.ca_file,
-        cert: tls.cert_file,
-        key_file: tls.key_file,
+        cacert: tls.ca_file.or_else(|| variable("CACERT").map(Into::into)),
+        cert: tls.cert_file.or_else(|| variable("CERT").map(Into::into)),
+        key_file: tls.key_file.or_else(|| variable("KEY").map(Into::into)),
         command_timeout: timeout,
         write_out: Form::Simple,
     };

@@ -54,7 +54,8 @@ pub async fn create(cluster: &Cluster, name: &str, limits: &LimitArgs) -> Result
         return Err(unexpected());
     };
     let limits = limit(cluster, u32::try_from(id).map_err(|_| unexpected())?, limits).await?;
-    let text = format!("The keyspace {} has the number {id}.{limits}", keys::quote(name.as_bytes()));
+    let exists = if cluster.keyspace(name).is_ok() { "exists already, and " } else { "" };
+    let text = format!("The keyspace {} {exists}has the number {id}.{limits}", keys::quote(name.as_bytes()));
     Ok(Answer::new(text, json!({ "id": id, "name": name })))
 }
 

@@ -7,10 +7,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use kontiki_backups::flags::Schedule;
 use kontiki_backups::time::milliseconds;
 use kontiki_shards::backup::{Order, Outcome, Summary};
-use kontiki_shards::{Client, Error, Store};
+use kontiki_shards::{Client, Error, ExtendedRequest, ExtendedResponse, Store, StoreId, StoreState};
 use kontiki_txn::Timestamp;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -57,6 +58,7 @@ struct Service {
 /// Makes the backups until the future is dropped.
 pub async fn run(store: Store, client: Client, schedule: Schedule) {
     store.backup_status().interval_ms = milliseconds(schedule.interval);
+    store.backup_status().recipients = schedule.place.recipients().to_owned();
     let shelf = Shelf { place: schedule.place.clone(), cluster: store.cluster() };
     let service = Arc::new(Service {
         store,
@@ -101,6 +103,7 @@ impl Service {
         let (key, is_full) = match &order {
             Order::Save(job) => ((job.capture, job.range.id.0), false),
             Order::Now { number, is_full, .. } => ((*number, 0), *is_full),
+            Order::Recipients => ((0, 0), false),
         };
         let mut orders = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
         if orders.len().is_power_of_two() {
@@ -128,7 +131,9 @@ impl Service {
                     .ok_or("it has restarted since the backup began")?;
                 layers::save(&self.shelf, &self.client, self.store.id(), *job, Some(mark)).await.map(Outcome::Saved)
             }
+            Order::Recipients => Ok(Outcome::Recipients(self.shelf.place.recipients().to_owned())),
             Order::Now { keep, .. } => {
+                self.compare_keys().await?;
                 let made = now(&self.shelf, &self.client, plan, keep).await?;
                 self.store.backup_status().last_success_ms = made.backup.physical();
                 Ok(Outcome::Made(made))
@@ -184,6 +189,7 @@ impl Service {
         if now < due {
             return Ok(Duration::from_millis(due - now));
         }
+        self.compare_keys().await?;
         let made =
             make(&self.shelf, &self.client, &Plan { is_scheduled: true, by_stores: true, ..Plan::default() }).await?;
         self.store.backup_status().last_success_ms = made.backup.physical();
@@ -230,8 +236,29 @@ impl Service {
         }
     }
 
+    /// Refuses to go on if another store has other keys. A store that has lost its flag would write everything in the clear.
+    async fn compare_keys(&self) -> Result<(), String> {
+        let stores = self.store.stores().borrow().clone();
+        let request = ExtendedRequest::Backup(Order::Recipients.encode());
+        let ask = async |store: StoreId| {
+            let Ok(Ok(ExtendedResponse::Bytes(bytes))) =
+                timeout(3 * CALL, self.client.call_extended(store, request.clone())).await
+            else {
+                return None;
+            };
+            matches!(Outcome::decode(&bytes), Ok(Outcome::Recipients(theirs)) if theirs != self.shelf.place.recipients()).then_some(store)
+        };
+        let present = stores.iter().filter(|store| store.state != StoreState::Removed).map(|store| ask(store.id));
+        let Some(other) = join_all(present).await.into_iter().flatten().next() else { return Ok(()) };
+        Err(format!(
+            "the stores {} and {other} have different keys in --backup-age-key-file, or only one has it",
+            self.store.id()
+        ))
+    }
+
     /// Records from where the files end, or from now on if they lead nowhere. It returns only with an error.
     async fn record(&self, interval: Duration, has_gap: &mut bool, pause: &mut Duration) -> Result<(), Stop> {
+        self.compare_keys().await?;
         let (backups, segments) = self.shelf.with(|shelf| Ok((shelf.backups()?, shelf.segments()?))).await?;
         let newest = backups.iter().rfind(|backup| backup.is_scheduled).filter(|_| !*has_gap);
         let (since, saved) = match newest {

@@ -72,7 +72,12 @@ fn start(line: &StoreLine) -> Result<(), Problem> {
     let schedule = args.backups.schedule(&args.data_dir, &mut warnings)?;
     if args.check_config {
         warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
-        return Ok(check(args).map(|()| kontiki_cli::output::print(b"The settings are valid.\n"))??);
+        let verdict = if warnings.is_empty() {
+            "The settings are valid.\n"
+        } else {
+            "A store starts with these settings, but see the warnings.\n"
+        };
+        return Ok(check(args).map(|()| kontiki_cli::output::print(verdict.as_bytes()))??);
     }
     panics::report_with(AFTER_PANIC);
     log.start()?;

@@ -88,7 +88,8 @@ impl TlsArgs {
             cert_file: self.cert_file.clone(),
             key_file: self.key_file.clone(),
             trusted_ca_file: self.trusted_ca_file.clone(),
-            client_cert_auth: self.client_cert_auth,
+            // Only with this are clients known by their names. The authorities alone make them show certificates.
+            client_cert_auth: self.client_cert_auth || self.trusted_ca_file.is_some(),
             crl_file: self.client_crl_file.clone(),
             ..TlsFiles::default()
         };

@@ -135,9 +135,13 @@ impl Captured {
             return Err(unexpected());
         };
         let stores = status.stores.into_iter().filter(|store| store.is_up && store.info.state != StoreState::Removed);
-        let mut round = Round { client, stores: stores.map(|store| store.info.id).collect(), trouble: Vec::new() };
+        let mut round =
+            Round { client, stores: stores.map(|store| store.info.id).collect(), trouble: Vec::new(), refusal: None };
         // This opens the connections, so that writes are held as briefly as possible.
-        round.send(Request::Counters, STEP_TIMEOUT).await;
+        round.send(Request::Backup(Backup::End(!number)), STEP_TIMEOUT).await;
+        if let Some(refusal) = round.refusal.take().filter(|_| round.stores.is_empty()) {
+            return Err(refusal);
+        }
         let asked = round.stores.clone();
         round.send(Request::Backup(Backup::Hold(number)), HOLD_TIMEOUT).await;
         round.send(Request::Backup(Backup::Capture(number)), STEP_TIMEOUT).await;
@@ -220,7 +224,7 @@ impl Captured {
 
     /// A store that misses this forgets the backup by itself.
     pub async fn end(&self) {
-        let mut round = Round { client: &self.client, stores: self.asked.clone(), trouble: Vec::new() };
+        let mut round = Round { client: &self.client, stores: self.asked.clone(), trouble: Vec::new(), refusal: None };
         round.send(Request::Backup(Backup::End(self.number)), STEP_TIMEOUT).await;
     }
 }
@@ -251,6 +255,8 @@ struct Round<'a> {
     client: &'a Client,
     stores: Vec<StoreId>,
     trouble: Vec<String>,
+    /// An error that another attempt would get again, as for a missing right.
+    refusal: Option<Error>,
 }
 
 impl Round<'_> {
@@ -265,7 +271,10 @@ impl Round<'_> {
         for (store, result) in self.stores.drain(..).zip(results) {
             match result {
                 Some(Ok(response)) => responses.push((store, response)),
-                Some(Err(error)) => self.trouble.push(format!("Store {store}: {error}.")),
+                Some(Err(error)) => {
+                    self.trouble.push(format!("Store {store}: {error}."));
+                    self.refusal = matches!(error, Error::Invalid(_)).then_some(error);
+                }
                 None => self.trouble.push(format!("Store {store} has not answered in time.")),
             }
         }

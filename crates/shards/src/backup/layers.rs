@@ -33,7 +33,7 @@ fn digest(value: &[u8]) -> u64 {
 pub struct Digests {
     rows: BTreeMap<(Column, Bytes), u64>,
     layers: Vec<Layer>,
-    /// The number of digests in these layers.
+    /// The number of digests that these layers have for its keys. The others are no waste: ranges that were split off use them.
     read: usize,
 }
 
@@ -47,8 +47,8 @@ impl Digests {
     pub fn add(&mut self, layer: &Layer, file: &mut dyn Read) -> Result<(), String> {
         let mut reader = BlockReader::new(file)?;
         while let Some(Block::Digests(digests)) = reader.block()? {
-            self.read += digests.len();
             for (column, key, digest) in digests.into_iter().filter(|(_, key, _)| layer.span.contains(key)) {
+                self.read += 1;
                 match digest {
                     Some(digest) => self.rows.insert((column, key), digest),
                     None => self.rows.remove(&(column, key)),

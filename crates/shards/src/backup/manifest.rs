@@ -103,6 +103,8 @@ pub enum Order {
         is_full: bool,
         keep: Option<u64>,
     },
+    /// Name the public keys for which you encrypt.
+    Recipients,
 }
 
 /// What has become of an order.
@@ -113,6 +115,7 @@ pub enum Outcome {
     Failed(String),
     Saved(Piece),
     Made(Summary),
+    Recipients(String),
 }
 
 /// A backup that was made.

@@ -22,6 +22,8 @@ pub struct Status {
     /// The time of day of the newest good one, or zero.
     pub last_success_ms: u64,
     pub failures: u64,
+    /// The public keys for which it encrypts.
+    pub recipients: String,
     /// The time of day up to which the changes are saved, or zero if this store does not save them.
     pub saved_until_ms: u64,
     /// Why backups, and why changes, cannot be saved at present.

@@ -33,8 +33,8 @@ pub struct Checkup {
     pub bytes: (u64, u64),
     /// Why it cannot save backups or changes.
     pub backup_problems: Vec<String>,
-    /// True if it has a schedule for backups.
-    pub has_backups: bool,
+    /// If it has a schedule for backups, the public keys for which it encrypts them.
+    pub backup_keys: Option<String>,
 }
 
 impl Checkup {
@@ -76,7 +76,7 @@ impl Checkup {
             is_cut_off: !reaches_placement,
             bytes: store.old_versions(),
             backup_problems: backups.problems.iter().flatten().cloned().chain(overdue).collect(),
-            has_backups: backups.interval_ms > 0,
+            backup_keys: (backups.interval_ms > 0).then_some(backups.recipients),
             does_disk_hang: store.does_disk_hang(),
             is_disk_full: warnings.contains(&Warning::DiskFull { store: store.id() }),
             unconnected,

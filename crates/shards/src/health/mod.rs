@@ -235,6 +235,7 @@ fn conclude(
     let backups: BTreeSet<&String> = checkups.values().flat_map(|checkup| &checkup.backup_problems).collect();
     let advice = "Check the place of --backup-to. The stores try again by themselves, and `kontiki ranges backups now` does at once.";
     found.extend(backups.into_iter().map(|problem| Finding::problem(printable(problem), advice)));
+    found.extend(unequal_backups(checkups));
     let problems = found.iter().filter(|finding| finding.is_problem).map(|finding| trouble(false, finding.clone()));
     let seen = Observation {
         age,
@@ -261,8 +262,23 @@ fn conclude(
         policy,
         survival,
         old_bytes: bytes.1,
-        has_backups: checkups.values().any(|checkup| checkup.has_backups),
+        has_backups: checkups.values().any(|checkup| checkup.backup_keys.is_some()),
     }
+}
+
+/// Any store may come to lead placement, and then its flags decide whether and how backups are made.
+fn unequal_backups(checkups: &BTreeMap<StoreId, Checkup>) -> Option<Finding> {
+    let (best, checkup) = checkups.iter().max_by_key(|(_, checkup)| &checkup.backup_keys)?;
+    let (other, differing) = checkups.iter().find(|(_, other)| other.backup_keys != checkup.backup_keys)?;
+    let what = match differing.backup_keys.as_deref() {
+        None => "no --backup-to",
+        Some("") => "no --backup-age-key-file",
+        Some(_) => "other keys in --backup-age-key-file",
+    };
+    Some(Finding::problem(
+        format!("Store {other} has {what}, unlike store {best}, so backups can stop."),
+        "Give all stores the same flags for backups.",
+    ))
 }
 
 /// What only asking a store shows.

@@ -29,7 +29,7 @@ fn instead_of_a_member(dir: &Path) -> &'static str {
         "it has the data of a sharded store, which `kontiki store` runs. Then `kontiki ranges` shows its health, and \
          `kontiki ranges backup` saves its data"
     } else {
-        "name the directory that the member was started with (--data-dir)"
+        "name the directory that the member or the store was started with (--data-dir)"
     }
 }
 

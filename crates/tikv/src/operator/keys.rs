@@ -36,7 +36,10 @@ impl Form {
     /// If there is no keyspace with this name.
     pub fn of_keyspace(keyspaces: &[Keyspace], name: &str, transactional: bool) -> Result<Form, String> {
         let keyspace = keyspaces.iter().find(|keyspace| keyspace.name == name).ok_or_else(|| {
-            format!("there is no keyspace {}: see `kontiki ranges keyspace list`", quote(name.as_bytes()))
+            format!(
+                "there is no keyspace {}, or you have no right to it: see `kontiki ranges keyspace list`",
+                quote(name.as_bytes())
+            )
         })?;
         let mut prefix = keyspace.id.to_be_bytes().to_vec();
         prefix[0] = if transactional { TRANSACTIONAL } else { RAW };

@@ -4,9 +4,11 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use kontiki_cli::settings::yaml::{Entry, Node};
+
 use super::super::tidy::tidy;
 use super::super::value::{Value, integer_of};
-use super::super::yaml::{Entry, Node};
+
 use super::super::{Flag, Kind};
 
 /// A value that was found.

@@ -61,8 +61,8 @@ pub async fn verify(all: Vec<Found>, reads_all: bool) -> Result<Answer, Failure>
         is_intact &= problems.is_empty();
         clusters.push(json!({ "cluster": cluster.to_string(), "files": files, "problems": problems }));
     }
-    let advice =
-        "Later backups share the files of earlier ones. If one is damaged, run `kontiki ranges backups now --full`.";
+    let advice = "The lines above say why. If a key is missing, give it. If a file is damaged or gone, run `kontiki ranges backups now --full`, \
+ because later backups share the files of earlier ones.";
     let failure =
         (!is_intact).then(|| Failure::error("not everything can be restored").advising(Some(advice.to_owned())));
     Ok(Answer::new(text, json!({ "intact": is_intact, "clusters": clusters })).failing(failure))

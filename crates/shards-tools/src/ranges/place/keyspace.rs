@@ -7,16 +7,20 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use kontiki_cli::Failure;
+use kontiki_cli::output::gotext::size;
 use kontiki_cli::progress::Progress;
-use kontiki_shards::{Client, Descriptor, Operation, Raw, RawPut, Response, Scope, Space, Span, Steer, TxnOptions};
+use kontiki_shards::{
+    Client, Descriptor, Keyspace, Operation, Raw, RawPut, Response, Scope, Space, Span, Steer, TxnOptions,
+};
 use kontiki_tikv::operator::keys::quote;
 use kontiki_txn::{KeyChange, key};
 use serde_json::json;
 
-use super::source::{Chosen, in_portions};
+use super::source::{Chosen, in_portions, unreadable};
 use crate::ranges::answer::{Answer, time};
 use crate::ranges::args::RestoredKeyspace;
 use crate::ranges::cluster::{Cluster, failed, txn_failed, unexpected};
+use crate::regular::shelf::blocking;
 
 /// Portions that are written at the same time.
 const AT_ONCE: usize = 4;
@@ -55,13 +59,11 @@ pub async fn restore(
                 "Restore beside it with --into NAME. Or stop its clients, and delete what it has now with --replace.";
             return Err(Failure::error(format!("the keyspace {shown} has keys")).advising(Some(advice.to_owned())));
         }
-        // Nothing is deleted for a backup that then turns out to be damaged.
-        let spans = [Scope::RAW, Scope::TRANSACTIONAL].map(|letter| Scope::span(letter, source).encoded());
-        let check = move |chosen: &Chosen, _: &mut dyn FnMut(()) -> bool| {
-            spans.iter().flat_map(|span| chosen.contents(span)).try_for_each(|contents| contents.map(drop))?;
-            chosen.changes(|_| true)
-        };
-        chosen.stream(check).try_collect::<()>().await?;
+        // Nothing is deleted for a backup that then turns out to be damaged, or too large.
+        let from = chosen.clone();
+        let needed = blocking(move || bytes_of(&from, source)).await.map_err(unreadable)?;
+        check_quota(cluster, target, needed).await?;
+        eprintln!("Replacing the keyspace {shown}. If this is interrupted, repeat it with --time {}.", chosen.at);
     }
     let again =
         format!("The keyspace {shown} is incomplete. Run the command again, with --replace and --time {}.", chosen.at);
@@ -77,6 +79,43 @@ pub async fn restore(
         text,
         json!({ "keyspace": into, "id": target, "timestamp": chosen.at.to_string(), "time": time(chosen.at) }),
     ))
+}
+
+/// Reads all files that a keyspace needs. Returns about how many bytes its restore adds.
+fn bytes_of(chosen: &Chosen, keyspace: u32) -> Result<u64, String> {
+    let spans = [Scope::RAW, Scope::TRANSACTIONAL].map(|letter| Scope::span(letter, keyspace));
+    let (mut bytes, mut last) = (0, Bytes::new());
+    for contents in spans.iter().map(Span::encoded).collect::<Vec<_>>().iter().flat_map(|span| chosen.contents(span)) {
+        let contents = contents?;
+        bytes += contents.raw_rows().map(|row| row.key.len() + row.value.len()).sum::<usize>();
+        let newest = contents
+            .changes(chosen.backup.at)
+            .flatten()
+            .filter(|it| std::mem::replace(&mut last, it.key.clone()) != it.key);
+        bytes += newest.map(|change| change.bytes()).sum::<usize>();
+    }
+    chosen.changes(|changes| {
+        bytes += changes.iter().filter(|change| spans[1].contains(&change.key)).map(KeyChange::bytes).sum::<usize>();
+        true
+    })?;
+    Ok(bytes as u64)
+}
+
+/// What is deleted keeps its space as old versions, so there must be room for both.
+async fn check_quota(cluster: &Cluster, keyspace: u32, needed: u64) -> Result<(), Failure> {
+    let policy = cluster.client.policy().await.map_err(failed)?;
+    let Some(quota) = policy.keyspaces.get(&keyspace).and_then(|limits| limits.quota_bytes) else { return Ok(()) };
+    let all = needed + Keyspace::bytes(keyspace, &cluster.client.ranges(Span::default()).await.map_err(failed)?);
+    if all <= quota / 10 * 9 {
+        return Ok(());
+    }
+    let text = format!(
+        "nothing was changed, because the keyspace would have about {} with its old versions, and its quota is {}",
+        size(all),
+        size(quota)
+    );
+    Err(Failure::error(text)
+        .advising(Some("Lift it for the restore with `kontiki ranges keyspace set NAME --quota none`.".to_owned())))
 }
 
 async fn first_keys(client: &Client, start: Bytes, limit: u32) -> Result<Vec<(Bytes, Bytes)>, Failure> {

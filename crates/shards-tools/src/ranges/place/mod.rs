@@ -26,6 +26,12 @@ pub async fn run(command: &Command, connection: &Connection) -> Result<Answer, F
         Command::List { source } => inspect::list(source::survey(source, connection).await?).await,
         Command::Verify { source, all } => inspect::verify(source::survey(source, connection).await?, *all).await,
         Command::Restore { source, moment, keyspace } => {
+            if keyspace.replace && moment.time.is_none() && moment.backup.is_none() {
+                let advice =
+                    "The latest state is what the keyspace has now, also if an earlier restore has emptied it."
+                        .to_owned();
+                return Err(Failure::arguments("--replace needs --time or --backup").advising(Some(advice)));
+            }
             let chosen = source::choose(source, moment, connection).await?;
             let cluster = Cluster::open(connection).await?;
             match &keyspace.keyspace {

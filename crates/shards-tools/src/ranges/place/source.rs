@@ -123,7 +123,8 @@ pub async fn choose(args: &SourceArgs, moment: &MomentArgs, connection: &Connect
     if at.physical() > end.physical() {
         let text =
             format!("the changes up to {} are not saved: they end at {}", show(at.physical()), show(end.physical()));
-        return Err(Failure::error(text).advising(see()));
+        let wait = " Changes take some seconds to get there, and up to a minute to show that there were none.";
+        return Err(Failure::error(text).advising(see().map(|times| times + wait)));
     }
     let (at, mut segments) = (at.min(end), chain(&found.segments, backup.at));
     segments.truncate(if at > backup.at { 1 + segments.partition_point(|segment| segment.until < at) } else { 0 });
