@@ -126,3 +126,48 @@ groups:
         annotations:
           summary: "A store slows writes, because its compaction does not keep up."
           description: "Job {{ $labels.job }}, store {{ $labels.instance }}: add a store, or give this one a faster disk."
+      - alert: kontikiZoneIsVital
+        expr: |
+          max by (job) (kontiki_cluster_survives_loss{of="zone"}) == 0 and on (job) kontiki_cluster_zones >= 3
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The cluster has three zones, but would not survive the loss of one."
+          description: "Job {{ $labels.job }}: `kontiki ranges zones` names it. Start the stores that are down, or add one where room is missing."
+      - alert: kontikiRangesBackupIsOld
+        expr: |
+          (time() - max by (job) (kontiki_backup_last_success_timestamp_seconds) > 2 * max by (job) (kontiki_backup_interval_seconds > 0) + 600) unless on (job) etcd_server_has_leader
+        for: 30m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The newest backup is older than two intervals, or there is none."
+          description: "Job {{ $labels.job }}: `kontiki ranges` says why."
+      - alert: kontikiRangesChangesAreNotSaved
+        expr: |
+          max by (job) (kontiki_backup_changes_pending_seconds) > 300 unless on (job) etcd_server_has_leader
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The changes of the last minutes are in no backup."
+          description: "Job {{ $labels.job }}: `kontiki ranges` says why. `kontiki ranges locks` shows a transaction that holds them back."
+      - alert: kontikiOldVersionsTakeMostSpace
+        expr: |
+          max by (job) (kontiki_cluster_old_version_bytes > 1e9 and kontiki_cluster_old_version_bytes > 0.5 * kontiki_cluster_data_bytes)
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "More than half of the data is old versions."
+          description: "Job {{ $labels.job }}: give all stores a shorter --gc-keep. `kontiki ranges` names what holds them."
+      - alert: kontikiKeyspaceNearlyFull
+        expr: |
+          max by (job, keyspace) (kontiki_keyspace_bytes / kontiki_keyspace_quota_bytes) > 0.9
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A keyspace has used more than 90 % of its quota."
+          description: "Job {{ $labels.job }}, keyspace {{ $labels.keyspace }}: delete data, or raise the quota with `kontiki ranges keyspace set`."

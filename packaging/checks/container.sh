@@ -13,7 +13,7 @@ unpack_image() {
     tar -C layout -xf "$1"
     umoci unpack --image "layout:$(umoci list --layout layout)" bundle
     chmod 755 bundle
-    mkdir -p bundle/rootfs/{proc,dev,etc/kontiki/{client,peer},var/backups/kontiki}
+    mkdir -p bundle/rootfs/{proc,dev,tmp,etc/kontiki/{client,peer,tls,backup},var/backups/kontiki}
     touch bundle/rootfs/etc/hosts bundle/rootfs/dev/{null,urandom}
     user=$(jq .process.user.uid bundle/config.json) group=$(jq .process.user.gid bundle/config.json)
     directory=$(jq -r .process.cwd bundle/config.json)

@@ -1,8 +1,8 @@
 # shellcheck shell=bash
-# Does the work of a node: runs the pods of the StatefulSet `name` as the API server describes them.
-# Uses container.sh, and the variables `name` and `domain`.
-: "${name:?}" "${domain:?}"
-declare -A addresses
+# Does the work of a node: runs the pods of StatefulSets as the API server describes them.
+# Uses container.sh, and the variable `domain`.
+: "${domain:?}"
+declare -A addresses lines=()
 pods_started=0
 
 make_network() {
@@ -23,8 +23,9 @@ connect_pod() {
     ip -n "$1" address add "${addresses[$1]}/24" dev eth0
     ip -n "$1" link set eth0 up
     ip -n "$1" link set lo up
+    : "${lines[$1]:=$((${#lines[@]} + 1))}"
     # All lines are equally long and are written in place, so that no reader finds the file empty.
-    printf '%-200s\n' "${addresses[$1]} $1.$domain" | dd of=hosts bs=201 seek=$((${1##*-} + 1)) conv=notrunc status=none
+    printf '%-200s\n' "${addresses[$1]} $1.$domain" | dd of=hosts bs=201 seek="${lines[$1]}" conv=notrunc status=none
 }
 
 # Writes the mounts of a pod. Secrets and claims belong to root and to the pod's fsGroup.
@@ -53,7 +54,7 @@ write_command() {
 }
 
 start_pod() {
-    kubectl get statefulset "$name" -o json | jq .spec.template.spec >"$1.json"
+    kubectl get statefulset "${1%-*}" -o json | jq .spec.template.spec >"$1.json"
     {
         kubectl get configmap "$(jq -r '.containers[0].envFrom[0].configMapRef.name' "$1.json")" -o json |
             jq -r '.data | to_entries[] | "\(.key)=\(.value)"'
@@ -74,7 +75,13 @@ start_pod() {
 
 # probe POD KIND
 probe() {
-    local place
+    local place words
+    mapfile -t words < <(jq -r --arg kind "$2" '.containers[0] | getpath($kind | split(".")).exec.command[]?' "$1.json")
+    [ ${#words[@]} -eq 0 ] || { in_container "$1" "${words[@]}"; return; }
+    if jq -e --arg kind "$2" '.containers[0][$kind].tcpSocket' "$1.json" >/dev/null; then
+        (: <"/dev/tcp/${addresses[$1]}/2379")
+        return
+    fi
     place=$(jq -r --arg kind "$2" '.containers[0] | getpath($kind | split(".")).httpGet as $get
         | "\(.ports[] | select(.name == $get.port).containerPort)\($get.path)"' "$1.json")
     curl --silent --show-error --fail --max-time 10 "http://${addresses[$1]}:$place"
