@@ -10,7 +10,7 @@ use crate::support::{Cluster, PATIENCE, http_get, run};
 
 mod accounts;
 mod histories;
-mod mock;
+pub mod mock;
 mod moments;
 mod s3;
 mod schedule;

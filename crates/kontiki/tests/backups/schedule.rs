@@ -229,3 +229,21 @@ async fn what_root_saves_belongs_to_the_owner_of_the_folder() {
         assert_eq!((found.uid(), found.gid(), found.mode() & 0o077), (4321, 8765, 0), "{}", path.display());
     }
 }
+
+#[tokio::test]
+async fn encrypted_backups_and_changes_are_restored_only_with_their_key() {
+    let (folder, key) = (Folder::new(), tempfile::NamedTempFile::new().unwrap());
+    std::fs::write(&key, crate::support::AGE_KEY).unwrap();
+    let path = key.path().to_str().unwrap();
+    let cluster = Cluster::start(1, &[&folder.flag(), OFTEN, "--backup-age-key-file", path]).await;
+    folder.reaches(1).await;
+    folder.reaches(put(&cluster, 0, "k", "plain-secret").await).await;
+    for file in folder.files("changes").into_iter().chain(folder.files("backups")) {
+        assert!(!std::fs::read(&file).unwrap_or_default().windows(12).any(|part| part == b"plain-secret"), "{file:?}");
+    }
+    let mut restored = Cluster::prepare(1, &[]);
+    has(&folder.restore(&restored, 0, &[]).unwrap_err(), "give its key with --age-key-file");
+    folder.restore(&restored, 0, &["--age-key-file", path]).unwrap();
+    restored.start_all().await;
+    assert_eq!(state(&restored, 0).await.0, state(&cluster, 0).await.0);
+}

@@ -31,10 +31,15 @@ impl Authority {
 
     /// Writes `own.crt` and `own.key` for one address.
     pub fn issue(&self, host: &str, dir: &Path) {
-        let (parameters, key) = parameters(host, &[host.to_owned()]);
+        self.issue_as(host, host, &dir.join("own"));
+    }
+
+    /// Writes a certificate with a common name, and its key, to a path with the endings `crt` and `key`.
+    pub fn issue_as(&self, name: &str, host: &str, path: &Path) {
+        let (parameters, key) = parameters(name, &[host.to_owned()]);
         let certificate = parameters.signed_by(&key, &self.issuer).unwrap();
-        replace(&dir.join("own.crt"), &pem("CERTIFICATE", certificate.der()));
-        replace(&dir.join("own.key"), &pem("PRIVATE KEY", &key.serialize_der()));
+        replace(&path.with_extension("crt"), &pem("CERTIFICATE", certificate.der()));
+        replace(&path.with_extension("key"), &pem("PRIVATE KEY", &key.serialize_der()));
     }
 }
 

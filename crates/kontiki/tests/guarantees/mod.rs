@@ -1,7 +1,7 @@
 //! The guarantees of docs/guarantees.md. Each is written once, in [`rows`], and tried on real processes of all three products.
 //! A [`Driver`](cluster::Driver) knows how its product is started and asked, and what its manual tells an operator to do.
 
-mod authority;
+pub mod authority;
 mod cluster;
 mod embed;
 mod etcd;

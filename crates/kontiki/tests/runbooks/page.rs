@@ -7,7 +7,15 @@ const PAGES: [(&str, &str); 2] = [
     ("operate.md", include_str!("../../../../docs/etcd/operate.md")),
     ("runbooks.md", include_str!("../../../../docs/etcd/runbooks.md")),
 ];
-const ALERTS: &str = include_str!("../../../../dashboards/alerts.yaml");
+/// Those of the sharded store.
+pub const SHARDED: [(&str, &str); 2] = [
+    ("production.md", include_str!("../../../../docs/sharded/production.md")),
+    ("runbooks.md", include_str!("../../../../docs/sharded/runbooks.md")),
+];
+const ALERTS: &str = concat!(
+    include_str!("../../../../dashboards/alerts.yaml"),
+    include_str!("../../../../dashboards/sharded-alerts.yaml")
+);
 
 /// The text under a heading, up to the next heading. A test must take all its blocks of commands.
 pub struct Section {
@@ -19,8 +27,12 @@ pub struct Section {
 
 impl Section {
     pub fn named(title: &'static str) -> Section {
+        Section::among(PAGES, title)
+    }
+
+    pub fn among(pages: [(&str, &str); 2], title: &'static str) -> Section {
         let heading = format!("# {title}\n");
-        let mut found = PAGES.iter().filter_map(|(_, page)| page.split_once(&heading));
+        let mut found = pages.iter().filter_map(|(_, page)| page.split_once(&heading));
         let (_, rest) = found.next().unwrap_or_else(|| panic!("no section {title}"));
         assert!(found.next().is_none(), "both pages have a section {title}");
         let body = rest.split("\n#").next().unwrap();
@@ -55,7 +67,8 @@ fn the_alerts_of_the_runbooks_exist() {
         let rest = word.strip_prefix("etcd").or_else(|| word.strip_prefix("kontiki"));
         rest.is_some_and(|rest| rest.starts_with(char::is_uppercase))
     };
-    let named: Vec<&str> = PAGES.iter().flat_map(|(_, page)| page.split('`')).filter(is_alert).collect();
+    let named: Vec<&str> =
+        PAGES.iter().chain(&SHARDED).flat_map(|(_, page)| page.split('`')).filter(is_alert).collect();
     assert!(!named.is_empty());
     for alert in named {
         assert!(ALERTS.contains(&format!("- alert: {alert}\n")), "there is no alert {alert}");
@@ -64,7 +77,7 @@ fn the_alerts_of_the_runbooks_exist() {
 
 #[test]
 fn links_within_a_page_lead_to_a_heading() {
-    for (name, page) in PAGES {
+    for (name, page) in PAGES.into_iter().chain(SHARDED) {
         let headings = page.lines().filter(|line| line.starts_with('#'));
         let anchors: Vec<String> =
             headings.map(|line| line.trim_start_matches(['#', ' ']).to_lowercase().replace(' ', "-")).collect();

@@ -11,7 +11,7 @@ use tempfile::NamedTempFile;
 use crate::support::{Process, eventually};
 
 const PROGRAMS: &[&str] =
-    &["awk", "bash", "cp", "df", "du", "grep", "head", "install", "mv", "openssl", "sed", "sleep"];
+    &["age", "age-keygen", "awk", "bash", "cp", "df", "du", "grep", "head", "install", "mv", "openssl", "sed", "sleep"];
 
 /// The operator's terminal.
 pub struct Shell {

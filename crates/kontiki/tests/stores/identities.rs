@@ -212,13 +212,16 @@ async fn stores_whose_directories_are_swapped_go_on_at_their_new_addresses() {
 }
 
 #[test]
-fn the_alerts_for_stores_use_metrics_that_exist() {
-    let alerts = include_str!("../../../../dashboards/sharded-alerts.yaml");
+fn the_alerts_and_the_dashboard_for_stores_use_metrics_that_exist() {
+    let alerts = concat!(
+        include_str!("../../../../dashboards/sharded-alerts.yaml"),
+        include_str!("../../../../dashboards/sharded-grafana.json")
+    );
     let metrics = get(&Store::ready(&[]), "/metrics");
     let words = alerts.split(|char: char| !char.is_ascii_lowercase() && char != '_');
     let used: Vec<&str> = words.filter(|word| word.starts_with("kontiki_")).collect();
     assert!(used.len() >= 5, "{used:?}");
-    for metric in used {
+    for metric in used.into_iter().map(|name| name.trim_end_matches("_bucket").trim_end_matches("_count")) {
         assert!(metrics.contains(&format!("# TYPE {metric} ")), "there is no {metric}");
     }
 }

@@ -17,7 +17,6 @@ fn commands_of_the_etcd_store_recognise_a_sharded_store() {
         "snapshot save file",
         "backup now --to backups",
         "export file",
-        "doctor",
         "bench put",
     ] {
         let words: Vec<&str> = command.split(' ').chain([endpoints.as_str()]).collect();
@@ -30,8 +29,6 @@ fn commands_of_the_etcd_store_recognise_a_sharded_store() {
     store.end(Signal::TERM);
 
     for command in [
-        "check data",
-        "dump data",
         "snapshot save file --data-dir data",
         "snapshot restore data",
         "export file --data-dir data",

@@ -31,6 +31,9 @@ const POLL: Duration = Duration::from_millis(20);
 /// Ports that are stored in the data of released versions. No other test uses them.
 pub const RELEASED_PORTS: [u16; 6] = [25_100, 25_101, 25_102, 25_103, 25_104, 25_105];
 
+/// A key that `age-keygen` has made for these tests.
+pub const AGE_KEY: &str = "AGE-SECRET-KEY-168KRGY4C5FMSHCGU50RS5D63PCJ2LLPL8NF889XNWLE6KQHYNN0S9MMWAL\n";
+
 /// Members of one cluster, in a directory that ends with the test.
 pub struct Cluster {
     /// Dropped first, so that no process writes to the directory while it is removed.

@@ -1,15 +1,23 @@
 //! Tests of `kontiki ranges`, and of what stores serve over plain HTTP.
 
+mod access;
 mod backups;
 mod commands;
+mod feed;
+mod garbage;
+mod grpc;
+mod inspect;
+mod places;
 mod recovery;
 mod web;
+mod zones;
 
 use std::path::PathBuf;
 use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
 
-use kontiki_shards::Client;
+use kontiki_shards::{Client, Span, TxnError, TxnOptions};
+use kontiki_txn::Timestamp;
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -79,6 +87,31 @@ async fn range_of(terminal: &Terminal, key: &str) -> u64 {
     terminal.json(&format!("locate {key}")).await["id"].as_u64().unwrap()
 }
 
+/// Sets transactional keys in one transaction, and returns its commit. An empty value deletes its key.
+async fn commit(client: &Client, pairs: &[(&str, &str)]) -> Timestamp {
+    let mut transaction = client.begin(TxnOptions::default()).await.unwrap();
+    for (key, value) in pairs {
+        if value.is_empty() { transaction.delete(key).await } else { transaction.put(key, value).await }.unwrap();
+    }
+    transaction.commit().await.unwrap()
+}
+
+/// All transactional keys at a timestamp, or now, as `key=value key=value`.
+async fn state(client: &Client, at: Option<Timestamp>) -> Result<String, TxnError> {
+    let pairs = client.begin(TxnOptions { at, ..TxnOptions::default() }).await?.scan(Span::default(), 10_000).await?;
+    Ok(pairs
+        .iter()
+        .map(|(key, value)| format!("{}={}", key.escape_ascii(), value.escape_ascii()))
+        .collect::<Vec<_>>()
+        .join(" "))
+}
+
+/// Creates a keyspace, and returns its client. The flags follow the name.
+async fn keyspace(cluster: &Operated, line: &str) -> Client {
+    let id = cluster.terminal.json(&format!("keyspace create {line}")).await["id"].as_u64().unwrap();
+    cluster.client.clone().with_keyspace(id as u32).unwrap()
+}
+
 /// Stores with the IDs from 1 on, and the means to use them.
 struct Operated {
     stores: Vec<Store>,
@@ -88,11 +121,19 @@ struct Operated {
 
 impl Operated {
     /// Returns when the first range has its replicas.
-    async fn start(number: usize, flags: &'static [&str]) -> Operated {
+    async fn start(number: usize, flags: &[&str]) -> Operated {
+        Operated::start_each(vec![flags.iter().map(|flag| (*flag).to_owned()).collect(); number]).await
+    }
+
+    /// The same with flags for each store.
+    async fn start_each(flags: Vec<Vec<String>>) -> Operated {
+        let number = flags.len();
         let start = move || {
-            let mut stores = vec![Store::ready(flags)];
-            let join = stores[0].join();
-            stores.extend((1..number).map(|_| Store::ready(&[flags, &[&join]].concat())));
+            let mut stores: Vec<Store> = Vec::new();
+            for flags in flags {
+                let join = stores.first().map(Store::join);
+                stores.push(Store::ready(&flags.iter().chain(&join).map(String::as_str).collect::<Vec<_>>()));
+            }
             stores
         };
         let stores = tokio::task::spawn_blocking(start).await.unwrap();

@@ -1,0 +1,190 @@
+//! Regular backups of a sharded store, and the ways back from them.
+
+use std::path::{Path, PathBuf};
+
+use futures_util::future::join_all;
+use kontiki_shards::{Space, Span};
+use kontiki_txn::Timestamp;
+use serde_json::Value;
+
+use super::{Operated, Terminal, commit, keyspace, state};
+use crate::backups::mock::Mock;
+use crate::support::{AGE_KEY, refused, wait_for};
+
+fn files(dir: &Path) -> Vec<PathBuf> {
+    let entries = dir.read_dir().into_iter().flatten().map(|entry| entry.unwrap().path());
+    entries.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
+/// Waits until the changes up to a timestamp are in a place.
+async fn until_saved(terminal: &Terminal, from: &str, at: Timestamp) {
+    let reaches = |list: &Value| {
+        let end = list["clusters"][0]["restorable"]
+            .as_array()
+            .and_then(|spans| spans.last()?["to"]["timestamp"].as_str()?.parse().ok());
+        end >= Some(at.0)
+    };
+    terminal.until(&format!("backups list {from}"), reaches).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn encrypted_backups_lead_to_any_moment_although_the_store_that_made_them_has_died() {
+    let dir = tempfile::tempdir().unwrap();
+    let (place, key) = (dir.path().join("place"), dir.path().join("key"));
+    std::fs::write(&key, AGE_KEY).unwrap();
+    let [to, with_key] =
+        [format!("--backup-to={}", place.display()), format!("--backup-age-key-file={}", key.display())];
+    let flags = [&to[..], &with_key, "--backup-changes-interval=1s"];
+    let (mut source, target) = tokio::join!(Operated::start(3, &flags), Operated::start(1, &[]));
+    let from = format!("--from {} --age-key-file {}", place.display(), key.display());
+    source.terminal.text("split m").await;
+    let first = commit(&source.client, &[("a", "plain-secret"), ("z", "1")]).await;
+    source.terminal.text("put raw plain-secret").await;
+    until_saved(&source.terminal, &from, first).await;
+    source.terminal.text("backups now").await;
+    let leader = source.terminal.json("").await["placement"]["leader"].as_u64().unwrap();
+    source.kill(leader);
+    source.terminal.until("get z --txn", |_| true).await;
+    let moment = commit(&source.client, &[("a", "2"), ("n", "2"), ("z", "")]).await;
+    until_saved(&source.terminal, &from, commit(&source.client, &[("a", "mistake"), ("n", "")]).await).await;
+
+    assert_eq!(source.terminal.json(&format!("backups verify --all {from}")).await["intact"], true);
+    for file in files(&place).iter().filter(|file| file.extension().is_some_and(|ending| ending == "age")) {
+        assert!(std::fs::read(file).unwrap().starts_with(b"age-encryption.org/v1\n"));
+    }
+    let has_secret =
+        |file: &PathBuf| std::fs::read(file).is_ok_and(|bytes| bytes.windows(12).any(|part| part == b"plain-secret"));
+    assert!(!files(&place).iter().any(has_secret));
+    target
+        .terminal
+        .refuses(&format!("backups restore --from {}", place.display()), "give its key with --age-key-file")
+        .await;
+    target.terminal.refuses(&format!("backups restore {from} --time 2099-01-01T00:00:00Z"), "are not saved").await;
+    assert!(refused(dir.path(), &["backup", "list", "--from=place"]).contains("`kontiki ranges backups`"));
+    target.terminal.text(&format!("backups restore {from} --time {moment}")).await;
+    assert_eq!(state(&target.client, None).await.unwrap(), "a=2 n=2");
+    assert_eq!(state(&target.client, Some(first)).await.unwrap(), "a=plain-secret z=1");
+    assert_eq!(target.terminal.text("get raw").await, "plain-secret\n");
+    assert!(commit(&target.client, &[("a", "3")]).await > moment);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_keyspace_comes_back_into_a_cluster_that_goes_on() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster =
+        Operated::start(1, &[&format!("--backup-to={}", dir.path().display()), "--backup-changes-interval=1s"]).await;
+    let (terminal, from) = (&cluster.terminal, format!("--from {}", dir.path().display()));
+    let (shop, other) = (keyspace(&cluster, "shop").await, keyspace(&cluster, "other").await);
+    shop.raw(Space::Encoded).put("raw", "kept").await.unwrap();
+    until_saved(terminal, &from, commit(&shop, &[("a", "1"), ("b", "1")]).await).await;
+    terminal.text("backups now").await;
+    let moment = commit(&shop, &[("b", ""), ("c", "2")]).await;
+    commit(&other, &[("a", "own")]).await;
+    until_saved(terminal, &from, commit(&shop, &[("a", ""), ("d", "mistake")]).await).await;
+
+    let restore = format!("backups restore {from} --time {moment} --keyspace shop");
+    terminal.refuses(&restore, "--into NAME").await;
+    terminal.text(&format!("{restore} --into before")).await;
+    assert_eq!(state(&shop, None).await.unwrap(), "c=2 d=mistake");
+    terminal.refuses(&format!("backups restore {from} --keyspace shop --replace"), "needs --time").await;
+    commit(&shop, &[("large", &"v".repeat(70_000))]).await;
+    terminal.text("keyspace set shop --quota 64KiB").await;
+    terminal.until("keyspace list", |list| list["keyspaces"][1]["bytes"].as_u64() > Some(70_000)).await;
+    terminal.refuses(&format!("{restore} --replace"), "nothing was changed").await;
+    terminal.text("keyspace set shop --quota none").await;
+    wait_for(async || shop.raw(Space::Encoded).put("later", "").await.map_err(|error| error.to_string())).await;
+    terminal.text(&format!("{restore} --replace")).await;
+    for client in [&shop, &keyspace(&cluster, "before").await] {
+        assert_eq!(state(client, None).await.unwrap(), "a=1 c=2");
+        assert_eq!(client.raw(Space::Encoded).get("raw").await.unwrap().unwrap(), "kept");
+    }
+    assert_eq!(state(&other, None).await.unwrap(), "a=own");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_saves_what_has_changed_and_outlives_those_on_which_it_builds() {
+    let (source, target) = tokio::join!(Operated::start(1, &[]), Operated::start(1, &[]));
+    let (terminal, raw, mut random) =
+        (&source.terminal, source.client.raw(Space::Plain), kontiki_world::Random::new(1));
+    let mut put = async |key: u32| {
+        let value: Vec<u8> = (0..1_000).flat_map(|_| random.next_u64().to_le_bytes()).collect();
+        raw.put(format!("k{key:03}"), value).await.unwrap();
+    };
+    for key in 0..200 {
+        put(key).await;
+    }
+    // So many rows that the part with the large ones is a small share of them.
+    join_all((0..2_000).map(|key| raw.put(format!("z{key}"), ""))).await.into_iter().for_each(Result::unwrap);
+    terminal.refuses("backups now", "--backup-to").await;
+    let full = terminal.json("backups now --to place").await["bytes"].as_u64().unwrap();
+    terminal.text("split k100").await;
+    put(7).await;
+    put(107).await;
+    raw.delete("k050").await.unwrap();
+    let next = terminal.json("backups now --to place --keep 1").await;
+    assert!(next["bytes"].as_u64().unwrap() < full / 50 && next["removed"] == 1, "{next} after {full}");
+
+    // The largest file is one of the first backup.
+    let (place, restore) =
+        (terminal.path("place"), format!("backups restore --from {}", terminal.path("place").display()));
+    let largest = files(&place).into_iter().max_by_key(|file| file.metadata().unwrap().len()).unwrap();
+    let whole = std::fs::read(&largest).unwrap();
+    std::fs::write(&largest, &whole[..whole.len() - 1]).unwrap();
+    terminal.refuses("backups verify --from place", "is incomplete").await;
+    target.terminal.refuses(&restore, "is incomplete").await;
+    std::fs::write(&largest, whole).unwrap();
+    target.terminal.text(&restore).await;
+    let restored = target.client.raw(Space::Plain).scan(Span::default(), 9_000).await.unwrap();
+    assert!(restored.len() == 2_199 && restored == raw.scan(Span::default(), 9_000).await.unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_saves_to_s3_on_its_schedule_and_says_when_it_cannot() {
+    let (mock, mut store) = (Mock::start(), super::super::cluster::Store::new());
+    let mut command = crate::support::kontiki();
+    command.env_clear().envs([("AWS_ACCESS_KEY_ID", "key"), ("AWS_SECRET_ACCESS_KEY", "secret")]);
+    let flags = [
+        "--backup-to=s3://bucket/prefix",
+        "--backup-interval=1s",
+        "--backup-retention=2s",
+        "--backup-s3-endpoint",
+        &mock.endpoint,
+    ];
+    store.start_as(command, &flags);
+    store.until_ready();
+    let manifests =
+        || mock.bucket().objects.keys().filter(|name| name.contains("/backups/")).cloned().collect::<Vec<_>>();
+    let first = wait_for(async || manifests().first().cloned().ok_or_else(|| store.log())).await;
+    wait_for(async || {
+        (!manifests().contains(&first)).then_some(()).ok_or_else(|| format!("{first} stays: {:?}", manifests()))
+    })
+    .await;
+
+    let terminal = Terminal::new(store.address.clone());
+    mock.bucket().refusal = Some((403, "", "AccessDenied"));
+    terminal.until("", |status| status["healthy"] == false && status.to_string().contains("AccessDenied")).await;
+    mock.bucket().refusal = None;
+    terminal.until("", |status| status["healthy"] == true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_that_has_lost_its_key_writes_nothing_in_the_clear_and_is_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let (place, key) = (dir.path().join("place"), dir.path().join("key"));
+    std::fs::write(&key, AGE_KEY).unwrap();
+    let [to, with_key] =
+        [format!("--backup-to={}", place.display()), format!("--backup-age-key-file={}", key.display())];
+    let flags = |zone: &str| {
+        vec![format!("--zone={zone}"), to.clone(), "--backup-changes-interval=1s".to_owned(), with_key.clone()]
+    };
+    let cluster = Operated::start_each(["a", "b", "c"].map(flags).into()).await;
+    let Operated { mut stores, terminal, client } = cluster;
+    stores[2].end(rustix::process::Signal::TERM);
+    stores[2].start(&flags("c")[..3].iter().map(String::as_str).collect::<Vec<_>>());
+    terminal.until("", |status| status.to_string().contains("Store 3 has no --backup-age-key-file")).await;
+    terminal.text("zones --prefer c").await;
+    terminal.until("", |status| status["placement"]["leader"] == 3).await;
+    commit(&client, &[("k", "v")]).await;
+    terminal.until("", |status| status.to_string().contains("have different keys")).await;
+    assert_eq!(files(&place).into_iter().find(|file| !file.to_string_lossy().contains(".age")), None);
+}
