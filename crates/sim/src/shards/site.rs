@@ -17,6 +17,9 @@ use crate::marks::SharedMarks;
 use crate::observation::Violation;
 use crate::trace::{Journal, Line};
 
+/// The store that founds the cluster.
+pub const FOUNDER: StoreId = StoreId(1);
+
 /// The place where the tasks of a run work.
 pub struct Site {
     pub habits: Habits,

@@ -20,8 +20,8 @@ use crate::subject::{Birth, Process, StartFailure, Subject};
 use crate::swarm::Plan;
 use crate::trace::Journal;
 
-/// The store that founds the cluster.
-pub const FOUNDER: StoreId = StoreId(1);
+pub use super::site::FOUNDER;
+
 /// The data directory of each store.
 pub const DIR: &str = "/store";
 const CLUSTER: u64 = 7;

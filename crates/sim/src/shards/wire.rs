@@ -12,8 +12,7 @@ use kontiki_world::Random;
 use tokio::sync::oneshot;
 
 use super::copies;
-use super::site::Site;
-use super::subject::FOUNDER;
+use super::site::{FOUNDER, Site};
 
 /// A request may arrive this late, long after its client has given it up.
 pub const LATE_MAX: Duration = Duration::from_secs(5);
