@@ -15,6 +15,8 @@ use crate::serve::routing::RequestContext;
 
 /// Longest wait for a lock.
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(5);
+/// A client may call every key its primary one. So a wait for a first lock is also reported if one holder keeps that for so long.
+const SUSPECT_AFTER: Duration = Duration::from_millis(250);
 
 /// The transaction of a write that can wait.
 fn waiter_of(write: &Write) -> Option<(Timestamp, WaitKind)> {
@@ -36,7 +38,7 @@ impl Core {
         write: &Write,
         millis: u64,
     ) -> Result<Reply, Error> {
-        let Some((waiter, kind)) = waiter_of(write) else { return self.write(context, write).await };
+        let Some((waiter, mut kind)) = waiter_of(write) else { return self.write(context, write).await };
         let (since, keys) = (self.now(), write.keys());
         let timeout = Duration::from_millis(millis).min(LOCK_WAIT_MAX);
         let until = (since + timeout).min(since + context.deadline.saturating_sub(since) / 2);
@@ -75,7 +77,9 @@ impl Core {
                 self.counts.deadlocks.fetch_add(1, Relaxed);
                 return Ok(Reply::Refused(vec![KeyError::Deadlock { wait, chain }]));
             }
-            self.await_turn(context, (&wait, kind, is_reported), woken, until).await;
+            if self.await_turn(context, (&wait, kind, is_reported), woken, until).await {
+                kind = WaitKind::FurtherLock;
+            }
             if is_reported {
                 // The question is sent at once, and nobody waits for the answer.
                 self.ask(&self.placement, &Question::WaitEnded(wait), Duration::ZERO).await;
@@ -84,23 +88,30 @@ impl Core {
     }
 
     /// Returns when a request should look at its keys again. One that can be in a deadlock also does that when the detector
-    /// does not know whom it waits for.
+    /// does not know whom it waits for. True if a wait for a first lock has become suspect.
     async fn await_turn(
         &self,
         context: &RequestContext,
         (wait, kind, is_reported): (&Wait, WaitKind, bool),
         mut woken: oneshot::Receiver<()>,
         until: Duration,
-    ) {
+    ) -> bool {
         let review = || context.replica.state().lock_waits.review(wait, self.now());
         let mut reviewed = review();
-        while let Some((_, next)) = reviewed {
+        let mut held = (wait.holder, self.now());
+        while let Some((holder, next)) = reviewed {
+            if holder != held.0 {
+                held = (holder, self.now());
+            } else if kind == WaitKind::FirstLock && self.now() >= held.1 + SUSPECT_AFTER {
+                return true;
+            }
             if before(&*self.clock, next.min(until), &mut woken).await.is_some() || self.now() >= until {
-                return;
+                break;
             }
             reviewed =
                 review().filter(|(holder, _)| kind == WaitKind::FirstLock || is_reported && *holder == wait.holder);
         }
+        false
     }
 
     pub(super) fn lock_waits(&self) -> Response {

@@ -45,7 +45,7 @@ async fn a_collection_is_announced_and_stops_at_barriers() {
     assert_eq!(wire.pd::<DeleteGcBarrierResponse>("DeleteGCBarrier", delete).await.deleted_barrier_info, Some(barrier));
     assert_eq!(announce(u32::MAX, u64::MAX).await.unwrap_err().code(), Code::InvalidArgument);
     assert_eq!(announce(0, now).await.unwrap().new_txn_safe_point, now);
-    assert_eq!(state().await.0, needed, "a keyspace has a safe point of its own");
+    assert_eq!(announce(1, needed).await.unwrap().new_txn_safe_point, needed, "a keyspace has a safe point of its own");
     assert_eq!(announce(u32::MAX, now).await.unwrap().new_txn_safe_point, now);
     assert_eq!(announce(u32::MAX, needed).await.unwrap().new_txn_safe_point, now);
     assert_eq!(state().await, (now, needed, Vec::new()));
