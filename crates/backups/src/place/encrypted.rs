@@ -63,7 +63,7 @@ fn read_keys(path: &str) -> Result<(String, String), String> {
             "{path} has a public key. Backups are read back after they are written, so give the file that age-keygen made"
         ));
     }
-    let wrong = || format!("{path} must have keys as `age-keygen` writes them , without a passphrase");
+    let wrong = || format!("{path} must have keys as `age-keygen` writes them, without a passphrase");
     let mut recipients = Vec::new();
     parse(&keys).map_err(|_| wrong())?.write_recipients_file(&mut recipients).map_err(|_| wrong())?;
     Ok((keys, String::from_utf8_lossy(&recipients).into_owned()))

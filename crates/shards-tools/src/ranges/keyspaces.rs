@@ -50,6 +50,15 @@ pub async fn list(cluster: &Cluster) -> Answer {
 }
 
 pub async fn create(cluster: &Cluster, name: &str, limits: &LimitArgs) -> Result<Answer, Failure> {
+    if let Some(id) = cluster.keyspace(name).ok().filter(|_| limits.keep.is_some() || limits.quota.is_some()) {
+        let own = cluster.client.policy().await.map_err(failed)?.keyspaces.get(&id).copied().unwrap_or_default();
+        if limits.keep.is_some_and(|it| it.0 != own.keep) || limits.quota.is_some_and(|it| it.0 != own.quota_bytes) {
+            let text = format!("the keyspace {} exists already, with other limits", keys::quote(name.as_bytes()));
+            return Err(
+                Failure::error(text).advising(Some("To change them, use `kontiki ranges keyspace set`.".to_owned()))
+            );
+        }
+    }
     let Response::Number(id) = cluster.steer(Steer::CreateKeyspace(name.to_owned())).await? else {
         return Err(unexpected());
     };

@@ -8,7 +8,7 @@ use std::time::Duration;
 use kontiki_cli::Failure;
 use kontiki_cli::output::table::Table;
 use kontiki_cli::progress::Progress;
-use kontiki_shards::{Keyspace, Operation, Placement, Response, Scope, Span};
+use kontiki_shards::{Hold, Keyspace, Operation, Placement, Response, Scope, Span};
 use kontiki_tikv::operator::findings::{count, duration, list as store_list};
 use kontiki_tikv::operator::keys::{self, Form};
 use kontiki_tikv::operator::locks::{self, Lock};
@@ -164,6 +164,15 @@ pub async fn collect_garbage(cluster: &Cluster, keep: Duration, by_timestamps: b
         ),
         Ordering::Less => format!("The safe point is only at {at}, because a service still needs later versions."),
     };
+    for hold in entries.iter().filter_map(Hold::read).filter(|hold| hold.blocks(wanted, now)) {
+        let (service, left) = (keys::quote(&hold.service), hold.seconds_left(now).unsigned_abs());
+        let until = if hold.expires == i64::MAX {
+            "until it is removed".to_owned()
+        } else {
+            format!("for {} more, unless it renews that", duration(left.saturating_mul(1_000)))
+        };
+        text += &format!("\nThe service {service} holds {} {until}.", time(hold.safe_point));
+    }
     if let Some(clocks) = behind {
         text += &format!(
             "\nThe timestamps are {} ahead of the clocks of the stores, so this counts back from the clocks. If they have \

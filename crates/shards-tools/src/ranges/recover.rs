@@ -54,7 +54,10 @@ async fn surveys(cluster: &Cluster, lost: &BTreeSet<StoreId>) -> Result<Vec<Surv
     }
     let ask = async |id: StoreId| match (cluster.remote.survey(id).await, lost.contains(&id)) {
         (Ok(survey), false) => Ok(Some(survey)),
-        (Err(Error::Invalid(_)), _) => Err(Failure::error(format!("store {id} runs an earlier release: upgrade it"))),
+        (Err(Error::Invalid(reason)), _) => {
+            let advice = "It needs a certificate that may steer, if there are rights. If it runs an earlier release, upgrade it.";
+            Err(Failure::error(format!("store {id} refuses: {}", printable(&reason))).advising(Some(advice.to_owned())))
+        }
         (Ok(_), true) => Err(Failure::error(format!("store {id} answers, so it is not lost: leave it out"))),
         (Err(_), true) => Ok(None),
         (Err(error), false) => {

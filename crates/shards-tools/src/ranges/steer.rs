@@ -157,6 +157,21 @@ pub async fn move_replica(
 pub async fn lead(cluster: &Cluster, range: RangeId, store: StoreId, wait: Wait) -> Result<Answer, Failure> {
     cluster.range(range).await?;
     cluster.store(store)?;
+    if cluster.status.balancing {
+        let (policy, voters) =
+            (cluster.client.policy().await.map_err(failed)?, cluster.range(range).await?.descriptor.voters);
+        let is_better = |other: &StoreId| {
+            findings::is_up(&cluster.status, *other) && policy.leader_rank(*other) < policy.leader_rank(store)
+        };
+        if voters.iter().any(is_better) {
+            let text = format!(
+                "leaders go to zone {}, so store {store} would hand the range back at once",
+                policy.leader_zones.join(", or else to ")
+            );
+            return Err(Failure::error(text)
+                .advising(Some("Change that with `kontiki ranges zones --prefer`, or `--prefer-none`.".to_owned())));
+        }
+    }
     cluster.steer(Steer::Lead(range, store)).await?;
     let is_done =
         until_range(cluster, range, wait, ("the change of leader", store), |now| now.leader == Some(store)).await?;

@@ -35,7 +35,7 @@ pub async fn list(cluster: &Cluster) -> Result<Answer, Failure> {
             json!({ "zone": zone, "up": ids(true), "down": ids(false), "replicas": replicas, "leaders": leaders }),
         );
     }
-    let table = Table::new(&["zone", "stores up", "stores down", "replicas", "leaders"], rows).draw();
+    let table = Table::new(&["zone", "IDs up", "IDs down", "replicas", "leaders"], rows).draw();
     let losses = match findings::survival(&survival) {
         _ if policy.stores.values().all(|store| store.labels.all().next().is_none()) => {
             "No store has a label. Restart each with --zone.".to_owned()

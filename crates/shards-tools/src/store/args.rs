@@ -296,7 +296,13 @@ mod tests {
             value.starts_with(char::is_numeric).then(|| format!("--{}={value}", arg.get_long().unwrap()))
         };
         let words: Vec<String> = command.get_arguments().filter_map(named).collect();
-        assert_eq!(words.len(), 8, "{words:?}");
+        assert_eq!(words.len(), 11, "{words:?}");
+        let schedule = |words: &[String]| {
+            let backups = read(&[words, &["--backup-to=place".to_owned()]].concat()).backups;
+            let schedule = backups.schedule("data".as_ref(), &mut Vec::new()).unwrap().unwrap();
+            (schedule.interval, schedule.retention, schedule.changes_interval)
+        };
+        assert_eq!(schedule(&words), schedule(&[]));
         assert_eq!(read(&words).max_connections_per_address.get(), kontiki_tikv::LIMITS.connections_per_address_max);
         let (given, usual) = (read(&words).settings().unwrap(), Settings::default());
         assert_eq!(format!("{given:?}"), format!("{usual:?}"));

@@ -28,7 +28,13 @@ impl StoreLine {
     pub fn settle(&self) -> Result<(StoreArgs, Vec<String>), String> {
         let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
         let environment: Vec<_> = std::env::vars_os().map(|(key, value)| (text(key), text(value))).collect();
-        let settings = Settings::gather(&command(), &self.0, PREFIX, &environment)?;
+        let mut settings = Settings::gather(&command(), &self.0, PREFIX, &environment)?;
+        // A store for a test must not take the settings of the one that its operator's terminal steers.
+        if settings.text("config-file").is_empty() && environment.iter().any(|(key, _)| key == "KONTIKI_CONFIG_FILE") {
+            let warning =
+                "no settings file is read, because KONTIKI_CONFIG_FILE is only for other commands: give --config-file";
+            settings.warnings.push(warning.to_owned());
+        }
         Ok((parse(&settings)?, settings.warnings))
     }
 }

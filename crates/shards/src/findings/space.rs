@@ -9,8 +9,11 @@ const OLD_BYTES_MIN: u64 = 16 << 20;
 pub(super) fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], policy: &Policy) -> Vec<Finding> {
     let quota = |keyspace: &Keyspace| {
         let (quota, name) = (policy.keyspaces.get(&keyspace.id)?.quota_bytes?, &keyspace.name);
-        let (bytes, advice) =
-            (Keyspace::bytes(keyspace.id, ranges), "Delete data, or raise it with `kontiki ranges keyspace set`.");
+        let (bytes, advice) = (
+            Keyspace::bytes(keyspace.id, ranges),
+            "Raise it with `kontiki ranges keyspace set NAME --quota`, or delete data. What transactions delete stays as old versions: \
+ the same command with a short --keep removes these sooner.",
+        );
         // This is what a quota is for, so the cluster is healthy.
         let what = if bytes > quota {
             "is over its quota, and refuses new data"

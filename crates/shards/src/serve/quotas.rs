@@ -29,7 +29,7 @@ impl Core {
         let Some((bytes, quota)) = self.quota_of(span).filter(|(bytes, quota)| bytes > quota) else { return Ok(()) };
         Err(Error::Invalid(format!(
             "the keyspace is full: it has {bytes} bytes, and its quota is {quota}. Delete data, or have the quota raised with \
-             `kontiki ranges keyspace set`. What transactions delete keeps its space until its old versions are collected"
+             `kontiki ranges keyspace set`. What transactions delete keeps its space for the time that --keep sets there"
         )))
     }
 }

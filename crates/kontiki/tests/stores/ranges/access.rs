@@ -140,9 +140,9 @@ async fn requests(cluster: &Guarded, locked_at: u64, now: u64) -> Vec<(&'static 
             })),*]
         };
     }
-    let get = kv::RawGetRequest { context: raw.clone(), key: r(), ..Default::default() }.encode_to_vec();
-    // In a batch, this kind of request has the number 12.
-    let batched = Bytes::from([&[12 << 3 | 2, get.len() as u8][..], &get].concat());
+    let get = kv::GetRequest { context: txn.clone(), key: x(), version: now, ..Default::default() }.encode_to_vec();
+    // In a batch, this kind of request has the number 1.
+    let batched = Bytes::from([&[1 << 3 | 2, get.len() as u8][..], &get].concat());
     let (region_id, region_epoch) = txn.clone().map(|it| (it.region_id, it.region_epoch)).unwrap();
     all! {
         "RawGet" Read kv::RawGetRequest { context: raw.clone(), key: r() };

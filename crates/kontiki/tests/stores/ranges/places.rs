@@ -82,6 +82,7 @@ async fn one_keyspace_comes_back_into_a_cluster_that_goes_on() {
     commit(&other, &[("a", "own")]).await;
     until_saved(terminal, &from, commit(&shop, &[("a", ""), ("d", "mistake")]).await).await;
 
+    assert!(terminal.text("gc --keep 0s").await.contains("The service \"kontiki-backups\" holds"));
     let restore = format!("backups restore {from} --time {moment} --keyspace shop");
     terminal.refuses(&restore, "--into NAME").await;
     terminal.text(&format!("{restore} --into before")).await;
