@@ -31,3 +31,4 @@ gc-keep: 24h
 #peer-cert-file: /etc/kontiki/store.crt
 #peer-key-file: /etc/kontiki/store.key
 #peer-trusted-ca-file: /etc/kontiki/ca.crt
+#peer-cert-allowed-cn: store

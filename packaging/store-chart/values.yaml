@@ -33,6 +33,8 @@ storage:
 # of the same authority. Renewed certificates are used without a restart.
 tls:
   secretName: ""
+  # The common name in that certificate. Only it is let in at the port for stores, so no client may have it.
+  commonName: ""
 
 # Regular backups. Set either `to` or `claimName`. Further flags go into `settings`.
 backup:

@@ -11,6 +11,9 @@
 {{- if and .Values.backup.to .Values.backup.claimName }}
   {{- fail "backup.to and backup.claimName are both set. Backups go to one place: remove one of them." }}
 {{- end }}
+{{- if and .Values.tls.secretName (not .Values.tls.commonName) }}
+  {{- fail "tls.commonName is not set. Set it to the common name in the certificate of tls.secretName." }}
+{{- end }}
 {{- if and .Values.serviceMonitor.enabled .Values.tls.secretName (not .Values.serviceMonitor.secretName) }}
   {{- fail "With TLS, Prometheus needs a certificate: set serviceMonitor.secretName." }}
 {{- end }}

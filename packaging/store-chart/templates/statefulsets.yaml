@@ -57,6 +57,11 @@ spec:
             - --{{ $side }}key-file=/etc/kontiki/tls/tls.key
             - --{{ $side }}trusted-ca-file=/etc/kontiki/tls/ca.crt
             {{- end }}
+            {{- if $tls }}
+            {{- /* The others do not know the address of a new pod, so the name decides. */}}
+            - --peer-skip-client-san-verification
+            - {{ include "store.flag" (list "peer-cert-allowed-cn" $values.tls.commonName) }}
+            {{- end }}
             {{- if or $backup.to $backup.claimName }}
             - {{ include "store.flag" (list "backup-to" ($backup.to | default "/var/backups/kontiki")) }}
             {{- if $backup.keySecretName }}
