@@ -54,7 +54,7 @@ async fn a_zone_a_disk_and_then_a_majority_are_lost() {
     std::fs::remove_dir_all(stores[2].data_dir()).unwrap();
     let replace = section("A disk is lost or damaged")
         .commands()
-        .replace('…', &format!("--zone=c {}", flags(&stores[2])))
+        .replace('…', &format!("--zone=c --backup-to=$PLACE {}", flags(&stores[2])))
         .replace(" ID", " 3");
     let successor = shell.start(&replace);
     until_voters(&client(&stores, None), &[1, 2, 4]).await;

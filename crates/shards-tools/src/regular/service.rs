@@ -251,7 +251,7 @@ impl Service {
         let present = stores.iter().filter(|store| store.state != StoreState::Removed).map(|store| ask(store.id));
         let Some(other) = join_all(present).await.into_iter().flatten().next() else { return Ok(()) };
         Err(format!(
-            "the stores {} and {other} have different keys in --backup-age-key-file, or only one has it",
+            "the stores {} and {other} have different keys in --backup-age-key-file, or only one has it: give all the same",
             self.store.id()
         ))
     }

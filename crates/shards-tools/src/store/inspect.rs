@@ -1,5 +1,6 @@
 //! `kontiki check` and `kontiki dump` for the data directory of a store.
 
+use std::cell::Cell;
 use std::io::{BufWriter, Write};
 use std::process::ExitCode;
 
@@ -93,9 +94,12 @@ fn dump(args: &DumpArgs, each: &mut dyn FnMut(Line) -> bool) -> Result<(), Strin
         ("min-revision", args.min_revision != 0),
         ("max-revision", args.max_revision != i64::MAX),
     ])?;
-    let (store, is_wanted) =
-        (StoppedStore::open(&args.dir)?, |range: u64| args.group.is_none_or(|group| group == range));
-    let mut goes_on = true;
+    let store = StoppedStore::open(&args.dir)?;
+    let (mut goes_on, is_found) = (true, Cell::new(args.group.is_none()));
+    let is_wanted = |range: u64| {
+        is_found.set(is_found.get() || args.group == Some(range));
+        args.group.is_none_or(|group| group == range)
+    };
     if args.log || !args.keys {
         store.entries(&mut |entry| {
             goes_on = !is_wanted(entry.range.0)
@@ -109,7 +113,7 @@ fn dump(args: &DumpArgs, each: &mut dyn FnMut(Line) -> bool) -> Result<(), Strin
             of_item(item, args.prefix.as_bytes()).is_none_or(&mut *each)
         })?;
     }
-    Ok(())
+    if is_found.get() { Ok(()) } else { Err("--group: this store has nothing of that range".to_owned()) }
 }
 
 /// A line in both forms: `kind name=value name=value`, and an object.

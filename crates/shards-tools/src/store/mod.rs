@@ -42,6 +42,10 @@ const JOIN_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often a store looks at the name in its certificate.
 const NAME_INTERVAL: Duration = Duration::from_secs(2);
 
+const CANNOT_ENFORCE: &str = "this cluster has rights for its clients, and this store cannot tell who they are. Start it with \
+    --trusted-ca-file, a --cert-file that has a common name, and without --allow-plaintext. To do without rights, first run \
+    `kontiki ranges access off`";
+
 const AFTER_PANIC: &str = "All acknowledged writes are on disk: start the store again. If the error returns, replace \
                            it by a new store with an empty data directory, and report this line";
 
@@ -146,10 +150,14 @@ async fn serve(args: &StoreArgs, schedule: Option<Schedule>) -> Result<(), Probl
     let limits = Limits { connections_per_address_max: args.max_connections_per_address.get(), ..LIMITS };
     let mut serving =
         tokio::spawn(serve_with_limits(node.store().clone(), server, limits, async { drop(closing.await) }));
+    let mut is_unfit = false;
     let outcome = tokio::select! {
         () = announce(&node, &address) => unreachable!("it never returns"),
         () = comparing => unreachable!("it never returns"),
-        () = follow_name(&node, args) => unreachable!("it never returns"),
+        () = follow_name(&node, args) => {
+            is_unfit = true;
+            Ok(())
+        }
         name = signals.next() => {
             tracing::info!(signal = name, "stopping");
             Ok(())
@@ -177,7 +185,7 @@ async fn serve(args: &StoreArgs, schedule: Option<Schedule>) -> Result<(), Probl
         node.stop().await;
     };
     stop(stopping, &mut signals).await;
-    Ok(outcome?)
+    if is_unfit { Err(CANNOT_ENFORCE.into()) } else { Ok(outcome?) }
 }
 
 /// Answers on the port for clients while a new store looks for its cluster. Returns only if the port fails.
@@ -248,22 +256,22 @@ async fn announce(node: &Node, address: &str) {
     std::future::pending().await
 }
 
-/// Tells the cluster if a new certificate has another name. Never returns.
+/// Tells the cluster if a new certificate has another name. Returns if the cluster has rights that this store cannot enforce: it
+/// would refuse all clients, and take their ranges with it.
 async fn follow_name(node: &Node, args: &StoreArgs) {
-    let mut has_warned = false;
+    let store = node.store();
     loop {
-        tokio::time::sleep(NAME_INTERVAL).await;
-        match args.tls.own_name() {
-            Some(name) => node.store().change_profile(|profile| profile.name = Some(name)),
-            // A file that is just being replaced changes nothing.
-            None if has_warned || node.store().profile().name.is_some() || node.store().policy().rights.is_empty() => {}
-            None => {
-                has_warned = true;
-                tracing::error!(
-                    "this cluster has access control, so this store refuses all clients, or the other stores refuse it: start it \
-                     with --trusted-ca-file, a --cert-file that has a common name, and without --allow-plaintext"
-                );
-            }
+        if store.profile().name.is_none()
+            && !store.policy().rights.is_empty()
+            // The rights may have been removed while this store was down.
+            && store.current_policy().await.is_ok_and(|policy| !policy.rights.is_empty())
+        {
+            return;
+        }
+        tokio::time::sleep(if store.profile().name.is_some() { NAME_INTERVAL } else { NAME_INTERVAL / 10 }).await;
+        // A file that is just being replaced changes nothing.
+        if let Some(name) = args.tls.own_name() {
+            store.change_profile(|profile| profile.name = Some(name));
         }
     }
 }

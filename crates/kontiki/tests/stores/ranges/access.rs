@@ -314,3 +314,12 @@ async fn commands_and_pages_need_their_rights_and_a_revocation_reaches_open_conn
     terminal.text(&by("admin", "access off")).await;
     wait_for(async || raw.get("k").await.map_err(|error| error.to_string())).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_that_cannot_enforce_the_rights_ends_and_says_why() {
+    let Guarded { stores: [_first, mut second], terminal } = Guarded::start().await;
+    second.end(rustix::process::Signal::TERM);
+    let flags = [("cert-file", "store.crt"), ("key-file", "store.key"), ("cacert", "ca.crt")];
+    let flags = flags.map(|(flag, file)| format!("--{flag}={}", terminal.path(file).display()));
+    second.refuses(&flags.each_ref().map(String::as_str), "cannot tell who they are");
+}

@@ -32,6 +32,8 @@ async fn check_and_dump_read_a_stopped_store_and_find_what_is_damaged() {
         keys.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["kind"].clone()).collect();
     assert_eq!(kinds, ["range", "put"]);
 
+    assert!(refused(place, &["dump", "data", "--group=99"]).contains("nothing of that range"));
+
     // Every table gets a wrong bit, one after the other.
     for file in dir.join("tables").read_dir().unwrap().map(|file| file.unwrap().path()) {
         let whole = std::fs::read(&file).unwrap();

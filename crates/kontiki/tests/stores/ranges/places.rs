@@ -100,6 +100,16 @@ async fn one_keyspace_comes_back_into_a_cluster_that_goes_on() {
         assert_eq!(client.raw(Space::Encoded).get("raw").await.unwrap().unwrap(), "kept");
     }
     assert_eq!(state(&other, None).await.unwrap(), "a=own");
+
+    until_saved(terminal, &from, commit(&other, &[("a", "missing")]).await).await;
+    let earlier = files(dir.path())
+        .into_iter()
+        .filter(|file| file.extension().is_some_and(|ending| ending == "changes"))
+        .max()
+        .unwrap();
+    until_saved(terminal, &from, commit(&other, &[("a", "beyond")]).await).await;
+    std::fs::remove_file(earlier).unwrap();
+    terminal.refuses(&format!("backups restore {from} --keyspace other --into new"), "are missing").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -118,6 +118,20 @@ pub async fn choose(args: &SourceArgs, moment: &MomentArgs, connection: &Connect
         return Err(Failure::error("the cluster has no such backup, or none that is so old").advising(see()));
     };
     let end = reach(&found.segments, &backup);
+    if let Some(next) = found
+        .segments
+        .iter()
+        .find(|segment| segment.after > end)
+        .filter(|_| moment.time.is_none() && moment.backup.is_none())
+    {
+        let text = format!(
+            "the latest state cannot be restored: the changes from {} to {} are missing",
+            show(end.physical()),
+            show(next.after.physical())
+        );
+        return Err(Failure::error(text)
+            .advising(Some(format!("Put their files back, or restore what is there with --time {end}."))));
+    }
     let at = moment.time.unwrap_or(if moment.backup.is_some() { backup.at } else { end });
     // A time stands for the end of its millisecond, and the list shows the last one that was saved.
     if at.physical() > end.physical() {
