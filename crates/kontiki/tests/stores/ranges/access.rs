@@ -134,7 +134,7 @@ async fn requests(cluster: &Guarded, locked_at: u64, now: u64) -> Vec<(&'static 
     macro_rules! all {
         ($($method:literal $needs:ident $($kind:ident)::+ { $($field:ident: $value:expr),* };)*) => {
             vec![$(($method, $needs, {
-                #[allow(clippy::needless_update)]
+                #[allow(clippy::needless_update, reason = "some rows of the table set all fields")]
                 let request = $($kind)::+ { $($field: $value,)* ..Default::default() };
                 request.encode_to_vec()
             })),*]
