@@ -27,6 +27,7 @@ impl<M: BatchMachine> Group<M> {
     /// # Errors
     /// As [`Group::read`], and [`Error::Rejected`] if the file cannot be written.
     pub async fn export(&self, path: impl AsRef<Path>) -> Result<Index, Error> {
+        self.until_created().await;
         let (path, replica, id) = (path.as_ref().to_owned(), Arc::clone(self.replica()?), self.id());
         let (shown, mut partial) = (path.display().to_string(), path.clone().into_os_string());
         partial.push(format!(".{:08x}.partial", self.context.common.entropy.draw() as u32));

@@ -24,7 +24,7 @@ use crate::waiting::lock;
 ///
 /// Every call ends within [`Settings::request_timeout`](crate::Settings::request_timeout), unless it says otherwise. It can be cancelled by
 /// dropping its future, which leaves nothing behind in memory; but a command that is already on its way may still take
-/// effect.
+/// effect. If this node is still creating the group, a call first waits for that, for at most the same time.
 pub struct Group<M: BatchMachine> {
     pub(crate) context: Arc<NodeContext<M>>,
     id: GroupId,
@@ -91,6 +91,7 @@ impl<M: BatchMachine> Group<M> {
     }
 
     async fn execute(&self, request: Request<'_>) -> Result<Bytes, Error> {
+        self.until_created().await;
         self.admit(request)?;
         let propose = |token| self.post(token, request);
         self.context.call(request.bytes().len(), propose).await
@@ -124,6 +125,7 @@ impl<M: BatchMachine> Group<M> {
     /// # Errors
     /// [`Error::Unavailable`] if no majority confirms in time that the state is current. [`Error::Rejected`] if `read` panics.
     pub async fn read<T: Send + 'static>(&self, read: impl FnOnce(&M) -> T + Send + 'static) -> Result<T, Error> {
+        self.until_created().await;
         let (context, replica) = (&*self.context, self.readable_replica()?);
         let deadline = context.deadline();
         let mut asked = replica.reads.add(read)?;
@@ -152,6 +154,7 @@ impl<M: BatchMachine> Group<M> {
     /// # Errors
     /// [`Error::Unavailable`] while the replica is being repaired.
     pub async fn read_local<T: Send + 'static>(&self, read: impl FnOnce(&M) -> T + Send + 'static) -> Result<T, Error> {
+        self.until_created().await;
         let (context, replica) = (&*self.context, self.readable_replica()?);
         if context.has_stopped() {
             return Err(Error::Stopped);
@@ -208,12 +211,22 @@ impl<M: BatchMachine> Group<M> {
     /// # Errors
     /// [`Error::Rejected`] if the disk is full. After [`Error::Unknown`] the checkpoint is still being written.
     pub async fn checkpoint(&self) -> Result<Index, Error> {
+        self.until_created().await;
         let (context, replica) = (&*self.context, self.member_replica()?);
         let ask = |token| {
             replica.ask_for_checkpoint(token);
             context.post(Event::Read(self.id))
         };
         context.call(0, ask).await.map(|mut index| Index(index.get_u64_le()))
+    }
+
+    /// Waits while this node creates the group. The state of a parent shows a split before the new group is on the disk.
+    pub(crate) async fn until_created(&self) {
+        if self.replica().is_err() && !self.context.has_stopped() {
+            // In a box, because every call would otherwise carry this rare future.
+            let released = self.context.common.replicas.until_released(self.id);
+            Box::pin(self.context.until(self.context.deadline(), released)).await;
+        }
     }
 
     pub(crate) fn replica(&self) -> Result<&Arc<Replica<M>>, Error> {

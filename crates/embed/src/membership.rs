@@ -40,6 +40,7 @@ impl<M: BatchMachine> Group<M> {
     /// [`Error::NotLeader`] on other members than the leader; see [`Group::via_leader`]. [`Error::Rejected`] if the learner does not catch up in
     /// time.
     pub async fn promote(&self, learner: NodeId) -> Result<(), Error> {
+        self.until_created().await;
         let replica = self.member_replica()?;
         let members = replica.configuration();
         if let Some(introductions) = self.context.introductions.get()
@@ -66,6 +67,7 @@ impl<M: BatchMachine> Group<M> {
     /// # Errors
     /// As for these three steps.
     pub async fn replace(&self, old: NodeId, new: NodeId) -> Result<(), Error> {
+        self.until_created().await;
         let (replica, rejected) = (self.member_replica()?, |reason| Err(Error::Rejected { reason }));
         let (status, members) = (replica.status(), || replica.configuration());
         if old == new {
@@ -95,6 +97,7 @@ impl<M: BatchMachine> Group<M> {
     /// [`Error::NotLeader`] on other members than the leader; see [`Group::via_leader`]. [`Error::Rejected`] if the other member does not take
     /// over.
     pub async fn transfer(&self, to: NodeId) -> Result<(), Error> {
+        self.until_created().await;
         let (context, replica) = (&*self.context, self.member_replica()?);
         let status = replica.status();
         if !status.leads && !self.asks_leader {
@@ -132,6 +135,7 @@ impl<M: BatchMachine> Group<M> {
 
     /// Changes the membership. What is only too early is tried again until time is up.
     async fn change(&self, change: Change) -> Result<(), Error> {
+        self.until_created().await;
         let context = &*self.context;
         self.member_replica()?;
         if let Change::AddLearner(NodeId(0)) = change {

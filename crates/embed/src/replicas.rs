@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use kontiki_raft::{GroupId, NodeId};
 use kontiki_world::NumberHashing;
+use tokio::sync::Notify;
 
 use crate::error::Error;
 use crate::replica::Replica;
@@ -15,6 +16,7 @@ use crate::waiting::lock;
 pub struct Replicas<M> {
     table: Mutex<Table<M>>,
     several: AtomicBool,
+    released: Notify,
 }
 
 struct Table<M> {
@@ -37,7 +39,7 @@ impl<M> Default for Replicas<M> {
             leaving: BTreeMap::new(),
             removed: BTreeSet::new(),
         };
-        Replicas { table: Mutex::new(table), several: AtomicBool::new(false) }
+        Replicas { table: Mutex::new(table), several: AtomicBool::new(false), released: Notify::new() }
     }
 }
 
@@ -80,6 +82,18 @@ impl<M> Replicas<M> {
 
     pub fn release(&self, group: GroupId) {
         lock(&self.table).reserved.remove(&group);
+        self.released.notify_waiters();
+    }
+
+    /// Waits while somebody has the right to create this group.
+    pub async fn until_released(&self, group: GroupId) {
+        loop {
+            let released = self.released.notified(); // before the table is read, so that nothing is missed
+            if !lock(&self.table).reserved.contains(&group) {
+                return;
+            }
+            released.await;
+        }
     }
 
     pub fn insert(&self, replica: Arc<Replica<M>>) {

@@ -111,6 +111,7 @@ impl<M: BatchMachine> Group<M> {
     /// Proposes a request again and again, until there is a result or time is up. All copies have one token, so whichever is
     /// executed first answers the caller.
     async fn repeat(&self, request: Request<'_>) -> Result<Bytes, Error> {
+        self.until_created().await;
         self.admit(request)?;
         let (context, mut is_repeated) = (&*self.context, false);
         let (deadline, mut expected) = (context.deadline(), context.common.proposals.expect(request.bytes().len())?);

@@ -72,6 +72,7 @@ impl<M: BatchMachine> Group<M> {
     /// # Errors
     /// If the node has stopped without a failure of this replica, or does not have the group.
     pub async fn report(&self) -> Result<Report, Error> {
+        self.until_created().await;
         let (context, replica) = (&*self.context, self.replica()?);
         let mut peers = Vec::new();
         if replica.status().leads && !context.has_stopped() {
@@ -102,6 +103,7 @@ impl<M: BatchMachine> Group<M> {
     /// # Errors
     /// If the node stops, or no longer has the group.
     pub async fn wait_until(&self, mut is_wanted: impl FnMut(&Report) -> bool) -> Result<Report, Error> {
+        self.until_created().await;
         let (context, changes) = (&*self.context, self.replica()?.changes());
         loop {
             let changed = changes.notified(); // before the report, so that nothing is missed

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use kontiki_embed::{Error, GroupId, Network, Node, NodeId};
 
-use crate::support::{GROUP, Sum, add, leader, quick, sum, three, until};
+use crate::support::{GROUP, Gate, OTHER, Sum, add, leader, quick, sum, three, until};
 
 const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const ALONE: [NodeId; 1] = [NodeId(1)];
@@ -53,6 +53,29 @@ async fn a_node_remembers_which_groups_it_has() {
     assert_eq!(add(&node.group(GroupId(2)), 0).await, Ok(5));
     refused(node.join_group(half.id()).await, "was removed");
     assert_eq!(node.groups(), [GroupId(2), GroupId(3)], "the split does not bring it back");
+}
+
+/// A member other than the caller of a split learns of the new group from its state, while that group is still being saved.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_waits_for_a_group_that_is_being_created() {
+    let (key, gate) = Gate::new();
+    let slow = move |id| {
+        if id == OTHER {
+            gate.pass();
+        }
+        Sum(0)
+    };
+    let node = Node::builder(NodeId(1)).in_memory().settings(quick()).start(slow).await.unwrap();
+    let group = node.group(OTHER);
+    let (created, added, read, report, ()) = tokio::join!(
+        biased;
+        node.create_group(OTHER, ALONE),
+        add(&group, 2),
+        group.read_local(|_| ()),
+        group.report(),
+        async { drop(key) }
+    );
+    assert_eq!((created.map(drop), added, read, report.map(drop)), (Ok(()), Ok(2), Ok(()), Ok(())));
 }
 
 #[tokio::test]
