@@ -11,6 +11,17 @@ pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) ->
         .map(|(_, candidate)| candidate)
 }
 
+/// What to say about a setting that [resembles](resembles_backup_key) the key for backups.
+pub const NOT_THE_BACKUP_KEY: &str =
+    "it is unknown, and looks like the key that encrypts backups: did you mean \"backup-age-key-file\"?";
+
+/// True if an unknown setting was probably meant as the key for backups. If it were ignored, they would be written in the clear.
+pub fn resembles_backup_key(name: &str) -> bool {
+    let name = name.to_ascii_lowercase().replace('_', "-");
+    let has_words = name.split('-').any(|word| word == "age") && name.contains("key");
+    has_words || name == "backup-key-file" || distance(&name, "backup-age-key-file") <= 2
+}
+
 /// Insertions, deletions and replacements that turn one word into the other (Levenshtein), row by row.
 fn distance(from: &str, to: &str) -> usize {
     let to: Vec<char> = to.chars().collect();

@@ -9,7 +9,7 @@ use std::ffi::OsString;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
-use super::nearest::nearest;
+use super::nearest::{NOT_THE_BACKUP_KEY, nearest, resembles_backup_key};
 use super::tidy::{Tidy, tidy};
 use super::yaml::{self, Entry, Node};
 
@@ -73,6 +73,7 @@ impl Settings {
                 None if text.trim().is_empty()
                     || name.starts_with("service-")
                     || name.split('-').any(|word| word == "port") => {}
+                None if resembles_backup_key(&name) => return Err(format!("variable {key}: {NOT_THE_BACKUP_KEY}")),
                 None => variables
                     .warnings
                     .push(format!("variable {key} is ignored, because there is no such flag{}", hint(command, &name))),
@@ -117,6 +118,7 @@ impl Settings {
                     Err(format!("{origin} is for the etcd store: here each flag is a key of its own"))
                 }
                 // The same goes for a key or a certificate whose name is misspelled.
+                _ if resembles_backup_key(&name) => Err(format!("{origin}: {NOT_THE_BACKUP_KEY}")),
                 _ if find(command, &format!("{name}-file")).is_some()
                     || nearest(&name, names(command)).is_some_and(|it| it.ends_with("-file") && it != FILE) =>
                 {
@@ -255,6 +257,7 @@ mod tests {
                 && warnings.contains("did you mean \"zone\"")
                 && !warnings.contains("SERVICE")
         );
+        assert!(gather(&[], &[("K_BACKUP_AGE_KEY", "/k")], b"").unwrap_err().contains("encrypts backups"));
     }
 
     #[test]

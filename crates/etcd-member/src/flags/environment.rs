@@ -1,6 +1,8 @@
 //! Reads `ETCD_` variables. Shells, unit files, containers and Kubernetes also set variables that are not meant for a
 //! member, so those without a flag are ignored with a warning.
 
+use kontiki_cli::settings::nearest::{NOT_THE_BACKUP_KEY, resembles_backup_key};
+
 use super::tidy::{Tidy, tidy};
 use super::{Flag, FlagError, Settings, Source, find, former};
 
@@ -46,6 +48,12 @@ impl Settings {
                 continue; // as in etcd, an empty variable is none
             }
             let Some(flag) = flag_of(key) else {
+                if resembles_backup_key(rest) {
+                    return Err(FlagError::Refused {
+                        origin: format!("variable {key}"),
+                        why: NOT_THE_BACKUP_KEY.to_owned(),
+                    });
+                }
                 match former::find(&name_of(rest)) {
                     Some(former) => self.warn(format!("variable {key} has no effect: {former}")),
                     None => unknown.push(key.as_str()),

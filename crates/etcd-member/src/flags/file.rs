@@ -114,6 +114,10 @@ impl Reader<'_> {
             } else if let Some(flag) = find(former::name_in_files(&entry.key).unwrap_or(&entry.key)) {
                 self.setting(entry.key.clone(), flag, entry)?;
             } else if entry.value != Node::Null {
+                if nearest::resembles_backup_key(&entry.key) {
+                    let origin = format!("{}, line {}: {}", self.path, entry.line, entry.key);
+                    return Err(FlagError::Refused { origin, why: nearest::NOT_THE_BACKUP_KEY.to_owned() });
+                }
                 let hint = match (former::find(&entry.key), unknown(&entry.key)) {
                     (Some(former), _) => format!(": {former}"),
                     (None, FlagError::Unknown { nearest: Some(nearest), .. }) => format!(": did you mean {nearest:?}?"),

@@ -73,6 +73,14 @@ fn unknown_and_former_keys_cause_a_warning_that_names_the_right_one() {
 }
 
 #[test]
+fn a_misspelled_key_for_backups_is_refused() {
+    for key in ["backup-age-keyfile", "backup_age_key_file", "age-key-file", "backup-key-file", "backup-aeg-key-file"] {
+        assert!(message(&format!("{key}: /k")).contains("did you mean \"backup-age-key-file\"?"), "{key}");
+    }
+    assert!(warning("backup-s3-key-file: /k").contains("has no effect"));
+}
+
+#[test]
 fn of_two_entries_with_a_key_the_last_counts() {
     let file = "name: a\nNAME: b\n";
     assert_eq!(value(file, "name"), text("b"));
