@@ -52,6 +52,12 @@ fn parse(keys: &str) -> io::Result<IdentityFile<NoCallbacks>> {
     IdentityFile::from_buffer(keys.as_bytes())
 }
 
+/// Reads the header of an encrypted file.
+fn decrypt<'f>(keys: &str, file: impl Read + 'f) -> Result<impl Read + 'f, DecryptError> {
+    let identities = parse(keys)?.into_identities()?;
+    Decryptor::new_buffered(BufReader::new(file))?.decrypt(identities.iter().map(|it| &**it as &dyn age::Identity))
+}
+
 /// The keys in a file, and their public keys. No error quotes the file.
 fn read_keys(path: &str) -> Result<(String, String), String> {
     let mut bytes = Vec::new();
@@ -122,12 +128,7 @@ impl Place for Encrypted {
         }
         let (shown, flag) = (self.inner.show(&format!("{path}{EXTENSION}")), format!("--{}age-key-file", self.prefix));
         let keys = self.keys.as_ref().ok_or_else(|| format!("{shown} is encrypted: give its key with {flag}"))?;
-        let opened =
-            parse(keys).map_err(DecryptError::Io).and_then(IdentityFile::into_identities).and_then(|identities| {
-                Decryptor::new_buffered(BufReader::new(file))?
-                    .decrypt(identities.iter().map(|it| &**it as &dyn age::Identity))
-            });
-        match opened {
+        match decrypt(keys, file) {
             Ok(content) => Ok(Box::new(content)),
             Err(DecryptError::NoMatchingKeys) => {
                 Err(format!("{shown} is encrypted for another key: add that one to {flag}"))
@@ -191,6 +192,23 @@ impl Place for Encrypted {
 
     fn recipients(&self) -> &str {
         &self.recipients
+    }
+
+    fn check_key(&self, path: &str) -> Result<bool, String> {
+        if self.keys.is_none() && !self.is_mixed.load(Relaxed) {
+            return Ok(false);
+        }
+        let (file, true) = self.find(path)? else { return Ok(false) };
+        let (place, flag) = (self.inner.show(""), format!("--{}age-key-file", self.prefix));
+        match self.keys.as_ref().map(|keys| decrypt(keys, file)) {
+            None => Err(format!(
+                "the backups in {place} are encrypted: give their key with {flag}. To do without encryption, choose another place"
+            )),
+            Some(Err(DecryptError::NoMatchingKeys)) => Err(format!(
+                "the backups in {place} are encrypted for another key: add that one to {flag}. If it is lost, choose another place"
+            )),
+            Some(_) => Ok(true), // a damaged file must not prevent the next backup
+        }
     }
 }
 
@@ -271,6 +289,8 @@ mod tests {
         );
         assert!(plain.read_all("a/1").unwrap_err().contains("is encrypted: give its key with --age-key-file"));
         assert!(other.read_all("a/1").unwrap_err().contains("is encrypted for another key"));
+        let found = [(&own, "a/1"), (&plain, "a/1"), (&other, "a/1"), (&own, "a/before")];
+        assert_eq!(found.map(|(place, path)| place.check_key(path).ok()), [Some(true), None, None, Some(false)]);
         own.remove("a/before").and_then(|()| plain.remove("a/1")).unwrap();
         assert_eq!(own.list("a/").unwrap().files.len(), 5);
     }

@@ -40,6 +40,12 @@ pub trait Place: Send + Sync + std::fmt::Debug {
         ""
     }
 
+    /// Refuses a writer that cannot open this backup, which it has listed. It would go on in the clear, or for a key of which nobody
+    /// keeps a copy. Returns true if the file is encrypted.
+    fn check_key(&self, _path: &str) -> Result<bool, String> {
+        Ok(false)
+    }
+
     /// Writes a small file.
     fn write(&self, path: &str, mut bytes: &[u8]) -> Result<(), String> {
         let length = bytes.len() as u64;

@@ -7,10 +7,11 @@
 //! - In a member, [`tail`] and [`notes`] keep the newest changes in memory, [`recorder`] writes them as [`segment`]s,
 //!   and [`schedule`] takes the backups. [`service`] starts and stops them.
 //! - [`lineage`] finds a member's shelf, and the files that it has [`inherited`] from an earlier version. A [`claim`]
-//!   keeps copies of the cluster out of it.
+//!   keeps copies of the cluster out of it, and [`keys`] those who cannot open its files.
 
 mod claim;
 mod inherited;
+pub mod keys;
 mod lineage;
 pub mod names;
 pub mod notes;

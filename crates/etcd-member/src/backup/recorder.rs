@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use super::claim::{Claim, Standing};
+use super::keys;
 use super::lineage::{self, Fit, Past};
 use super::names::{self, SegmentName, ShelfName, Timeline};
 use super::notes::Note;
@@ -204,6 +205,7 @@ impl Recorder<'_> {
             return Ok(());
         }
         let Some(history) = shared.history() else { return self.take_over_without_history(duty) };
+        keys::check_writer(shared, history)?;
         let lost = self.lost.filter(|(of, ..)| *of == duty).map(|(_, name, standing)| (name, standing));
         let taken = lost.filter(|(_, standing)| *standing == Standing::Refused).map(|(name, _)| name);
         let mut shelf = lineage::branch(shared, history, taken)?;

@@ -12,7 +12,7 @@ use super::plan::Chain;
 use super::save::Snapshot;
 use super::shared::{Backoff, BackupState, Chosen, TICK};
 use super::shelf::{Backups, Shelf};
-use super::{lineage, retention, save};
+use super::{keys, lineage, retention, save};
 
 /// Every member looks at the place at least this often, for its metrics.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
@@ -68,7 +68,11 @@ fn watch(shared: &BackupState, known: &mut Option<(Vec<ShelfName>, ShelfName)>) 
     // Until the leader has made a new folder, the choice can still change.
     *known = names.contains(&own).then_some((names, own));
     shared.store.backups().branch.store(own.branch.map_or(0, |branch| branch.number), Relaxed);
-    look(shared, &Shelf::open(place, own)?).map(drop)
+    let shelf = Shelf::open(place, own)?;
+    if let Err(problem) = keys::compare(shared, &shelf, &look(shared, &shelf)?.good) {
+        shared.failed("the members seem to have different keys for backups", &problem);
+    }
+    Ok(())
 }
 
 /// Lists the backups, sets the metric, and removes what interruptions have left.

@@ -35,6 +35,7 @@ impl BackupService {
             store: store.clone(),
             runtime: Handle::current(),
             settings: settings.clone(),
+            started_ms: time::now(),
             tail: Default::default(),
             journal: Default::default(),
             chosen: Default::default(),

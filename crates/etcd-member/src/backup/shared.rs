@@ -27,6 +27,8 @@ pub struct BackupState {
     pub runtime: Handle,
     /// Its flags.
     pub settings: BackupSettings,
+    /// When it began to look after backups.
+    pub started_ms: u64,
     /// The newest changes.
     pub tail: Tail,
     /// The newest changes of users, roles and leases.

@@ -14,9 +14,9 @@ use kontiki_etcd_client::Context;
 use kontiki_etcd_client::settings::Settings;
 use kontiki_etcd_member::backup::names::{Branch, ShelfName};
 use kontiki_etcd_member::backup::retention::{self, Retention};
-use kontiki_etcd_member::backup::save;
 use kontiki_etcd_member::backup::save::Snapshot;
 use kontiki_etcd_member::backup::shelf::Shelf;
+use kontiki_etcd_member::backup::{keys, save};
 use kontiki_server::{BACKUP_BRANCH_HEADER, HISTORY_HEADER};
 use kontiki_store::SnapshotHeader;
 use tonic::metadata::MetadataMap;
@@ -134,6 +134,7 @@ fn shelf_for(place: &Arc<dyn Place>, snapshot: &SnapshotHeader, headers: &Metada
     for name in names.iter().rev() {
         let shelf = Shelf::open(place, *name)?;
         let backups = shelf.backups()?.good;
+        keys::check_command(&shelf, &backups)?;
         if !backups.iter().any(|it| it.name.revision > snapshot.revision && it.name.time < snapshot.taken_ms) {
             return Ok(shelf);
         }

@@ -247,3 +247,39 @@ async fn encrypted_backups_and_changes_are_restored_only_with_their_key() {
     restored.start_all().await;
     assert_eq!(state(&restored, 0).await.0, state(&cluster, 0).await.0);
 }
+
+#[tokio::test]
+async fn a_member_without_the_key_is_reported_and_adds_nothing_to_encrypted_backups() {
+    let (folder, key) = (Folder::new(), tempfile::NamedTempFile::new().unwrap());
+    std::fs::write(&key, crate::support::AGE_KEY).unwrap();
+    let mut cluster = Cluster::start(3, &[&folder.flag(), OFTEN, "--backup-interval=1s"]).await;
+    let plain = cluster.wait_leader().await;
+    let keyed = (plain + 1) % 3;
+    cluster.kill(keyed);
+    cluster.add_flag(keyed, format!("--backup-age-key-file={}", key.path().display()));
+    cluster.start_member(keyed).await;
+    let lead = async |index: usize| {
+        let member = cluster.status(index).await.unwrap().header.unwrap().member_id;
+        let leads = async || {
+            let _ = super::ctl(&cluster, &format!("move-leader {member:x}"));
+            (cluster.leader().await == Some(index)).then_some(())
+        };
+        until("the member leads", leads).await;
+    };
+    lead(plain).await;
+    cluster.wait_logged(keyed, "without encryption: give it --backup-age-key-file too").await;
+    assert!(metric(&cluster, keyed, "failures_total").await > 0.0);
+
+    lead(keyed).await;
+    cluster.wait_logged(plain, "the members seem to have different keys for backups").await;
+    lead(plain).await;
+    put(&cluster, plain, "k", "plain-secret").await;
+    cluster.wait_logged(plain, "cannot save the changes for backups").await;
+    let endpoints = format!("--endpoints={}", cluster.client_url(plain));
+    let (_, _, refusal) =
+        run(cluster.directory(), &["backup", "now", &folder.flag().replace("backup-to", "to"), &endpoints]);
+    has(&refusal, "are encrypted: give their key with --age-key-file");
+    for file in folder.files("changes").into_iter().chain(folder.files("backups")) {
+        assert!(!std::fs::read(&file).unwrap_or_default().windows(12).any(|part| part == b"plain-secret"), "{file:?}");
+    }
+}
