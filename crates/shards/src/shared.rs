@@ -9,7 +9,7 @@ use kontiki_txn::{Fault, Timestamp};
 use kontiki_world::{Clock, Entropy};
 use tokio::sync::{Notify, watch};
 
-use crate::api::{Error, Policy, Profile, RangeId, StoreId, StoreInfo};
+use crate::api::{Error, Hold, Policy, Profile, RangeId, StoreId, StoreInfo};
 use crate::clocks::{Clocks, Time};
 use crate::lives::Lives;
 use crate::lock::lock;
@@ -213,7 +213,8 @@ impl StoreContext {
         }
         let revision = table.globals.revision;
         if lock(&self.policy).as_ref().is_none_or(|(known, _)| *known != revision) {
-            let policy = Policy::read(table.settings_in(&Policy::span()));
+            let policy =
+                Policy::read(table.settings_in(&Policy::span()).chain(table.settings_in(&Hold::scoped_span())));
             *lock(&self.policy) = Some((revision, Arc::new(policy)));
         }
         let changed = std::mem::take(&mut table.changed);

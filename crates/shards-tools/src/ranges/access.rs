@@ -106,9 +106,7 @@ pub async fn grant(cluster: &Cluster, args: &RightArgs) -> Result<Answer, Failur
         Right::Read(Scope::Keyspace(id)) | Right::Write(Scope::Keyspace(id)) => Some(*id),
         _ => None,
     });
-    let spans =
-        keyspaces.flat_map(|id| [Scope::RAW, Scope::TRANSACTIONAL].map(|letter| Scope::span(letter, id).encoded()));
-    let bounds = spans.flat_map(|span| [span.start, span.end]).collect();
+    let bounds = keyspaces.flat_map(Scope::spans).flat_map(|span| [span.start, span.end]).collect();
     for right in &rights {
         cluster.client.decide(&Decision::Grant(name.clone(), *right)).await.map_err(failed)?;
     }

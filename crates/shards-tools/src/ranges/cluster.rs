@@ -227,7 +227,7 @@ impl Cluster {
 
 /// The span of just the setting that marks an unfinished restore.
 pub fn restore_mark() -> Span {
-    Span::new(RESTORE_MARK, [RESTORE_MARK, &[0]].concat())
+    Span::only(RESTORE_MARK)
 }
 
 impl Connection {

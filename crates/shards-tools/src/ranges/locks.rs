@@ -8,7 +8,7 @@ use std::time::Duration;
 use kontiki_cli::Failure;
 use kontiki_cli::output::table::Table;
 use kontiki_cli::progress::Progress;
-use kontiki_shards::{Hold, Keyspace, Operation, Placement, Response, Scope, Span};
+use kontiki_shards::{Hold, Keyspace, Operation, Response, Scope, Span};
 use kontiki_tikv::operator::findings::{count, duration, list as store_list};
 use kontiki_tikv::operator::keys::{self, Form};
 use kontiki_tikv::operator::locks::{self, Lock};
@@ -150,9 +150,7 @@ pub async fn collect_garbage(cluster: &Cluster, keep: Duration, by_timestamps: b
     let behind = clocks.filter(|clocks| !by_timestamps && clocks.saturating_add(AHEAD_MS_MAX) < now.physical());
     let millis = behind.unwrap_or(now.physical()).saturating_sub(u64::try_from(keep.as_millis()).unwrap_or(u64::MAX));
     let wanted = Timestamp::of_millis(millis);
-    let Response::Settings(_, entries) = cluster.ask(Placement::Settings(holds::span())).await? else {
-        return Err(super::cluster::unexpected());
-    };
+    let entries = [cluster.settings(holds::span()).await?, cluster.settings(Hold::scoped_span()).await?].concat();
     let safe_point = cluster.client.collect_garbage(holds::allowed(&entries, wanted, now)).await.map_err(txn_failed)?;
     let at = format!("{} ({safe_point})", time(safe_point));
     let mut text = match safe_point.cmp(&wanted) {
@@ -164,14 +162,20 @@ pub async fn collect_garbage(cluster: &Cluster, keep: Duration, by_timestamps: b
         ),
         Ordering::Less => format!("The safe point is only at {at}, because a service still needs later versions."),
     };
-    for hold in entries.iter().filter_map(Hold::read).filter(|hold| hold.blocks(wanted, now)) {
+    for (scope, hold) in entries.iter().filter_map(Hold::read_scoped).filter(|(_, hold)| hold.blocks(wanted, now)) {
+        let keyspace = cluster.status.keyspaces.iter().find(|keyspace| Scope::Keyspace(keyspace.id) == scope);
+        let keys = match keyspace {
+            Some(keyspace) => format!(" in the keyspace {}", keys::quote(keyspace.name.as_bytes())),
+            None if scope == Scope::All => String::new(),
+            None => format!(" in the keyspace {scope}"),
+        };
         let (service, left) = (keys::quote(&hold.service), hold.seconds_left(now).unsigned_abs());
         let until = if hold.expires == i64::MAX {
             "until it is removed".to_owned()
         } else {
             format!("for {} more, unless it renews that", duration(left.saturating_mul(1_000)))
         };
-        text += &format!("\nThe service {service} holds {} {until}.", time(hold.safe_point));
+        text += &format!("\nThe service {service} holds {}{keys} {until}.", time(hold.safe_point));
     }
     if let Some(clocks) = behind {
         text += &format!(

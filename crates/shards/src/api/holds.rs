@@ -38,6 +38,8 @@ pub struct SafePoints {
     pub collected: Timestamp,
     /// A collection may go this far, so no service can hold anything before it. PD calls it the transaction safe point.
     pub announced: Timestamp,
+    /// How far a collection may go for every one of these keys. It is earlier than `announced` if a keyspace among them is ahead.
+    pub announced_for_all: Timestamp,
     /// The entries that have not expired.
     pub holds: Vec<Hold>,
 }
@@ -52,6 +54,12 @@ impl Hold {
         Span::new(PREFIX, PREFIX_END)
     }
 
+    /// The keys of the entries that hold only some keys.
+    #[must_use]
+    pub fn scoped_span() -> Span {
+        Span::with_prefix(SCOPED_PREFIX.as_bytes())
+    }
+
     /// The entry in a setting, if it is one.
     #[must_use]
     pub fn read(setting: &Setting) -> Option<Hold> {
@@ -59,7 +67,8 @@ impl Hold {
     }
 
     /// The same, also for an entry that holds only some keys.
-    pub(crate) fn read_scoped(setting: &Setting) -> Option<(Scope, Hold)> {
+    #[must_use]
+    pub fn read_scoped(setting: &Setting) -> Option<(Scope, Hold)> {
         let (scope, service) = match setting.key.strip_prefix(SCOPED_PREFIX.as_bytes()) {
             Some(rest) => {
                 let (scope, service) = rest.split_at(rest.iter().position(|byte| *byte == b'/')?);

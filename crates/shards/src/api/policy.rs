@@ -12,6 +12,7 @@ use bytes::Bytes;
 use kontiki_txn::Timestamp;
 
 use crate::api::cluster::{StoreId, StoreInfo, StoreState};
+use crate::api::holds::Hold;
 use crate::api::request::Placement;
 use crate::api::response::Setting;
 use crate::api::rights::{Right, Rights};
@@ -58,6 +59,8 @@ pub struct Policy {
     pub safe_points: BTreeMap<Scope, Timestamp>,
     /// The rights of each common name. If there are none, everybody may do everything.
     pub rights: BTreeMap<String, Arc<Rights>>,
+    /// When the cluster was filled from a backup, or zero.
+    pub restored: Timestamp,
     /// The encoded bounds of the keyspaces that need ranges of their own.
     bounds: BTreeSet<Bytes>,
 }
@@ -76,6 +79,8 @@ pub enum Decision {
     Grant(String, Right),
     /// Takes it away.
     Revoke(String, Right),
+    /// Sets [`Policy::restored`].
+    Restored(Timestamp),
 }
 
 impl Decision {
@@ -90,6 +95,7 @@ impl Decision {
             Decision::Quota(number, bytes) => (format!("quota/{number}"), bytes.map(|bytes| bytes.to_string())),
             Decision::Grant(name, right) => (format!("right/{right}/{name}"), Some(String::new())),
             Decision::Revoke(name, right) => (format!("right/{right}/{name}"), None),
+            Decision::Restored(at) => ("restored".to_owned(), Some(at.to_string())),
         };
         let key = format!("{PREFIX}{key}");
         match value {
@@ -149,29 +155,37 @@ impl Policy {
         Span::with_prefix(format!("{PREFIX}store/").as_bytes())
     }
 
+    /// True if a setting has a right, a limit or the zones for leaders.
+    #[must_use]
+    pub fn is_decision(key: &[u8]) -> bool {
+        let is_of = |rest: &[u8], kind: &str| rest.starts_with(kind.as_bytes());
+        let rest = key.strip_prefix(PREFIX.as_bytes());
+        rest.is_some_and(|rest| ["right/", "keep/", "quota/", "leader-zones"].iter().any(|kind| is_of(rest, kind)))
+    }
+
     /// The setting that records a safe point. These keys have the order of their timestamps, and the last one counts. So a
     /// late write cannot take a safe point back.
     pub(crate) fn safe_point_key(scope: Scope, safe_point: Timestamp) -> Bytes {
         format!("{PREFIX}safe-point/{scope}/{:020}", safe_point.0).into()
     }
 
-    /// Reads the policy from settings. Others among them are skipped.
+    /// Reads the policy from settings. Of others among them only holds count: a keyspace with one needs ranges of its own.
     pub fn read<'s>(settings: impl IntoIterator<Item = &'s Setting>) -> Policy {
-        let mut policy = Policy::default();
-        for Setting { key, value, .. } in settings {
+        let (mut policy, mut scopes) = (Policy::default(), BTreeSet::new());
+        for setting @ Setting { key, value, .. } in settings {
+            scopes.extend(Hold::read_scoped(setting).map(|(scope, _)| scope));
             let Some(key) = key.strip_prefix(PREFIX.as_bytes()) else { continue };
             if let (Ok(key), Ok(value)) = (str::from_utf8(key), str::from_utf8(value)) {
                 policy.take(key, value);
             }
         }
-        let collected = policy.safe_points.keys().filter_map(|scope| match scope {
+        let collected = scopes.iter().chain(policy.safe_points.keys()).filter_map(|scope| match scope {
             Scope::Keyspace(number) => Some(*number),
             Scope::All | Scope::Unnamed => None,
         });
         let guarded = policy.rights.values().flat_map(|rights| rights.keyspaces());
         for number in policy.keyspaces.keys().copied().chain(collected).chain(guarded) {
-            let spans = [Scope::RAW, Scope::TRANSACTIONAL].map(|letter| Scope::span(letter, number).encoded());
-            policy.bounds.extend(spans.into_iter().flat_map(|span| [span.start, span.end]));
+            policy.bounds.extend(Scope::spans(number).into_iter().flat_map(|span| [span.start, span.end]));
         }
         policy
     }
@@ -180,6 +194,7 @@ impl Policy {
         match key.split_once('/').unwrap_or((key, "")) {
             ("store", id) => drop(self.stores.insert(StoreId(id.parse().ok()?), Profile::read(value))),
             ("leader-zones", "") => self.leader_zones = value.lines().map(str::to_owned).collect(),
+            ("restored", "") => self.restored = Timestamp(value.parse().ok()?),
             ("keep", number) => {
                 let keep = Duration::from_millis(value.parse().ok()?);
                 self.keyspaces.entry(number.parse().ok()?).or_default().keep = Some(keep);

@@ -31,6 +31,12 @@ impl Scope {
         Span { start: bound(start), end: bound(start.saturating_add(1)) }
     }
 
+    /// The raw and the transactional keys of a keyspace, as ranges have them.
+    #[must_use]
+    pub fn spans(keyspace: u32) -> [Span; 2] {
+        [Scope::RAW, Scope::TRANSACTIONAL].map(|letter| Scope::span(letter, keyspace).encoded())
+    }
+
     /// The number of the keyspace in which a key is, if it begins with this letter. The key may be encoded.
     #[must_use]
     pub fn keyspace_of(letter: u8, key: &[u8]) -> Option<u32> {
@@ -44,11 +50,6 @@ impl Scope {
         [Scope::RAW, Scope::TRANSACTIONAL].into_iter().find_map(|letter| {
             Scope::keyspace_of(letter, &span.start).filter(|number| Scope::span(letter, *number).encoded().covers(span))
         })
-    }
-
-    /// True if they have keys in common.
-    pub(crate) fn overlaps(self, other: Scope) -> bool {
-        self == other || self == Scope::All || other == Scope::All
     }
 
     /// The opposite of its text.

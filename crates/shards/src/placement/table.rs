@@ -116,6 +116,15 @@ impl Table {
         Scope::keyspace_of(Scope::TRANSACTIONAL, key).filter(exists).map_or(Scope::Unnamed, Scope::Keyspace)
     }
 
+    /// True if two scopes have keys in common. The keys of a keyspace that does not exist count as unnamed ones.
+    pub fn overlap(&self, one: Scope, other: Scope) -> bool {
+        let actual = |scope| match scope {
+            Scope::Keyspace(number) => self.scope_of(&Scope::span(Scope::TRANSACTIONAL, number).start),
+            Scope::All | Scope::Unnamed => scope,
+        };
+        one == Scope::All || other == Scope::All || actual(one) == actual(other)
+    }
+
     /// The scopes that have transactional keys in a range with these bounds.
     pub fn scopes_in(&self, span: &Span) -> Vec<Scope> {
         if let Some(scope @ Scope::Keyspace(_)) = Scope::keyspace_of_range(span).map(|_| self.scope_of(&span.start)) {

@@ -46,7 +46,7 @@ impl Core {
             members.is_some_and(|members| !members.is_joint() && members.voters.len() as u64 >= wanted)
         };
         if has_voters(&self.placement) && self.replica(RangeId::FIRST).is_some_and(|first| has_voters(&first)) {
-            let removal = Update::DeleteSettings(Span::new(FOUNDING_MARK, [FOUNDING_MARK, &[0]].concat()));
+            let removal = Update::DeleteSettings(Span::only(FOUNDING_MARK));
             if let Err(error) = self.update(removal, self.now() + self.settings.election_timeout()).await {
                 tracing::debug!(%error, "placement has not ended the founding");
             }

@@ -10,7 +10,7 @@ impl Core {
         let policy = self.policy();
         let limited = policy.keyspaces.iter().filter_map(|(number, limits)| Some((*number, limits.quota_bytes?)));
         let fill = |(number, quota): (u32, u64)| {
-            let spans = [Scope::RAW, Scope::TRANSACTIONAL].map(|letter| Scope::span(letter, number).encoded());
+            let spans = Scope::spans(number);
             let table = self.table();
             (number, (Keyspace::bytes(number, spans.iter().flat_map(|span| table.ranges.within(span))), quota))
         };

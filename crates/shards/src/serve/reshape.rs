@@ -157,7 +157,7 @@ impl Core {
         // The merged range would take the later safe point, also for the keyspace that keeps its versions longer.
         if self.policy().is_bound(&context.span.start) {
             return Err(Error::Invalid(format!(
-                "range {id} begins at the bound of a keyspace that has limits, rights or a safe point"
+                "range {id} begins at the bound of a keyspace that has limits, rights, a hold or a safe point"
             )));
         }
         let leader = self.table().ranges.before(&context.span.start).and_then(|before| before.leader);

@@ -70,16 +70,21 @@ impl Core {
         self.refresh_table(deadline).await?;
         let table = self.table();
         let collected = self.policy().safe_point(scope, table.globals.safe_point);
-        let announced = table.settings.keys().filter_map(|key| announced_in(key));
-        let announced = announced.filter(|(other, _)| scope.overlaps(*other)).map(|(_, safe_point)| safe_point);
+        let highest = |counts: &dyn Fn(Scope) -> bool| {
+            let announced =
+                table.settings.keys().filter_map(|key| announced_in(key)).filter(|(other, _)| counts(*other));
+            announced.map(|(_, safe_point)| safe_point).fold(collected, Timestamp::max)
+        };
+        let announced = highest(&|other| table.overlap(scope, other));
+        let announced_for_all = highest(&|other| [scope, Scope::All].contains(&other));
         // The entry of another scope's collector says nothing about this one.
         let counts = |(other, hold): &(Scope, Hold)| {
             let is_foreign = hold.service == Hold::COLLECTOR && ![scope, Scope::All].contains(other);
-            scope.overlaps(*other) && !is_foreign && hold.seconds_left(now) >= 0
+            table.overlap(scope, *other) && !is_foreign && hold.seconds_left(now) >= 0
         };
         let holds =
             table.settings.values().filter_map(Hold::read_scoped).filter(counts).map(|(_, hold)| hold).collect();
-        Ok(SafePoints { now, collected, announced: announced.fold(collected, Timestamp::max), holds })
+        Ok(SafePoints { now, collected, announced, announced_for_all, holds })
     }
 
     /// Announces a safe point up to `wanted`, as far as the services and the keyspaces allow, and returns it.

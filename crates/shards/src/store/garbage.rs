@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use kontiki_txn::Timestamp;
 
-use crate::api::{Error, SafePoints, Scope};
+use crate::api::{Error, Hold, SafePoints, Scope};
 use crate::client::{Client, TxnError};
 use crate::store::Store;
 
@@ -76,11 +76,22 @@ impl Store {
         wanted: Timestamp,
         client: &Client,
     ) -> Result<Timestamp, TxnError> {
+        // It is found out first how far the safe point can go, which spares later transactions.
+        let SafePoints { now, collected, .. } = self.safe_points_in(scope).await?;
         if scope == Scope::All {
-            return client.collect_garbage(wanted).await;
+            // The hold of one keyspace does not count here, because the other keys then get safe points of their own.
+            let holds: Vec<Hold> = self.0.table().settings.values().filter_map(Hold::read).collect();
+            let allowed = holds
+                .iter()
+                .filter(|hold| hold.blocks(wanted, now))
+                .map(|hold| hold.safe_point)
+                .fold(wanted, Timestamp::min);
+            return if allowed <= collected { Ok(collected) } else { client.collect_garbage(allowed).await };
         }
-        // The announcement shows how far the safe point can go, which spares later transactions.
         let allowed = self.announce_safe_point_in(scope, wanted).await?;
+        if allowed <= collected {
+            return Ok(collected);
+        }
         self.0.collect_garbage(client, &BTreeMap::from([(scope, allowed)])).await?;
         Ok(self.safe_points_in(scope).await?.collected)
     }

@@ -55,7 +55,7 @@ fn due(core: &Core, millis: u64) -> BTreeMap<Scope, Timestamp> {
         let keep = policy.promised(scope).or(usual)?;
         let wanted = before(millis, keep);
         let blocks = |(other, hold): &&(Scope, Hold)| {
-            scope.overlaps(*other) && hold.blocks(wanted, Timestamp::of_millis(millis))
+            table.overlap(scope, *other) && hold.blocks(wanted, Timestamp::of_millis(millis))
         };
         let allowed = holds.iter().filter(blocks).map(|(_, hold)| hold.safe_point).fold(wanted, Timestamp::min);
         let present = policy.safe_point(scope, table.globals.safe_point);

@@ -197,9 +197,7 @@ impl Session<'_> {
 
     /// True if a range with these bounds has keys that the caller may read.
     fn uses(&self, span: &Span) -> bool {
-        let has = |number| {
-            [Scope::RAW, TXN].iter().any(|letter| Scope::span(*letter, number).encoded().intersect(span).is_some())
-        };
+        let has = |number| Scope::spans(number).iter().any(|own| own.intersect(span).is_some());
         self.may(Right::Read(Scope::All)) || self.keyspaces().any(has)
     }
 

@@ -117,7 +117,7 @@ pub async fn find(client: &Client, span: Span, limit: u32) -> Result<Vec<LockInf
 async fn primary_ttls(client: &Client, locks: &[LockInfo]) -> Result<BTreeMap<(Timestamp, Bytes), Option<u64>>, Error> {
     let transactions: BTreeSet<_> = locks.iter().map(|lock| (lock.start, lock.primary.clone())).collect();
     let lookups = stream::iter(transactions).map(|(start, primary)| async move {
-        let found = client.locks(Span::new(primary.clone(), [&primary[..], &[0]].concat()), 1).await?;
+        let found = client.locks(Span::only(&primary), 1).await?;
         Ok(((start, primary), found.iter().find(|lock| lock.start == start).map(|lock| lock.ttl)))
     });
     lookups.buffer_unordered(LOOKUPS).try_collect().await

@@ -1,9 +1,10 @@
 //! PD's newer calls for garbage collection.
 
+use kontiki_shards::{Scope, StoreId};
 use kontiki_tikv_api::pdpb::*;
 use tonic::Code;
 
-use crate::served::Served;
+use crate::served::{Served, until};
 
 fn scope(keyspace_id: u32) -> Option<KeyspaceScope> {
     Some(KeyspaceScope { keyspace_id, keyspace_identity: None })
@@ -46,7 +47,47 @@ async fn a_collection_is_announced_and_stops_at_barriers() {
     assert_eq!(announce(u32::MAX, u64::MAX).await.unwrap_err().code(), Code::InvalidArgument);
     assert_eq!(announce(0, now).await.unwrap().new_txn_safe_point, now);
     assert_eq!(announce(1, needed).await.unwrap().new_txn_safe_point, needed, "a keyspace has a safe point of its own");
+    assert_eq!(
+        announce(u32::MAX, needed).await.unwrap().new_txn_safe_point,
+        needed,
+        "and does not speak for the others"
+    );
+    assert_eq!((state().await.0, raise(now).await), (needed, Err(Code::FailedPrecondition)));
     assert_eq!(announce(u32::MAX, now).await.unwrap().new_txn_safe_point, now);
     assert_eq!(announce(u32::MAX, needed).await.unwrap().new_txn_safe_point, now);
     assert_eq!(state().await, (now, needed, Vec::new()));
+}
+
+#[tokio::test]
+async fn the_barrier_of_a_keyspace_holds_only_its_keys_and_gives_it_ranges_of_its_own() {
+    let Served { wire, cluster, .. } = &Served::start(1).await;
+    let store = cluster.store(StoreId(1));
+    let (needed, now) = (wire.timestamp().await, wire.timestamp().await);
+    let barrier = SetGcBarrierRequest {
+        header: None,
+        keyspace_scope: scope(0),
+        barrier_id: "export".into(),
+        barrier_ts: needed,
+        ttl_seconds: 600,
+    };
+    wire.pd::<SetGcBarrierResponse>("SetGCBarrier", barrier).await;
+    let [_, own] = Scope::spans(0);
+    let is_apart = async || {
+        let request = GetRegionRequest { region_key: own.start.clone(), ..Default::default() };
+        let range = wire.pd::<GetRegionResponse>("GetRegion", request).await.region?;
+        (range.start_key == own.start && range.end_key == own.end).then_some(())
+    };
+    until(is_apart).await;
+
+    wire.pd::<UpdateGcSafePointResponse>(
+        "UpdateGCSafePoint",
+        UpdateGcSafePointRequest { header: None, safe_point: now },
+    )
+    .await;
+    let collected = async |scope| store.safe_points_in(scope).await.unwrap().collected.0;
+    assert_eq!([collected(Scope::Keyspace(0)).await, collected(Scope::Unnamed).await], [needed, now]);
+
+    let delete = DeleteGcBarrierRequest { barrier_id: "export".into(), ..Default::default() };
+    let refusal = wire.call::<DeleteGcBarrierResponse>("/pdpb.PD/DeleteGCBarrier", delete).await.unwrap_err();
+    assert!(refusal.message().contains("was set for other keys"), "{refusal}");
 }

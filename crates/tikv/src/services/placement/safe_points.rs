@@ -40,14 +40,11 @@ pub(crate) async fn advance(
 }
 
 async fn advance_in(server: &Session<'_>, scope: Scope, wanted: Timestamp) -> Result<Timestamp, Status> {
-    let state = server.store.safe_points_in(scope).await.map_err(status)?;
-    let SafePoints { now, collected, .. } = state;
+    let SafePoints { now, collected, .. } = server.store.safe_points_in(scope).await.map_err(status)?;
     if wanted > now {
         let text = format!("the safe point {wanted} is in the future, where no transaction could begin: now is {now}");
         return Err(Status::invalid_argument(text));
     }
-    // The store looks at the services again in the end. This spares the transactions that the safe point will not reach.
-    let wanted = state.allowed(wanted);
     if wanted <= collected {
         return Ok(collected);
     }
@@ -118,7 +115,7 @@ pub(crate) async fn announce(
 ) -> Result<pdpb::AdvanceTxnSafePointResponse, Status> {
     let (header, target) = (checked(server, request.header)?, Timestamp(request.target));
     let keyspace = keyspace(request.keyspace_scope)?;
-    let (scopes, old) = (server.scopes(keyspace, Right::Write)?, state(server, keyspace).await?.announced);
+    let (scopes, old) = (server.scopes(keyspace, Right::Write)?, state(server, keyspace).await?.announced_for_all);
     let announced = try_join_all(scopes.into_iter().map(|scope| server.store.announce_safe_point_in(scope, target)));
     let new = announced.await.map_err(status)?.into_iter().min().unwrap_or_default().max(old);
     let describe = |hold: &Hold| format!("service {:?} still needs {}", barrier_id(hold), hold.safe_point);
@@ -144,7 +141,7 @@ pub(crate) async fn raise_announced(
     let (header, target) = (checked(server, request.header)?, Timestamp(request.target));
     let keyspace = keyspace(request.keyspace_scope)?;
     server.scopes(keyspace, Right::Write)?;
-    let SafePoints { collected, announced, .. } = state(server, keyspace).await?;
+    let SafePoints { collected, announced_for_all: announced, .. } = state(server, keyspace).await?;
     if target > announced {
         return Err(Status::failed_precondition(format!(
             "the safe point {target} is after the transaction safe point {announced}: call AdvanceTxnSafePoint first"
@@ -194,8 +191,19 @@ pub(crate) async fn delete_barrier(
 ) -> Result<pdpb::DeleteGcBarrierResponse, Status> {
     let header = checked(server, request.header)?;
     let keyspace = keyspace(request.keyspace_scope)?;
-    let deleted_barrier_info = barriers(&state(server, keyspace).await?).find(|it| it.barrier_id == request.barrier_id);
-    set_hold(server, keyspace, request.barrier_id.into(), 0, 0).await?;
+    let named =
+        |state: SafePoints| barriers(&state).filter(|it| it.barrier_id == request.barrier_id).collect::<Vec<_>>();
+    let before = named(state(server, keyspace).await?);
+    set_hold(server, keyspace, request.barrier_id.clone().into(), 0, 0).await?;
+    let after = named(state(server, keyspace).await?);
+    if !before.is_empty() && after.len() == before.len() {
+        return Err(Status::failed_precondition(format!(
+            "the barrier {:?} was set for other keys, so it stays: delete it with the keyspace and the rights with which it was set",
+            request.barrier_id
+        )));
+    }
+    let remains = |barrier: &GcBarrierInfo| after.iter().any(|other| other.barrier_ts == barrier.barrier_ts);
+    let deleted_barrier_info = before.into_iter().min_by_key(remains);
     Ok(pdpb::DeleteGcBarrierResponse { header, deleted_barrier_info })
 }
 
@@ -208,7 +216,7 @@ pub(crate) async fn describe(
     let state = state(server, keyspace).await?;
     let gc_state = pdpb::GcState {
         keyspace_scope: Some(KeyspaceScope { keyspace_id: keyspace.unwrap_or(ALL_KEYSPACES), keyspace_identity: None }),
-        txn_safe_point: state.announced.0,
+        txn_safe_point: state.announced_for_all.0,
         gc_safe_point: state.collected.0,
         gc_barriers: barriers(&state).filter(|_| !request.exclude_gc_barriers).collect(),
     };
