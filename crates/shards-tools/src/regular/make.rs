@@ -36,8 +36,7 @@ pub struct Plan {
 
 pub async fn make(shelf: &Shelf, client: &Client, plan: &Plan) -> Result<Summary, String> {
     let (is_scheduled, is_full) = (plan.is_scheduled, plan.is_full);
-    let (base, previous) =
-        shelf.with(move |shelf| if is_full { Ok(Default::default()) } else { base(shelf, is_scheduled) }).await?;
+    let (base, previous) = shelf.with(move |shelf| base(shelf, is_scheduled, is_full)).await?;
     let at = client.timestamp().await.map_err(|error| error.to_string())?;
     let taken = Captured::take_after(client, RealEntropy.draw(), at, RESOLVE_TIMEOUT).await;
     let (captured, head) = taken.map_err(|error| error.to_string())?;
@@ -58,11 +57,14 @@ pub async fn make(shelf: &Shelf, client: &Client, plan: &Plan) -> Result<Summary
 
 /// The backup that the next one builds on, without the pieces of which a file is gone.
 ///
-/// A scheduled backup builds only on its own kind, because `--keep` may remove the others at any moment.
-fn base(shelf: &Shelf, is_scheduled: bool) -> Result<(Timestamp, Manifest), String> {
-    let Some(newest) = shelf.backups()?.into_iter().rfind(|backup| backup.is_scheduled || !is_scheduled) else {
-        return Ok(Default::default());
-    };
+/// A scheduled backup builds only on its own kind, because `--keep` may remove the others at any moment. After a full one of a command it
+/// is full too, because people make those when a shared file is damaged.
+fn base(shelf: &Shelf, is_scheduled: bool, is_full: bool) -> Result<(Timestamp, Manifest), String> {
+    let backups = shelf.backups()?;
+    shelf.check_key(&backups, is_scheduled)?;
+    let counts = |backup: &Backup| backup.is_scheduled || !is_scheduled || backup.base == Timestamp::ZERO;
+    let is_usable = |newest: &Backup| !is_full && (newest.is_scheduled || !is_scheduled);
+    let Some(newest) = backups.into_iter().rfind(counts).filter(is_usable) else { return Ok(Default::default()) };
     match shelf.manifest(&newest) {
         // With other keys, the earlier layers are open to more people than they should be, or to fewer.
         Ok(mut manifest) if manifest.recipients == shelf.place.recipients() => {

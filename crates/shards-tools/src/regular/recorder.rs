@@ -3,8 +3,9 @@
 use std::io::{Seek as _, Write as _};
 use std::time::Duration;
 
+use bytes::Bytes;
 use kontiki_shards::backup::{Block, BlockWriter};
-use kontiki_shards::{Client, Feed, Placement, Request, Response, Span, Store, TxnError};
+use kontiki_shards::{Client, Feed, Placement, Policy, Request, Response, Span, Store, TxnError};
 use kontiki_txn::{KeyError, Timestamp};
 use tempfile::SpooledTempFile;
 use tokio::time::Instant;
@@ -25,6 +26,8 @@ const MEMORY_BYTES: usize = 32 << 20;
 pub enum Stop {
     /// Changes were collected before they were saved.
     Gap,
+    /// The cluster was filled from a backup, which the changes do not show.
+    Restored,
     Failed(String),
 }
 
@@ -43,6 +46,14 @@ impl From<TxnError> for Stop {
     }
 }
 
+/// Keeps garbage collection where the last recorder has held it. Returns that timestamp, or the present one.
+pub async fn renew_hold(store: &Store) -> Result<Timestamp, TxnError> {
+    let state = store.safe_points().await?;
+    let Some(hold) = state.holds.iter().find(|hold| hold.service == SERVICE) else { return Ok(state.now) };
+    store.hold_safe_point(SERVICE.into(), hold.safe_point, HOLD_SECONDS).await?;
+    Ok(hold.safe_point)
+}
+
 /// The changes after the last segment.
 pub struct Recorder {
     feed: Feed,
@@ -53,6 +64,14 @@ pub struct Recorder {
     /// When the last segment was written, and the hold renewed.
     written: Option<Instant>,
     held: Option<Instant>,
+    /// [`Policy::restored`] at the beginning.
+    restored: Timestamp,
+    /// The decisions in the last segment.
+    decisions: Vec<(Bytes, Bytes)>,
+}
+
+fn unexpected() -> Stop {
+    Stop::Failed("the store has given a response of the wrong kind".to_owned())
 }
 
 fn spool((writer, file): &mut (BlockWriter, SpooledTempFile)) -> Result<(), String> {
@@ -65,8 +84,9 @@ fn new_segment() -> (BlockWriter, SpooledTempFile) {
 }
 
 impl Recorder {
-    pub fn new(client: &Client, saved: Timestamp) -> Recorder {
-        Recorder { feed: client.feed(&Span::default(), saved), saved, open: None, written: None, held: None }
+    pub fn new(client: &Client, saved: Timestamp, restored: Timestamp) -> Recorder {
+        let feed = client.feed(&Span::default(), saved);
+        Recorder { feed, saved, open: None, written: None, held: None, restored, decisions: Vec::new() }
     }
 
     /// Everything up to here is in the place, or has no changes.
@@ -96,7 +116,19 @@ impl Recorder {
                 spool(open)?;
             }
         }
-        let interval = if self.open.is_some() { interval } else { interval.max(IDLE_INTERVAL) };
+        // This is read after `until`, so no segment reaches beyond the end of a restore.
+        let Response::Settings(_, settings) =
+            client.call(Request::Placement(Placement::Settings(Policy::span()))).await.map_err(TxnError::from)?
+        else {
+            return Err(unexpected());
+        };
+        if Policy::read(&settings).restored != self.restored {
+            return Err(Stop::Restored);
+        }
+        let decisions: Vec<_> =
+            settings.into_iter().filter(|it| Policy::is_decision(&it.key)).map(|it| (it.key, it.value)).collect();
+        let has_news = self.open.is_some() || decisions != self.decisions;
+        let interval = if has_news { interval } else { interval.max(IDLE_INTERVAL) };
         // The steps come after the same time as the segments, or after a part of it, and do not take equally long.
         if self.written.is_some_and(|written| written.elapsed() + READ_INTERVAL.min(interval) / 2 < interval) {
             return Ok(());
@@ -104,10 +136,11 @@ impl Recorder {
         let Response::Cluster(status) =
             client.call(Request::Placement(Placement::Cluster)).await.map_err(TxnError::from)?
         else {
-            return Err(Stop::Failed("the store has given a response of the wrong kind".to_owned()));
+            return Err(unexpected());
         };
         let (mut open, segment) = (self.open.take().unwrap_or_else(new_segment), Segment { after: self.saved, until });
         open.0.add(&Block::Keyspaces(status.keyspaces));
+        open.0.add(&Block::Decisions(decisions.clone()));
         open.0.add(&Block::End);
         let write = move |shelf: &Shelf| {
             spool(&mut open)?;
@@ -121,7 +154,7 @@ impl Recorder {
             shelf.read_segment(&segment, |_| true).inspect_err(|_| drop(shelf.place.remove(&path)))
         };
         shelf.with(write).await?;
-        (self.saved, self.written) = (until, Some(Instant::now()));
+        (self.saved, self.written, self.decisions) = (until, Some(Instant::now()), decisions);
         Ok(())
     }
 }

@@ -31,14 +31,22 @@ impl Retention {
 
         // A backup uses its own layers and some that its base uses. So only those whose base is gone have to be read.
         let owners: BTreeSet<Timestamp> = kept.iter().map(|backup| backup.at).collect();
-        let mut inherited = BTreeSet::new();
+        let (mut inherited, mut unknown_until) = (BTreeSet::new(), Timestamp::ZERO);
         for backup in kept.iter().filter(|backup| backup.base != Timestamp::ZERO && !owners.contains(&backup.base)) {
-            inherited.extend(shelf.manifest(backup)?.layers().map(|layer| (layer.backup, layer.range)));
+            match shelf.manifest(backup) {
+                Ok(manifest) => inherited.extend(manifest.layers().map(|layer| (layer.backup, layer.range))),
+                // It may be for a key that was given up. That must not keep everything after it.
+                Err(problem) => {
+                    tracing::warn!(problem, "a backup cannot be read, so all files that it may need are kept");
+                    unknown_until = unknown_until.max(backup.base);
+                }
+            }
         }
         gone.iter().try_for_each(|backup| shelf.place.remove(&shelf.manifest_path(backup)))?;
         let has_ended = |at: Timestamp| gone.last().is_some_and(|last| at <= last.at) || is_older(at, UNFINISHED_MS);
         for (path, (backup, range, _)) in shelf.layers()? {
-            if !owners.contains(&backup) && !inherited.contains(&(backup, range)) && has_ended(backup) {
+            let is_needed = owners.contains(&backup) || inherited.contains(&(backup, range)) || backup <= unknown_until;
+            if !is_needed && has_ended(backup) {
                 shelf.place.remove(&path)?;
             }
         }

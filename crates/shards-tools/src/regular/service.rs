@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use kontiki_backups::flags::Schedule;
 use kontiki_backups::time::milliseconds;
-use kontiki_shards::backup::{Order, Outcome, Summary};
+use kontiki_shards::backup::{Job, Order, Outcome, Subject, Summary};
 use kontiki_shards::{Client, Error, ExtendedRequest, ExtendedResponse, Store, StoreId, StoreState};
 use kontiki_txn::Timestamp;
 use tokio::sync::watch;
@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::layers;
 use super::make::{Plan, make};
-use super::recorder::{READ_INTERVAL, Recorder, Stop};
+use super::recorder::{self, READ_INTERVAL, Recorder, Stop};
 use super::retention::Retention;
 use super::shelf::{Shelf, reach};
 
@@ -32,9 +32,6 @@ const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs
 const CALL: Duration = Duration::from_secs(1);
 /// The outcome of an order is kept so long, in case that its response was lost.
 const OUTCOMES_KEPT: Duration = Duration::from_secs(60);
-/// The places of the two in [`Status::problems`](kontiki_shards::backup::Status).
-const BACKUPS: usize = 0;
-const CHANGES: usize = 1;
 
 /// An order that was begun.
 #[derive(Clone)]
@@ -82,16 +79,27 @@ impl Service {
     }
 
     /// Counts and logs a failure, or notes that there is none any more.
-    fn note(&self, subject: usize, problem: Option<String>) {
-        let what = ["The backup has failed", "The changes cannot be saved"][subject];
-        problem.iter().for_each(|problem| tracing::error!(problem, "{}", what.to_lowercase()));
+    fn note(&self, subject: Subject, problem: Option<String>) {
         let mut status = self.store.backup_status();
-        status.failures += u64::from(problem.is_some());
-        status.problems[subject] = problem.map(|problem| format!("{what}: {}.", problem.trim_end_matches(['.', ' '])));
+        let Some(problem) = problem else { return drop(status.problems.remove(&subject)) };
+        let what = match subject {
+            Subject::Backups => "The backup has failed",
+            Subject::Changes => "The changes cannot be saved",
+            Subject::Removal => "Old backups cannot be removed",
+        };
+        tracing::error!(problem, "{}", what.to_lowercase());
+        status.failures += 1;
+        status.problems.insert(subject, format!("{what}: {}.", problem.trim_end_matches(['.', ' '])));
     }
 
     async fn answer(self: Arc<Self>, order: &[u8]) -> Result<Bytes, Error> {
-        let Work { plan, mut outcome, .. } = self.begin(Order::decode(order).map_err(Error::Invalid)?);
+        let Work { plan, mut outcome, .. } = match Order::decode(order).map_err(Error::Invalid)? {
+            Order::Recipients => return Ok(Outcome::Recipients(self.shelf.place.recipients().to_owned()).encode()),
+            Order::Save(job) => self.begin((job.capture, job.range.id.0), false, |service, _| service.save(*job)),
+            Order::Now { number, is_full, keep } => {
+                self.begin((number, 0), is_full, |service, plan| service.make_now(plan, keep))
+            }
+        };
         let ended = timeout(CALL, outcome.wait_for(Option::is_some)).await.ok().and_then(|ended| ended.ok()?.clone());
         Ok(ended
             .unwrap_or_else(|| Outcome::Working(plan.progress[0].load(Relaxed), plan.progress[1].load(Relaxed)))
@@ -99,12 +107,10 @@ impl Service {
     }
 
     /// Begins an order, unless that was done before.
-    fn begin(self: &Arc<Self>, order: Order) -> Work {
-        let (key, is_full) = match &order {
-            Order::Save(job) => ((job.capture, job.range.id.0), false),
-            Order::Now { number, is_full, .. } => ((*number, 0), *is_full),
-            Order::Recipients => ((0, 0), false),
-        };
+    fn begin<F>(self: &Arc<Self>, key: (u64, u64), is_full: bool, task: impl FnOnce(Arc<Self>, Arc<Plan>) -> F) -> Work
+    where
+        F: Future<Output = Result<Outcome, String>> + Send + 'static,
+    {
         let mut orders = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
         if orders.len().is_power_of_two() {
             orders.retain(|_, work| work.asked.elapsed() < OUTCOMES_KEPT);
@@ -112,33 +118,25 @@ impl Service {
         let work = orders.entry(key).or_insert_with(|| {
             let (plan, (ended, outcome)) =
                 (Arc::new(Plan { is_full, by_stores: true, ..Plan::default() }), watch::channel(None));
-            let (service, work) = (Arc::clone(self), Work { plan: Arc::clone(&plan), outcome, asked: Instant::now() });
-            tokio::spawn(async move {
-                ended.send_replace(Some(service.carry_out(order, &plan).await.unwrap_or_else(Outcome::Failed)))
-            });
-            work
+            let task = task(Arc::clone(self), Arc::clone(&plan));
+            tokio::spawn(async move { ended.send_replace(Some(task.await.unwrap_or_else(Outcome::Failed))) });
+            Work { plan, outcome, asked: Instant::now() }
         });
         work.asked = Instant::now();
         work.clone()
     }
 
-    async fn carry_out(&self, order: Order, plan: &Plan) -> Result<Outcome, String> {
-        match order {
-            Order::Save(job) => {
-                let mark = self
-                    .store
-                    .captured_mark(job.capture, job.range.id)
-                    .ok_or("it has restarted since the backup began")?;
-                layers::save(&self.shelf, &self.client, self.store.id(), *job, Some(mark)).await.map(Outcome::Saved)
-            }
-            Order::Recipients => Ok(Outcome::Recipients(self.shelf.place.recipients().to_owned())),
-            Order::Now { keep, .. } => {
-                self.compare_keys().await?;
-                let made = now(&self.shelf, &self.client, plan, keep).await?;
-                self.store.backup_status().last_success_ms = made.backup.physical();
-                Ok(Outcome::Made(made))
-            }
-        }
+    async fn save(self: Arc<Self>, job: Job) -> Result<Outcome, String> {
+        let mark =
+            self.store.captured_mark(job.capture, job.range.id).ok_or("it has restarted since the backup began")?;
+        layers::save(&self.shelf, &self.client, self.store.id(), job, Some(mark)).await.map(Outcome::Saved)
+    }
+
+    async fn make_now(self: Arc<Self>, plan: Arc<Plan>, keep: Option<u64>) -> Result<Outcome, String> {
+        self.compare_keys().await?;
+        let made = now(&self.shelf, &self.client, &plan, keep).await?;
+        self.store.backup_status().last_success_ms = made.backup.physical();
+        Ok(Outcome::Made(made))
     }
 
     async fn keep_schedule(&self) {
@@ -147,12 +145,12 @@ impl Service {
             let (was_in_charge, mut recorded) = (self.is_in_charge(), self.recorded_since.subscribe());
             let wait = match self.look().await {
                 Ok(wait) => {
-                    self.note(BACKUPS, None);
+                    self.note(Subject::Backups, None);
                     pause = RETRY.0;
                     wait.min(LIST_INTERVAL).min(self.schedule.interval)
                 }
                 Err(problem) => {
-                    self.note(BACKUPS, Some(problem));
+                    self.note(Subject::Backups, Some(problem));
                     let wait = pause;
                     pause = RETRY.1.min(2 * pause).min(self.schedule.interval);
                     recorded.mark_unchanged();
@@ -179,8 +177,9 @@ impl Service {
         } else {
             Some(Timestamp::ZERO)
         };
-        let is_waiting = since.is_none() && self.store.backup_status().problems[CHANGES].is_none();
+        let is_waiting = since.is_none() && !self.store.backup_status().problems.contains_key(&Subject::Changes);
         if !self.is_in_charge() || is_waiting {
+            self.note(Subject::Removal, None);
             return Ok(LIST_INTERVAL);
         }
         let now = self.client.timestamp().await.map_err(|error| error.to_string())?.physical();
@@ -196,9 +195,8 @@ impl Service {
         tracing::info!(file = made.file, ranges = made.ranges, bytes = made.written, "saved and verified a backup");
         let (age, count) = self.schedule.retention.unwrap_or((u64::MAX, usize::MAX));
         let removal = self.shelf.with(move |shelf| Retention { scheduled: true, age, count }.apply(shelf)).await;
-        removal
-            .map_err(|problem| format!("it is saved, but old ones cannot be removed: {problem}"))
-            .map(|_| Duration::ZERO)
+        self.note(Subject::Removal, removal.err());
+        Ok(Duration::ZERO)
     }
 
     async fn keep_recording(&self) {
@@ -206,7 +204,7 @@ impl Service {
         let (mut pause, mut has_gap) = (RETRY.0, false);
         loop {
             while !self.is_in_charge() {
-                self.note(CHANGES, None);
+                self.note(Subject::Changes, None);
                 self.store.backup_status().saved_until_ms = 0;
                 sleep(LOOK).await;
             }
@@ -224,12 +222,12 @@ impl Service {
                 Some(Stop::Gap) => {
                     has_gap = true;
                     self.note(
-                        CHANGES,
+                        Subject::Changes,
                         Some("some were collected as garbage before, so another backup follows".to_owned()),
                     );
                 }
-                Some(Stop::Failed(problem)) => self.note(CHANGES, Some(problem)),
-                None => continue,
+                Some(Stop::Failed(problem)) => self.note(Subject::Changes, Some(problem)),
+                Some(Stop::Restored) | None => continue,
             }
             sleep(pause).await;
             pause = LIST_INTERVAL.min(2 * pause);
@@ -256,22 +254,34 @@ impl Service {
         ))
     }
 
-    /// Records from where the files end, or from now on if they lead nowhere. It returns only with an error.
+    /// Records from where the files end, or from now on if they lead nowhere.  It returns only with an error.
     async fn record(&self, interval: Duration, has_gap: &mut bool, pause: &mut Duration) -> Result<(), Stop> {
+        // This comes before everything that can fail, so that the changes wait and their age is reported.
+        let held = recorder::renew_hold(&self.store).await?;
+        if self.store.backup_status().saved_until_ms == 0 {
+            self.store.backup_status().saved_until_ms = held.physical();
+        }
         self.compare_keys().await?;
-        let (backups, segments) = self.shelf.with(|shelf| Ok((shelf.backups()?, shelf.segments()?))).await?;
-        let newest = backups.iter().rfind(|backup| backup.is_scheduled).filter(|_| !*has_gap);
+        let list = |shelf: &Shelf| {
+            let backups = shelf.backups()?;
+            shelf.check_key(&backups, true)?;
+            Ok((backups, shelf.segments()?))
+        };
+        let (backups, segments) = self.shelf.with(list).await?;
+        // Restored versions keep their timestamps, so no feed has them.
+        let restored = self.client.policy().await.map_err(|error| error.to_string())?.restored;
+        let newest = backups.iter().rfind(|backup| backup.is_scheduled && backup.at > restored).filter(|_| !*has_gap);
         let (since, saved) = match newest {
             Some(newest) => (newest.at, reach(&segments, newest)),
             None => self.client.timestamp().await.map(|now| (now, now)).map_err(|error| error.to_string())?,
         };
-        let mut recorder = Recorder::new(&self.client, saved);
+        let mut recorder = Recorder::new(&self.client, saved, restored);
         loop {
             let began = Instant::now();
             self.store.backup_status().saved_until_ms = recorder.safe_until().physical();
             self.recorded_since.send_if_modified(|known| known.replace(since).is_none());
             recorder.step(&self.store, &self.client, &self.shelf, interval).await?;
-            self.note(CHANGES, None);
+            self.note(Subject::Changes, None);
             (*has_gap, *pause) = (false, RETRY.0);
             self.store.backup_status().saved_until_ms = recorder.safe_until().physical();
             sleep_until(began + interval.min(READ_INTERVAL)).await;

@@ -158,6 +158,16 @@ impl Shelf {
         self.read(&self.manifest_path(backup), Manifest::read)
     }
 
+    /// Refuses a writer that cannot open the newest scheduled backup. A command may use a key of its own, but must have one.
+    pub fn check_key(&self, backups: &[Backup], is_scheduled: bool) -> Result<(), String> {
+        let scheduled = backups.iter().rfind(|backup| backup.is_scheduled);
+        let last = match is_scheduled {
+            true => scheduled,
+            false => scheduled.or(backups.last()).filter(|_| self.place.recipients().is_empty()),
+        };
+        last.map_or(Ok(()), |last| self.place.check_key(&self.manifest_path(last)).map(drop))
+    }
+
     pub fn read_layer(
         &self,
         layer: &Layer,

@@ -32,6 +32,8 @@ pub enum Block {
     Changes(Vec<KeyChange>),
     /// The keyspaces after these changes.
     Keyspaces(Vec<Keyspace>),
+    /// The settings with the rights and limits at that time.
+    Decisions(Vec<(Bytes, Bytes)>),
 }
 
 impl Block {

@@ -214,6 +214,16 @@ impl Contents {
         })
     }
 
+    /// The last of these changes of each key, unless that is a deletion.
+    pub fn values(&self, until: Timestamp) -> impl Iterator<Item = Result<KeyChange, Fault>> {
+        let mut last = None;
+        self.changes(until).filter(move |change| {
+            let Ok(change) = change else { return true };
+            let is_newest = last.replace(change.key.clone()).is_none_or(|last| last != change.key);
+            is_newest && change.value.is_some()
+        })
+    }
+
     /// The rows that record a change.
     pub fn rows_of(change: &KeyChange) -> impl Iterator<Item = Row> + use<> {
         change

@@ -9,6 +9,8 @@ mod capture;
 mod layers;
 mod manifest;
 
+use std::collections::BTreeMap;
+
 pub use blocks::{Block, BlockReader, BlockWriter};
 pub use capture::{CaptureError, Captured, Head};
 pub use layers::{Contents, Digests, LayerWriter, NewLayer};
@@ -26,6 +28,14 @@ pub struct Status {
     pub recipients: String,
     /// The time of day up to which the changes are saved, or zero if this store does not save them.
     pub saved_until_ms: u64,
-    /// Why backups, and why changes, cannot be saved at present.
-    pub problems: [Option<String>; 2],
+    /// What fails at present, and why.
+    pub problems: BTreeMap<Subject, String>,
+}
+
+/// The parts of the work that can fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Subject {
+    Backups,
+    Changes,
+    Removal,
 }

@@ -75,7 +75,7 @@ impl Checkup {
         Checkup {
             is_cut_off: !reaches_placement,
             bytes: store.old_versions(),
-            backup_problems: backups.problems.iter().flatten().cloned().chain(overdue).collect(),
+            backup_problems: backups.problems.values().cloned().chain(overdue).collect(),
             backup_keys: (backups.interval_ms > 0).then_some(backups.recipients),
             does_disk_hang: store.does_disk_hang(),
             is_disk_full: warnings.contains(&Warning::DiskFull { store: store.id() }),

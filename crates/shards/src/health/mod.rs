@@ -233,7 +233,7 @@ fn conclude(
         .chain(stores.iter().filter(over_quota).filter_map(|store| findings::fill(store)));
     let trouble = |stops_writes, finding: Finding| Trouble { stops_writes, what: finding.what, action: finding.advice };
     let backups: BTreeSet<&String> = checkups.values().flat_map(|checkup| &checkup.backup_problems).collect();
-    let advice = "Check the place of --backup-to. The stores try again by themselves, and `kontiki ranges backups now` does at once.";
+    let advice = "Check the flags for backups and their place. The stores try again by themselves, and `kontiki ranges backups now` does at once.";
     found.extend(backups.into_iter().map(|problem| Finding::problem(printable(problem), advice)));
     found.extend(unequal_backups(checkups));
     let problems = found.iter().filter(|finding| finding.is_problem).map(|finding| trouble(false, finding.clone()));

@@ -35,7 +35,9 @@ async fn encrypted_backups_lead_to_any_moment_although_the_store_that_made_them_
     let [to, with_key] =
         [format!("--backup-to={}", place.display()), format!("--backup-age-key-file={}", key.display())];
     let flags = [&to[..], &with_key, "--backup-changes-interval=1s"];
-    let (mut source, target) = tokio::join!(Operated::start(3, &flags), Operated::start(1, &[]));
+    let own_place = dir.path().join("own").display().to_string();
+    let own_flags = [&format!("--backup-to={own_place}")[..], flags[2]];
+    let (mut source, target) = tokio::join!(Operated::start(3, &flags), Operated::start(1, &own_flags));
     let from = format!("--from {} --age-key-file {}", place.display(), key.display());
     source.terminal.text("split m").await;
     let first = commit(&source.client, &[("a", "plain-secret"), ("z", "1")]).await;
@@ -61,11 +63,24 @@ async fn encrypted_backups_lead_to_any_moment_although_the_store_that_made_them_
         .await;
     target.terminal.refuses(&format!("backups restore {from} --time 2099-01-01T00:00:00Z"), "are not saved").await;
     assert!(refused(dir.path(), &["backup", "list", "--from=place"]).contains("`kontiki ranges backups`"));
+    source.terminal.refuses(&format!("backups now --full --to {}", place.display()), "are encrypted").await;
+    let own = format!("--from {own_place}");
+    until_saved(&target.terminal, &own, Timestamp::ZERO).await;
     target.terminal.text(&format!("backups restore {from} --time {moment}")).await;
     assert_eq!(state(&target.client, None).await.unwrap(), "a=2 n=2");
     assert_eq!(state(&target.client, Some(first)).await.unwrap(), "a=plain-secret z=1");
     assert_eq!(target.terminal.text("get raw").await, "plain-secret\n");
-    assert!(commit(&target.client, &[("a", "3")]).await > moment);
+    let after = commit(&target.client, &[("a", "3")]).await;
+    assert!(after > moment);
+
+    // The new cluster's own backups have what was restored, and a limit that is newer than the last of them.
+    until_saved(&target.terminal, &own, after).await;
+    target.terminal.text("keyspace create late --quota 1MiB").await;
+    until_saved(&target.terminal, &own, commit(&target.client, &[("b", "4")]).await).await;
+    let third = Operated::start(1, &[]).await;
+    third.terminal.text(&format!("backups restore {own}")).await;
+    assert_eq!(state(&third.client, None).await.unwrap(), "a=3 b=4 n=2");
+    assert_eq!(third.client.policy().await.unwrap().keyspaces[&1].quota_bytes, Some(1 << 20));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -147,6 +162,32 @@ async fn a_backup_saves_what_has_changed_and_outlives_those_on_which_it_builds()
     target.terminal.text(&restore).await;
     let restored = target.client.raw(Space::Plain).scan(Span::default(), 9_000).await.unwrap();
     assert!(restored.len() == 2_199 && restored == raw.scan(Span::default(), 9_000).await.unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_backup_ends_the_use_of_a_damaged_file_and_an_unreadable_one_stops_no_removal() {
+    let dir = tempfile::tempdir().unwrap();
+    let flags = [&format!("--backup-to={}", dir.path().display())[..], "--backup-interval=1s", "--backup-retention=2s"];
+    let (cluster, from) = (Operated::start(1, &flags).await, format!("--from {}", dir.path().display()));
+    let ending = |end: &str| files(dir.path()).into_iter().filter(|file| file.to_string_lossy().ends_with(end)).max();
+    let next_scheduled = async || {
+        let after = cluster.client.timestamp().await.unwrap().0;
+        let is_next = |file: &PathBuf| {
+            let name = file.file_name().unwrap().to_str().unwrap();
+            let at = name.split('-').nth(1).and_then(|at| at.parse::<u64>().ok());
+            name.ends_with(".backup") && !name.contains(".now") && at > Some(after)
+        };
+        wait_for(async || files(dir.path()).into_iter().find(is_next).ok_or("no backup".to_owned())).await
+    };
+    cluster.terminal.text("put k v").await;
+    let first = next_scheduled().await;
+    cluster.terminal.text("backups now").await;
+    std::fs::write(ending(".now.backup").unwrap(), "damaged").unwrap();
+    std::fs::write(ending(".rows").unwrap(), "damaged").unwrap();
+    cluster.terminal.text("backups now --full").await;
+    let cured = next_scheduled().await;
+    assert_eq!(cluster.terminal.json(&format!("backups verify {from}")).await["intact"], true);
+    wait_for(async || (!first.exists() && !cured.exists()).then_some(()).ok_or("nothing expires".to_owned())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -73,6 +73,9 @@ impl<'a> Restore<'a> {
 
     /// Opens the cluster. Returns what the user should know about its rights.
     pub async fn finish(self) -> Result<String, Failure> {
+        let client = &self.cluster.client;
+        let note = async { client.decide(&Decision::Restored(client.timestamp().await?)).await };
+        note.await.map_err(|error| unfinished(failed(error)))?;
         let remark = grant_rights(self.cluster, &self.head.policy()).await.map_err(unfinished)?;
         self.cluster.ask(Placement::DeleteSettings(restore_mark())).await.map_err(unfinished)?;
         Ok(remark)
@@ -111,8 +114,7 @@ async fn grant_rights(cluster: &Cluster, policy: &Policy) -> Result<String, Fail
 
 /// The setting with which a restore claims the cluster.
 fn claim(mark: &[u8]) -> Span {
-    let key = [CLAIMS.as_bytes(), mark].concat();
-    Span::new(key.clone(), [&key[..], &[0]].concat())
+    Span::only(&[CLAIMS.as_bytes(), mark].concat())
 }
 
 /// Marks an empty cluster as being restored from this backup, unless it has that mark already.

@@ -16,7 +16,7 @@ use kontiki_tikv::operator::keys::quote;
 use kontiki_txn::{KeyChange, key};
 use serde_json::json;
 
-use super::source::{Chosen, in_portions, unreadable};
+use super::source::{Chosen, damaged_row, in_portions, unreadable};
 use crate::ranges::answer::{Answer, time};
 use crate::ranges::args::RestoredKeyspace;
 use crate::ranges::cluster::{Cluster, failed, txn_failed, unexpected};
@@ -83,19 +83,18 @@ pub async fn restore(
 
 /// Reads all files that a keyspace needs. Returns about how many bytes its restore adds.
 fn bytes_of(chosen: &Chosen, keyspace: u32) -> Result<u64, String> {
-    let spans = [Scope::RAW, Scope::TRANSACTIONAL].map(|letter| Scope::span(letter, keyspace));
-    let (mut bytes, mut last) = (0, Bytes::new());
-    for contents in spans.iter().map(Span::encoded).collect::<Vec<_>>().iter().flat_map(|span| chosen.contents(span)) {
+    let transactional = Scope::span(Scope::TRANSACTIONAL, keyspace);
+    let mut bytes = 0;
+    for contents in Scope::spans(keyspace).iter().flat_map(|span| chosen.contents(span)) {
         let contents = contents?;
         bytes += contents.raw_rows().map(|row| row.key.len() + row.value.len()).sum::<usize>();
-        let newest = contents
-            .changes(chosen.backup.at)
-            .flatten()
-            .filter(|it| std::mem::replace(&mut last, it.key.clone()) != it.key);
-        bytes += newest.map(|change| change.bytes()).sum::<usize>();
+        for value in contents.values(chosen.backup.at) {
+            bytes += value.map_err(damaged_row)?.bytes();
+        }
     }
     chosen.changes(|changes| {
-        bytes += changes.iter().filter(|change| spans[1].contains(&change.key)).map(KeyChange::bytes).sum::<usize>();
+        bytes +=
+            changes.iter().filter(|change| transactional.contains(&change.key)).map(KeyChange::bytes).sum::<usize>();
         true
     })?;
     Ok(bytes as u64)
@@ -188,15 +187,7 @@ async fn fill(client: &Client, chosen: &Chosen, (source, target): (u32, u32)) ->
     let span = transactional.encoded();
     let read_values = move |chosen: &Chosen, send: &mut dyn FnMut(Vec<KeyChange>) -> bool| {
         for contents in chosen.contents(&span) {
-            // The first change of each key is its newest.
-            let (contents, mut last) = (contents?, Bytes::new());
-            let is_value = |change: &KeyChange, last: &mut Bytes| {
-                std::mem::replace(last, change.key.clone()) != change.key && change.value.is_some()
-            };
-            let values = contents
-                .changes(chosen.backup.at)
-                .filter(|it| it.as_ref().map_or(true, |change| is_value(change, &mut last)));
-            if !in_portions(values, KeyChange::bytes, send)? {
+            if !in_portions(contents?.values(chosen.backup.at), KeyChange::bytes, send)? {
                 break;
             }
         }

@@ -7,7 +7,7 @@ use kontiki_backups::flags;
 use kontiki_backups::time::show;
 use kontiki_cli::Failure;
 use kontiki_shards::backup::{Block, Contents, Manifest, Piece};
-use kontiki_shards::{Keyspace, Span};
+use kontiki_shards::{Policy, Span};
 use kontiki_txn::{KeyChange, Timestamp};
 
 use crate::ranges::args::{Connection, MomentArgs, SourceArgs};
@@ -94,7 +94,7 @@ pub async fn survey(args: &SourceArgs, connection: &Connection) -> Result<Vec<Fo
 pub struct Chosen {
     pub shelf: Shelf,
     pub backup: Backup,
-    /// Its keyspaces are those at the moment, or a little later.
+    /// Its keyspaces, rights and limits are those at the moment, or a little later.
     pub manifest: Manifest,
     segments: Vec<Segment>,
     pub at: Timestamp,
@@ -147,15 +147,19 @@ pub async fn choose(args: &SourceArgs, moment: &MomentArgs, connection: &Connect
         if let Some(missing) = shelf.missing(manifest.layers(), &shelf.layers()?) {
             return Err(format!("{} is missing, which backup {} needs", shelf.place.show(&missing), backup.at));
         }
-        let mut take = |keyspaces: Vec<Keyspace>| {
-            let new: Vec<_> =
-                keyspaces.into_iter().filter(|keyspace| !manifest.head.keyspaces.contains(keyspace)).collect();
-            manifest.head.keyspaces.extend(new);
-        };
         if let Some(last) = segments.last() {
+            let head = &mut manifest.head;
             shelf.read_segment(last, |block| {
-                if let Block::Keyspaces(keyspaces) = block {
-                    take(keyspaces);
+                match block {
+                    Block::Keyspaces(mut keyspaces) => {
+                        keyspaces.retain(|keyspace| !head.keyspaces.contains(keyspace));
+                        head.keyspaces.extend(keyspaces);
+                    }
+                    Block::Decisions(decisions) => {
+                        head.settings.retain(|(key, _)| !Policy::is_decision(key));
+                        head.settings.extend(decisions);
+                    }
+                    _ => {}
                 }
                 true
             })?;
@@ -234,6 +238,10 @@ impl Chosen {
     }
 }
 
+pub fn damaged_row(fault: kontiki_txn::Fault) -> String {
+    format!("the backup has a row that cannot be read: {fault}")
+}
+
 /// Passes items on in portions of about a megabyte, or of a thousand. False if `send` has returned that.
 pub fn in_portions<T>(
     items: impl Iterator<Item = Result<T, kontiki_txn::Fault>>,
@@ -242,7 +250,7 @@ pub fn in_portions<T>(
 ) -> Result<bool, String> {
     let (mut portion, mut sum) = (Vec::new(), 0);
     for item in items {
-        let item = item.map_err(|fault| format!("the backup has a row that cannot be read: {fault}"))?;
+        let item = item.map_err(damaged_row)?;
         sum += bytes(&item).max(1 << 10);
         if sum > 1 << 20 && !portion.is_empty() {
             sum = bytes(&item);
