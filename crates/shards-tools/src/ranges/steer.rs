@@ -228,9 +228,10 @@ async fn until_drained(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<
 }
 
 pub async fn undrain(cluster: &Cluster, store: StoreId) -> Result<Answer, Failure> {
-    cluster.store(store)?;
+    let was_serving = cluster.store(store)?.info.state == StoreState::Serving;
     cluster.steer(Steer::Undrain(store)).await?;
-    Ok(Answer::new(format!("Store {store} serves again."), json!({ "store": store, "done": true })))
+    let what = if was_serving { "was not being drained" } else { "serves again" };
+    Ok(Answer::new(format!("Store {store} {what}."), json!({ "store": store, "done": true })))
 }
 
 pub async fn remove(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<Answer, Failure> {

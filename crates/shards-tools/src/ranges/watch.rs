@@ -80,7 +80,7 @@ fn ended(error: TxnError, resolved: Timestamp) -> Failure {
                 time(safe_point)
             );
             let advice = format!(
-                "The earliest start is --since {safe_point}. To reach further back next time, raise --gc-keep."
+                "The earliest start is --since {safe_point}. To reach further back next time, raise --gc-keep, or the --keep of a keyspace that has one."
             );
             Failure::error(text).advising(Some(advice))
         }

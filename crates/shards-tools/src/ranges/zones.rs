@@ -66,5 +66,11 @@ pub async fn prefer(cluster: &Cluster, wanted: &[String]) -> Result<Answer, Fail
     }
     cluster.client.decide(&Decision::LeaderZones(wanted.to_vec())).await.map_err(failed)?;
     let off = if cluster.status.balancing { "" } else { " They move only after `kontiki ranges balance on`." };
-    Ok(Answer::new(preference(wanted) + off, json!({ "prefer": wanted })))
+    let has_more_zones = !wanted.is_empty() && known.len() > cluster.status.replicas as usize;
+    let partly = if has_more_zones {
+        " There are more zones than replicas, so this holds only for ranges that have one there."
+    } else {
+        ""
+    };
+    Ok(Answer::new(preference(wanted) + partly + off, json!({ "prefer": wanted })))
 }
