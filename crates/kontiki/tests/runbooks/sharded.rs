@@ -1,11 +1,12 @@
 //! Carries out `docs/sharded/runbooks.md` and `docs/sharded/production.md`.
 
-use kontiki_shards::TxnOptions;
+use kontiki_shards::{Space, TxnOptions};
 use rustix::process::Signal;
 
 use super::page::{SHARDED, Section};
 use super::shell::Shell;
 use crate::stores::cluster::{Store, client, until_voters};
+use crate::support::wait_for;
 
 fn section(title: &'static str) -> Section {
     Section::among(SHARDED, title)
@@ -96,6 +97,75 @@ async fn backups_fail_a_keyspace_is_damaged_and_then_everything_is_lost() {
     shell.variables.push(("KONTIKI_ENDPOINTS", new.address.clone()));
     shell.run(&section("Restore a backup").commands());
     assert_eq!(shell.run("kontiki ranges get later --txn"), "1\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_is_down_comes_back_damaged_and_is_then_full() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut stores, shell) = start(dir.path()).await;
+    let (to, raw) =
+        (format!("--backup-to={}", dir.path().join("place").display()), client(&stores, None).raw(Space::Plain));
+    let mut random = kontiki_world::Random::new(1);
+    let value: Vec<u8> = (0..20_000).flat_map(|_| random.next_u64().to_le_bytes()).collect();
+    raw.put("large", &value).await.unwrap();
+    shell.run("kontiki ranges put greeting hello");
+    // Only a store that has applied a write can answer for it.
+    shell.run("kontiki ranges zones --prefer c");
+    shell.until("kontiki ranges list -w json", |_, said| {
+        let list: serde_json::Value = serde_json::from_str(said).unwrap();
+        list["ranges"].as_array().unwrap().iter().all(|range| range["leader"] == 3)
+    });
+    raw.get("large").await.unwrap();
+
+    stores[2].end(Signal::TERM);
+    section("A store is down").quotes("--dead-after");
+    shell.until("kontiki ranges", |is_healthy, said| !is_healthy && said.contains("Store 3 is down"));
+
+    let tables = stores[2].data_dir().join("tables").read_dir().unwrap().map(|file| file.unwrap().path());
+    let largest = tables.max_by_key(|file| file.metadata().unwrap().len()).unwrap();
+    let mut bytes = std::fs::read(&largest).unwrap();
+    bytes[value.len() / 2] ^= 1;
+    std::fs::write(&largest, bytes).unwrap();
+    stores[2].start(&["--zone=c", &to]);
+    stores[2].until_ready();
+    let signs = section("Data is damaged").quotes("rows are damaged");
+    wait_for(async || {
+        assert!(raw.get("large").await.ok().is_none_or(|found| found.unwrap() == value));
+        stores[2].log().contains(signs).then_some(()).ok_or_else(|| stores[2].log())
+    })
+    .await;
+    shell.until("kontiki ranges", |is_healthy, _| is_healthy);
+
+    let full = section("A store is full");
+    stores[2].end(Signal::TERM);
+    stores[2].start(&["--zone=c", &to, &format!("{}=64KiB", full.quotes("--quota-bytes"))]);
+    shell.until("kontiki ranges put more 1", |is_done, said| !is_done && said.contains("store 3 is full"));
+    shell.until("kontiki ranges", |_, said| said.contains("quota"));
+    shell.until("kontiki ranges get greeting", |_, said| said == "hello\n");
+    shell.until(full.quotes("kontiki ranges gc --keep 10m"), |is_done, _| is_done);
+    shell.until("kontiki ranges delete large", |is_done, _| is_done);
+    shell.until("kontiki ranges put more 1", |is_done, _| is_done);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hot_key_is_found_by_halving_its_range() {
+    let (dir, stores) = (tempfile::tempdir().unwrap(), [Store::ready(&[])]);
+    let (mut shell, page) = (Shell::new(dir.path()), section("One range is hot"));
+    shell.variables.push(("KONTIKI_ENDPOINTS", stores[0].address.clone()));
+    let raw = client(&stores, None).raw(Space::Plain);
+    let load = tokio::spawn(async move {
+        loop {
+            drop(raw.get("hot").await);
+        }
+    });
+    shell.run(&format!("kontiki ranges balance off; {} h i", page.quotes("kontiki ranges split")));
+    shell.until(&format!("{} -w json", page.quotes("kontiki ranges list")), |_, said| {
+        let list: serde_json::Value = serde_json::from_str(said).unwrap();
+        let ranges = list["ranges"].as_array().unwrap();
+        let hottest = ranges.iter().max_by_key(|range| range["requests_per_second"].as_u64()).unwrap();
+        hottest["start"]["hex"] == "68" && hottest["end"]["hex"] == "69"
+    });
+    load.abort();
 }
 
 #[tokio::test(flavor = "multi_thread")]

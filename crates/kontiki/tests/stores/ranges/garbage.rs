@@ -1,6 +1,6 @@
 //! Garbage collection by itself, and the limits of keyspaces.
 
-use kontiki_shards::{Client, Space, TxnError};
+use kontiki_shards::{Client, Space, TxnError, TxnOptions};
 use kontiki_txn::{KeyError, Timestamp};
 
 use super::{Operated, commit, keyspace, state};
@@ -29,10 +29,13 @@ async fn old_versions_go_by_themselves_unless_their_keyspace_keeps_them_longer()
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_collected_while_one_store_has_no_time_to_keep() {
     let cluster = Operated::start_each(vec![vec!["--gc-keep=1s".to_owned()], Vec::new()]).await;
+    let clock = keyspace(&cluster, "clock --keep 2s").await;
     let first = commit(&cluster.client, &[("k", "old")]).await;
-    commit(&cluster.client, &[("k", "new")]).await;
-    tokio::time::sleep(std::time::Duration::from_secs(3)).await;
-    assert_eq!(state(&cluster.client, Some(first)).await.unwrap(), "k=old");
+    let later = commit(&cluster.client, &[("k", "new")]).await;
+    // The same collector has then had every chance.
+    wait_for(async || is_collected(&clock, later).await.then_some(()).ok_or("nothing is collected".to_owned())).await;
+    let mut past = cluster.client.begin(TxnOptions { at: Some(first), ..TxnOptions::default() }).await.unwrap();
+    assert_eq!(past.get("k").await.unwrap().unwrap(), "old");
 }
 
 #[tokio::test(flavor = "multi_thread")]

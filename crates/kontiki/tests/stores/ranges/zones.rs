@@ -1,7 +1,7 @@
 //! Six stores in three zones.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
@@ -9,7 +9,7 @@ use kontiki_shards::Space;
 use serde_json::{Value, json};
 
 use super::Operated;
-use crate::support::http_get;
+use crate::support::{http_get, wait_for};
 
 /// One key in each range.
 const KEYS: [&str; 8] = ["a1", "b1", "c1", "d1", "e1", "f1", "g1", "h1"];
@@ -45,7 +45,7 @@ async fn the_loss_of_the_zone_with_all_leaders_loses_no_write_and_stops_no_range
     let stores = http_get(cluster.stores[5].address[10..].parse().unwrap(), "/pd/api/v1/stores").await.unwrap();
     assert!(stores.contains(r#"{"key":"zone","value":"z2"}"#), "{stores}");
 
-    let stop = AtomicBool::new(false);
+    let (stop, done) = (AtomicBool::new(false), AtomicUsize::new(0));
     let write = async |key: &str| {
         let (mut count, mut longest) = (0, Duration::ZERO);
         while !stop.load(Relaxed) {
@@ -53,14 +53,20 @@ async fn the_loss_of_the_zone_with_all_leaders_loses_no_write_and_stops_no_range
             // A write whose response was lost is repeated.
             while raw.put(format!("{key}/{count:06}"), "v").await.is_err() {}
             (count, longest) = (count + 1, longest.max(began.elapsed()));
+            done.fetch_add(1, Relaxed);
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         (count, longest)
     };
+    let more_writes = async || {
+        let wanted = done.load(Relaxed) + 20 * KEYS.len();
+        wait_for(async || (done.load(Relaxed) >= wanted).then_some(()).ok_or("the writes stand still".to_owned()))
+            .await;
+    };
     let fault = async {
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        more_writes().await;
         [1, 2].into_iter().for_each(|store| cluster.kill(store));
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        more_writes().await;
         stop.store(true, Relaxed);
     };
     let (written, ()) = tokio::join!(join_all(KEYS.map(write)), fault);
