@@ -37,7 +37,7 @@ async fn encrypted_backups_lead_to_any_moment_although_the_store_that_made_them_
     let flags = [&to[..], &with_key, "--backup-changes-interval=1s"];
     let own_place = dir.path().join("own").display().to_string();
     let own_flags = [&format!("--backup-to={own_place}")[..], flags[2]];
-    let (mut source, target) = tokio::join!(Operated::start(3, &flags), Operated::start(1, &own_flags));
+    let mut source = Operated::start(3, &flags).await;
     let from = format!("--from {} --age-key-file {}", place.display(), key.display());
     source.terminal.text("split m").await;
     let first = commit(&source.client, &[("a", "plain-secret"), ("z", "1")]).await;
@@ -57,6 +57,8 @@ async fn encrypted_backups_lead_to_any_moment_although_the_store_that_made_them_
     let has_secret =
         |file: &PathBuf| std::fs::read(file).is_ok_and(|bytes| bytes.windows(12).any(|part| part == b"plain-secret"));
     assert!(!files(&place).iter().any(has_secret));
+    // As after a real loss, the new cluster is younger than all data.
+    let target = Operated::start(1, &own_flags).await;
     target
         .terminal
         .refuses(&format!("backups restore --from {}", place.display()), "give its key with --age-key-file")
@@ -183,7 +185,8 @@ async fn a_full_backup_ends_the_use_of_a_damaged_file_and_an_unreadable_one_stop
     let first = next_scheduled().await;
     cluster.terminal.text("backups now").await;
     std::fs::write(ending(".now.backup").unwrap(), "damaged").unwrap();
-    std::fs::write(ending(".rows").unwrap(), "damaged").unwrap();
+    let layer = std::fs::File::options().write(true).open(ending(".rows").unwrap()).unwrap();
+    layer.set_len(layer.metadata().unwrap().len() - 1).unwrap();
     cluster.terminal.text("backups now --full").await;
     let cured = next_scheduled().await;
     assert_eq!(cluster.terminal.json(&format!("backups verify {from}")).await["intact"], true);
