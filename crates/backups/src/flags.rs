@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_cli::settings::nearest::EMPTY_BACKUP_KEY;
 use kontiki_cli::{ConfigError, Failure, value_error};
 
 use crate::place::{self, Place, PlaceOptions, Wrong};
@@ -44,6 +45,9 @@ impl Schedule {
         if address.is_empty() {
             unused(&[&TIMES[..], &["backup-by", KEY_FILE], &OF_S3].concat(), "is not set");
             return Ok(None);
+        }
+        if is_set(KEY_FILE) && text(KEY_FILE).is_empty() {
+            return Err(value_error(KEY_FILE, EMPTY_BACKUP_KEY));
         }
         let [endpoint, region, style, ca_file] = OF_S3.map(text);
         let place = place::open(

@@ -15,11 +15,19 @@ pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) ->
 pub const NOT_THE_BACKUP_KEY: &str =
     "it is unknown, and looks like the key that encrypts backups: did you mean \"backup-age-key-file\"?";
 
+/// What to say if that key is set to nothing, as by a variable of a script that has no value.
+pub const EMPTY_BACKUP_KEY: &str =
+    "it is empty: give the file with the key, or leave the setting out for backups without encryption";
+
 /// True if an unknown setting was probably meant as the key for backups. If it were ignored, they would be written in the clear.
 pub fn resembles_backup_key(name: &str) -> bool {
     let name = name.to_ascii_lowercase().replace('_', "-");
-    let has_words = name.split('-').any(|word| word == "age") && name.contains("key");
-    has_words || name == "backup-key-file" || distance(&name, "backup-age-key-file") <= 2
+    let has = |words: &[&str]| name.split('-').any(|word| words.contains(&word));
+    let is_about_it = has(&["backup", "backups"]) && has(&["age", "encryption", "encrypt"]) && !has(&["max", "min"]);
+    is_about_it
+        || has(&["age"]) && name.contains("key")
+        || name == "backup-key-file"
+        || distance(&name, "backup-age-key-file") <= 2
 }
 
 /// Insertions, deletions and replacements that turn one word into the other (Levenshtein), row by row.

@@ -9,7 +9,7 @@ use std::ffi::OsString;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
-use super::nearest::{NOT_THE_BACKUP_KEY, nearest, resembles_backup_key};
+use super::nearest::{EMPTY_BACKUP_KEY, NOT_THE_BACKUP_KEY, nearest, resembles_backup_key};
 use super::tidy::{Tidy, tidy};
 use super::yaml::{self, Entry, Node};
 
@@ -166,6 +166,9 @@ impl Settings {
             let parts: Vec<&str> = if is_list { text.split(',').map(str::trim).collect() } else { vec![&text] };
             values.extend(parts.into_iter().filter(|part| !part.is_empty()).map(str::to_owned));
         }
+        if values.is_empty() && resembles_backup_key(name) {
+            return Err(format!("{origin}: {EMPTY_BACKUP_KEY}"));
+        }
         if values.len() > 1 && !is_list {
             return Err(format!("{origin}: expected a single value"));
         }
@@ -223,6 +226,7 @@ mod tests {
             flag(FILE),
             flag("data-dir"),
             flag("zone"),
+            flag("backup-age-key-file"),
             flag("join").value_delimiter(',').action(ArgAction::Append),
             flag("count").value_parser(clap::value_parser!(u8)),
             flag("quiet").action(ArgAction::SetTrue),
@@ -280,6 +284,8 @@ mod tests {
             (b"quiet: perhaps", "f, line 1: quiet: \"perhaps\" is not valid: expected true or false"),
             (b"zone: [a, b]", "f, line 1: zone: expected a single value"),
             (b"zone:a", "--config-file f: must be a map"),
+            (b"backup-age-key-file:", "f, line 1: backup-age-key-file: it is empty"),
+            (b"backup-age-identity: a", "f, line 1: backup-age-identity: it is unknown"),
             (b"zone: K\xf6ln", "f, line 1: zone is neither UTF-8 nor UTF-16"),
             (
                 b"client-transport-security:\n  cert-file: a",

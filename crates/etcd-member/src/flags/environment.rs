@@ -1,7 +1,7 @@
 //! Reads `ETCD_` variables. Shells, unit files, containers and Kubernetes also set variables that are not meant for a
 //! member, so those without a flag are ignored with a warning.
 
-use kontiki_cli::settings::nearest::{NOT_THE_BACKUP_KEY, resembles_backup_key};
+use kontiki_cli::settings::nearest::{EMPTY_BACKUP_KEY, NOT_THE_BACKUP_KEY, resembles_backup_key};
 
 use super::tidy::{Tidy, tidy};
 use super::{Flag, FlagError, Settings, Source, find, former};
@@ -45,10 +45,17 @@ impl Settings {
         for (key, text) in environment {
             let Some(rest) = key.strip_prefix("ETCD_") else { continue };
             if text.trim().is_empty() {
+                if flag_of(key).is_some_and(|flag| resembles_backup_key(flag.name)) {
+                    return Err(FlagError::Refused {
+                        origin: format!("variable {key}"),
+                        why: EMPTY_BACKUP_KEY.to_owned(),
+                    });
+                }
                 continue; // as in etcd, an empty variable is none
             }
             let Some(flag) = flag_of(key) else {
-                if resembles_backup_key(rest) {
+                // Tools for backups of etcd have variables of their own, which must stay harmless.
+                if resembles_backup_key(rest) && rest.split('_').any(|word| word == "AGE") {
                     return Err(FlagError::Refused {
                         origin: format!("variable {key}"),
                         why: NOT_THE_BACKUP_KEY.to_owned(),

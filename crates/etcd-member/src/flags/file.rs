@@ -159,6 +159,9 @@ impl Reader<'_> {
     /// Reads one setting. An entry without a value keeps the default.
     fn setting(&mut self, key: String, flag: &'static Flag, entry: Entry) -> Result<(), FlagError> {
         let origin = format!("{}, line {}: {key}", self.path, entry.line);
+        if entry.value == Node::Null && nearest::resembles_backup_key(flag.name) {
+            return Err(FlagError::Refused { origin, why: nearest::EMPTY_BACKUP_KEY.to_owned() });
+        }
         let shown = node::shown(&entry.value);
         let found = match (node::value_of(flag, entry.value), flag.effect) {
             (Ok(found), _) => found,

@@ -2,6 +2,7 @@
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use kontiki_cli::settings::Settings;
+use kontiki_cli::settings::nearest::resembles_backup_key;
 
 use super::args::StoreArgs;
 
@@ -34,6 +35,12 @@ impl StoreLine {
             let warning =
                 "no settings file is read, because KONTIKI_CONFIG_FILE is only for other commands: give --config-file";
             settings.warnings.push(warning.to_owned());
+        }
+        let is_key = |name: &str| name.strip_prefix("KONTIKI_").is_some_and(resembles_backup_key);
+        if let Some((name, _)) = environment.iter().find(|(name, _)| is_key(name) && !name.starts_with(PREFIX)) {
+            return Err(format!(
+                "variable {name} is not read, so backups would not be encrypted: name it {PREFIX}BACKUP_AGE_KEY_FILE"
+            ));
         }
         Ok((parse(&settings)?, settings.warnings))
     }

@@ -74,10 +74,22 @@ fn unknown_and_former_keys_cause_a_warning_that_names_the_right_one() {
 
 #[test]
 fn a_misspelled_key_for_backups_is_refused() {
-    for key in ["backup-age-keyfile", "backup_age_key_file", "age-key-file", "backup-key-file", "backup-aeg-key-file"] {
+    for key in [
+        "backup-age-keyfile",
+        "backup_age_key_file",
+        "age-key-file",
+        "backup-key-file",
+        "backup-aeg-key-file",
+        "backup-age-file",
+        "backup-encryption-key",
+    ] {
         assert!(message(&format!("{key}: /k")).contains("did you mean \"backup-age-key-file\"?"), "{key}");
     }
-    assert!(warning("backup-s3-key-file: /k").contains("has no effect"));
+    assert!(
+        warning("backup-s3-key-file: /k").contains("has no effect")
+            && warning("backup-max-age: 7d").contains("has no effect")
+    );
+    assert!(message("backup-age-key-file:").contains("it is empty"));
 }
 
 #[test]

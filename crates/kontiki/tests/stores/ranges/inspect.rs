@@ -102,6 +102,10 @@ fn a_flag_counts_before_its_variable_and_that_before_a_file_as_people_save_it() 
             "{key}"
         );
     }
+    for command in ["store", "server"] {
+        let words = [command, "--check-config", "--data-dir=d", "--backup-to=b", "--backup-age-key-file="];
+        assert!(refused(place, &words).contains("it is empty"), "{command}");
+    }
     let shipped = concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/deb/store.yaml");
     let (status, out, err) = run(place, &["store", "--check-config", "--config-file", shipped]);
     assert!(status.success() && err.is_empty(), "{out}{err}");
