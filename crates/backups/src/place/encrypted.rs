@@ -4,7 +4,7 @@
 //! after encryption was turned on, and everything that needs only names works without a key.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::PathBuf;
@@ -72,7 +72,9 @@ fn read_keys(path: &str) -> Result<(String, String), String> {
     let wrong = || format!("{path} must have keys as `age-keygen` writes them, without a passphrase");
     let mut recipients = Vec::new();
     parse(&keys).map_err(|_| wrong())?.write_recipients_file(&mut recipients).map_err(|_| wrong())?;
-    Ok((keys, String::from_utf8_lossy(&recipients).into_owned()))
+    // Their order in the file means nothing.
+    let sorted: BTreeSet<String> = String::from_utf8_lossy(&recipients).lines().map(|key| format!("{key}\n")).collect();
+    Ok((keys, sorted.into_iter().collect()))
 }
 
 impl Encrypted {
@@ -88,6 +90,14 @@ impl Encrypted {
         let (file, part) = path.strip_suffix(PART).map_or((path, ""), |file| (file, PART));
         let (plain, encrypted) = ((path.to_owned(), false), (format!("{file}{EXTENSION}{part}"), true));
         if self.keys.is_some() { [encrypted, plain] } else { [plain, encrypted] }
+    }
+
+    /// True if the folder of any cluster has them. A restored cluster gets a new folder, and its key is easily forgotten. Folders of other
+    /// users may be unreadable.
+    fn has_encrypted_backups(&self) -> bool {
+        let files = |folder: String| self.inner.list(&format!("{folder}/backups/")).unwrap_or_default().files;
+        let folders = self.inner.list("").unwrap_or_default().folders;
+        folders.into_iter().flat_map(files).any(|(name, _)| name.ends_with(EXTENSION))
     }
 
     /// Opens a file as it is stored.
@@ -194,20 +204,27 @@ impl Place for Encrypted {
         &self.recipients
     }
 
-    fn check_key(&self, path: &str) -> Result<bool, String> {
-        if self.keys.is_none() && !self.is_mixed.load(Relaxed) {
-            return Ok(false);
+    fn check_key(&self, latest: &mut dyn Iterator<Item = String>) -> Result<bool, String> {
+        // A damaged header looks like one for another key, so the backup before it has a say too.
+        let latest: Vec<String> = latest.take(2).collect();
+        let mut is_locked = latest.is_empty() && self.keys.is_none() && self.has_encrypted_backups();
+        for path in latest.iter().filter(|_| self.keys.is_some() || self.is_mixed.load(Relaxed)) {
+            let (file, true) = self.find(path)? else { break };
+            match self.keys.as_ref().map(|keys| decrypt(keys, file)) {
+                None | Some(Err(DecryptError::NoMatchingKeys)) => is_locked = true,
+                Some(_) => return Ok(true),
+            }
         }
-        let (file, true) = self.find(path)? else { return Ok(false) };
         let (place, flag) = (self.inner.show(""), format!("--{}age-key-file", self.prefix));
-        match self.keys.as_ref().map(|keys| decrypt(keys, file)) {
-            None => Err(format!(
+        match (is_locked, &self.keys) {
+            (false, _) => Ok(false),
+            (true, None) => Err(format!(
                 "the backups in {place} are encrypted: give their key with {flag}. To do without encryption, choose another place"
             )),
-            Some(Err(DecryptError::NoMatchingKeys)) => Err(format!(
-                "the backups in {place} are encrypted for another key: add that one to {flag}. If it is lost, choose another place"
+            (true, Some(_)) => Err(format!(
+                "the backups in {place} are encrypted for another key: add that one to {flag}. If it is lost, or the only backup is \
+                 damaged, choose another place"
             )),
-            Some(_) => Ok(true), // a damaged file must not prevent the next backup
         }
     }
 }
@@ -259,7 +276,7 @@ impl Read for Encrypting<'_> {
 mod tests {
     use age::secrecy::ExposeSecret;
 
-    use super::super::{PlaceOptions, open};
+    use super::super::{Place, PlaceOptions, open};
 
     #[test]
     fn files_of_any_length_come_back_only_with_their_key_and_beside_plain_ones() {
@@ -289,8 +306,21 @@ mod tests {
         );
         assert!(plain.read_all("a/1").unwrap_err().contains("is encrypted: give its key with --age-key-file"));
         assert!(other.read_all("a/1").unwrap_err().contains("is encrypted for another key"));
-        let found = [(&own, "a/1"), (&plain, "a/1"), (&other, "a/1"), (&own, "a/before")];
-        assert_eq!(found.map(|(place, path)| place.check_key(path).ok()), [Some(true), None, None, Some(false)]);
+        let check =
+            |place: &dyn Place, paths: &[&str]| place.check_key(&mut paths.iter().map(|it| it.to_string())).ok();
+        assert_eq!([&own, &plain, &other].map(|place| check(&**place, &["a/1", "a/before"])), [Some(true), None, None]);
+        assert_eq!([check(&*own, &["a/before"]), check(&*plain, &[])], [Some(false); 2]);
+        other.write("b/backups/damaged", b"").unwrap();
+        assert_eq!([check(&*own, &["b/backups/damaged", "a/1"]), check(&*plain, &[])], [Some(true), None]);
+        let both = |names: [&str; 2]| {
+            std::fs::write(
+                dir.path().join("both"),
+                names.map(|name| std::fs::read(dir.path().join(name)).unwrap()[3..].to_vec()).concat(),
+            )
+            .unwrap();
+            place(Some("both")).recipients().to_owned()
+        };
+        assert_eq!(both(["own", "other"]), both(["other", "own"]));
         own.remove("a/before").and_then(|()| plain.remove("a/1")).unwrap();
         assert_eq!(own.list("a/").unwrap().files.len(), 5);
     }

@@ -40,9 +40,9 @@ pub trait Place: Send + Sync + std::fmt::Debug {
         ""
     }
 
-    /// Refuses a writer that cannot open this backup, which it has listed. It would go on in the clear, or for a key of which nobody
-    /// keeps a copy. Returns true if the file is encrypted.
-    fn check_key(&self, _path: &str) -> Result<bool, String> {
+    /// Refuses a writer that would go on in the clear, or for a key of which nobody keeps a copy. `latest` are paths of the backups that it
+    /// continues, which it has listed, the newest first. Returns true if they are encrypted.
+    fn check_key(&self, _latest: &mut dyn Iterator<Item = String>) -> Result<bool, String> {
         Ok(false)
     }
 

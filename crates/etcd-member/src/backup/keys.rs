@@ -1,40 +1,40 @@
-//! Notices when those who write backups have different keys. The newest scheduled backup shows which keys the history has: one of
-//! `backup now` may be for a key of its own.
+//! Notices when those who write backups have different keys. The newest backups of a history show which keys it has. Those of `backup now`
+//! count only where there are no others, so that a command cannot stop the schedule.
 
 use super::shared::BackupState;
 use super::shelf::{Backup, RECEIPT, Shelf};
 
-fn newest_scheduled(backups: &[Backup]) -> Option<&Backup> {
-    backups.iter().rfind(|backup| backup.name.timeline.is_some())
+fn scheduled(backups: &[Backup]) -> Vec<Backup> {
+    backups.iter().filter(|backup| backup.name.timeline.is_some()).copied().collect()
 }
 
-fn check(shelf: &Shelf, backup: &Backup) -> Result<bool, String> {
-    shelf.place.check_key(&shelf.backup_path(&backup.name, RECEIPT))
+fn check(shelf: &Shelf, backups: &[Backup]) -> Result<bool, String> {
+    shelf.place.check_key(&mut backups.iter().rev().map(|backup| shelf.backup_path(&backup.name, RECEIPT)))
 }
 
-/// Refuses `backup now` without a key where the backups are encrypted.
+/// Refuses `backup now` if it cannot open the backups that are there.
 pub fn check_command(shelf: &Shelf, backups: &[Backup]) -> Result<(), String> {
-    let last = newest_scheduled(backups).or(backups.last()).filter(|_| shelf.place.recipients().is_empty());
-    last.map_or(Ok(()), |last| check(shelf, last).map(drop))
+    let scheduled = scheduled(backups);
+    check(shelf, if scheduled.is_empty() { backups } else { &scheduled }).map(drop)
 }
 
-/// Refuses a member that cannot open the newest backup of its history. All folders count, because without the key the member may not
-/// recognize its own.
+/// The same for a member. All folders of its history count, because without the key it may not recognize its own.
 pub(super) fn check_writer(shared: &BackupState, history: u64) -> Result<(), String> {
     let (place, mut found) = (&shared.settings.place, Vec::new());
     for name in Shelf::branches(place, shared.store.status().cluster_id, history)? {
         let shelf = Shelf::open(place, name)?;
-        found.extend(newest_scheduled(&shelf.backups()?.good).map(|backup| (*backup, shelf)));
+        let backups = scheduled(&shelf.backups()?.good);
+        found.extend(backups.iter().map(|backup| (backup.name.time, shelf.backup_path(&backup.name, RECEIPT))));
     }
-    let last = found.iter().max_by_key(|(backup, _)| backup.name.time);
-    last.map_or(Ok(()), |(backup, shelf)| check(shelf, backup).map(drop))
+    found.sort_unstable();
+    place.check_key(&mut found.into_iter().rev().map(|(_, path)| path)).map(drop)
 }
 
 /// Compares this member's keys with what another one writes. Plain backups from before its start are from before it had a key.
 pub(super) fn compare(shared: &BackupState, shelf: &Shelf, backups: &[Backup]) -> Result<(), String> {
-    let Some(last) = newest_scheduled(backups) else { return Ok(()) };
-    let is_encrypted = check(shelf, last)?;
-    if is_encrypted || shelf.place.recipients().is_empty() || last.name.time <= shared.started_ms {
+    let backups = scheduled(backups);
+    let Some(last) = backups.last() else { return Ok(()) };
+    if check(shelf, &backups)? || shelf.place.recipients().is_empty() || last.name.time <= shared.started_ms {
         return Ok(());
     }
     Err(format!("member {:x} writes backups without encryption: give it --backup-age-key-file too", last.name.member))

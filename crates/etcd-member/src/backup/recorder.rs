@@ -68,6 +68,10 @@ pub fn run(shared: &BackupState) {
                 Ok(()) => backoff = Backoff::default(),
                 Err(_) if shared.duty() != Some(duty) => {} // the next leader takes over
                 Err(problem) => {
+                    // Until it has taken over, it does not know which changes wait, if any.
+                    if shared.settings.changes_interval.is_some() && shared.current().is_none() {
+                        recorder.waits_since(kontiki_backups::time::now());
+                    }
                     shared.failed("cannot save the changes for backups; trying again", &problem);
                     backoff.fail(PAUSE_MAX);
                 }

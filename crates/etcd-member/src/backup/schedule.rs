@@ -70,7 +70,7 @@ fn watch(shared: &BackupState, known: &mut Option<(Vec<ShelfName>, ShelfName)>) 
     shared.store.backups().branch.store(own.branch.map_or(0, |branch| branch.number), Relaxed);
     let shelf = Shelf::open(place, own)?;
     if let Err(problem) = keys::compare(shared, &shelf, &look(shared, &shelf)?.good) {
-        shared.failed("the members seem to have different keys for backups", &problem);
+        shared.failed("this member's keys do not fit the backups", &problem);
     }
     Ok(())
 }

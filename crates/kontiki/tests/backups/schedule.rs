@@ -271,10 +271,12 @@ async fn a_member_without_the_key_is_reported_and_adds_nothing_to_encrypted_back
     assert!(metric(&cluster, keyed, "failures_total").await > 0.0);
 
     lead(keyed).await;
-    cluster.wait_logged(plain, "the members seem to have different keys for backups").await;
+    cluster.wait_logged(plain, "this member's keys do not fit the backups").await;
     lead(plain).await;
     put(&cluster, plain, "k", "plain-secret").await;
     cluster.wait_logged(plain, "cannot save the changes for backups").await;
+    let waits = async || (metric(&cluster, plain, "changes_pending_seconds").await > 0.0).then_some(());
+    until("the changes are reported as not saved", waits).await;
     let endpoints = format!("--endpoints={}", cluster.client_url(plain));
     let (_, _, refusal) =
         run(cluster.directory(), &["backup", "now", &folder.flag().replace("backup-to", "to"), &endpoints]);

@@ -158,14 +158,12 @@ impl Shelf {
         self.read(&self.manifest_path(backup), Manifest::read)
     }
 
-    /// Refuses a writer that cannot open the newest scheduled backup. A command may use a key of its own, but must have one.
+    /// Refuses a writer that cannot open the newest backups. Those of a command count only for a command, and where there are no others,
+    /// so that they cannot stop the schedule.
     pub fn check_key(&self, backups: &[Backup], is_scheduled: bool) -> Result<(), String> {
-        let scheduled = backups.iter().rfind(|backup| backup.is_scheduled);
-        let last = match is_scheduled {
-            true => scheduled,
-            false => scheduled.or(backups.last()).filter(|_| self.place.recipients().is_empty()),
-        };
-        last.map_or(Ok(()), |last| self.place.check_key(&self.manifest_path(last)).map(drop))
+        let all_count = !is_scheduled && !backups.iter().any(|backup| backup.is_scheduled);
+        let latest = backups.iter().rev().filter(|backup| backup.is_scheduled || all_count);
+        self.place.check_key(&mut latest.map(|backup| self.manifest_path(backup))).map(drop)
     }
 
     pub fn read_layer(

@@ -268,7 +268,11 @@ fn conclude(
 
 /// Any store may come to lead placement, and then its flags decide whether and how backups are made.
 fn unequal_backups(checkups: &BTreeMap<StoreId, Checkup>) -> Option<Finding> {
-    let (best, checkup) = checkups.iter().max_by_key(|(_, checkup)| &checkup.backup_keys)?;
+    // Encryption counts before none, and then what most stores have.
+    let rank = |keys: &Option<String>| {
+        (keys.as_ref().map(|keys| !keys.is_empty()), checkups.values().filter(|it| it.backup_keys == *keys).count())
+    };
+    let (best, checkup) = checkups.iter().max_by_key(|(_, checkup)| rank(&checkup.backup_keys))?;
     let (other, differing) = checkups.iter().find(|(_, other)| other.backup_keys != checkup.backup_keys)?;
     let what = match differing.backup_keys.as_deref() {
         None => "no --backup-to",
