@@ -11,11 +11,17 @@ pub async fn save(
     shelf: &Shelf,
     client: &Client,
     store: StoreId,
-    job: Job,
+    mut job: Job,
     mark: Option<(RangeId, u64, u64)>,
 ) -> Result<Piece, String> {
     if job.recipients != shelf.place.recipients() {
         return Err("the stores have different keys in --backup-age-key-file, or only some have one".to_owned());
+    }
+    let layers = if job.rereads { job.previous.layers.clone() } else { Vec::new() };
+    let reread = move |shelf: &Shelf| layers.iter().try_for_each(|layer| shelf.read_layer(layer, Contents::check));
+    if let Err(problem) = shelf.with(reread).await {
+        warn_of(&problem, &job);
+        job.previous = Piece { span: job.previous.span, ..Piece::default() };
     }
     if mark.is_some() && mark == job.previous.mark {
         return Ok(job.previous);
@@ -43,13 +49,13 @@ fn digests(shelf: &Shelf, job: &Job) -> Digests {
     let mut digests = Digests::default();
     for layer in job.previous.layers.iter().filter(|_| Digests::are_worth_reading(job)) {
         if let Err(problem) = shelf.read_layer(layer, |layer, file| digests.add(layer, file)) {
-            tracing::warn!(
-                problem,
-                range = job.range.id.0,
-                "an earlier backup cannot be read, so this range is saved whole"
-            );
+            warn_of(&problem, job);
             return Digests::default();
         }
     }
     digests
+}
+
+fn warn_of(problem: &str, job: &Job) {
+    tracing::warn!(problem, range = job.range.id.0, "an earlier backup cannot be read, so this range is saved whole");
 }

@@ -22,6 +22,11 @@ const RANGES_PER_STORE: usize = 2;
 /// A store that does not answer is asked again for so long.
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// A backup checks about so many bytes of the files that it shares with earlier ones, and at least the part that follows. So damage is
+/// found long before the backups expire that are older than it.
+const REREAD_BYTES: u64 = 1 << 30;
+const REREAD_ONE_IN: u64 = 24;
+
 /// How a backup is made.
 #[derive(Debug, Default)]
 pub struct Plan {
@@ -87,10 +92,17 @@ async fn save_all(
 ) -> Result<Vec<Piece>, String> {
     let [done, all] = &plan.progress;
     all.store(captured.ranges.len() as u64, Relaxed);
+    let one_in = previous.layers().map(|layer| layer.bytes).sum::<u64>().div_ceil(REREAD_BYTES).clamp(1, REREAD_ONE_IN);
     let save = async |store: StoreId, place: usize| {
         let (range, recipients) = (captured.ranges[place].1.descriptor.clone(), shelf.place.recipients().to_owned());
-        let job =
-            Job { capture: captured.number, backup: at, previous: previous.piece_for(&range.span), range, recipients };
+        let job = Job {
+            capture: captured.number,
+            backup: at,
+            previous: previous.piece_for(&range.span),
+            rereads: place as u64 % one_in == captured.number % one_in,
+            range,
+            recipients,
+        };
         let piece = match plan.by_stores {
             false => layers::save(shelf, client, store, job, None).await?,
             true => match order(client, store, &Order::Save(Box::new(job)), &|_, _| ()).await? {

@@ -89,6 +89,8 @@ pub struct Job {
     pub range: Descriptor,
     /// What the backup before has of its keys.
     pub previous: Piece,
+    /// True if the files of that piece are checked before they are used again.
+    pub rereads: bool,
     /// The public keys that the store must have.
     pub recipients: String,
 }

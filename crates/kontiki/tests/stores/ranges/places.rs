@@ -79,8 +79,11 @@ async fn encrypted_backups_lead_to_any_moment_although_the_store_that_made_them_
     until_saved(&target.terminal, &own, after).await;
     target.terminal.text("keyspace create late --quota 1MiB").await;
     until_saved(&target.terminal, &own, commit(&target.client, &[("b", "4")]).await).await;
+    let before_mistake = target.client.timestamp().await.unwrap();
+    target.client.decide(&kontiki_shards::Decision::Quota(1, None)).await.unwrap();
+    until_saved(&target.terminal, &own, before_mistake).await;
     let third = Operated::start(1, &[]).await;
-    third.terminal.text(&format!("backups restore {own}")).await;
+    third.terminal.text(&format!("backups restore {own} --time {before_mistake}")).await;
     assert_eq!(state(&third.client, None).await.unwrap(), "a=3 b=4 n=2");
     assert_eq!(third.client.policy().await.unwrap().keyspaces[&1].quota_bytes, Some(1 << 20));
 }
@@ -167,7 +170,7 @@ async fn a_backup_saves_what_has_changed_and_outlives_those_on_which_it_builds()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_backup_ends_the_use_of_a_damaged_file_and_an_unreadable_one_stops_no_removal() {
+async fn a_damaged_file_is_not_used_again_and_an_unreadable_backup_stops_no_removal() {
     let dir = tempfile::tempdir().unwrap();
     let flags = [&format!("--backup-to={}", dir.path().display())[..], "--backup-interval=1s", "--backup-retention=2s"];
     let (cluster, from) = (Operated::start(1, &flags).await, format!("--from {}", dir.path().display()));
@@ -187,10 +190,14 @@ async fn a_full_backup_ends_the_use_of_a_damaged_file_and_an_unreadable_one_stop
     std::fs::write(ending(".now.backup").unwrap(), "damaged").unwrap();
     let layer = std::fs::File::options().write(true).open(ending(".rows").unwrap()).unwrap();
     layer.set_len(layer.metadata().unwrap().len() - 1).unwrap();
-    cluster.terminal.text("backups now --full").await;
     let cured = next_scheduled().await;
     assert_eq!(cluster.terminal.json(&format!("backups verify {from}")).await["intact"], true);
     wait_for(async || (!first.exists() && !cured.exists()).then_some(()).ok_or("nothing expires".to_owned())).await;
+    let before = cluster.terminal.json("backups now").await["backup"].as_str().unwrap().to_owned();
+    cluster.terminal.text("backups now --full").await;
+    next_scheduled().await;
+    let full = ending("-0.backup").unwrap();
+    assert!(full.file_name().unwrap().to_str().unwrap().split('-').nth(1) > Some(&before), "the schedule is full too");
 }
 
 #[tokio::test(flavor = "multi_thread")]

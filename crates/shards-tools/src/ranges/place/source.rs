@@ -1,5 +1,6 @@
 //! Finds the backups in a place, and those files that lead to a moment.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use futures_util::Stream;
@@ -94,7 +95,7 @@ pub async fn survey(args: &SourceArgs, connection: &Connection) -> Result<Vec<Fo
 pub struct Chosen {
     pub shelf: Shelf,
     pub backup: Backup,
-    /// Its keyspaces, rights and limits are those at the moment, or a little later.
+    /// Its keyspaces are those at the moment or a little later, and its rights and limits those at the moment or a little earlier.
     pub manifest: Manifest,
     segments: Vec<Segment>,
     pub at: Timestamp,
@@ -147,15 +148,16 @@ pub async fn choose(args: &SourceArgs, moment: &MomentArgs, connection: &Connect
         if let Some(missing) = shelf.missing(manifest.layers(), &shelf.layers()?) {
             return Err(format!("{} is missing, which backup {} needs", shelf.place.show(&missing), backup.at));
         }
-        if let Some(last) = segments.last() {
-            let head = &mut manifest.head;
-            shelf.read_segment(last, |block| {
+        // A keyspace that is created later does no harm. Rights and limits from later could be the very mistake.
+        let (head, ended) = (&mut manifest.head, segments.iter().rfind(|segment| segment.until <= at));
+        for segment in segments.last().into_iter().chain(ended).collect::<BTreeSet<_>>() {
+            shelf.read_segment(segment, |block| {
                 match block {
                     Block::Keyspaces(mut keyspaces) => {
                         keyspaces.retain(|keyspace| !head.keyspaces.contains(keyspace));
                         head.keyspaces.extend(keyspaces);
                     }
-                    Block::Decisions(decisions) => {
+                    Block::Decisions(decisions) if Some(segment) == ended => {
                         head.settings.retain(|(key, _)| !Policy::is_decision(key));
                         head.settings.extend(decisions);
                     }

@@ -36,7 +36,14 @@ impl Place {
         let (mut pieces, mut versions) = (Vec::new(), Vec::new());
         for (range, rows) in ranges.into_iter().collect::<Option<Vec<_>>>()? {
             let previous = self.manifest.piece_for(&range.span);
-            let job = Job { capture: captured.number, backup: at, previous, range, recipients: String::new() };
+            let job = Job {
+                capture: captured.number,
+                backup: at,
+                previous,
+                rereads: false,
+                range,
+                recipients: String::new(),
+            };
             let saved = self.save(&job, rows.clone()).and_then(|piece| Ok((self.restore(&piece, &rows, at)?, piece)));
             let (restored, piece) = saved.map_err(|what| worker.site.fail("a backup has all rows", what)).ok()?;
             if piece.layers.len() > 1 {
