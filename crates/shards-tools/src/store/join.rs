@@ -10,7 +10,7 @@ use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::FuturesUnordered;
 use kontiki_cli::probe::{Spoken, look};
 use kontiki_cli::url::{Url, joined};
-use kontiki_shards::{Error, Node, Placement, Request, Response, Service, Standing, StoreId, Waiting};
+use kontiki_shards::{Error, Node, Placement, Policy, Request, Response, Service, Standing, StoreId, Waiting};
 use kontiki_tikv::{Introduction, Remote};
 use kontiki_tls::{Connector, HandshakeError};
 use kontiki_transport::ask;
@@ -38,6 +38,8 @@ pub struct Contacts {
     /// The way to the cluster that has answered last.
     cluster: Mutex<Option<Arc<Remote>>>,
     tls: Option<Arc<Connector>>,
+    /// True if this store knows who its clients are.
+    can_enforce_rights: bool,
 }
 
 impl Contacts {
@@ -47,6 +49,7 @@ impl Contacts {
         ports: &Ports,
         tls: Option<Arc<Connector>>,
         waiting: watch::Receiver<Waiting>,
+        can_enforce_rights: bool,
     ) -> Result<Contacts, String> {
         let urls = given.iter().map(|text| address("join", text, tls.is_some(), "cert-file"));
         let mut urls = urls.collect::<Result<Vec<Url>, String>>()?;
@@ -63,7 +66,7 @@ impl Contacts {
             ));
         }
         let own = own.iter().map(Url::to_string).collect();
-        Ok(Contacts { urls, own, waiting, cluster: Mutex::default(), tls })
+        Ok(Contacts { urls, own, waiting, cluster: Mutex::default(), tls, can_enforce_rights })
     }
 
     /// Tells a store with data, and the stores of its `--join`, if they belong to different clusters. If they do not, it hears where
@@ -111,7 +114,16 @@ impl Contacts {
     async fn find_cluster(&self) -> Result<Response, Error> {
         let ask = async |url: &Url| {
             let remote = self.remote(&url.to_string())?;
-            Ok((remote.call(None, Request::Placement(Placement::Cluster)).await?, remote))
+            let status = remote.call(None, Request::Placement(Placement::Cluster)).await?;
+            // It would end a moment after it has joined, and leave its replicas behind.
+            let rights = Request::Placement(Placement::Settings(Policy::span_of_rights()));
+            if !self.can_enforce_rights
+                && self.tls.is_some()
+                && matches!(remote.call(None, rights).await?, Response::Settings(_, rights) if !rights.is_empty())
+            {
+                return Err(Error::Invalid(super::CANNOT_ENFORCE.to_owned()));
+            }
+            Ok((status, remote))
         };
         let mut asking: FuturesUnordered<_> = self.urls.iter().map(ask).collect();
         let (mut reasons, mut refusal) = (Vec::new(), None);

@@ -208,8 +208,14 @@ fn prepare(args: &StoreArgs) -> Result<(NodeOptions, ServerOptions, Option<Arc<C
     }
     let (waiting, is_new) = (watch::Sender::default(), Node::is_new(&args.data_dir));
     let read = || {
-        Contacts::read(&args.join, &ports, connector.clone().filter(|_| secures_clients), waiting.subscribe())
-            .map(Arc::new)
+        Contacts::read(
+            &args.join,
+            &ports,
+            connector.clone().filter(|_| secures_clients),
+            waiting.subscribe(),
+            args.tls.own_name().is_some(),
+        )
+        .map(Arc::new)
     };
     let contacts = match (args.join.is_empty(), is_new) {
         (true, _) => None,

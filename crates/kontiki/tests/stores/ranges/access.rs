@@ -317,9 +317,13 @@ async fn commands_and_pages_need_their_rights_and_a_revocation_reaches_open_conn
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_cannot_enforce_the_rights_ends_and_says_why() {
-    let Guarded { stores: [_first, mut second], terminal } = Guarded::start().await;
-    second.end(rustix::process::Signal::TERM);
+    let Guarded { stores: [first, mut second], terminal } = Guarded::start().await;
     let flags = [("cert-file", "store.crt"), ("key-file", "store.key"), ("cacert", "ca.crt")];
     let flags = flags.map(|(flag, file)| format!("--{flag}={}", terminal.path(file).display()));
-    second.refuses(&flags.each_ref().map(String::as_str), "cannot tell who they are");
+    let flags = flags.each_ref().map(String::as_str);
+    let new = Store::new();
+    new.refuses(&[&flags[..], &[&first.join()]].concat(), "cannot tell who they are");
+    assert!(kontiki_shards::Node::is_new(&new.data_dir()), "it has not joined");
+    second.end(rustix::process::Signal::TERM);
+    second.refuses(&flags, "cannot tell who they are");
 }
