@@ -87,7 +87,7 @@ pub(crate) fn closed(closure: Closure) -> Finding {
         ),
         _ => Finding::problem(
             "A restore has not finished, so keys are missing, and clients are refused.",
-            "If it is not running any more, repeat `kontiki ranges restore` with the same file.",
+            "If it is not running any more, repeat the same command.",
         ),
     }
 }

@@ -91,7 +91,7 @@ impl Cluster {
                 }
                 Ok(_) => return Err(unexpected()),
                 // A store has answered, and would refuse this again.
-                Err(Error::Invalid(reason)) if name.is_some() => return Err(Failure::error(printable(&reason))),
+                Err(Error::Invalid(reason)) if tls.is_some() => return Err(Failure::error(printable(&reason))),
                 Err(Error::Unknown(reason)) => failed.push((endpoint, reason)),
                 Err(error) => failed.push((endpoint, error.to_string())),
             }

@@ -17,9 +17,7 @@ pub enum Closure {
     )]
     Founding,
     /// Reads would miss keys, and the restore would overwrite what is written.
-    #[error(
-        "a restore has not finished: if it is not running any more, repeat `kontiki ranges restore` with the same file"
-    )]
+    #[error("a restore has not finished: if it is not running any more, repeat the same command")]
     Restore,
 }
 

@@ -96,7 +96,7 @@ async fn grant_rights(cluster: &Cluster, policy: &Policy) -> Result<String, Fail
         match cluster.client.decide(&grant).await {
             Err(Error::Invalid(reason)) if place == 0 => {
                 return Ok(format!(
-                    " Its rights were NOT restored, so every client may do everything: {}.",
+                    "\nWARNING: Its rights were NOT restored, so every client may do everything: {}.",
                     printable(&reason)
                 ));
             }

@@ -55,8 +55,8 @@ pub async fn restore(
     let (client, shown) = (cluster.client.clone().with_keyspace(target).map_err(failed)?, quote(into.as_bytes()));
     if !is_empty(&client).await? {
         if !args.replace {
-            let advice =
-                "Restore beside it with --into NAME. Or stop its clients, and delete what it has now with --replace.";
+            let advice = "Restore beside it with --into NAME. Or stop its clients, and delete what it has now with --replace, as you must \
+                 after a restore that was interrupted.";
             return Err(Failure::error(format!("the keyspace {shown} has keys")).advising(Some(advice.to_owned())));
         }
         // Nothing is deleted for a backup that then turns out to be damaged, or too large.
@@ -65,8 +65,10 @@ pub async fn restore(
         check_quota(cluster, target, needed).await?;
         eprintln!("Replacing the keyspace {shown}. If this is interrupted, repeat it with --time {}.", chosen.at);
     }
-    let again =
-        format!("The keyspace {shown} is incomplete. Run the command again, with --replace and --time {}.", chosen.at);
+    let again = format!(
+        "The keyspace {shown} is incomplete. Run the command again, with --replace and --time {}. If a file is damaged, choose an earlier --backup.",
+        chosen.at
+    );
     let work = async {
         if args.replace {
             clear(&client).await?;
