@@ -2,14 +2,14 @@
 //! due, and records the changes. The files decide, so a new leader goes on where they end.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use kontiki_backups::flags::Schedule;
-use kontiki_backups::time::milliseconds;
+use kontiki_backups::time::{milliseconds, show};
 use kontiki_shards::backup::{Job, Order, Outcome, Subject, Summary};
 use kontiki_shards::{Client, Error, ExtendedRequest, ExtendedResponse, Store, StoreId, StoreState};
 use kontiki_txn::Timestamp;
@@ -20,12 +20,16 @@ use super::layers;
 use super::make::{Plan, make};
 use super::recorder::{self, READ_INTERVAL, Recorder, Stop};
 use super::retention::Retention;
-use super::shelf::{Shelf, reach};
+use super::shelf::{Backup, Shelf, reach};
 
 /// How often a store looks whether it leads.
 const LOOK: Duration = Duration::from_millis(200);
 /// Every store lists the backups at least so often.
 const LIST_INTERVAL: Duration = Duration::from_secs(60);
+/// The leader looks for gaps in the changes after so many of their intervals. In S3 it does so more rarely, because they are tens of
+/// thousands of files, and listing each thousand costs money.
+const INTERVALS_BETWEEN_CHECKS: u32 = 6;
+const CHECK_REMOTE_INTERVAL: Duration = Duration::from_secs(600);
 /// The pauses after failures grow from the first to the second.
 const RETRY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(300));
 /// A call waits so long for its order before it says that the work goes on.
@@ -50,6 +54,8 @@ struct Service {
     orders: Mutex<BTreeMap<(u64, u64), Work>>,
     /// The changes go on without a gap from every backup at or after this timestamp. `None` while they are not recorded.
     recorded_since: watch::Sender<Option<Timestamp>>,
+    /// The timestamp up to which this store has written them, or zero while it does not record.
+    saved: AtomicU64,
 }
 
 /// Makes the backups until the future is dropped.
@@ -64,6 +70,7 @@ pub async fn run(store: Store, client: Client, schedule: Schedule) {
         schedule,
         orders: Mutex::default(),
         recorded_since: watch::Sender::default(),
+        saved: AtomicU64::default(),
     });
     let weak = Arc::downgrade(&service);
     service.store.handle_backups_with(move |order| {
@@ -140,10 +147,10 @@ impl Service {
     }
 
     async fn keep_schedule(&self) {
-        let mut pause = RETRY.0;
+        let (mut pause, mut checked) = (RETRY.0, Instant::now());
         loop {
             let (was_in_charge, mut recorded) = (self.is_in_charge(), self.recorded_since.subscribe());
-            let wait = match self.look().await {
+            let wait = match self.look(&mut checked).await {
                 Ok(wait) => {
                     self.note(Subject::Backups, None);
                     pause = RETRY.0;
@@ -167,10 +174,17 @@ impl Service {
         }
     }
 
-    /// Makes a backup if one is due. Returns the time until the next one.
-    async fn look(&self) -> Result<Duration, String> {
+    /// Makes a backup if one is due. Returns when to look again. `checked` is when the changes were last found to be whole.
+    async fn look(&self, checked: &mut Instant) -> Result<Duration, String> {
+        let saved = Timestamp(self.saved.load(Relaxed)); // before the files are listed
         let backups = self.shelf.with(Shelf::backups).await?;
-        self.store.backup_status().last_success_ms = backups.last().map_or(0, |newest| newest.at.physical());
+        let newest = backups.last().map_or(0, |newest| newest.at.physical());
+        if std::mem::replace(&mut self.store.backup_status().last_success_ms, newest) > 0 && newest == 0 {
+            self.note(
+                Subject::Backups,
+                Some("all earlier ones are gone from the place. Check that it is mounted".to_owned()),
+            );
+        }
         // The changes must begin before the backup, or they would not lead on from it.
         let since = if self.schedule.changes_interval.is_some() {
             *self.recorded_since.borrow()
@@ -185,8 +199,12 @@ impl Service {
         let now = self.client.timestamp().await.map_err(|error| error.to_string())?.physical();
         let last = backups.iter().rfind(|backup| backup.is_scheduled && Some(backup.at) >= since);
         let due = last.map_or(0, |last| last.at.physical().saturating_add(milliseconds(self.schedule.interval)));
-        if now < due {
-            return Ok(Duration::from_millis(due - now));
+        if let Some(last) = last.filter(|_| now < due)
+            && self.is_whole(last, saved, checked).await?
+        {
+            let check =
+                self.schedule.changes_interval.map_or(Duration::MAX, |interval| interval * INTERVALS_BETWEEN_CHECKS);
+            return Ok(Duration::from_millis(due - now).min(check));
         }
         self.compare_keys().await?;
         let made =
@@ -197,6 +215,24 @@ impl Service {
         let removal = self.shelf.with(move |shelf| Retention { scheduled: true, age, count }.apply(shelf)).await;
         self.note(Subject::Removal, removal.err());
         Ok(Duration::ZERO)
+    }
+
+    /// False if the changes no longer lead from a backup to what was `saved`: files were deleted, or written while the place was not mounted.
+    async fn is_whole(&self, backup: &Backup, saved: Timestamp, checked: &mut Instant) -> Result<bool, String> {
+        if saved <= backup.at || self.shelf.place.local("").is_none() && checked.elapsed() < CHECK_REMOTE_INTERVAL {
+            return Ok(true);
+        }
+        let reached = reach(&self.shelf.with(Shelf::segments).await?, backup);
+        if reached < saved {
+            let after = show(reached.physical());
+            self.note(
+                Subject::Changes,
+                Some(format!("those after {after} were saved and are gone, so another backup follows")),
+            );
+            return Ok(false);
+        }
+        *checked = Instant::now();
+        Ok(true)
     }
 
     async fn keep_recording(&self) {
@@ -218,6 +254,7 @@ impl Service {
                 () = deposed => None,
             };
             self.recorded_since.send_if_modified(|since| since.take().is_some());
+            self.saved.store(0, Relaxed);
             match stop {
                 Some(Stop::Gap) => {
                     has_gap = true;
@@ -281,6 +318,7 @@ impl Service {
             self.store.backup_status().saved_until_ms = recorder.safe_until().physical();
             self.recorded_since.send_if_modified(|known| known.replace(since).is_none());
             recorder.step(&self.store, &self.client, &self.shelf, interval).await?;
+            self.saved.store(recorder.saved.0, Relaxed);
             self.note(Subject::Changes, None);
             (*has_gap, *pause) = (false, RETRY.0);
             self.store.backup_status().saved_until_ms = recorder.safe_until().physical();

@@ -68,6 +68,7 @@ async fn encrypted_backups_lead_to_any_moment_although_the_store_that_made_them_
     source.terminal.refuses(&format!("backups now --full --to {}", place.display()), "are encrypted").await;
     let own = format!("--from {own_place}");
     until_saved(&target.terminal, &own, Timestamp::ZERO).await;
+    target.terminal.refuses(&format!("backups restore {own}"), "of this very cluster").await;
     target.terminal.text(&format!("backups restore {from} --time {moment}")).await;
     assert_eq!(state(&target.client, None).await.unwrap(), "a=2 n=2");
     assert_eq!(state(&target.client, Some(first)).await.unwrap(), "a=plain-secret z=1");
@@ -122,14 +123,24 @@ async fn one_keyspace_comes_back_into_a_cluster_that_goes_on() {
     assert_eq!(state(&other, None).await.unwrap(), "a=own");
 
     until_saved(terminal, &from, commit(&other, &[("a", "missing")]).await).await;
-    let earlier = files(dir.path())
-        .into_iter()
-        .filter(|file| file.extension().is_some_and(|ending| ending == "changes"))
-        .max()
-        .unwrap();
-    until_saved(terminal, &from, commit(&other, &[("a", "beyond")]).await).await;
+    let changes =
+        files(dir.path()).into_iter().filter(|file| file.extension().is_some_and(|ending| ending == "changes"));
+    let (earlier, beyond) = (changes.max().unwrap(), commit(&other, &[("a", "beyond")]).await);
+    until_saved(terminal, &from, beyond).await;
+
+    // A copy of the place has the gap, and nobody to mend it.
+    let copy = terminal.path("copy");
+    for file in files(dir.path()).into_iter().filter(|file| *file != earlier) {
+        let to = copy.join(file.strip_prefix(dir.path()).unwrap());
+        std::fs::create_dir_all(to.parent().unwrap()).unwrap();
+        drop(std::fs::copy(file, to)); // one that was being written has another name by now
+    }
+    terminal.refuses("backups restore --from copy --keyspace other --into new", "are missing").await;
+
     std::fs::remove_file(earlier).unwrap();
-    terminal.refuses(&format!("backups restore {from} --keyspace other --into new"), "are missing").await;
+    terminal.until(&format!("backups restore {from} --keyspace other --into new"), |done| done["id"].is_u64()).await;
+    assert_eq!(state(&keyspace(&cluster, "new").await, None).await.unwrap(), "a=beyond");
+    assert!(cluster.stores[0].log().contains("were saved and are gone"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -162,7 +173,7 @@ async fn a_backup_saves_what_has_changed_and_outlives_those_on_which_it_builds()
     let whole = std::fs::read(&largest).unwrap();
     std::fs::write(&largest, &whole[..whole.len() - 1]).unwrap();
     terminal.refuses("backups verify --from place", "is incomplete").await;
-    target.terminal.refuses(&restore, "is incomplete").await;
+    target.terminal.refuses(&restore, "Put back a good copy").await;
     std::fs::write(&largest, whole).unwrap();
     target.terminal.text(&restore).await;
     let restored = target.client.raw(Space::Plain).scan(Span::default(), 9_000).await.unwrap();

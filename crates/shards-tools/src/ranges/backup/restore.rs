@@ -68,7 +68,14 @@ impl<'a> Restore<'a> {
     /// Writes rows with about so many bytes, in any order.
     pub async fn write(&self, pages: impl Stream<Item = Result<Vec<Row>, Failure>>, bytes: u64) -> Result<(), Failure> {
         let progress = &Progress::of_bytes("Restoring", bytes);
-        pages.try_for_each_concurrent(AT_ONCE, |rows| ingest(self.cluster, rows, progress)).await.map_err(unfinished)
+        let advice = "The restore has not finished, and clients are refused. Put back a good copy of a damaged file, and run the same \
+                      command again. For an earlier backup or time, start the stores with new data directories.";
+        let pages = pages.map_err(|failure| failure.advising(Some(advice.to_owned())));
+        pages
+            .try_for_each_concurrent(AT_ONCE, async |rows| {
+                ingest(self.cluster, rows, progress).await.map_err(unfinished)
+            })
+            .await
     }
 
     /// Opens the cluster. Returns what the user should know about its rights.

@@ -13,6 +13,10 @@ use crate::ranges::cluster::Cluster;
 
 pub async fn run(cluster: &Cluster, chosen: Chosen) -> Result<Answer, Failure> {
     let (head, at) = (&chosen.manifest.head, chosen.at);
+    if head.cluster == cluster.status.cluster {
+        let advice = "To fill a new cluster, choose the old one with --cluster. To restore into a cluster that is in use, give --keyspace.";
+        return Err(Failure::error("this is a backup of this very cluster").advising(Some(advice.to_owned())));
+    }
     // A time such as "10m ago" is another one in the next attempt, and the user is then told what to repeat.
     let mark = format!("--cluster {} --backup {} --time {at}", head.cluster, chosen.backup.at);
     let restore = Restore::begin(cluster, head, &mark).await?;
