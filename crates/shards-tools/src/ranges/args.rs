@@ -231,7 +231,7 @@ pub(super) enum Command {
     /// Let the stores remove old versions of transactional keys
     Gc {
         /// Keep what reads of this much of the past need, such as 10m or 24h. Older transactions fail
-        #[arg(long, value_name = "TIME", value_parser = duration)]
+        #[arg(long, value_name = "TIME", value_parser = |text: &str| duration(text).or_else(|_| kontiki_backups::time::span_of(text)))]
         keep: Duration,
         /// Count back from the newest timestamp, even if the timestamps are ahead of the clocks of the stores
         #[arg(long)]

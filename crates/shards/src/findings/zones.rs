@@ -1,6 +1,6 @@
 //! What needs attention in the spread over zones.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::api::{ClusterStatus, Level, Policy, RangeInfo, StoreId, StoreState, Survival};
 use crate::findings::{Finding, count, list};
@@ -17,6 +17,13 @@ pub(super) fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], policy: &Policy)
     }
     if zones.is_empty() {
         return found;
+    }
+    let mut spellings = BTreeMap::new();
+    if let Some((one, other)) =
+        zones.iter().find_map(|zone| spellings.insert(zone.to_lowercase(), zone).zip(Some(zone)))
+    {
+        let what = format!("{one:?} and {other:?} count as two zones.");
+        found.push(Finding::note(what, "If they are one, restart the stores with the same --zone."));
     }
     let without: Vec<StoreId> = serving().map(|store| store.info.id).filter(|store| zone(*store).is_none()).collect();
     if !without.is_empty() {
