@@ -13,9 +13,10 @@ fn check(shelf: &Shelf, backups: &[Backup]) -> Result<bool, String> {
 }
 
 /// Refuses `backup now` if it cannot open the backups that are there.
-pub fn check_command(shelf: &Shelf, backups: &[Backup]) -> Result<(), String> {
-    let scheduled = scheduled(backups);
-    check(shelf, if scheduled.is_empty() { backups } else { &scheduled }).map(drop)
+pub fn check_command(shelf: &Shelf) -> Result<(), String> {
+    let backups = shelf.backups()?.good;
+    let scheduled = scheduled(&backups);
+    check(shelf, if scheduled.is_empty() { &backups } else { &scheduled }).map(drop)
 }
 
 /// The same for a member. All folders of its history count, because without the key it may not recognize its own.

@@ -75,6 +75,7 @@ pub fn run(args: NowArgs) -> Result<(), Failure> {
         Ok(blob.inspect(|blob| progress.advance(blob.len() as u64)))
     };
     let shelf = shelf_for(&place, &header, &headers).map_err(Failure::error)?;
+    keys::check_command(&shelf).map_err(Failure::error)?;
     let snapshot = Snapshot { header, estimate, timeline: None, last_change: None };
     let backup = save::save(&shelf, &snapshot, &mut source).map_err(Failure::error)?;
     drop(progress);
@@ -134,7 +135,6 @@ fn shelf_for(place: &Arc<dyn Place>, snapshot: &SnapshotHeader, headers: &Metada
     for name in names.iter().rev() {
         let shelf = Shelf::open(place, *name)?;
         let backups = shelf.backups()?.good;
-        keys::check_command(&shelf, &backups)?;
         if !backups.iter().any(|it| it.name.revision > snapshot.revision && it.name.time < snapshot.taken_ms) {
             return Ok(shelf);
         }

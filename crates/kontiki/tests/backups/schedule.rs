@@ -246,6 +246,10 @@ async fn encrypted_backups_and_changes_are_restored_only_with_their_key() {
     folder.restore(&restored, 0, &["--age-key-file", path]).unwrap();
     restored.start_all().await;
     assert_eq!(state(&restored, 0).await.0, state(&cluster, 0).await.0);
+
+    // The restored cluster has no folder yet.
+    let (to, endpoints) = (folder.flag().replace("backup-to", "to"), format!("--endpoints={}", restored.client_url(0)));
+    has(&run(restored.directory(), &["backup", "now", &to, &endpoints]).2, "are encrypted: give their key");
 }
 
 #[tokio::test]
