@@ -23,9 +23,9 @@ pub const EMPTY_BACKUP_KEY: &str =
 pub fn resembles_backup_key(name: &str) -> bool {
     let name = name.to_ascii_lowercase().replace('_', "-");
     let has = |words: &[&str]| name.split('-').any(|word| words.contains(&word));
-    let is_about_it = has(&["backup", "backups"]) && has(&["age", "encryption", "encrypt"]) && !has(&["max", "min"]);
-    is_about_it
-        || has(&["age"]) && name.contains("key")
+    let is_of_encryption = has(&["age"]) || has(&["backup", "backups"]) && has(&["encryption", "encrypt"]);
+    // The word alone can also mean how old a backup is.
+    is_of_encryption && has(&["key", "keys", "keyfile", "file", "identity", "recipient", "recipients"])
         || name == "backup-key-file"
         || distance(&name, "backup-age-key-file") <= 2
 }

@@ -87,7 +87,7 @@ fn a_misspelled_key_for_backups_is_refused() {
     }
     assert!(
         warning("backup-s3-key-file: /k").contains("has no effect")
-            && warning("backup-max-age: 7d").contains("has no effect")
+            && warning("backup-retention-age: 7d").contains("has no effect")
     );
     assert!(message("backup-age-key-file:").contains("it is empty"));
 }
