@@ -127,8 +127,9 @@ def main() -> None:
         except Exception:  # noqa: BLE001 - the other parts still run
             print(f"{part.__name__}: WRONG\n{traceback.format_exc()}")
             failed += 1
-    print(f"python: {len(parts) - failed} passed, {failed} failed")
-    sys.exit(1 if failed else 0)
+    print(f"python: {len(parts) - failed} passed, {failed} failed", flush=True)
+    # The package's threads go on while the interpreter shuts down, and sometimes crash it then. So it does not get that far.
+    os._exit(1 if failed else 0)
 
 
 if __name__ == "__main__":

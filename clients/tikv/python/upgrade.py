@@ -6,6 +6,7 @@ A transaction may fail while a store stops. But none that was acknowledged may b
 """
 import asyncio
 import json
+import os
 import random
 import shutil
 import socket
@@ -175,3 +176,6 @@ async def main(old: str, new: str) -> None:
 
 if __name__ == "__main__":
     asyncio.run(main(*sys.argv[1:]))
+    # The package's threads go on while the interpreter shuts down, and sometimes crash it then. So it does not get that far.
+    sys.stdout.flush()
+    os._exit(0)
