@@ -7,9 +7,11 @@ mod encrypted;
 mod folder;
 mod interface;
 mod s3;
+mod subfolder;
 
 pub use interface::{Listing, PART, Place, Wrong};
 pub use s3::PlaceOptions;
+pub use subfolder::Subfolder;
 
 /// Checks the settings of a place, without changing it. `prefix` is what the names of the flags begin with.
 pub fn open(address: &str, options: &PlaceOptions, prefix: &'static str) -> Result<Arc<dyn Place>, Wrong> {

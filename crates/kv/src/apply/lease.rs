@@ -25,7 +25,7 @@ pub struct LeaseRow {
 }
 
 impl LeaseRow {
-    fn encode(self) -> Bytes {
+    pub(crate) fn encode(self) -> Bytes {
         let mut row = Vec::with_capacity(24);
         row.extend_from_slice(&self.ttl.to_be_bytes());
         row.extend_from_slice(&self.granted.to_be_bytes());

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use redb::StorageBackend;
 
+use crate::apply::lease::LeaseRow;
 use crate::error::{KvError, storage};
 use crate::file::base::{Base, File, Mark, open_table, write_mark};
 use crate::table::Table;
@@ -61,6 +62,39 @@ pub fn refound(backend: impl StorageBackend, refounding: &Refounding) -> Result<
     write_mark(&transaction, &mark, &refounding.opaque)?;
     transaction.commit().map_err(storage("committing to"))?;
     Ok(Founded { applied: (mark.index, mark.term), revision: mark.revision })
+}
+
+/// Makes a state that [`refound`] has prepared the beginning of a new log, as of the entry with this index and term. Alarms are
+/// removed, because they name the old members.
+///
+/// # Errors
+/// As for [`refound`].
+#[doc(hidden)]
+pub fn rewind(backend: impl StorageBackend, (index, term): (u64, u64)) -> Result<(), KvError> {
+    let file = Arc::new(File::open(backend, CACHE_BYTES, 0)?);
+    let base = Base::pin(Arc::clone(&file))?;
+    let mut mark = Mark { index, term, ..base.mark().clone() };
+    let transaction = file.begin()?;
+    {
+        // Only entries after a lease's grant can end it, so an index of the old log would keep it alive.
+        let mut leases = open_table(&transaction, Table::Leases)?;
+        for row in base.range(Table::Leases, &[], None)? {
+            let (key, value) = row?;
+            let lease = LeaseRow::decode(value.value())?;
+            if lease.granted != 0 {
+                let row = LeaseRow { granted: 0, ..lease }.encode();
+                leases.insert(key.value(), &row[..]).map_err(storage("writing to"))?;
+            }
+        }
+        let mut alarms = open_table(&transaction, Table::Alarms)?;
+        for row in base.range(Table::Alarms, &[], None)? {
+            let (key, value) = row?;
+            mark.bytes = mark.bytes.saturating_sub((key.value().len() + value.value().len()) as u64);
+            alarms.remove(key.value()).map_err(storage("writing to"))?;
+        }
+    }
+    write_mark(&transaction, &mark, base.opaque())?;
+    transaction.commit().map_err(storage("committing to"))
 }
 
 #[cfg(test)]
