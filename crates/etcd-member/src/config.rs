@@ -10,6 +10,7 @@ use kontiki_server::Console;
 use kontiki_store::Given;
 use kontiki_tls::TlsFiles;
 
+use self::tenants::TenantSettings;
 use crate::backup::settings::BackupSettings;
 use crate::discovery::Discovery;
 use crate::flags::{ConfigError, Settings, bounded, choice, value_error};
@@ -21,6 +22,7 @@ pub mod check;
 pub mod compaction;
 pub mod features;
 pub mod report;
+mod tenants;
 mod tls;
 
 use addresses::{advertise_client, listened, local_address, read_urls, urls};
@@ -135,6 +137,8 @@ pub struct ServerConfig {
     pub gateway: bool,
     /// What the console under `/ui/` offers.
     pub console: Console,
+    /// `--tenant-…`.
+    pub tenants: TenantSettings,
     /// Serve `/debug/pprof/`.
     pub profiles: bool,
     /// TLS towards clients.
@@ -215,6 +219,7 @@ impl ServerConfig {
             cors: settings.list("cors").to_vec(),
             gateway: settings.switch("enable-grpc-gateway"),
             console: console(settings, &mut warnings)?,
+            tenants: TenantSettings::settle(settings)?,
             profiles: settings.switch("enable-pprof"),
             client_tls: tls::client(settings)?,
             peer_tls: tls::peer(settings)?,

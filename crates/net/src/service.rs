@@ -19,10 +19,17 @@ pub struct Arrival {
     pub secure: bool,
     /// The common name in the client's verified certificate.
     pub common_name: Option<Arc<str>>,
+    /// The host name that the client has asked for in its TLS handshake.
+    pub server_name: Option<Box<str>>,
 }
 
 /// Answers the requests of a listener.
 pub trait Service: Send + Sync {
+    /// Counts a new connection for as long as the result exists. None closes it.
+    fn enter(&self, _arrival: &Arrival) -> Option<Box<dyn Send>> {
+        Some(Box::new(()))
+    }
+
     /// An HTTP/2 client receives nothing until this returns. False closes its connection.
     fn until_ready(&self) -> BoxFuture<'_, bool> {
         Box::pin(std::future::ready(true))

@@ -3,14 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, Either};
+use h2::RecvStream;
+use h2::server::SendResponse;
 use http::{Request, Response};
+use kontiki_net::grpc::Unsent;
 use kontiki_net::{Arrival, Body, Calls, Limits, Service, Settings, calls, open_files_limit};
 use tonic::Status;
 
 use crate::arrival::{CommonName, ListenerKind};
+use crate::grpc::Metadata;
 use crate::options::ServerOptions;
+use crate::selection::{Selection, TenantConnections};
 use crate::shared::Server;
+use crate::tenant_names::in_certificate;
 use crate::{call, grpc, web};
 
 /// Files that the member itself needs; connections never use them. The same number as in etcd.
@@ -46,9 +53,16 @@ pub(crate) fn connection_settings(options: &ServerOptions, kind: ListenerKind) -
 pub(crate) struct Endpoint {
     pub(crate) server: Arc<Server>,
     pub(crate) kind: ListenerKind,
+    /// The ID of the tenant whose port this is.
+    pub(crate) tenant: Option<u64>,
+    pub(crate) connections: Arc<TenantConnections>,
 }
 
 impl Service for Endpoint {
+    fn enter(&self, arrival: &Arrival) -> Option<Box<dyn Send>> {
+        self.connections.enter(self.tenant, arrival)
+    }
+
     /// As in etcd, the client receives nothing, not even the HTTP/2 settings, until this member can serve it. gRPC
     /// clients then prefer another member.
     fn until_ready(&self) -> BoxFuture<'_, bool> {
@@ -63,21 +77,57 @@ impl Service for Endpoint {
                 std::future::ready(())
             });
         }
-        let unsent = kontiki_net::grpc::Unsent::default();
+        let unsent = Unsent::default();
         calls(move |mut request, respond| {
             add_name(&mut request, arrival);
-            call::serve(&self.server, unsent.clone(), request, respond)
+            match Selection::of(self.tenant, arrival, &mut request) {
+                None => Either::Left(call::serve(&self.server, unsent.clone(), request, respond)),
+                Some(selection) => {
+                    Either::Right(call_tenant(&self.server, selection, unsent.clone(), request, respond))
+                }
+            }
         })
     }
 
     fn respond<'a>(&'a self, arrival: &'a Arrival, mut request: Request<Body>) -> BoxFuture<'a, Response<Body>> {
         add_name(&mut request, arrival);
-        Box::pin(web::respond(&self.server, self.kind, arrival.secure, request))
+        let Some(selection) = Selection::of(self.tenant, arrival, &mut request) else {
+            return Box::pin(web::respond(&self.server, self.kind, arrival.secure, request));
+        };
+        Box::pin(async move {
+            match selection.server(&self.server, None).await {
+                Ok(server) => meter(&server, Box::pin(web::respond(&server, self.kind, arrival.secure, request))).await,
+                Err(status) => web::refuse(&status),
+            }
+        })
     }
 }
 
+fn call_tenant(
+    default: &Server,
+    selection: Box<Selection>,
+    unsent: Unsent,
+    request: Request<RecvStream>,
+    respond: SendResponse<Bytes>,
+) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        let server = selection.server(default, Metadata::read(request.headers()).ok().as_ref()).await;
+        match server {
+            Ok(server) => meter(&server, call::serve(&server, unsent, request, respond)).await,
+            Err(status) => grpc::refuse(respond, &status),
+        }
+    })
+}
+
+async fn meter<F: Future>(server: &Server, work: F) -> F::Output {
+    server.tenant.as_ref().expect("a selection leads to a tenant").share.meter(work).await
+}
+
+/// In the certificate of a tenant, only the part after the tenant names a user.
 fn add_name<B>(request: &mut Request<B>, arrival: &Arrival) {
-    if let Some(name) = &arrival.common_name {
-        request.extensions_mut().insert(CommonName(Arc::clone(name)));
+    let Some(name) = &arrival.common_name else { return };
+    let user = in_certificate(name).map_or_else(|| Some(Arc::clone(name)), |(_, user)| user.map(Arc::from));
+    if let Some(user) = user {
+        request.extensions_mut().insert(CommonName(user));
     }
 }

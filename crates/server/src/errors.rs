@@ -4,6 +4,7 @@ use std::error::Error;
 use std::sync::Arc;
 
 use kontiki_kv::{Failure, KvError, OperationError};
+use kontiki_store::tenants::TenantError;
 use kontiki_store::{StoreError, VERIFY_ONLY};
 use tonic::{Code, Status};
 
@@ -104,6 +105,18 @@ pub(crate) fn read(failure: Failure) -> Status {
 pub(crate) fn damaged(error: KvError) -> Status {
     tracing::error!(%error, "a read failed");
     store(StoreError::Storage(error.to_string()))
+}
+
+/// The status for an error about a tenant.
+pub(crate) fn tenant(error: TenantError) -> Status {
+    let code = match error {
+        TenantError::Store(error) => return store(error),
+        TenantError::NotFound(_) | TenantError::NotDeleted(_) => Code::NotFound,
+        TenantError::Exists(_) => Code::AlreadyExists,
+        TenantError::Invalid(_) | TenantError::Snapshot(_) => Code::InvalidArgument,
+        TenantError::Unavailable(_) => Code::Unavailable,
+    };
+    Status::new(code, format!("kontiki: {error}"))
 }
 
 #[cfg(test)]

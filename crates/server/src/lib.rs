@@ -4,6 +4,7 @@
 //! those below it:
 //!
 //! - `endpoint`: what each kind of listener serves, and with which limits. `kontiki-net` has the connections themselves.
+//! - `selection`: to which tenant a request belongs. `tenant_ports` opens their ports, and `share` limits what they use.
 //! - `web`: the JSON gateway, health, version, metrics and, with the feature `console`, the console.
 //! - `call`: a gRPC call from its headers to its status, and the dispatch to its service, for protobuf and JSON alike.
 //! - `services`: the calls themselves. A service checks a request, asks the store, and builds the response.
@@ -25,9 +26,13 @@ mod metrics;
 mod options;
 mod origins;
 mod queue_keys;
+mod selection;
 mod serve;
 mod services;
+mod share;
 mod shared;
+mod tenant_names;
+mod tenant_ports;
 mod traces;
 mod traffic;
 mod web;
@@ -37,7 +42,7 @@ pub use kontiki_net::{Limits, ListenSocket, Listener, raise_open_files_limit};
 pub use methods::calls;
 pub use metrics::registry::{MetricFamily, MetricKind, metric_families};
 pub use options::{Console, Feature, ServerOptions, Versions};
-pub use serve::{ServeError, serve};
+pub use serve::{ServeError, serve, serve_with_tenant_ports};
 pub use services::snapshot::{BACKUP_BRANCH_HEADER, HISTORY_HEADER};
 pub use traces::{Span, Traces};
 #[cfg(feature = "console")]

@@ -163,6 +163,15 @@ impl Method {
         matches!(self, Method::Lock | Method::Campaign)
     }
 
+    /// True if the method changes the cluster, which the clients of a tenant may not do.
+    pub(crate) fn changes_cluster(self) -> bool {
+        use Method as M;
+        matches!(
+            self,
+            M::MemberAdd | M::MemberRemove | M::MemberUpdate | M::MemberPromote | M::MoveLeader | M::Downgrade
+        )
+    }
+
     /// True if a learner serves the method. Of ranges it serves only those that need no leader.
     pub(crate) fn is_for_learners(self) -> bool {
         matches!(self, Method::Status | Method::Range | Method::Snapshot)

@@ -1,6 +1,7 @@
 //! Starts and stops the server.
 
 use std::mem::take;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use kontiki_net::{ListenSocket, OpenConnections, Serving};
@@ -12,6 +13,7 @@ use crate::metrics::Metrics;
 use crate::options::ServerOptions;
 use crate::origins::Origins;
 use crate::shared::{Server, Settings};
+use crate::tenant_ports::Ports;
 
 /// Why the server could not start.
 #[derive(Debug, thiserror::Error)]
@@ -32,8 +34,22 @@ pub enum ServeError {
 /// # Errors
 /// If a listener cannot be used. Errors of a single connection end only that connection.
 pub async fn serve(store: Store, options: ServerOptions, shutdown: impl Future<Output = ()>) -> Result<(), ServeError> {
+    serve_with_tenant_ports(store, options, None, shutdown).await
+}
+
+/// As [`serve`], with the range from which tenants get ports of their own.
+///
+/// # Errors
+/// As for [`serve`].
+#[doc(hidden)]
+pub async fn serve_with_tenant_ports(
+    store: Store,
+    options: ServerOptions,
+    ports: Option<RangeInclusive<u16>>,
+    shutdown: impl Future<Output = ()>,
+) -> Result<(), ServeError> {
     let grace = options.shutdown_grace;
-    let serving = begin(store, options)?;
+    let serving = begin(store, options, ports)?;
     shutdown.await;
     serving.end(grace).await;
     Ok(())
@@ -41,12 +57,13 @@ pub async fn serve(store: Store, options: ServerOptions, shutdown: impl Future<O
 
 /// This has no type parameter, so that the server is compiled once with this crate, and not again in each crate that
 /// calls [`serve`].
-fn begin(store: Store, mut options: ServerOptions) -> Result<Serving, ServeError> {
+fn begin(store: Store, mut options: ServerOptions, ports: Option<RangeInclusive<u16>>) -> Result<Serving, ServeError> {
     let mut serving = Serving::default();
     let metrics = Metrics::new(options.extensive_metrics, serving.counters());
     let server = Arc::new(Server::new(store, settings(&options), metrics, serving.stopping()));
     let clients = if options.http_listeners.is_empty() { ListenerKind::Clients } else { ListenerKind::Grpc };
-    let (for_clients, for_metrics) = (Arc::new(OpenConnections::default()), Arc::new(OpenConnections::default()));
+    let ports = Ports::new(ports, &options.listeners, connection_settings(&options, ListenerKind::Clients));
+    let (for_clients, for_metrics) = (Arc::clone(&ports.open), Arc::new(OpenConnections::default()));
     for (kind, listeners, open) in [
         (clients, take(&mut options.listeners), &for_clients),
         (ListenerKind::Http, take(&mut options.http_listeners), &for_clients),
@@ -54,12 +71,18 @@ fn begin(store: Store, mut options: ServerOptions) -> Result<Serving, ServeError
     ] {
         for listener in listeners {
             let address = address_of(&listener.socket);
-            let endpoint = Box::new(Endpoint { server: Arc::clone(&server), kind });
+            let endpoint = Box::new(Endpoint {
+                server: Arc::clone(&server),
+                kind,
+                tenant: None,
+                connections: Arc::clone(&ports.connections),
+            });
             serving
                 .listen(listener, connection_settings(&options, kind), Arc::clone(open), endpoint)
                 .map_err(|source| ServeError::Listen { address, source })?;
         }
     }
+    serving.run(Box::pin(ports.follow(Arc::clone(&server))));
     serving.run(Box::pin(crate::web::health::offer(Arc::clone(&server))));
     serving.run(Box::pin(crate::web::health::try_certificates(Arc::clone(&server))));
     #[cfg(feature = "console")]

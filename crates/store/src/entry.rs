@@ -8,6 +8,8 @@ use bytes::{Buf, BufMut, Bytes};
 use kontiki_engine::COMMAND;
 use kontiki_kv::{Command, DecodeError, Proposer, Subject};
 
+use crate::founding;
+
 /// The one Raft group of a store.
 pub const GROUP: kontiki_raft::GroupId = kontiki_raft::GroupId(1);
 
@@ -27,11 +29,14 @@ pub fn encode_entry(member: u64, token: u64, proposer: &Proposer, command: &Comm
 }
 
 /// Reads the payload of an entry: the member and the token of the client that waits for the result, and the command.
-/// None for Raft's own entries.
+/// None for Raft's own entries, and for the one that founds the tenants.
 ///
 /// # Errors If the bytes are not a command of this version.
 pub fn decode_entry(payload: &Bytes) -> Result<Option<(u64, u64, Command)>, DecodeError> {
-    if payload.first() != Some(&COMMAND) || payload.len() < HEADER_BYTES {
+    if payload.first() != Some(&COMMAND)
+        || payload.len() < HEADER_BYTES
+        || founding::decode_entry(&payload[1..]).is_some()
+    {
         return Ok(None);
     }
     let Proposal { member, token, command, .. } = Proposal::read(payload.slice(1..))?;

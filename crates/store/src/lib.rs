@@ -27,6 +27,7 @@
 //! | folder | what it does | read first |
 //! |---|---|---|
 //! | `start` | opens a data directory, or joins a running cluster | `start.rs` |
+//! | `tenants` | further stores in the same members, each a Raft group of a second engine | `mod.rs` |
 //! | `upkeep` | tasks beside the store: compaction, connections to peers, changes of the membership | `upkeep.rs` |
 //! | `store` | [`Store`], the handle: proposals and reads, then one file for each subject | `store.rs` |
 //! | `machine` | the replicated state machine, called by the engine | `machine/apply.rs` |
@@ -50,10 +51,12 @@ mod data_dir;
 mod digests;
 mod entry;
 mod error;
+mod founding;
 mod inspect;
 mod leases;
 mod link;
 mod machine;
+mod mailbox;
 mod membership;
 mod options;
 #[cfg(feature = "planted")]
@@ -64,6 +67,8 @@ mod start;
 mod status;
 mod store;
 mod surroundings;
+#[doc(hidden)]
+pub mod tenants;
 #[cfg(test)]
 mod tests;
 mod upkeep;

@@ -94,6 +94,8 @@ pub struct Link {
     pub caught_up: watch::Sender<bool>,
     /// The newest configuration that was applied here.
     pub configuration: watch::Sender<Arc<Configuration>>,
+    /// The first members of the directory of tenants, once the cluster has one.
+    pub founders: watch::Sender<Option<Arc<Configuration>>>,
     /// Why the member must stop. None as long as it need not.
     pub stop_reason: watch::Sender<Option<StopReason>>,
     /// True if the next checkpoint should rewrite the state file, to make it as small as possible.
@@ -140,7 +142,7 @@ pub struct Link {
 
 /// If a lock is poisoned, a thread has panicked. In release builds that ends the process. The data under these locks is
 /// consistent after every step.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -184,6 +186,7 @@ impl Link {
             leadership: watch::Sender::new(Leadership::default()),
             caught_up: watch::Sender::new(false),
             configuration: watch::Sender::new(configuration),
+            founders: watch::Sender::new(None),
             stop_reason: watch::Sender::new(None),
             shrink_wanted: AtomicBool::new(false),
             stateless: AtomicBool::new(false),
@@ -448,6 +451,17 @@ impl Link {
         }
         drop(reads);
         lock(&self.calls).retain(|_, waiter| !over(waiter.since));
+    }
+
+    /// True if a caller has asked for something that the state machine looks for with its ticks.
+    pub fn awaits_tick(&self) -> bool {
+        let has_snapshot_requests = lock(&self.snapshot_requests).as_ref().is_some_and(|all| !all.is_empty());
+        has_snapshot_requests || self.wants_status()
+    }
+
+    /// From now on, checkpoints make no pauses.
+    pub fn hurry_checkpoints(&self) {
+        self.awaiting_checkpoint.fetch_add(1, Relaxed);
     }
 
     /// True if the engine has stopped.

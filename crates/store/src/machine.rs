@@ -6,11 +6,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use kontiki_engine::{
     ChangeOutcome, CheckpointJob, Committed, EngineError, HistoryConflict, HistoryGuard, InLog, MachineError, Mend,
-    NotTaken, Progress, ReceiveJob, ScrubStateJob, ScrubbedState, SnapshotSource, StateMachine, decode_configuration,
-    encode_configuration,
+    NotTaken, Progress, ReceiveJob, ScrubStateJob, ScrubbedState, SnapshotSource, StateMachine,
 };
 use kontiki_kv::{
     CheckpointDone, Command, Kv, KvError, LogPart, OperationError, Options as KvOptions, Proposer, Retired, Scrub,
@@ -26,7 +25,6 @@ use self::receiving::Receiving;
 use self::rests::Rests;
 use self::shrinking::StateGeneration;
 use self::snapshot_requests::SnapshotRequests;
-use crate::bug;
 use crate::calls::{Call, Report};
 use crate::data_dir::StateDir;
 use crate::digests::CorruptionCheck;
@@ -36,6 +34,7 @@ use crate::leases::{LeaseAnswer, LeaseClock};
 use crate::link::Link;
 use crate::status::{Counters, Leadership};
 use crate::watch::WatchBacklog;
+use crate::{bug, founding};
 
 /// About how many bytes of the state file one step of the scrub reads.
 const SCRUB_BYTES: u64 = 1 << 20;
@@ -98,6 +97,8 @@ pub struct StoreMachine {
     shown: Option<i64>,
     /// The newest revision that was given to the watches.
     published: i64,
+    /// The first members of the directory of tenants, if the applied entries have founded one.
+    founders: Option<Arc<Configuration>>,
 }
 
 /// The result of a finished checkpoint.
@@ -109,14 +110,14 @@ pub struct Done {
     pub rewritten: bool,
 }
 
-fn meta_of(kv: &Kv) -> Result<SnapshotMeta, MachineError> {
+pub(crate) fn meta_of(kv: &Kv) -> Result<SnapshotMeta, MachineError> {
     let (index, term) = kv.applied();
     let position = LogPosition { term: Term(term), index: Index(index) };
     let opaque = kv.opaque();
     if opaque.is_empty() {
         return Ok(SnapshotMeta { position, configuration: Arc::default() });
     }
-    let configuration = decode_configuration(&opaque).ok_or_else(|| {
+    let (configuration, _) = founding::decode_checkpoint(&opaque).ok_or_else(|| {
         failure("the membership in the checkpoint is malformed; restore this member's data directory")
     })?;
     Ok(SnapshotMeta { position, configuration: Arc::new(configuration) })
@@ -156,7 +157,7 @@ impl StoreMachine {
         if !checkpointed.configuration.voters.is_empty() {
             link.configuration.send_replace(checkpointed.configuration.clone());
         }
-        let machine = StoreMachine {
+        let mut machine = StoreMachine {
             options,
             kv,
             checkpointed,
@@ -177,8 +178,10 @@ impl StoreMachine {
             generation: StateGeneration::default(),
             shown: None,
             published,
+            founders: None,
         };
         machine.follow_alarms();
+        machine.read_founders();
         Ok(machine)
     }
 
@@ -193,6 +196,19 @@ impl StoreMachine {
     #[must_use]
     pub fn watch_backlog(&self) -> WatchBacklog {
         self.link.hub.backlog()
+    }
+
+    /// Takes the founders from the last checkpoint, when the state is that checkpoint.
+    fn read_founders(&mut self) {
+        self.founders = founding::decode_checkpoint(&self.kv.opaque()).and_then(|(_, founders)| founders);
+        self.publish_founders();
+    }
+
+    /// A state that is being repaired has none for a while, but they never change.
+    fn publish_founders(&self) {
+        if self.founders.is_some() {
+            self.link.founders.send_replace(self.founders.clone());
+        }
     }
 
     /// Gives clients the new state once it has reached the revision of the lost one. False if it is not there yet.
@@ -254,14 +270,13 @@ impl StateMachine for StoreMachine {
         configuration: &Arc<Configuration>,
         log: InLog<'_>,
     ) -> Option<CheckpointJob<Done>> {
-        let mut opaque = BytesMut::new();
-        encode_configuration(configuration, &mut opaque);
+        let opaque = founding::encode_checkpoint(configuration, self.founders.as_deref());
         let meta = SnapshotMeta { position: at, configuration: Arc::clone(configuration) };
         if self.link.shrink_wanted.swap(false, Relaxed) {
             let salt = self.options.entropy.draw();
-            return shrinking::begin(&mut self.kv, &self.options.state, &self.generation, meta, opaque.freeze(), salt);
+            return shrinking::begin(&mut self.kv, &self.options.state, &self.generation, meta, opaque, salt);
         }
-        let opaque = opaque.freeze();
+
         let sweeps = self.wants_sweep();
         self.sweep_due = false;
         let mut checkpoint = if sweeps { self.kv.begin_sweep(opaque) } else { self.kv.begin_checkpoint(opaque) }?;
@@ -325,7 +340,7 @@ impl StateMachine for StoreMachine {
         self.kv = Kv::open_beside(self.options.state.kept(), file, options).map_err(failure)?;
         self.corruption.replaced(&self.kv);
         self.checkpointed = meta_of(&self.kv)?;
-        (self.lost, self.shown) = (true, Some(shown));
+        (self.lost, self.shown, self.founders) = (true, Some(shown), None);
         (self.leading, self.unreadable) = (false, None);
         self.clock.follow();
         self.scrub = Arc::new(Mutex::new(self.kv.scrub()));
@@ -401,6 +416,7 @@ impl StateMachine for StoreMachine {
         }
         self.corruption.replaced(&self.kv);
         self.link.configuration.send_replace(meta.configuration.clone());
+        self.read_founders();
         self.follow_alarms();
         if self.catches_up() {
             self.link.replace_reader(self.kv.reader());
@@ -464,7 +480,7 @@ impl StateMachine for StoreMachine {
     }
 
     fn accepts(&self, command: &Bytes) -> bool {
-        Proposal::read(command.clone()).is_ok()
+        Proposal::read(command.clone()).is_ok() || founding::decode_entry(command).is_some()
     }
 
     fn takes_space(&self, command: &Bytes) -> bool {
@@ -600,7 +616,8 @@ impl SnapshotSource for Rows {
 mod apply;
 mod conflict;
 mod duties;
-mod receiving;
+pub(crate) mod receiving;
+mod resting;
 mod rests;
 mod shrinking;
 pub(crate) mod snapshot_requests;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kontiki_engine::Settings as EngineSettings;
 use kontiki_kv::Options as KvOptions;
 use kontiki_log::Options as LogOptions;
-use kontiki_raft::{Configuration, Incarnation};
+use kontiki_raft::{Configuration, Incarnation, Settings as RaftSettings};
 use kontiki_tls::Connector;
 use kontiki_transport::Listener;
 
@@ -68,6 +68,41 @@ pub struct Options {
     pub membership: MembershipOptions,
     /// Settings without a flag.
     pub tuning: Tuning,
+}
+
+/// Length of one tick of Raft.
+const TICK: Duration = Duration::from_millis(10);
+/// As in etcd, a request may take this time and two election timeouts.
+const REQUEST_TIMEOUT_BASE: Duration = Duration::from_secs(5);
+
+pub(crate) fn ticks(time: Duration) -> u32 {
+    u32::try_from(time.as_millis() / TICK.as_millis()).unwrap_or(u32::MAX).max(1)
+}
+
+impl Options {
+    pub(crate) fn request_timeout(&self) -> Duration {
+        REQUEST_TIMEOUT_BASE + 2 * self.election_timeout
+    }
+
+    /// The quota in bytes. It is negative if there is none.
+    pub(crate) fn quota(&self) -> i64 {
+        if self.quota_bytes == 0 { QUOTA_BYTES_DEFAULT } else { self.quota_bytes }
+    }
+
+    pub(crate) fn engine_settings(&self) -> EngineSettings {
+        EngineSettings {
+            tick: TICK,
+            raft: RaftSettings {
+                election_timeout_ticks: ticks(self.election_timeout),
+                heartbeat_interval_ticks: ticks(self.heartbeat_interval),
+                pre_vote: self.pre_vote,
+                ..self.tuning.engine.raft
+            },
+            trailing_entries: self.trailing_entries,
+            parked_patience: self.request_timeout(),
+            ..self.tuning.engine
+        }
+    }
 }
 
 /// What a member does without being asked.

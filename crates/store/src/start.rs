@@ -3,13 +3,13 @@
 use std::net::IpAddr;
 use std::path::Path;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use kontiki_engine::{Engine, EngineError, Event, GroupStart, Inbox, Runtime, Settings, StateMachine, Timings};
+use kontiki_engine::{Engine, EngineError, Event, GroupStart, Inbox, Runtime, StateMachine, Timings};
 use kontiki_kv::{Kv, Options as KvOptions, Proposer};
 use kontiki_log::{Finding, Log};
-use kontiki_raft::{Configuration, NodeId, Settings as RaftSettings};
+use kontiki_raft::{Configuration, NodeId};
 use kontiki_transport::{Identity as PeerIdentity, Options as TransportOptions, Received, Tend, Transport};
 use kontiki_world::{DirectoryLock, Disk, RealDisk};
 use tokio::sync::watch;
@@ -21,7 +21,7 @@ use crate::error::{StartError, StopReason};
 use crate::link::Link;
 use crate::machine::{Discard, MachineOptions, StoreMachine};
 use crate::membership::{MemberList, addresses};
-use crate::options::{Options, QUOTA_BYTES_DEFAULT};
+use crate::options::Options;
 use crate::status::FILES_GONE;
 use crate::store::{Parts, Running, SpaceWaits, Store};
 use crate::surroundings::{Dialing, Peers, Surroundings};
@@ -31,6 +31,8 @@ use crate::watch::Hub;
 use self::claim::StartedMarker;
 use self::flags::FirstFlags;
 use self::join::{JOIN_TIMEOUT, Joined};
+use crate::mailbox::SoleGroup;
+use crate::tenants::{self, Router};
 
 mod claim;
 mod etcd_probe;
@@ -43,10 +45,6 @@ mod logged_urls;
 /// Advice for an operator who has added a member but starts it as if it founded a cluster.
 const ADDED: &str =
     "a member that was added to a running cluster must be started with --initial-cluster-state=existing";
-/// Length of one tick of Raft.
-const TICK: Duration = Duration::from_millis(10);
-/// As in etcd, a request may take this time and two election timeouts.
-const REQUEST_TIMEOUT_BASE: Duration = Duration::from_secs(5);
 
 impl Store {
     /// Starts a member. Must be called in a tokio runtime. Connections and tasks run there, and the engine has its own
@@ -226,7 +224,7 @@ fn open_as(mut options: Options, joined: Option<Joined>, mut surroundings: Surro
         force::begin_history(&surroundings, &places, &mut identity, &mut history)?;
     }
     link.hear_history_name(history.name);
-    let mut engine = Engine::new(NodeId(identity.member_id), log, settings(&options), clock.now());
+    let mut engine = Engine::new(NodeId(identity.member_id), log, options.engine_settings(), clock.now());
     engine.remember_forks(disk.clone(), &places.member).map_err(io("read the forks in", &places.member))?;
     let start = GroupStart {
         group: GROUP,
@@ -294,7 +292,7 @@ fn open_state(
         state,
         kv: kv_options,
         election_timeout: options.election_timeout,
-        request_timeout: request_timeout(options),
+        request_timeout: options.request_timeout(),
         discard,
         clock: clock.clone(),
         entropy: entropy.clone(),
@@ -309,29 +307,6 @@ fn founders(options: &Options, identity: &Identity) -> Arc<Configuration> {
     options.tuning.founders.clone().unwrap_or_else(|| identity.configuration().into())
 }
 
-fn request_timeout(options: &Options) -> Duration {
-    REQUEST_TIMEOUT_BASE + 2 * options.election_timeout
-}
-
-fn ticks(time: Duration) -> u32 {
-    u32::try_from(time.as_millis() / TICK.as_millis()).unwrap_or(u32::MAX).max(1)
-}
-
-fn settings(options: &Options) -> Settings {
-    Settings {
-        tick: TICK,
-        raft: RaftSettings {
-            election_timeout_ticks: ticks(options.election_timeout),
-            heartbeat_interval_ticks: ticks(options.heartbeat_interval),
-            pre_vote: options.pre_vote,
-            ..options.tuning.engine.raft
-        },
-        trailing_entries: options.trailing_entries,
-        parked_patience: request_timeout(options),
-        ..options.tuning.engine
-    }
-}
-
 impl Opened {
     /// Assembles the parts of the store, with the connections to the others.
     #[must_use]
@@ -341,14 +316,15 @@ impl Opened {
         let parts = Parts {
             data_dir: options.data_dir.clone(),
             link,
-            inbox: inbox.clone(),
-            orders: engine.orders(),
+            inbox: Box::new(SoleGroup { group: GROUP, inbox: inbox.clone() }),
+            engine: Some((engine.orders(), inbox.clone())),
+            tenancy: OnceLock::new(),
             peers,
             timings: timings.clone(),
             election_timeout: options.election_timeout,
-            request_timeout: request_timeout(&options),
+            request_timeout: options.request_timeout(),
             request_bytes_max: options.request_bytes_max,
-            quota: if options.quota_bytes == 0 { QUOTA_BYTES_DEFAULT } else { options.quota_bytes },
+            quota: options.quota().into(),
             progress_interval: options.progress_notify_interval,
             membership: options.membership,
             logged: engine.membership(GROUP).cloned(),
@@ -368,7 +344,9 @@ impl Opened {
     fn run(mut self, dialing: Dialing) -> Result<Store, StartError> {
         let inbox: Arc<Inbox<StoreMachine>> = Arc::default();
         let (tell_verdict, verdicts) = watch::channel(String::new());
-        let transport = self.connect(inbox.clone(), &dialing, tell_verdict)?;
+        let router = Arc::new(Router::default());
+        let transport = self.connect(inbox.clone(), router.clone(), &dialing, tell_verdict)?;
+        let template = tenants::Template::of(&self.options);
         let removed = StopReason::Removed { member: self.identity.member_id, dir: self.options.data_dir.clone() };
         let (stopped, clock, data_dir) =
             (self.link.clone(), self.surroundings.clock.clone(), self.options.data_dir.clone());
@@ -378,6 +356,7 @@ impl Opened {
         let (history, places, is_forced) = (self.history, Places::of(&self.options), self.options.force_new_cluster);
         let parts = self.assemble(transport.clone(), inbox);
         let MemberParts { engine, inbox, store, mut tasks, timings, waits, lock } = parts;
+        tasks.push(tenants::attach(&store, template, transport.clone(), router, lock.clone()));
         if is_forced {
             tasks.push(Box::pin(force::record_when_done(store.clone(), places.clone(), lock.clone())));
         }
@@ -432,6 +411,7 @@ impl Opened {
     fn connect(
         &mut self,
         inbox: Arc<Inbox<StoreMachine>>,
+        router: Arc<Router>,
         dialing: &Dialing,
         verdicts: watch::Sender<String>,
     ) -> Result<Arc<Transport>, StartError> {
@@ -466,6 +446,7 @@ impl Opened {
                     _ => {}
                 }
             }
+            let Some(received) = router.deliver(received) else { return };
             let frames = received.iter().all(|news| matches!(news, Received::Frame { .. }));
             let event = Event::Received(received);
             if frames {

@@ -1,12 +1,14 @@
 //! The handle of a member's store: proposals and reads. The files in `store/` add methods for other subjects.
 
+use std::any::Any;
 use std::future::Future;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::pin::Pin;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
-use kontiki_engine::{Event, Inbox, Runtime, Timings};
+use kontiki_engine::{Inbox, Orders, Runtime, Timings};
 use kontiki_kv::{Alarm, Command, KvError, OperationError, Proposer, Reader};
 use kontiki_raft::Configuration;
 use kontiki_world::{DirectoryLock, before};
@@ -16,10 +18,11 @@ use tokio::task::JoinHandle;
 use crate::auth::Settings;
 use crate::calls::Call;
 use crate::data_dir::{Identity, StateDir};
-use crate::entry::{GROUP, HEADER_BYTES, encode_entry};
+use crate::entry::{HEADER_BYTES, encode_entry};
 use crate::error::{StopReason, StoreError};
 use crate::link::{Applied, Link, Waiter};
 use crate::machine::StoreMachine;
+use crate::mailbox::{Mailbox, Request};
 use crate::options::MembershipOptions;
 use crate::status::Leadership;
 use crate::surroundings::{Peers, Surroundings};
@@ -53,15 +56,18 @@ pub(crate) struct Parts {
     pub identity: Identity,
     pub data_dir: PathBuf,
     pub link: Arc<Link>,
-    pub inbox: Arc<Inbox<StoreMachine>>,
-    pub orders: kontiki_engine::Orders<StoreMachine>,
+    pub inbox: Box<dyn Mailbox>,
+    /// The engine, if it is this store's own. That of a tenant is shared.
+    pub engine: Option<(Orders<StoreMachine>, Arc<Inbox<StoreMachine>>)>,
+    /// The other tenants, if this is the default one and runs in a real process.
+    pub tenancy: OnceLock<Arc<dyn Tenancy>>,
     pub surroundings: Surroundings,
     pub peers: Arc<dyn Peers>,
     pub timings: Arc<Timings>,
     pub election_timeout: Duration,
     pub request_timeout: Duration,
     pub request_bytes_max: usize,
-    pub quota: i64,
+    pub quota: AtomicI64,
     pub auth: Settings,
     pub progress_interval: Duration,
     pub membership: MembershipOptions,
@@ -69,6 +75,17 @@ pub(crate) struct Parts {
     pub logged: Option<Arc<Configuration>>,
     pub running: Mutex<Option<Running>>,
 }
+
+/// What the default tenant must tell the others.
+pub(crate) trait Tenancy: Any + Send + Sync + std::fmt::Debug {
+    /// Returns when every tenant keeps its quorum without this member.
+    fn prepare_removal(&self, member: u64) -> Pending<'_, Result<(), StoreError>>;
+
+    /// Hands over their leaderships, and stops them.
+    fn stop(&self) -> Pending<'_, ()>;
+}
+
+pub(crate) type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 impl Parts {
     /// The time since an arbitrary moment.
@@ -134,8 +151,8 @@ impl Store {
         }
         let (sender, answer) = oneshot::channel();
         parts.link.expect_proposal(token, self.waiter(sender));
-        let (inbox, event) = (&parts.inbox, Event::Propose { group: GROUP, payload });
-        let runs = if parts.link.is_busy() { inbox.post(event) } else { inbox.post_and_turn(event) };
+        let (inbox, request) = (&parts.inbox, Request::Propose(payload));
+        let runs = if parts.link.is_busy() { inbox.post(request) } else { inbox.post_and_turn(request) };
         if !runs {
             return Err(StoreError::Stopped);
         }
@@ -159,12 +176,14 @@ impl Store {
         }
         // The size after the engine's last turn: the state itself may be locked while commands are applied.
         let size = parts.link.counters.state_bytes.load(Relaxed).saturating_add(cost);
-        if parts.quota <= 0 || i64::try_from(size).unwrap_or(i64::MAX) < parts.quota {
+        let quota = parts.quota.load(Relaxed);
+        if quota <= 0 || i64::try_from(size).unwrap_or(i64::MAX) < quota {
             return Ok(());
         }
         let member = parts.identity.member_id;
         if !parts.link.reader().alarms()?.contains(&(member, Alarm::NoSpace)) {
-            tracing::warn!(quota = parts.quota, "the database has reached its quota; raising the alarm NOSPACE");
+            let tenant_id = parts.engine.is_none().then(|| format!("{:x}", parts.identity.cluster_id));
+            tracing::warn!(quota, tenant_id, "the database has reached its quota; raising the alarm NOSPACE");
             let own = self.acting_for(Proposer::Member);
             Box::pin(own.propose(Command::Alarm { raise: true, member, alarm: Alarm::NoSpace })).await?;
         }
@@ -180,7 +199,7 @@ impl Store {
         let (sender, answer) = oneshot::channel();
         let (link, inbox) = (&self.0.link, &self.0.inbox);
         if link.expect_read(self.waiter(sender)) {
-            if !inbox.add(Event::Read(GROUP)) {
+            if !inbox.add(Request::Read) {
                 return Err(StoreError::Stopped);
             }
             if link.is_busy() {
@@ -196,7 +215,7 @@ impl Store {
     /// that.
     pub fn read_failed(&self, error: &KvError) {
         if error.is_damage() {
-            self.0.inbox.post(Event::Damaged(GROUP));
+            self.0.inbox.post(Request::Damaged);
         } else if error.is_io() {
             self.0.link.fail(StopReason::Engine(error.to_string()));
         }
@@ -263,7 +282,7 @@ impl Store {
             let token = parts.link.token();
             let (sender, answer) = oneshot::channel();
             parts.link.expect_call(token, self.waiter(sender));
-            if !parts.inbox.post(Event::Call { group: GROUP, id: token, body: call.encode() }) {
+            if !parts.inbox.post(Request::Call { id: token, body: call.encode() }) {
                 return Err(StoreError::Stopped);
             }
             let wait = parts.within(parts.election_timeout, answer).await;
@@ -327,12 +346,15 @@ impl Store {
     /// acknowledged is already durable.
     pub async fn stop(&self) {
         let parts = &*self.0;
+        let Some((orders, inbox)) = &parts.engine else { return }; // a tenant stops with its member
+        if let Some(tenancy) = parts.tenancy.get() {
+            tenancy.stop().await;
+        }
         if parts.link.leadership.borrow().is_leader && parts.peers.statistics().values().any(|peer| peer.connected) {
-            kontiki_engine::hand_over(&parts.orders, &parts.inbox, &*parts.surroundings.clock, parts.election_timeout)
-                .await;
+            kontiki_engine::hand_over(orders, inbox, &*parts.surroundings.clock, parts.election_timeout).await;
         }
         self.last_checkpoint().await;
-        self.0.inbox.close();
+        inbox.close();
         let running = self.0.running.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(Running { waits, runtime, tasks, _lock }) = running {
             drop(waits);

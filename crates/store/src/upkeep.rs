@@ -23,9 +23,8 @@ pub type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Creates all tasks. `client_urls` are published to the cluster.
 pub fn tasks(store: &Store, upkeep: Upkeep, client_urls: Vec<String>) -> Vec<Task> {
-    let link = store.0.link.clone();
     let mut tasks: Vec<Task> = vec![
-        Box::pin(async move { link.hub.run().await }),
+        distribute(store),
         Box::pin(store.clone().publish(client_urls)),
         Box::pin(renewals::carry(store)), // two, so that one batch gathers while another is on its way
         Box::pin(renewals::carry(store)),
@@ -33,6 +32,24 @@ pub fn tasks(store: &Store, upkeep: Upkeep, client_urls: Vec<String>) -> Vec<Tas
         Box::pin(configuration::govern(store.clone())),
         Box::pin(removal::leave(store.clone())),
     ];
+    tasks.extend(optional(store, upkeep));
+    tasks
+}
+
+/// The tasks of a tenant. Its members are the cluster's, so none is about them. None of them keeps the store open.
+pub fn tenant_tasks(store: &Store, upkeep: Upkeep) -> Vec<Task> {
+    let mut tasks: Vec<Task> = vec![distribute(store), Box::pin(renewals::carry(store))];
+    tasks.extend(optional(store, upkeep));
+    tasks
+}
+
+fn distribute(store: &Store) -> Task {
+    let hub = store.0.link.hub.clone();
+    Box::pin(async move { hub.run().await })
+}
+
+fn optional(store: &Store, upkeep: Upkeep) -> Vec<Task> {
+    let mut tasks: Vec<Task> = Vec::new();
     if let Some(auto) = upkeep.auto_compaction {
         tasks.push(Box::pin(compactor::run(store, auto)));
     }

@@ -5,7 +5,7 @@
 //!   all that is needed to decide what to do next.
 //! - [`save`] writes and verifies a backup, [`retention`] removes old ones, and [`plan`] finds the files for a restore.
 //! - In a member, [`tail`] and [`notes`] keep the newest changes in memory, [`recorder`] writes them as [`segment`]s,
-//!   and [`schedule`] takes the backups. [`service`] starts and stops them.
+//!   and [`schedule`] takes the backups. [`tenants`] takes those of the other tenants. [`service`] starts and stops them.
 //! - [`lineage`] finds a member's shelf, and the files that it has [`inherited`] from an earlier version. A [`claim`]
 //!   keeps copies of the cluster out of it, and [`keys`] those who cannot open its files.
 
@@ -26,3 +26,4 @@ pub mod settings;
 mod shared;
 pub mod shelf;
 mod tail;
+pub mod tenants;

@@ -140,12 +140,7 @@ fn take(shared: &BackupState, chosen: &Chosen) -> Result<(), String> {
     let header = *stream.header();
     let (estimate, last_change) = (stream.estimated_bytes(), shared.fingerprint(header.revision)?);
     let snapshot = Snapshot { header, estimate, timeline: Some(chosen.timeline), last_change };
-    let mut source = || match stream.next_blob() {
-        _ if shared.is_stopping() => Err("the member is stopping".to_owned()),
-        Ok(blob) => Ok(blob.map(|blob| blob.bytes)),
-        Err(error) => Err(format!("cannot read the snapshot: {error}")),
-    };
-    let backup = save::save(shelf, &snapshot, &mut source)?;
+    let backup = save::save(shelf, &snapshot, &mut shared.blobs(&mut stream))?;
     drop(stream);
     // If the member has moved to another folder meanwhile, this backup is among those of another cluster.
     if shared.chosen().as_ref().is_some_and(|now| now.shelf.name != shelf.name) {

@@ -52,7 +52,11 @@ impl BackupService {
             });
             thread.map(|thread| thread.thread().clone())
         };
-        let threads = vec![spawn("backup-changes", recorder::run)?, spawn("backup", schedule::run)?];
+        let threads = vec![
+            spawn("backup-changes", recorder::run)?,
+            spawn("backup", schedule::run)?,
+            spawn("backup-tenants", super::tenants::run)?,
+        ];
         let watcher = shared.clone();
         let watch = tokio::spawn(async move {
             if watcher.settings.changes_interval.is_some() {

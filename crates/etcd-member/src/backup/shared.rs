@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
-use kontiki_store::Store;
+use bytes::Bytes;
+use kontiki_store::{SnapshotStream, Store};
 use tokio::runtime::Handle;
 
 use super::claim::{Claim, Standing};
@@ -117,6 +118,15 @@ impl BackupState {
             return Ok(Some(Record::default().fingerprint())); // every cluster begins with it, and it has no changes
         }
         Ok(self.past_records(revision, revision, 0)?.map(|records| records[0].fingerprint()))
+    }
+
+    /// The parts of a snapshot, until the member stops.
+    pub fn blobs<'a>(&'a self, stream: &'a mut SnapshotStream) -> impl FnMut() -> Result<Option<Bytes>, String> + 'a {
+        move || match stream.next_blob() {
+            _ if self.is_stopping() => Err("the member is stopping".to_owned()),
+            Ok(blob) => Ok(blob.map(|blob| blob.bytes)),
+            Err(error) => Err(format!("cannot read the snapshot: {error}")),
+        }
     }
 
     /// True when the member stops.

@@ -377,6 +377,18 @@ const LIMITS: &[Flag] = &[
 const WEB: &[Flag] = &[
     used("enable-grpc-gateway", Bool, "true", "Serve JSON under /v3/"),
     own(
+        "tenant-ports",
+        Text,
+        "",
+        "Ports for tenants that have one of their own, such as 24000-24999. All members need a range",
+    ),
+    own(
+        "tenant-memory",
+        Text,
+        "1GiB",
+        "Memory for the data of all open tenants. Above it, idle ones become dormant early",
+    ),
+    own(
         "console",
         Text,
         "read",

@@ -54,15 +54,17 @@ impl Member {
             tracing::warn!(%error, "this member runs alone, without its socket for other members: correct that before you add one");
         }
         store.slow_applies().set_limit(config.slow_apply);
+        store.tenants().inspect(|tenants| tenants.set_memory(config.tenants.memory_bytes));
         let backups = config.backups.as_ref().map(|settings| BackupService::start(settings, &store)).transpose();
         let backups = backups.map_err(|error| value_error("backup-to", format!("cannot start a thread: {error}")))?;
         let (close_door, closing) = oneshot::channel();
         let (report, door_failed) = watch::channel(None);
         let traced = traces.clone().map(|traces| traces as Arc<dyn Traces>);
         let options = ServerOptions { traces: traced, ..server_options(config, client, http, metrics) };
-        let serving = kontiki_server::serve(store.clone(), options, async {
-            let _ = closing.await; // a member that is dropped also stops its server
-        });
+        let serving =
+            kontiki_server::serve_with_tenant_ports(store.clone(), options, config.tenants.ports.clone(), async {
+                let _ = closing.await; // a member that is dropped also stops its server
+            });
         let door = tokio::spawn(async move {
             if let Err(error) = serving.await {
                 report.send_replace(Some(format!("clients can no longer be served: {error}")));

@@ -112,6 +112,7 @@ async fn serve(raw: PlainSocket, client: Option<SocketAddr>, port: &Port) {
         () = port.stopped() => return,
     };
     let Some(Entered { socket, http2, arrival }) = entered else { return };
+    let Some(_counted) = port.service.enter(&arrival) else { return };
     match http2 {
         true if port.settings.http2 => http2::serve(socket, port, &arrival).await,
         false if port.settings.http1 => http1::serve(socket, port, &arrival).await,
@@ -138,7 +139,8 @@ async fn enter(raw: PlainSocket, client: Option<SocketAddr>, port: &Port) -> Opt
         }
         Some(_) | None => (Socket::from(raw), None),
     };
-    let arrival = Arrival { secure: socket.is_tls() || socket.is_path(), common_name };
+    let arrival =
+        Arrival { secure: socket.is_tls() || socket.is_path(), common_name, server_name: socket.server_name() };
     let Ok(http2) = timeout_at(deadline, socket.speaks_http2()).await else {
         count(&port.counters.silent);
         return None;

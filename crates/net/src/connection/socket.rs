@@ -100,6 +100,12 @@ impl Socket {
         matches!(self.kind, Kind::Tls(_))
     }
 
+    /// The host name in the TLS handshake.
+    pub(crate) fn server_name(&self) -> Option<Box<str>> {
+        let Kind::Tls(stream) = &self.kind else { return None };
+        stream.get_ref().1.server_name().map(Box::from)
+    }
+
     /// True for a Unix socket.
     pub(crate) fn is_path(&self) -> bool {
         let raw = match &self.kind {

@@ -15,6 +15,25 @@ mod asks;
 mod audit;
 mod callers;
 mod rules;
+/// Decides about a request to `/tenants`. Those who may change the members may change the tenants.
+pub(crate) async fn administrator(server: &Server, verb: &http::Method, path: &str) -> Result<(), Status> {
+    // This member may not know yet that authentication is on.
+    server.store.read_barrier().await.map_err(errors::store)?;
+    if !server.store.auth_enabled() {
+        return Ok(());
+    }
+    let subject = server.store.recognize(&server.caller).await.map_err(errors::operation)?;
+    let permitted = server.store.permit(&subject, &[Need::Root]).await.map_err(|failure| server.read_failed(failure));
+    match &permitted {
+        Ok(()) if verb == http::Method::GET => {}
+        Ok(()) => tracing::info!(user = &*subject.user, %verb, path, "an administrator changes tenants"),
+        Err(status) => {
+            tracing::warn!(user = &*subject.user, %verb, path, reason = status.message(), "refused a request about tenants")
+        }
+    }
+    permitted
+}
+
 #[cfg(test)]
 mod tests;
 

@@ -113,10 +113,10 @@ async fn ranged<C: Codec>(server: &Arc<Server>, body: Bytes) -> Result<UnaryResp
         pass.confirm(server)?;
         return C::encode_range(response).map(UnaryResponse::Whole);
     }
-    let server = Arc::clone(server);
-    let task = tokio::spawn(async move {
-        let ranged = range::long(pass.server(&server), request).await?;
-        pass.confirm(&server)?;
+    let asked = Arc::clone(server);
+    let task = server.spawn(async move {
+        let ranged = range::long(pass.server(&asked), request).await?;
+        pass.confirm(&asked)?;
         match ranged {
             Ranged::Whole(response) => C::encode_range(response).map(UnaryResponse::Whole),
             Ranged::Long(response) => Ok(UnaryResponse::Long(response)),

@@ -191,7 +191,7 @@ async fn send_long(
     let counters = server.metrics.call(method);
     let Ok(mut responses) = ResponseStream::open(respond) else { return Code::Cancelled };
     let (asked, timeout) = (Arc::clone(server), terms.timeout.map(|timeout| timeout.saturating_sub(began.elapsed())));
-    let sending = tokio::spawn(async move {
+    let sending = server.spawn(async move {
         let result = within(timeout, answer.send(&asked, &mut responses)).await;
         responses.finish(result.as_ref().map(|_| ()).map_err(Status::clone));
         result

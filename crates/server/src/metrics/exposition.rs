@@ -24,13 +24,18 @@ pub(crate) struct Sources<'s> {
     pub(crate) features: &'s [Feature],
     /// The state of the cluster, if it was asked for.
     pub(crate) state: Option<State>,
+    /// True for the store of a tenant, whose clients see nothing of the process.
+    pub(crate) is_tenant: bool,
 }
 
 /// Writes all metrics.
 pub(crate) fn render(sources: &Sources<'_>) -> String {
-    let Sources { metrics, store, versions, features, state } = *sources;
+    let Sources { metrics, store, versions, features, state, is_tenant } = *sources;
     let mut text = Text::default();
-    let (status, statistics) = (store.status(), store.statistics());
+    let (status, mut statistics) = (store.status(), store.statistics());
+    if is_tenant {
+        statistics.log_bytes = 0; // all tenants share the log
+    }
     role(&mut text, &status);
     if let Some(state) = state {
         text.family("kontiki_cluster_state");
@@ -54,7 +59,12 @@ pub(crate) fn render(sources: &Sources<'_>) -> String {
     outcomes(&mut text, metrics);
     metrics.timed.write(&mut text);
     scrapes(&mut text, metrics);
-    process(&mut text);
+    if !is_tenant {
+        process(&mut text);
+    }
+    if let Some(host) = store.tenants().and_then(|tenants| tenants.running()) {
+        super::tenants::write(&mut text, &host);
+    }
     text.finish()
 }
 

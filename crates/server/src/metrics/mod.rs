@@ -3,6 +3,7 @@
 
 pub(crate) mod exposition;
 pub(crate) mod registry;
+mod tenants;
 mod text;
 mod timed;
 
@@ -15,6 +16,7 @@ use kontiki_net::ConnectionCounters;
 use tonic::Code;
 
 use crate::methods::{Kind, METHOD_COUNT, Method};
+use crate::share::Share;
 use registry::HANDLING_BOUNDS;
 use timed::Timed;
 
@@ -55,6 +57,8 @@ pub(crate) struct Call {
     bytes_sent: AtomicU64,
     handling: [AtomicU64; HANDLING_BUCKETS],
     handling_nanoseconds: AtomicU64,
+    /// Of a tenant: pays for the bytes.
+    share: Option<Arc<Share>>,
 }
 
 /// A check of `/livez` or `/readyz`.
@@ -92,6 +96,12 @@ impl Metrics {
             origins_refused: AtomicU64::new(0),
             extensive,
         }
+    }
+
+    /// The same, but all bytes that are counted are also spent from a tenant's share.
+    pub(crate) fn spending(mut self, share: &Arc<Share>) -> Metrics {
+        self.calls.iter_mut().for_each(|call| call.share = Some(Arc::clone(share)));
+        self
     }
 
     /// The counters of a method.
@@ -163,6 +173,7 @@ impl Call {
             bytes_sent: AtomicU64::new(0),
             handling: Default::default(),
             handling_nanoseconds: AtomicU64::new(0),
+            share: None,
         }
     }
 
@@ -176,12 +187,18 @@ impl Call {
     pub(crate) fn received(&self, bytes: usize) {
         self.messages_received.fetch_add(1, Relaxed);
         self.bytes_received.fetch_add(bytes as u64, Relaxed);
+        if let Some(share) = &self.share {
+            share.spend_bytes(bytes);
+        }
     }
 
     /// Counts sent messages with their total length.
     pub(crate) fn sent(&self, messages: u64, bytes: usize) {
         self.messages_sent.fetch_add(messages, Relaxed);
         self.bytes_sent.fetch_add(bytes as u64, Relaxed);
+        if let Some(share) = &self.share {
+            share.spend_bytes(bytes);
+        }
     }
 
     fn finish(&self, code: Code, began: Option<Instant>) {

@@ -15,7 +15,10 @@ pub(crate) async fn member_list(
     if request.linearizable {
         server.store.read_barrier().await.map_err(errors::store)?;
     }
-    let members = server.store.members().into_iter().map(convert::member).collect();
+    let members = match &server.tenant {
+        Some(scope) => scope.members(),
+        None => server.store.members().into_iter().map(convert::member).collect(),
+    };
     Ok(rpc::MemberListResponse { header: Some(server.header(0)), members })
 }
 

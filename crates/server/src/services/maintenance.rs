@@ -24,7 +24,7 @@ pub(crate) fn status(server: &Server) -> rpc::StatusResponse {
         raft_index: status.raft_index,
         raft_term: status.term,
         raft_applied_index: status.applied_index,
-        errors: [status.errors, server.refusals.borrow().clone()].concat(),
+        errors: [status.errors, server.refusals.borrow().clone(), server.tenant_troubles.borrow().clone()].concat(),
         db_size_in_use: status.db_size_in_use,
         is_learner: status.is_learner,
         storage_version: downgrade.clone().unwrap_or_else(|| versions.storage.clone()),

@@ -45,7 +45,7 @@ pub(crate) async fn serve(
     refuse_unsupported(&request)?;
     let pass = access::admit(server, Method::RangeStream, &request).await?;
     let (sender, mut chunks) = mpsc::channel(1);
-    tokio::spawn(pump(Arc::clone(pass.server(server)), request, sender)); // ends when the receiver is dropped
+    server.spawn(pump(Arc::clone(pass.server(server)), request, sender)); // ends when the receiver is dropped
     while let Some(chunk) = chunks.recv().await {
         let chunk = chunk?;
         pass.confirm(server)?;

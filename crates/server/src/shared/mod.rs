@@ -1,6 +1,7 @@
 //! The state that all calls share: the store, the settings, the counters.
 
 pub(crate) mod hashes;
+pub(crate) mod tenant;
 pub(crate) mod turns;
 
 use std::sync::Arc;
@@ -46,6 +47,10 @@ pub(crate) struct Server {
     pub(crate) facts: Arc<tokio::sync::Mutex<Option<(Instant, Facts)>>>,
     /// Why new connections to other members fail in their TLS.
     pub(crate) refusals: watch::Sender<Vec<String>>,
+    /// What is wrong with the tenants at this member.
+    pub(crate) tenant_troubles: watch::Sender<Vec<String>>,
+    /// None for the default tenant.
+    pub(crate) tenant: Option<Arc<tenant::Scope>>,
     /// Figures for the plots of the console.
     #[cfg(feature = "console")]
     pub(crate) timeline: Arc<kontiki_net::metrics::Timeline>,
@@ -114,10 +119,28 @@ impl Server {
         &self,
         read: impl FnOnce() -> Result<T, Failure> + Send + 'static,
     ) -> Result<T, Status> {
+        let share = self.tenant.as_ref().map(|scope| Arc::clone(&scope.share));
+        let read = move || {
+            let began = Instant::now();
+            let result = read();
+            share.inspect(|share| share.spend_processor(began.elapsed()));
+            result
+        };
         match tokio::task::spawn_blocking(read).await {
             Ok(result) => result.map_err(|failure| self.read_failed(failure)),
             Err(_) => Err(errors::store(StoreError::Stopped)),
         }
+    }
+
+    /// Runs a part of a call on a task of its own, within the share of its tenant.
+    pub(crate) fn spawn<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> tokio::task::JoinHandle<T> {
+        let Some(scope) = &self.tenant else { return tokio::spawn(work) };
+        let share = Arc::clone(&scope.share);
+        let work: futures_util::future::BoxFuture<'static, T> = Box::pin(work);
+        tokio::spawn(async move { share.meter(work).await })
     }
 
     pub(crate) fn new(store: Store, settings: Settings, metrics: Metrics, stopping: watch::Receiver<bool>) -> Server {
@@ -138,6 +161,8 @@ impl Server {
             traffic: Arc::default(),
             facts: Arc::default(),
             refusals: watch::Sender::default(),
+            tenant_troubles: watch::Sender::default(),
+            tenant: None,
             #[cfg(feature = "console")]
             timeline: Arc::default(),
             stopping,
@@ -185,14 +210,26 @@ impl Server {
         if took > self.settings.slow_request && !self.settings.slow_request.is_zero() {
             let path = METHODS[method as usize].path;
             let expected = self.settings.slow_request.as_secs_f64();
+            let tenant = self.tenant.as_ref().map(|scope| scope.tenant.record.name.as_str());
             // Scripts search for the beginning of this line, which is the same in etcd.
-            tracing::warn!(method = path, seconds = took.as_secs_f64(), expected, "request stats: a request took long");
+            tracing::warn!(
+                method = path,
+                seconds = took.as_secs_f64(),
+                expected,
+                tenant,
+                "request stats: a request took long"
+            );
         }
     }
 
     /// Checks whether this member can serve a call now.
     pub(crate) fn admit(&self, info: &MethodInfo, metadata: &Metadata<'_>) -> Result<Terms, Status> {
         self.metrics.count_client(info.kind, metadata.client_version);
+        if self.tenant.is_some() && info.method.changes_cluster() {
+            return Err(Status::permission_denied(
+                "kontiki: the clients of a tenant cannot change the members, the leader or the version",
+            ));
+        }
         if self.store.is_learner() && !info.method.is_for_learners() {
             return Err(errors::learner());
         }
@@ -244,11 +281,15 @@ impl Server {
         }
     }
 
-    /// Returns when the server stops.
+    /// Returns when the server stops, or serves the tenant no longer.
     pub(crate) async fn stopped(&self) -> Status {
         let mut stopping = self.stopping.clone();
         // An error means that the sender was dropped, so the server has stopped as well.
-        drop(stopping.wait_for(|stopping| *stopping).await);
+        let stops = async { drop(stopping.wait_for(|stopping| *stopping).await) };
+        match &self.tenant {
+            None => stops.await,
+            Some(scope) => tokio::select! { () = stops => {}, () = Box::pin(scope.tenant.ended()) => {} },
+        }
         stopped()
     }
 }

@@ -40,6 +40,11 @@ pub(crate) struct Turn {
 }
 
 impl Turns {
+    /// Each tenant has limits of its own, so that it never waits for the responses of another one.
+    pub(crate) fn of_tenant() -> Turns {
+        Turns { moving: Arc::new(Semaphore::new(MOVING_MAX / 8)), sorting: Arc::new(Semaphore::new(1)) }
+    }
+
     /// Requests a turn for a response of `weight` MiB. It starts at once if there is room.
     pub(crate) fn try_begin(&self, weight: u32) -> Turn {
         let line = Arc::clone(&self.moving);

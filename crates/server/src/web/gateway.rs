@@ -87,10 +87,10 @@ async fn unary(server: &Arc<Server>, info: &MethodInfo, terms: Terms, body: Body
     match result {
         Ok(UnaryResponse::Long(answer)) => {
             let (sender, pieces) = mpsc::channel(1);
-            let server = Arc::clone(server);
-            tokio::spawn(async move {
-                if let Ok(bytes) = answer.send_json(&server, sender).await {
-                    server.metrics.call(Method::Range).sent(1, bytes);
+            let asked = Arc::clone(server);
+            server.spawn(async move {
+                if let Ok(bytes) = answer.send_json(&asked, sender).await {
+                    asked.metrics.call(Method::Range).sent(1, bytes);
                 }
             });
             let mut response = json(StatusCode::OK, String::new());
@@ -107,7 +107,7 @@ async fn unary(server: &Arc<Server>, info: &MethodInfo, terms: Terms, body: Body
     }
 }
 
-async fn whole(mut body: Body, bytes_max: usize) -> Result<Bytes, Status> {
+pub(super) async fn whole(mut body: Body, bytes_max: usize) -> Result<Bytes, Status> {
     let mut read = BytesMut::new();
     while let Some(data) = body.next().await {
         let data = data.map_err(|error| Status::cancelled(format!("the request ended early: {error}")))?;

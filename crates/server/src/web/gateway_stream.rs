@@ -30,7 +30,7 @@ const WAITING_LINES: usize = 16;
 /// Serves the stream on a separate task, because with HTTP/1 nothing else would poll it.
 pub(crate) fn serve(server: &Arc<Server>, info: &'static MethodInfo, terms: Terms, body: Body) -> Response<Body> {
     let (sender, lines) = mpsc::channel(WAITING_LINES);
-    tokio::spawn(run(Arc::clone(server), info, terms, Objects::new(body, json_bytes_max(server)), sender));
+    server.spawn(run(Arc::clone(server), info, terms, Objects::new(body, json_bytes_max(server)), sender));
     let mut response = Response::new(Body::Pieces(lines));
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));

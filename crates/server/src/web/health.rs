@@ -35,6 +35,9 @@ struct Told {
     /// The members to which it has no connection.
     #[prost(uint64, repeated, tag = "3")]
     unconnected: Vec<u64>,
+    /// True if its version has tenants.
+    #[prost(bool, tag = "4")]
+    knows_tenants: bool,
 }
 
 /// Lets the other members ask this one, until the future is dropped.
@@ -48,6 +51,7 @@ pub(crate) async fn offer(server: Arc<Server>) {
                 status: Some(status(&it)),
                 unheard: unheard.clone(),
                 unconnected: unconnected(&it),
+                knows_tenants: true,
             };
             server.upgrade().map(told).unwrap_or_default().encode_to_vec().into()
         };
@@ -154,6 +158,23 @@ async fn gather(server: &Server) -> Facts {
         unheard,
         broken_links,
     }
+}
+
+/// Checks that every other member runs, and has a version with tenants.
+pub(super) async fn check_that_all_know_tenants(server: &Server) -> Result<(), tonic::Status> {
+    let own = server.current_header().member_id;
+    for member in server.store.members().into_iter().filter(|member| member.id != own).map(convert::member) {
+        let problem = match told_by(server, &member).await {
+            Ok(told) if told.knows_tenants => continue,
+            Ok(_) => "is starting, or runs an earlier version".to_owned(),
+            Err(trouble) => format!("does not respond ({})", trouble.text),
+        };
+        return Err(tonic::Status::failed_precondition(format!(
+            "the first tenant can be created only while all members run this version, but member {:x} {:?} {problem}",
+            member.id, member.name
+        )));
+    }
+    Ok(())
 }
 
 async fn told_by(server: &Server, member: &Member) -> Result<Told, Trouble> {

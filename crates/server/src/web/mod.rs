@@ -14,6 +14,7 @@ mod probes;
 mod reading;
 mod responses;
 mod sample;
+mod tenants;
 mod websocket;
 
 use std::sync::Arc;
@@ -64,6 +65,11 @@ async fn route(server: &Arc<Server>, listener_kind: ListenerKind, request: Reque
         (_, ListenerKind::Grpc) => {
             text(StatusCode::UNSUPPORTED_MEDIA_TYPE, "this port serves only gRPC (--listen-client-http-urls)\n")
         }
+        // The others show the cluster or other tenants.
+        (path, _) if server.tenant.is_some() && !is_for_tenants(path) => not_found(),
+        (path, ListenerKind::Clients | ListenerKind::Http) if path == "/tenants" || path.starts_with("/tenants/") => {
+            Box::pin(tenants::serve(server, request)).await
+        }
         ("/metrics", _) => exposition_of(server, request.headers(), request.uri().query()).await,
         ("/health", _) => probes::health(server, request.method(), request.uri().query().unwrap_or("")).await,
         ("/prestop", _) => probes::prestop(server, request.method()).await,
@@ -96,6 +102,16 @@ async fn route(server: &Arc<Server>, listener_kind: ListenerKind, request: Reque
     }
 }
 
+fn is_for_tenants(path: &str) -> bool {
+    let first = path.split('/').nth(1).unwrap_or_default();
+    matches!(first, "v3" | "v3beta" | "metrics" | "health" | "livez" | "readyz" | "version") || path == "/debug/traffic"
+}
+
+/// The response to a request that cannot reach its tenant.
+pub(crate) fn refuse(status: &tonic::Status) -> Response<Body> {
+    gateway_error::response(status)
+}
+
 /// True if the whitelist allows the request's host name. As in etcd, requests without one are allowed.
 fn host_admitted(whitelist: &[String], headers: &HeaderMap, authority: Option<&str>) -> bool {
     if whitelist.is_empty() {
@@ -124,11 +140,13 @@ async fn exposition_of(server: &Server, headers: &HeaderMap, query: Option<&str>
     // With a member down, the verdict takes a second. Who does not need it can leave it out.
     let state = match query {
         Some("verdict=no") => None,
+        _ if server.tenant.is_some() => None,
         _ => Some(judge(&Box::pin(health::facts(server)).await).verdict.state),
     };
     let Server { metrics, store, settings, .. } = server;
     let (versions, features) = (&settings.versions, &settings.features);
-    let text = exposition::render(&Sources { metrics, store, versions, features, state });
+    let text =
+        exposition::render(&Sources { metrics, store, versions, features, state, is_tenant: server.tenant.is_some() });
     let packs = gzip::is_accepted(headers);
     let body = if packs { Body::from(Bytes::from(gzip::pack(text.as_bytes(), Vec::new()))) } else { Body::from(text) };
     let mut response = Response::new(body);

@@ -60,7 +60,7 @@ pub(crate) fn serve(server: &Arc<Server>, info: &'static MethodInfo, mut request
     head.headers.remove(header::UPGRADE); // the rest is an ordinary call
     let (messages, received) = mpsc::channel(WAITING_MESSAGES);
     let call = Request::from_parts(head, Body::Pieces(received));
-    tokio::spawn(run(Arc::clone(server), info, call, upgrading, messages, permit));
+    server.spawn(run(Arc::clone(server), info, call, upgrading, messages, permit));
     switching_protocols(&key, carries_token)
 }
 

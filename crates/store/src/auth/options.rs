@@ -43,6 +43,11 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
+    /// For a tenant. Its tokens are always simple ones, which are rows of its own state: a signed one would be valid in all tenants.
+    pub(crate) fn for_tenant(&self, surroundings: &Surroundings) -> Settings {
+        Settings { authority: Authority::Simple, passwords: self.passwords.sibling(surroundings) }
+    }
+
     /// Reads the options.
     ///
     /// # Errors

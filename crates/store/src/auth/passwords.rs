@@ -34,6 +34,8 @@ pub(crate) struct Passwords {
     cost: u32,
     turns: Arc<Semaphore>,
     turns_waiting: Semaphore,
+    /// Of a tenant: the right to wait for a turn.
+    first: Option<Semaphore>,
     aside: Arc<dyn Fn(Work) + Send + Sync>,
     entropy: Arc<dyn Entropy>,
     /// Created when it is first needed.
@@ -55,10 +57,21 @@ impl Passwords {
             cost,
             turns: Arc::new(Semaphore::new(turns)),
             turns_waiting: Semaphore::new(WAITING_MAX),
+            first: None,
             aside: Arc::clone(&surroundings.aside),
             key: OnceLock::new(),
             entropy: Arc::clone(&surroundings.entropy),
             remembered: Mutex::default(),
+        }
+    }
+
+    /// For another tenant. It remembers its own passwords, and takes turns with this one.
+    pub(crate) fn sibling(&self, surroundings: &Surroundings) -> Passwords {
+        // One of a tenant's logins waits for a turn at a time, so many of them do not delay those of others.
+        Passwords {
+            turns: Arc::clone(&self.turns),
+            first: Some(Semaphore::new(1)),
+            ..Passwords::new(self.cost, surroundings)
         }
     }
 
@@ -108,6 +121,10 @@ impl Passwords {
     /// Runs work in the background when it is its turn.
     async fn aside<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, StoreError> {
         let _waiting = self.turns_waiting.try_acquire().map_err(|_| StoreError::TooManyRequests)?;
+        let _first = match &self.first {
+            Some(first) => first.acquire().await.ok(),
+            None => None,
+        };
         let turn = Arc::clone(&self.turns).acquire_owned().await.map_err(|_| StoreError::Stopped)?;
         let (sender, answer) = oneshot::channel();
         (self.aside)(Box::new(move || {

@@ -199,6 +199,21 @@ impl StateDir {
         Ok(StateDir { disk, dir: dir.to_owned(), lock, space: Arc::default(), kept: KeptSegments::none() })
     }
 
+    /// Another directory on the same disk, which may not exist yet. The writes of both wait for space together. Its files hold `lock`.
+    #[must_use]
+    pub fn sibling(&self, dir: PathBuf, lock: Arc<DirectoryLock>) -> StateDir {
+        StateDir { dir, lock, kept: KeptSegments::none(), ..self.clone() }
+    }
+
+    /// Opens the current file, which must exist, and leaves a snapshot alone that is being received. Earlier changes of the directory
+    /// become durable.
+    ///
+    /// # Errors
+    /// If the operating system reports one.
+    pub fn open_existing(&self) -> io::Result<StateFile> {
+        self.installed()
+    }
+
     /// Adds the directory of the log, so that segments with large values can be kept.
     #[must_use]
     pub fn beside_log(self, log: &Path) -> StateDir {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use kontiki_engine::{Payload, decode_configuration, decode_payload};
+use kontiki_engine::{Payload, decode_payload};
 use kontiki_kv::{KvError, StateReport};
 use kontiki_log::{Finding as LogFinding, Inspection, LogError, Recovered, Seen, What, inspect};
 use kontiki_raft::{Configuration, GroupId, Index, Term};
@@ -13,6 +13,7 @@ use super::{InspectError, StoppedMember, describe};
 use crate::data_dir::{FOREIGN_STATE, FOREIGN_STATE_ADVICE, Identity, is_foreign_state, log_identity};
 use crate::entry::GROUP;
 use crate::error::StartError;
+use crate::founding;
 
 /// Most unreadable entries that are reported one by one.
 const UNREADABLE_MAX: u64 = 20;
@@ -140,7 +141,7 @@ pub fn check(
     let state = check_state(&member, &mut report, progress)?;
     check_fit(&member, &mut report, log.as_ref(), state)?;
     if let (Some(identity), Some((index, _)), Ok(Some(state))) = (identity, state, member.state())
-        && let Some(configuration) = decode_configuration(state.opaque())
+        && let Some((configuration, _)) = founding::decode_checkpoint(state.opaque())
         && is_foreign_state(&identity, (Index(index), &configuration), || logged.into_iter().collect())
     {
         report.find(

@@ -10,6 +10,7 @@ use kontiki_raft::{Configuration, NodeId};
 
 use super::record::{DumpRecord, DumpValue};
 use crate::entry::Proposal;
+use crate::founding;
 
 /// The content of an entry, or the reason why it cannot be read.
 pub(super) fn payload(payload: &Bytes) -> Result<DumpRecord, String> {
@@ -17,6 +18,10 @@ pub(super) fn payload(payload: &Bytes) -> Result<DumpRecord, String> {
         Payload::Blank => Ok(DumpRecord::new("blank")),
         Payload::Configuration(configuration) => Ok(self::configuration(&configuration)),
         Payload::Command(bytes) => {
+            if let Some(founders) = founding::decode_entry(&bytes) {
+                let voters = DumpValue::Ids(founders.voters.iter().map(|node| node.0).collect());
+                return Ok(DumpRecord::new("tenants").with("founders", voters));
+            }
             let Proposal { member, proposer, command, .. } =
                 Proposal::read(bytes).map_err(|error| error.to_string())?;
             let record = self::command(&command).with("proposed_at", DumpValue::Id(member));

@@ -272,6 +272,16 @@ impl LeaseClock {
         }
     }
 
+    /// When this clock has something to do next. A time in the past means at once.
+    #[must_use]
+    pub fn next_due(&self) -> Option<Duration> {
+        if self.wants().is_some() || self.withdrawing.values().any(|withdrawal| withdrawal.token.is_none()) {
+            return Some(Duration::ZERO);
+        }
+        let look = self.looks.first().map(|(look, _)| Duration::from_millis(u64::from(*look) * STEP_MS));
+        self.ending.values().copied().chain(look).min()
+    }
+
     /// What is due now, in the order of time. One turn returns only a limited number.
     pub fn due(&mut self, now: Duration) -> Due {
         let mut due = Due::default();

@@ -11,6 +11,7 @@ use super::{StoreMachine, failure, kv_failure};
 use crate::digests::CorruptionCheck;
 use crate::entry::Proposal;
 use crate::error::StoreError;
+use crate::founding;
 use crate::link::Applied;
 use crate::status::Counters;
 
@@ -32,6 +33,8 @@ struct Batch {
     configuration: Option<Arc<Configuration>>,
     /// The state file failed. The entries before that were applied.
     failed: Option<MachineError>,
+    /// One of the entries has founded the tenants.
+    has_founded: bool,
 }
 
 impl StoreMachine {
@@ -39,7 +42,10 @@ impl StoreMachine {
         if let Some(error) = self.unreadable.take() {
             return Err(kv_failure(error));
         }
-        let Batch { mut executed, configuration, failed } = self.execute(entries)?;
+        let Batch { mut executed, configuration, failed, has_founded } = self.execute(entries)?;
+        if has_founded {
+            self.publish_founders();
+        }
         if failed.is_none() {
             self.corruption.mark(&self.kv);
         }
@@ -73,6 +79,12 @@ impl StoreMachine {
                 }
                 continue;
             };
+            if let Some(founders) = founding::decode_entry(&command) {
+                self.founders.get_or_insert_with(|| Arc::new(founders));
+                batch.skip(index.0, term.0);
+                done.has_founded = true;
+                continue;
+            }
             let Proposal { member, token, proposer, command } = Proposal::read(command)
                 .map_err(|error| failure(format_args!("entry {index}: {error}; was it written by a newer version?")))?;
             let awaited = member == self.options.member_id;

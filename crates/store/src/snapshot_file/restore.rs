@@ -203,7 +203,8 @@ pub(super) fn write_member(
     let mut refounding =
         Refounding { opaque: opaque.freeze(), bump_revision: if has_changes { 0 } else { bump_revision } };
     let state = StateDir::open(disk.clone(), &places.state, lock.clone()).map_err(io("make", &places.state))?;
-    let mut founded = write_state(&mut contents, &refounding, &state, places, progress)?;
+    state.close(); // a full disk is an error here, because nothing would wait for space
+    let mut founded = write_state(&mut contents, &refounding, &state, progress)?;
     if let Contents::File(snapshot, Some(changes)) = contents {
         let digest = apply_changes(snapshot, changes, &state)?;
         refounding.bump_revision = bump_revision;
@@ -233,16 +234,25 @@ fn apply_changes(
     })
 }
 
+/// Makes the content of a snapshot the current state of a directory, with another configuration.
+pub(crate) fn unpack(
+    snapshot: &SnapshotFile,
+    refounding: &Refounding,
+    state: &StateDir,
+) -> Result<Founded, SnapshotError> {
+    write_state(&mut Contents::File(snapshot, None), refounding, state, &mut |_| ())
+}
+
 fn write_state(
     contents: &mut Contents<'_>,
     refounding: &Refounding,
     state: &StateDir,
-    places: &Places,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Founded, SnapshotError> {
-    state.close(); // a full disk is an error here, because nothing would wait for space
+    let current = state.current();
+    let dir = kontiki_world::data_dir::directory_of(&current);
     let kv = |source| SnapshotError::Kv { path: state.current(), source };
-    let file = state.create_incoming().map_err(io("make a file in", &places.state))?;
+    let file = state.create_incoming().map_err(io("make a file in", dir))?;
     let mut sink = SnapshotSink::create(file, entropy()).map_err(kv)?;
     match contents {
         Contents::File(snapshot, _) => {
@@ -266,7 +276,7 @@ fn write_state(
             sink.finish().map_err(kv)?;
         }
     }
-    let file = state.install_incoming().map_err(io("put the state in force in", &places.state))?;
+    let file = state.install_incoming().map_err(io("put the state in force in", dir))?;
     let founded = refound(file, refounding).map_err(kv)?;
     match contents {
         Contents::File(snapshot, _) if founded.applied != (snapshot.header().index, snapshot.header().term) => {

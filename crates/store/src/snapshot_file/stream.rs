@@ -5,7 +5,7 @@ use kontiki_kv::SnapshotSource;
 use sha2::{Digest, Sha256};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::header::SnapshotHeader;
+use super::header::{SnapshotHeader, SnapshotOrigin};
 use super::{DIGEST_BYTES, SECTOR};
 use crate::data_dir::HistoryId;
 use crate::error::StoreError;
@@ -52,7 +52,6 @@ pub(crate) enum Hold {
     /// The directory of a stopped member.
     StoppedMember(#[allow(dead_code, reason = "its lock is released when dropped")] Box<StoppedMember>),
     /// Nothing.
-    #[cfg(test)]
     Nothing,
 }
 
@@ -77,6 +76,24 @@ impl SnapshotStream {
             digest: Sha256::new(),
             _hold: hold,
         }
+    }
+
+    /// A snapshot of a state that belongs to no member, such as one that was made of etcd's files.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_state(source: SnapshotSource) -> SnapshotStream {
+        let ((index, term), revision, taken_ms) =
+            (source.applied(), source.revision(), kontiki_world::time_of_day_ms());
+        let header = SnapshotHeader {
+            cluster_id: 0,
+            member_id: 0,
+            index,
+            term,
+            revision,
+            taken_ms,
+            origin: SnapshotOrigin::Checkpoint,
+        };
+        SnapshotStream::new(source, header, None, Hold::Nothing)
     }
 
     /// The file's header.

@@ -7,6 +7,7 @@ use kontiki_world::SimDisk;
 
 use super::*;
 use crate::entry::encode_entry;
+use crate::options::ticks;
 use crate::tests::cluster::options;
 
 #[test]
@@ -21,7 +22,7 @@ fn the_flags_reach_the_engine() {
     let (heartbeat_interval, election_timeout) = (Duration::from_millis(50), Duration::from_millis(700));
     for pre_vote in [true, false] {
         let flags = Options { heartbeat_interval, election_timeout, pre_vote, trailing_entries: 77, ..options(1, 1) };
-        let settings = settings(&flags);
+        let settings = flags.engine_settings();
         assert_eq!((settings.raft.heartbeat_interval_ticks, settings.raft.election_timeout_ticks), (5, 70));
         assert_eq!((settings.raft.pre_vote, settings.trailing_entries), (pre_vote, 77));
         assert_eq!(settings.parked_patience, Duration::from_millis(6_400));

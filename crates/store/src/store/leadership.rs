@@ -1,11 +1,10 @@
 //! Transfers the leadership to another member.
 
-use kontiki_engine::Event;
 use kontiki_raft::NodeId;
 
 use super::Store;
-use crate::entry::GROUP;
 use crate::error::StoreError;
+use crate::mailbox::Request;
 
 impl Store {
     /// Transfers the leadership to this voter, or to the one with the most complete log. Only the leader can do this.
@@ -26,7 +25,7 @@ impl Store {
         if to.is_some_and(|to| !parts.link.configuration.borrow().is_voter(NodeId(to))) {
             return Err(StoreError::BadTransferee);
         }
-        if !parts.inbox.post(Event::Transfer(GROUP, to.map(NodeId))) {
+        if !parts.inbox.post(Request::Transfer(to.map(NodeId))) {
             return Err(StoreError::Stopped);
         }
         let moved = leadership.wait_for(|now| !now.is_leader && now.leader.is_some_and(|leader| leader != own));

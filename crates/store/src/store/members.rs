@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_engine::Event;
 use kontiki_kv::{Command, Member, MemberCommand, OperationError};
 use kontiki_raft::{Configuration, NodeId};
 use tokio::sync::oneshot;
@@ -13,9 +12,9 @@ use tokio::sync::oneshot;
 use super::Store;
 use crate::calls::Call;
 use crate::data_dir::added_id;
-use crate::entry::GROUP;
 use crate::error::StoreError;
 use crate::link::Link;
+use crate::mailbox::Request;
 use crate::membership::{ChangeRequest, ChangeStatus, MemberList, checks};
 
 /// How often to ask the leader if a change is done.
@@ -104,6 +103,9 @@ impl Store {
             checks::ready_to_remove(&members, id)?;
             if self.is_connected(id) {
                 checks::healthy_without_one(&members, |id| self.is_healthy(id))?;
+            }
+            if let Some(tenancy) = self.0.tenancy.get() {
+                tenancy.prepare_removal(id).await?;
             }
         }
         let _own = (id == self.0.identity.member_id).then(|| Farewell::begin(self.0.link.clone()));
@@ -244,7 +246,7 @@ impl Store {
         let token = parts.link.token();
         let (sender, answer) = oneshot::channel();
         parts.link.expect_call(token, self.waiter(sender));
-        if !parts.inbox.post(Event::Call { group: GROUP, id: token, body: Call::Change(number, request).encode() }) {
+        if !parts.inbox.post(Request::Call { id: token, body: Call::Change(number, request).encode() }) {
             return Err(StoreError::Stopped);
         }
         let answer = parts.within(parts.election_timeout, answer).await;

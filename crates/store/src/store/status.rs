@@ -70,7 +70,7 @@ impl Store {
             applied_index: parts.link.counters.applied.load(Relaxed),
             db_size: i64::try_from(size).unwrap_or(i64::MAX),
             db_size_in_use: i64::try_from(in_use).unwrap_or(i64::MAX),
-            quota: parts.quota.max(0),
+            quota: parts.quota.load(Relaxed).max(0),
             errors,
         }
     }

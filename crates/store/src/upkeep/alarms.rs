@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use kontiki_kv::{Alarm, Command, Proposer};
@@ -23,8 +24,9 @@ pub(super) fn lower_alarms(store: &Store) -> impl Future<Output = ()> + Send + '
             let member = store.0.identity.member_id;
             let reader = store.reader();
             let raised = reader.alarms().is_ok_and(|alarms| alarms.contains(&(member, Alarm::NoSpace)));
-            let room = i64::try_from(reader.size().1).unwrap_or(i64::MAX) < store.0.quota - store.0.quota / 10;
-            if !raised || store.0.quota > 0 && !room {
+            let quota = store.0.quota.load(Relaxed);
+            let has_room = quota <= 0 || i64::try_from(reader.size().1).unwrap_or(i64::MAX) < quota - quota / 10;
+            if !(raised && has_room) {
                 continue;
             }
             match store.propose(Command::Alarm { raise: false, member, alarm: Alarm::NoSpace }).await {

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
-use kontiki_engine::{ChangeOutcome, Event};
+use kontiki_engine::ChangeOutcome;
 use kontiki_raft::{MemberChange, NodeId};
 use tokio::sync::oneshot;
 
-use crate::entry::GROUP;
+use crate::mailbox::Request;
 use crate::membership::{ChangeRequest, ChangeStatus};
 use crate::store::Store;
 
@@ -83,7 +83,7 @@ impl Store {
         let id = parts.link.token();
         let (sender, outcome) = oneshot::channel();
         parts.link.expect_change(id, sender);
-        if !parts.inbox.post(Event::ChangeMembership { group: GROUP, id, changes: vec![change] }) {
+        if !parts.inbox.post(Request::ChangeMembership { id, changes: vec![change] }) {
             return None;
         }
         let outcome = parts.within(parts.request_timeout, outcome).await;

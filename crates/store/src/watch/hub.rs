@@ -28,6 +28,8 @@ pub struct Hub {
     wake: Notify,
     /// All watches. If there are none, events are dropped.
     watches: AtomicUsize,
+    /// Most watches.
+    watches_max: AtomicUsize,
     /// Synced watches that need previous values.
     showing_previous: Arc<AtomicUsize>,
     next_stream: AtomicU64,
@@ -83,6 +85,7 @@ impl Hub {
             }),
             wake: Notify::new(),
             watches: AtomicUsize::new(0),
+            watches_max: AtomicUsize::new(WATCHES_MAX),
             next_stream: AtomicU64::new(1),
             streams: AtomicUsize::new(0),
             lagging: AtomicUsize::new(0),
@@ -90,6 +93,21 @@ impl Hub {
             bounds,
             history: History::default(),
         }
+    }
+
+    /// Lets the queues of this hub count for the same limit as those of others.
+    pub fn sharing(self, queued: Arc<AtomicUsize>) -> Hub {
+        Hub { queued, ..self }
+    }
+
+    /// Lowers the limit for new watches. Zero means the usual one.
+    pub fn limit_watches(&self, most: usize) {
+        self.watches_max.store(if most == 0 { WATCHES_MAX } else { most.min(WATCHES_MAX) }, Ordering::Relaxed);
+    }
+
+    /// True if [`Hub::limit_watches`] has set the limit.
+    pub fn is_limited(&self) -> bool {
+        self.watches_max.load(Ordering::Relaxed) < WATCHES_MAX
     }
 
     fn distributor(&self) -> MutexGuard<'_, Distributor> {
@@ -171,7 +189,8 @@ impl Hub {
 
     /// Counts a new watch. False if there are too many.
     pub fn add_watch(&self) -> bool {
-        let more = |watches: usize| (watches < WATCHES_MAX).then_some(watches + 1);
+        let most = self.watches_max.load(Ordering::Relaxed);
+        let more = |watches: usize| (watches < most).then_some(watches + 1);
         self.watches.fetch_update(Ordering::SeqCst, Ordering::SeqCst, more).is_ok()
     }
 

@@ -181,7 +181,10 @@ fn a_checkpoint_is_wanted_for_each_of_three_reasons() {
     assert!(checkpoint(&mut machine).is_none(), "nothing was applied since");
     assert_eq!(answer.try_recv().unwrap().applied(), (20, 1));
     assert!(!machine.wants_checkpoint() && machine.checkpointed().position.index == Index(20));
-    assert_eq!(decode_configuration(&machine.kv.opaque()), Some(Configuration::of(MEMBERS.map(NodeId))));
+    assert_eq!(
+        kontiki_engine::decode_configuration(&machine.kv.opaque()),
+        Some(Configuration::of(MEMBERS.map(NodeId)))
+    );
 
     // The file is to become smaller.
     machine.link.shrink_wanted.store(true, Relaxed);

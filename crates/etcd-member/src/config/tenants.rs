@@ -1,0 +1,36 @@
+//! The flags `--tenant-…`.
+
+use std::ops::RangeInclusive;
+
+use kontiki_cli::{ConfigError, units, value_error};
+
+use crate::flags::Settings;
+
+/// What a member gives to its tenants.
+#[derive(Clone, Debug)]
+pub struct TenantSettings {
+    /// The ports for those that have one of their own.
+    pub ports: Option<RangeInclusive<u16>>,
+    /// Their budget of memory.
+    pub memory_bytes: u64,
+}
+
+impl TenantSettings {
+    pub fn settle(settings: &Settings) -> Result<TenantSettings, ConfigError> {
+        let memory = units::size::<{ 16 << 20 }, { 1 << 44 }>(settings.text("tenant-memory"));
+        let memory_bytes = memory.map_err(|problem| value_error("tenant-memory", problem))?;
+        let text = settings.text("tenant-ports").trim();
+        let wrong =
+            || value_error("tenant-ports", format!("{text:?} is not a range of ports: write it like 24000-24999"));
+        Ok(TenantSettings {
+            ports: (!text.is_empty()).then(|| range(text).ok_or_else(wrong)).transpose()?,
+            memory_bytes,
+        })
+    }
+}
+
+fn range(text: &str) -> Option<RangeInclusive<u16>> {
+    let (first, last) = text.split_once('-')?;
+    let (first, last) = (first.trim().parse().ok()?, last.trim().parse().ok()?);
+    (1..=last).contains(&first).then_some(first..=last)
+}

@@ -1,0 +1,172 @@
+//! Decides to which tenant a request belongs, and whether its client may use that one.
+//!
+//! A request that names a tenant in any way never reaches the default tenant. If it names several, it is refused, but for a
+//! certificate that the other tenant admits.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use http::{Request, Uri, header};
+use kontiki_net::Arrival;
+use kontiki_store::StoreError;
+use kontiki_store::tenants::{Host, Record, State, TenantError};
+use tonic::Status;
+
+use crate::errors;
+use crate::grpc::{Metadata, within};
+use crate::shared::Server;
+use crate::shared::tenant::Way;
+use crate::tenant_names::{in_certificate, in_host, in_path};
+
+/// Most connections of one tenant at a member. An API server of Kubernetes has about 60.
+const CONNECTIONS_MAX: usize = 2_000;
+
+/// What a request says about its tenant.
+#[derive(Debug)]
+pub(crate) struct Selection {
+    /// The ID of the tenant whose port it has come to.
+    port: Option<u64>,
+    /// The tenant of the client's certificate.
+    owner: Option<String>,
+    /// Tenants in host names and in the path.
+    names: Vec<String>,
+    way: Way,
+}
+
+impl Selection {
+    /// None for the default tenant. A tenant in the path is removed from it.
+    pub fn of<B>(port: Option<u64>, arrival: &Arrival, request: &mut Request<B>) -> Option<Box<Selection>> {
+        let owner = arrival.common_name.as_deref().and_then(in_certificate).map(|(tenant, _)| tenant);
+        let authority = match request.uri().authority() {
+            Some(authority) => Some(authority.as_str()),
+            None => request.headers().get(header::HOST).and_then(|host| host.to_str().ok()),
+        };
+        let hosts = [arrival.server_name.as_deref(), authority].map(|host| Some((host?, in_host(host?)?)));
+        let path = request.uri().path_and_query().and_then(|path| in_path(path.as_str()));
+        if port.is_none() && owner.is_none() && hosts == [None, None] && path.is_none() {
+            return None;
+        }
+        let way = match hosts.iter().flatten().next() {
+            _ if port.is_some() => Way::Port,
+            Some((host, _)) => Way::Host(host.split(':').next().unwrap_or(host).to_ascii_lowercase()),
+            None => Way::Plain,
+        };
+        let names = hosts
+            .iter()
+            .flatten()
+            .map(|(_, name)| name.to_ascii_lowercase())
+            .chain(path.map(|(name, _)| name.to_owned()));
+        let selection = Selection { port, owner: owner.map(str::to_owned), names: names.collect(), way };
+        let mut uri = request.uri().clone().into_parts();
+        if let Some((_, rest)) = path {
+            uri.path_and_query = rest.parse().ok();
+            *request.uri_mut() = Uri::from_parts(uri).unwrap_or_default();
+        }
+        Some(Box::new(selection))
+    }
+
+    /// The server of the tenant, when it is this call's turn.
+    pub async fn server(self, default: &Server, metadata: Option<&Metadata<'_>>) -> Result<Arc<Server>, Status> {
+        within(metadata.and_then(|metadata| metadata.timeout), async {
+            if let Some(conflict) = default.store.history_conflict().filter(|conflict| conflict.isolated) {
+                tracing::debug!(conflict.text, "refused the client of a tenant");
+                return Err(Status::unavailable("kontiki: this member is cut off from its cluster; use another one"));
+            }
+            let host = match default.store.tenants() {
+                Some(tenants) => tenants.host().await.map_err(errors::tenant)?,
+                None => None,
+            };
+            let host = host.ok_or_else(|| self.unknown())?;
+            let record = self.record(&host).await?;
+            let tenant = host.enter(record).await.map_err(errors::tenant)?;
+            let server = default.for_tenant(host, tenant, self.way);
+            let share = &server.tenant.as_ref().expect("it is the server of a tenant").share;
+            if share.admit().await { Ok(server) } else { Err(errors::store(StoreError::TooManyRequests)) }
+        })
+        .await
+    }
+
+    /// A tenant's certificate gets the same error for a tenant that does not exist and for one that it may not use.
+    fn unknown(&self) -> Status {
+        let name = self.names.first().or(self.owner.as_ref().filter(|_| self.port.is_none()));
+        match (&self.owner, name) {
+            (Some(owner), name) if name != Some(owner) || self.port.is_some() => Status::permission_denied(format!(
+                "kontiki: the certificate of the tenant {owner:?} may not use this one; `kontiki tenant set --admit` allows that"
+            )),
+            (_, Some(name)) => errors::tenant(TenantError::NotFound(name.clone())),
+            (_, None) => Status::not_found("kontiki: the tenant of this port is deleted"),
+        }
+    }
+
+    async fn record(&self, host: &Host) -> Result<Arc<Record>, Status> {
+        if let Some(record) = self.find(host).await? {
+            return Ok(record);
+        }
+        // The operator may have allowed it a moment ago, at another member.
+        host.catch_up().await.map_err(errors::tenant)?;
+        self.find(host).await?.ok_or_else(|| self.unknown())
+    }
+
+    async fn find(&self, host: &Host) -> Result<Option<Arc<Record>>, Status> {
+        let found = match (self.port, self.names.first().or(self.owner.as_ref())) {
+            (Some(id), _) => host.record(id).filter(|record| record.state == State::Serving && record.port.is_some()),
+            (None, Some(name)) => match host.find(name).await {
+                Ok(record) => Some(record),
+                Err(TenantError::NotFound(_)) => return Err(self.unknown()),
+                Err(error) => return Err(errors::tenant(error)),
+            },
+            (None, None) => unreachable!("a selection names a tenant"),
+        };
+        let admits = |record: &Arc<Record>| {
+            self.owner.as_ref().is_none_or(|owner| *owner == record.name || record.admits.contains(owner))
+        };
+        let Some(record) = found.filter(admits) else { return Ok(None) };
+        match self.names.iter().find(|name| **name != record.name) {
+            Some(other) => Err(Status::invalid_argument(format!(
+                "kontiki: the request is for the tenant {:?}, and also names {other:?}: correct its address",
+                record.name
+            ))),
+            None => Ok(Some(record)),
+        }
+    }
+}
+
+/// The numbers of connections by tenant, so that one tenant cannot take all.
+#[derive(Debug, Default)]
+pub(crate) struct TenantConnections(Mutex<BTreeMap<String, usize>>);
+
+/// Counts a connection until it is dropped.
+struct Counted(Arc<TenantConnections>, String);
+
+impl TenantConnections {
+    /// None if the tenant has too many.
+    pub fn enter(self: &Arc<TenantConnections>, port: Option<u64>, arrival: &Arrival) -> Option<Box<dyn Send>> {
+        let owner = arrival.common_name.as_deref().and_then(in_certificate).map(|(tenant, _)| tenant);
+        let name = owner.or_else(|| in_host(arrival.server_name.as_deref()?)).map(str::to_ascii_lowercase);
+        let Some(name) = name.or_else(|| port.map(|id| format!("#{id:x}"))) else { return Some(Box::new(())) };
+        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = counts.entry(name.clone()).or_default();
+        if *count == CONNECTIONS_MAX {
+            return None;
+        }
+        *count += 1;
+        if *count == CONNECTIONS_MAX {
+            tracing::warn!(
+                tenant = name,
+                most = CONNECTIONS_MAX,
+                "a tenant has as many connections as it may; new ones are closed"
+            );
+        }
+        Some(Box::new(Counted(Arc::clone(self), name)))
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        let mut counts = self.0.0.lock().unwrap_or_else(PoisonError::into_inner);
+        match counts.get_mut(&self.1) {
+            Some(count @ 2..) => *count -= 1,
+            Some(_) | None => drop(counts.remove(&self.1)),
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! The server of a tenant. It is the default tenant's with another store, so every call has one implementation.
+
+use std::sync::Arc;
+
+use kontiki_api::rpc;
+use kontiki_kv::{Member, Proposer};
+use kontiki_store::Store;
+use kontiki_store::tenants::{Host, Tenant};
+use tokio::sync::watch;
+
+use super::Server;
+use super::hashes::Hashes;
+use super::turns::Turns;
+use crate::metrics::Metrics;
+use crate::share::Share;
+use crate::tenant_names::HOST_LABEL;
+use crate::traffic::Traffic;
+
+/// How a client has reached its tenant. The addresses that it is told must lead there in the same way.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Way {
+    /// At the ordinary addresses: by its certificate, or by a path.
+    Plain,
+    /// By this host name, without a port.
+    Host(String),
+    /// By the tenant's own port.
+    Port,
+}
+
+/// The tenant of a call.
+pub(crate) struct Scope {
+    pub tenant: Tenant,
+    pub share: Arc<Share>,
+    way: Way,
+    host: Arc<Host>,
+    /// The default tenant, which knows the members.
+    cluster: Store,
+}
+
+/// What a tenant's calls share while it is open.
+struct Attachment {
+    share: Arc<Share>,
+    metrics: Arc<Metrics>,
+    turns: Arc<Turns>,
+    hashes: Arc<Hashes>,
+    traffic: Arc<Traffic>,
+    /// Always empty: these are about the connections between members.
+    remarks: watch::Sender<Vec<String>>,
+}
+
+impl Server {
+    /// A copy for one call to a tenant.
+    pub(crate) fn for_tenant(&self, host: Arc<Host>, tenant: Tenant, way: Way) -> Arc<Server> {
+        let limits = tenant.record.limits;
+        let own = tenant.attachment(|| {
+            let share = Arc::new(Share::new(limits));
+            let metrics = Arc::new(Metrics::new(self.metrics.extensive(), Arc::default()).spending(&share));
+            let turns = Arc::new(Turns::of_tenant());
+            Attachment {
+                share,
+                metrics,
+                turns,
+                hashes: Arc::default(),
+                traffic: Arc::default(),
+                remarks: Default::default(),
+            }
+        });
+        own.share.set_limits(limits);
+        let store = tenant.store().acting_for(Proposer::Anonymous);
+        Arc::new(Server {
+            metrics: Arc::clone(&own.metrics),
+            turns: Arc::clone(&own.turns),
+            hashes: Arc::clone(&own.hashes),
+            traffic: Arc::clone(&own.traffic),
+            refusals: own.remarks.clone(),
+            tenant_troubles: own.remarks.clone(),
+            leadership: store.leadership(),
+            cluster_id: tenant.record.id,
+            tenant: Some(Arc::new(Scope {
+                tenant,
+                share: Arc::clone(&own.share),
+                way,
+                host,
+                cluster: self.store.clone(),
+            })),
+            store,
+            ..self.clone()
+        })
+    }
+}
+
+impl Scope {
+    /// The members as a tenant's clients see them: with their IDs, which responses name, and nothing else of the cluster.
+    pub fn members(&self) -> Vec<rpc::Member> {
+        let record = &self.tenant.record;
+        let members = self.cluster.members();
+        let own = self.cluster.status().member_id;
+        let own_hosts: Vec<&str> = members.iter().filter(|it| it.id == own).flat_map(hosts).collect();
+        let urls = |member: &Member| match &self.way {
+            Way::Plain => member.client_urls.clone(),
+            Way::Port => record.port.map(|port| port_urls(&self.host, member, port)).unwrap_or_default(),
+            // If the name is made of this member's, the others have such names, too. Otherwise only this one is known to work.
+            Way::Host(name) if own_hosts.iter().any(|host| *name == host_name(&record.name, host)) => {
+                name_urls(member, &record.name)
+            }
+            Way::Host(name) => replace(member, |_, port| Some((name.clone(), port.to_owned()))),
+        };
+        let shown = |(member, number): (&Member, usize)| rpc::Member {
+            id: member.id,
+            name: format!("{}-{number}", record.name),
+            peer_urls: Vec::new(),
+            client_urls: urls(member),
+            is_learner: false,
+        };
+        members.iter().filter(|member| !member.is_learner && !member.name.is_empty()).zip(1..).map(shown).collect()
+    }
+}
+
+/// The scheme, the host and the port of a URL for TCP.
+fn split(url: &str) -> Option<(&str, &str, &str)> {
+    let (scheme, address) = url.split_once("://").filter(|(scheme, _)| scheme.starts_with("http"))?;
+    let (host, port) = address.trim_end_matches('/').rsplit_once(':')?;
+    Some((scheme, host, port))
+}
+
+fn hosts(member: &Member) -> impl Iterator<Item = &str> {
+    member.client_urls.iter().filter_map(|url| Some(split(url)?.1))
+}
+
+/// A member's URLs for clients with other hosts and ports.
+fn replace(member: &Member, change: impl Fn(&str, &str) -> Option<(String, String)>) -> Vec<String> {
+    let changed = |(scheme, host, port)| change(host, port).map(|(host, port)| format!("{scheme}://{host}:{port}"));
+    let mut urls: Vec<String> = member.client_urls.iter().filter_map(|url| split(url)).filter_map(changed).collect();
+    urls.dedup();
+    urls
+}
+
+fn host_name(tenant: &str, host: &str) -> String {
+    format!("{tenant}.{HOST_LABEL}.{host}").to_ascii_lowercase()
+}
+
+/// Where a member serves a tenant by its name. An IP address has no names below it.
+pub(crate) fn name_urls(member: &Member, tenant: &str) -> Vec<String> {
+    let is_address = |host: &str| host.starts_with('[') || host.parse::<std::net::Ipv4Addr>().is_ok();
+    replace(member, |host, port| (!is_address(host)).then(|| (host_name(tenant, host), port.to_owned())))
+}
+
+/// Where a member serves the tenant that has this position in the ranges of ports.
+pub(crate) fn port_urls(host: &Host, member: &Member, position: u16) -> Vec<String> {
+    let port = host.port_range(member.id).and_then(|mut ports| ports.nth(position.into()));
+    replace(member, |host, _| Some((host.to_owned(), port?.to_string())))
+}

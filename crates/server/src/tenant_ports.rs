@@ -1,0 +1,115 @@
+//! Listens on the ports of tenants, as the directory says.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_net::{ListenSocket, Listener, OpenConnections, Serving, Settings};
+use kontiki_store::tenants::Host;
+
+use crate::arrival::ListenerKind;
+use crate::endpoint::Endpoint;
+use crate::selection::TenantConnections;
+use crate::shared::Server;
+
+/// How often a port is tried again that cannot be opened, and the tenants are looked at for the status.
+const AGAIN: Duration = Duration::from_secs(2);
+
+/// How the ports of tenants are opened: like the member's own.
+pub(crate) struct Ports {
+    pub range: Option<RangeInclusive<u16>>,
+    /// Each address of the member, with a listener that has its settings for TLS.
+    models: BTreeMap<IpAddr, Box<dyn Fn(TcpListener) -> Listener + Send + Sync>>,
+    pub settings: Settings,
+    pub open: Arc<OpenConnections>,
+    pub connections: Arc<TenantConnections>,
+}
+
+impl Ports {
+    pub fn new(range: Option<RangeInclusive<u16>>, listeners: &[Listener], settings: Settings) -> Ports {
+        let mut ports =
+            Ports { range, models: BTreeMap::new(), settings, open: Arc::default(), connections: Arc::default() };
+        // If an address has ports with and without TLS, tenants get TLS.
+        for listener in listeners {
+            let ListenSocket::Tcp(socket) = &listener.socket else { continue };
+            let (Ok(address), tls) = (socket.local_addr(), listener.tls.clone()) else { continue };
+            if tls.is_some() || !ports.models.contains_key(&address.ip()) {
+                let model = move |socket| Listener { socket: ListenSocket::Tcp(socket), tls: tls.clone() };
+                ports.models.insert(address.ip(), Box::new(model));
+            }
+        }
+        ports
+    }
+
+    fn listen(&self, server: &Arc<Server>, port: u16, id: u64) -> io::Result<Serving> {
+        let mut serving = Serving::default();
+        for (address, model) in &self.models {
+            let listener = model(TcpListener::bind(SocketAddr::new(*address, port))?);
+            let (server, connections) = (Arc::clone(server), Arc::clone(&self.connections));
+            let endpoint = Box::new(Endpoint { server, kind: ListenerKind::Clients, tenant: Some(id), connections });
+            serving.listen(listener, self.settings, Arc::clone(&self.open), endpoint)?;
+        }
+        Ok(serving)
+    }
+
+    /// Runs for as long as the server. It also keeps what the member's status says about tenants.
+    pub async fn follow(self, server: Arc<Server>) {
+        let Some(tenants) = server.store.tenants() else { return };
+        let host = tenants.until_running().await;
+        while let Err(error) = host.announce_ports(self.range.clone()).await {
+            tracing::debug!(%error, "cannot announce the ports for tenants; trying again");
+            tokio::time::sleep(AGAIN / 10).await;
+        }
+        let (mut changes, mut next_look) = (host.changes(), tokio::time::Instant::now());
+        let (mut listening, mut failed) = (BTreeMap::<(u16, u64), Serving>::new(), BTreeSet::new());
+        loop {
+            changes.borrow_and_update();
+            let port = |position: u16| self.range.clone()?.nth(position.into());
+            let wanted: BTreeSet<(u16, u64)> =
+                host.ports().into_iter().filter_map(|(at, id)| Some((port(at)?, id))).collect();
+            // A port that goes to another tenant must be closed before it is opened again.
+            let gone: Vec<(u16, u64)> = listening.keys().filter(|key| !wanted.contains(key)).copied().collect();
+            for serving in gone.iter().filter_map(|key| listening.remove(key)) {
+                serving.end(Duration::ZERO).await;
+            }
+            failed.retain(|key| wanted.contains(key));
+            for key @ (port, id) in wanted {
+                if listening.contains_key(&key) {
+                    continue;
+                }
+                match self.listen(&server, port, id) {
+                    Ok(serving) => {
+                        listening.insert(key, serving);
+                        failed.remove(&key);
+                    }
+                    Err(error) if failed.insert(key) => {
+                        tracing::error!(port, %error, "cannot open the port of a tenant; trying again")
+                    }
+                    Err(_) => {}
+                }
+            }
+            if tokio::time::Instant::now() >= next_look {
+                next_look = tokio::time::Instant::now() + AGAIN;
+                server.tenant_troubles.send_replace(troubles(&host, failed.len()));
+            }
+            drop(tokio::time::timeout_at(next_look, changes.changed()).await);
+        }
+    }
+}
+
+fn troubles(host: &Host, closed_ports: usize) -> Vec<String> {
+    let (troubled, directory) = (host.figures().troubled, host.directory_replica().trouble);
+    let all = [
+        directory.map(|why| format!("kontiki: this member cannot read the directory of tenants, because {why}")),
+        (troubled > 0).then(|| {
+            format!("kontiki: this member cannot serve {troubled} of the tenants; `kontiki tenant list` shows why")
+        }),
+        (closed_ports > 0).then(|| {
+            format!("kontiki: this member cannot open {closed_ports} of the ports of tenants; its log says why")
+        }),
+    ];
+    all.into_iter().flatten().collect()
+}

@@ -1,0 +1,224 @@
+//! `/tenants`: creates, shows, changes and deletes tenants, for the administrators of the cluster. `docs/etcd/tenants.md` lists the
+//! requests. Errors look like those of the gateway.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{Method, Request, Response, StatusCode, header};
+use kontiki_kv::Member;
+use kontiki_net::Body;
+use kontiki_store::tenants::{Change, Host, Record, Replace, State, TenantError, check_name};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use tokio::sync::mpsc;
+use tonic::Status;
+
+use super::responses::json as json_response;
+use super::{gateway, gateway_error, health};
+use crate::access;
+use crate::errors;
+use crate::shared::Server;
+use crate::shared::tenant::{name_urls, port_urls};
+use crate::tenant_names::CERTIFICATE_PREFIX;
+
+/// How long a deleted tenant is kept unless the request says otherwise.
+const KEEP_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3_600);
+const BODY_BYTES_MAX: usize = 64 << 10;
+
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Undeletion {
+    name: Option<String>,
+}
+
+/// The parameters in a query.
+#[derive(Default)]
+struct Query {
+    keep_seconds: Option<u64>,
+    bump_revision: u64,
+    replace: bool,
+}
+
+impl Query {
+    /// A misspelled parameter must not be ignored: it may be the one that keeps the data.
+    fn read(query: &str) -> Result<Query, Status> {
+        let mut read = Query::default();
+        for pair in query.split('&').filter(|pair| !pair.is_empty()) {
+            let wrong = || {
+                Status::invalid_argument(format!(
+                    "{pair:?} is none of keep_seconds=N, bump_revision=N and replace=true"
+                ))
+            };
+            match pair.split_once('=').ok_or_else(wrong)? {
+                ("keep_seconds", seconds) => read.keep_seconds = Some(seconds.parse().map_err(|_| wrong())?),
+                ("bump_revision", by) => {
+                    read.bump_revision = by.parse().ok().filter(|by| *by < 1 << 60).ok_or_else(wrong)?
+                }
+                ("replace", switch) => read.replace = switch.parse().map_err(|_| wrong())?,
+                _ => return Err(wrong()),
+            }
+        }
+        Ok(read)
+    }
+
+    fn keep(&self) -> Duration {
+        self.keep_seconds.map_or(KEEP_DEFAULT, Duration::from_secs)
+    }
+}
+
+pub(super) async fn serve(server: &Arc<Server>, request: Request<Body>) -> Response<Body> {
+    match answer(server, request).await {
+        Ok(answer) => json_response(StatusCode::OK, answer.to_string()),
+        Err(status) => gateway_error::response(&status),
+    }
+}
+
+async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, Status> {
+    // A browser sends its certificate with the requests of any page.
+    if request.headers().contains_key(header::ORIGIN) {
+        return Err(Status::permission_denied("web pages may not use /tenants"));
+    }
+    server.until_caught_up().await?;
+    server.store.check_agreement().map_err(errors::store)?;
+    access::administrator(&server.called(access::caller(&request)), request.method(), request.uri().path()).await?;
+    let tenants = server.store.tenants().ok_or_else(|| Status::unimplemented("this member has no tenants"))?;
+    let (head, body) = request.into_parts();
+    let query = Query::read(head.uri.query().unwrap_or_default())?;
+    let path: Vec<&str> = head.uri.path().trim_end_matches('/').split('/').skip(2).collect();
+    let host = tenants.host().await.map_err(errors::tenant)?;
+    let existing = |name: &str| host.clone().ok_or_else(|| errors::tenant(TenantError::NotFound(name.to_owned())));
+    // Members of an earlier version would stop at the entry that founds the tenants.
+    let founded = async |name: &str| match host.clone() {
+        Some(host) => Ok(host),
+        None => {
+            check_name(name).map_err(errors::tenant)?;
+            health::check_that_all_know_tenants(server).await?;
+            tenants.found().await.map_err(errors::tenant)
+        }
+    };
+    let (host, record) = match (&head.method, &path[..]) {
+        (&Method::GET, []) => return list(server, host.as_deref()).await,
+        (&Method::GET, [name]) => {
+            let host = existing(name)?;
+            host.catch_up().await.map_err(errors::tenant)?;
+            (Arc::clone(&host), host.find(name).await)
+        }
+        (&Method::PUT, [name]) => {
+            let (change, host) = (read::<Change>(body).await?, founded(name).await?);
+            (Arc::clone(&host), host.create(name, &change).await)
+        }
+        (&Method::PATCH, [name]) => (existing(name)?, existing(name)?.set(name, &read(body).await?).await),
+        (&Method::DELETE, [name]) => (existing(name)?, existing(name)?.delete(name, query.keep()).await),
+        (&Method::POST, [name, "undelete"]) => {
+            let Undeletion { name: new_name } = read(body).await?;
+            (existing(name)?, existing(name)?.undelete(name, new_name.as_deref().unwrap_or(name)).await)
+        }
+        (&Method::PUT, [name, "snapshot"]) => {
+            let host = founded(name).await?;
+            let replace = if query.replace { Replace::Keeping(query.keep()) } else { Replace::No };
+            let upload = Upload(host.prepare_restore(name, replace).await.map_err(errors::tenant)?);
+            upload.receive(body).await?;
+            (Arc::clone(&host), host.restore(name, upload.0.clone(), query.bump_revision, replace).await)
+        }
+        (method, _) => return Err(Status::not_found(format!("there is no request {method} {}", head.uri.path()))),
+    };
+    let (record, members) = (record.map_err(errors::tenant)?, server.store.members());
+    if head.method != Method::GET {
+        tracing::info!(
+            tenant = record.name,
+            request = format!("{} {}", head.method, head.uri.path()),
+            "changed a tenant"
+        );
+    }
+    let mut shown = show(&host, &record, &members);
+    shown["endpoints"] = endpoints(&host, &record, &members);
+    shown["certificate"] = format!("{CERTIFICATE_PREFIX}{}", record.name).into();
+    shown["default_has_auth"] = server.store.auth_enabled().into();
+    shown["certificates_checked"] = head.extensions.get::<crate::arrival::CommonName>().is_some().into();
+    Ok(shown)
+}
+
+/// An empty body counts as an empty object.
+async fn read<T: DeserializeOwned + Default>(body: Body) -> Result<T, Status> {
+    let body = gateway::whole(body, BODY_BYTES_MAX).await?;
+    let read = if body.trim_ascii().is_empty() { Ok(T::default()) } else { serde_json::from_slice(&body) };
+    read.map_err(|error| Status::invalid_argument(format!("the body is wrong: {error}")))
+}
+
+async fn list(server: &Server, host: Option<&Host>) -> Result<Value, Status> {
+    let Some(host) = host else { return Ok(json!({ "tenants": [] })) };
+    host.catch_up().await.map_err(errors::tenant)?;
+    let (mut records, members) = (host.records(), server.store.members());
+    records.sort_by(|one, other| (&one.name, other.created_ms).cmp(&(&other.name, one.created_ms)));
+    Ok(json!({ "tenants": records.iter().map(|record| show(host, record, &members)).collect::<Vec<_>>() }))
+}
+
+/// A tenant's record, and what this member has of it. As in the gateway, IDs are texts.
+fn show(host: &Host, record: &Record, members: &[Member]) -> Value {
+    let replica = host.replica(record.id);
+    let (state, until_ms) = match record.state {
+        State::Serving => ("serving", None),
+        State::Restoring { until_ms } => ("restoring", Some(until_ms)),
+        State::Deleted { until_ms, .. } => ("deleted", Some(until_ms)),
+    };
+    let voters = members.iter().filter(|member| !member.is_learner).map(|member| member.id);
+    json!({
+        "name": record.name,
+        "id": format!("{:x}", record.id),
+        "state": state,
+        "created_ms": record.created_ms,
+        "until_ms": until_ms,
+        "port": record.port.is_some(),
+        "admits": record.admits,
+        "limits": record.limits,
+        "leader": members.iter().find(|member| Some(member.id) == replica.leader).map(|member| &member.name),
+        "moving": !voters.eq(replica.configuration.voters.iter().map(|id| id.0)),
+        "revision": replica.revision,
+        "bytes": replica.bytes,
+        "open": replica.is_open,
+        "recent_requests": replica.recent_requests,
+        "trouble": replica.trouble.or_else(|| replica.is_mending.then(|| "its replica is being repaired".to_owned())),
+    })
+}
+
+fn endpoints(host: &Host, record: &Record, members: &[Member]) -> Value {
+    let of_all = |urls: &dyn Fn(&Member) -> Vec<String>| -> Vec<String> {
+        members.iter().filter(|member| !member.is_learner).flat_map(urls).collect()
+    };
+    json!({
+        "by_certificate": of_all(&|member| member.client_urls.iter().filter(|url| url.starts_with("https:")).cloned().collect()),
+        "by_name": of_all(&|member| name_urls(member, &record.name)),
+        "by_port": of_all(&|member| record.port.map(|port| port_urls(host, member, port)).unwrap_or_default()),
+    })
+}
+
+/// The file of a snapshot that is being restored. Dropping this removes it.
+struct Upload(PathBuf);
+
+impl Upload {
+    async fn receive(&self, mut body: Body) -> Result<(), Status> {
+        use std::io::Write;
+        let (path, (sender, mut pieces)) = (self.0.clone(), mpsc::channel::<bytes::Bytes>(16));
+        let failed = |error| Status::resource_exhausted(format!("cannot write {}: {error}", self.0.display()));
+        let mut file = std::fs::File::create_new(path).map_err(failed)?;
+        let writer = tokio::task::spawn_blocking(move || {
+            std::iter::from_fn(|| pieces.blocking_recv()).try_for_each(|piece| file.write_all(&piece))
+        });
+        while let Some(piece) = body.next().await {
+            let piece = piece.map_err(|error| Status::cancelled(format!("the snapshot ended early: {error}")))?;
+            if sender.send(piece).await.is_err() {
+                break; // the writer has the reason
+            }
+        }
+        drop(sender);
+        writer.await.map_err(|_| errors::store(kontiki_store::StoreError::Stopped))?.map_err(failed)
+    }
+}
+
+impl Drop for Upload {
+    fn drop(&mut self) {
+        drop(std::fs::remove_file(&self.0)); // otherwise after the next start
+    }
+}

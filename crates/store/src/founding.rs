@@ -1,0 +1,55 @@
+//! The one fact about tenants that the default tenant's log has: that the cluster has a directory of tenants, and with which members
+//! that group began. All members must agree on this, or the group could be founded twice.
+//!
+//! The fact is no row of the state. A checkpoint has it behind its configuration, which a restore replaces. So a cluster that is
+//! restored from a snapshot of the default tenant does not list tenants whose data it lacks.
+
+use std::sync::Arc;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use kontiki_engine::{COMMAND, decode_configuration, encode_configuration};
+use kontiki_raft::Configuration;
+
+/// Follows the member and the token of an entry, where a command would begin with its version.
+const FOUNDING: u8 = 0x81;
+/// The member and the token.
+const HEADER_BYTES: usize = 16;
+/// Ends the bytes of a checkpoint that has founders. A configuration ends with a number below 1,000.
+const MAGIC: &[u8; 8] = b"tenants1";
+
+/// The payload of the entry. Only the first one in the log counts.
+pub(crate) fn encode_entry(member: u64, token: u64, founders: &Configuration) -> Bytes {
+    let mut out = BytesMut::new();
+    out.put_u8(COMMAND);
+    out.put_u64_le(member);
+    out.put_u64_le(token);
+    out.put_u8(FOUNDING);
+    encode_configuration(founders, &mut out);
+    out.freeze()
+}
+
+/// The founders in an entry without the engine's tag. None for other entries.
+pub(crate) fn decode_entry(command: &[u8]) -> Option<Configuration> {
+    decode_configuration(command.get(HEADER_BYTES..)?.strip_prefix(&[FOUNDING])?)
+}
+
+/// What a checkpoint keeps beside the state. Without founders it is the configuration alone, as earlier versions expect.
+pub(crate) fn encode_checkpoint(configuration: &Configuration, founders: Option<&Configuration>) -> Bytes {
+    let mut out = BytesMut::new();
+    encode_configuration(configuration, &mut out);
+    if let Some(founders) = founders {
+        let begin = out.len() as u64;
+        encode_configuration(founders, &mut out);
+        out.put_u64_le(begin);
+        out.put_slice(MAGIC);
+    }
+    out.freeze()
+}
+
+/// The configuration and the founders. None if the bytes are malformed.
+pub(crate) fn decode_checkpoint(bytes: &[u8]) -> Option<(Configuration, Option<Arc<Configuration>>)> {
+    let Some(bytes) = bytes.strip_suffix(MAGIC) else { return Some((decode_configuration(bytes)?, None)) };
+    let (both, begin) = bytes.split_last_chunk()?;
+    let (configuration, founders) = both.split_at_checked(usize::try_from(u64::from_le_bytes(*begin)).ok()?)?;
+    Some((decode_configuration(configuration)?, Some(Arc::new(decode_configuration(founders)?))))
+}

@@ -1,0 +1,446 @@
+//! Creates, changes and deletes tenants. Each change is planned with this member's catalog, and made by a transaction in the
+//! directory that fails if the catalog was stale. It is then planned again.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_kv::{
+    Command, Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeyRange, PutRequest, Reply, RequestOp,
+    TxnRequest,
+};
+use kontiki_world::before;
+use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
+
+use super::error::TenantError;
+use super::follower::UPLOAD;
+use super::host::Host;
+use super::record::{Catalog, Key, Limits, Record, State, check_name};
+use crate::error::StoreError;
+use crate::snapshot_file::{SnapshotError, SnapshotFile};
+
+/// Most tenants of a cluster, including deleted ones.
+const TENANTS_MAX: usize = 100_000;
+/// Most tenants that one admits.
+const ADMITS_MAX: usize = 100;
+/// An unfinished restore is removed after this time.
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
+/// A restore is served when all voters have it, or when a majority has had it for this long.
+const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_millis(20);
+const PURGE_EVERY: Duration = Duration::from_secs(1);
+
+/// Settings of a tenant. What is left out stays as it is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[allow(missing_docs, reason = "the others are the fields of `Record` and `Limits`")]
+pub struct Change {
+    /// Whether it has a port of its own.
+    pub port: Option<bool>,
+    pub admits: Option<BTreeSet<String>>,
+    pub quota_bytes: Option<u64>,
+    pub requests_per_second: Option<u32>,
+    pub bytes_per_second: Option<u64>,
+    pub cpu_percent: Option<u32>,
+    pub watches: Option<u32>,
+}
+
+/// What a restore does if its name is taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Replace {
+    /// It fails.
+    No,
+    /// It takes over the name, the port and the settings. The former tenant is deleted, and kept for this long.
+    Keeping(Duration),
+}
+
+/// A transaction in the directory.
+#[derive(Default)]
+struct Plan(TxnRequest);
+
+impl Plan {
+    /// The key must have this revision. Zero means that it does not exist.
+    fn expect(&mut self, key: &Key, revision: i64) {
+        let range = KeyRange { key: key.bytes(), ..KeyRange::default() };
+        self.0.compare.push(Compare {
+            range,
+            result: CompareResult::Equal,
+            target: CompareTarget::ModRevision(revision),
+        });
+    }
+
+    fn put(&mut self, key: &Key, value: &impl Serialize) {
+        let value = serde_json::to_vec(value).expect("these are numbers and texts").into();
+        self.0.success.push(RequestOp::Put(PutRequest { key: key.bytes(), value, ..PutRequest::default() }));
+    }
+
+    fn delete(&mut self, key: &Key) {
+        let range = KeyRange { key: key.bytes(), ..KeyRange::default() };
+        self.0.success.push(RequestOp::DeleteRange(DeleteRangeRequest { range, prev_kv: false }));
+    }
+
+    /// Writes a record that had this revision.
+    fn write(&mut self, record: &Record, revision: i64) {
+        self.expect(&Key::Tenant(record.id), revision);
+        self.put(&Key::Tenant(record.id), record);
+    }
+
+    /// Serves a tenant under its name, which must be free.
+    fn claim_name(&mut self, catalog: &Catalog, record: &Record) -> Result<(), TenantError> {
+        if catalog.names.contains_key(&record.name) {
+            return Err(TenantError::Exists(record.name.clone()));
+        }
+        self.expect(&Key::Name(record.name.clone()), 0);
+        self.put(&Key::Name(record.name.clone()), &record.id);
+        Ok(())
+    }
+}
+
+fn named(catalog: &Catalog, name: &str) -> Result<(Record, i64), TenantError> {
+    let (record, revision) = catalog.named(name).ok_or_else(|| TenantError::NotFound(name.to_owned()))?;
+    Ok((Record::clone(record), *revision))
+}
+
+impl Host {
+    fn time_of_day_ms(&self, ahead: Duration) -> u64 {
+        let ahead = u64::try_from(ahead.as_millis()).unwrap_or(u64::MAX);
+        self.site.surroundings.clock.time_of_day_ms().saturating_add(ahead)
+    }
+
+    fn deleted(&self, keep: Duration) -> State {
+        State::Deleted { since_ms: self.time_of_day_ms(Duration::ZERO), until_ms: self.time_of_day_ms(keep) }
+    }
+
+    /// Plans and makes a change until it succeeds. Returns when the catalog shows it.
+    async fn transact<T>(
+        &self,
+        plan: impl Fn(&Catalog, &mut Plan) -> Result<T, TenantError>,
+    ) -> Result<T, TenantError> {
+        let deadline = self.site.now() + self.site.template.request_timeout;
+        loop {
+            self.catch_up().await?;
+            let mut planned = Plan::default();
+            let result = plan(&self.catalog(), &mut planned)?;
+            let applied = self.directory().await?.store.propose(Command::Txn(planned.0)).await?;
+            if matches!(applied.reply, Reply::Txn(reply) if reply.succeeded) {
+                return self.until_seen(applied.revision).await.map(|()| result);
+            }
+            if self.site.now() > deadline {
+                return Err(StoreError::Timeout.into());
+            }
+        }
+    }
+
+    fn new_record(&self, name: &str, founders: Vec<(u64, Option<u64>)>) -> Result<Record, TenantError> {
+        check_name(name)?;
+        if self.catalog().records.len() >= TENANTS_MAX {
+            return Err(TenantError::Invalid(format!(
+                "a cluster can have {TENANTS_MAX} tenants, including deleted ones"
+            )));
+        }
+        Ok(Record {
+            // Far from the numbers of the default tenant, the directory and the engines themselves.
+            id: self.site.surroundings.entropy.draw() >> 2 | 1 << 62,
+            name: name.to_owned(),
+            created_ms: self.time_of_day_ms(Duration::ZERO),
+            state: State::Serving,
+            port: None,
+            admits: BTreeSet::new(),
+            limits: Limits::default(),
+            founders,
+            is_restored: false,
+        })
+    }
+
+    fn change(
+        &self,
+        record: &mut Record,
+        change: &Change,
+        catalog: &Catalog,
+        plan: &mut Plan,
+    ) -> Result<(), TenantError> {
+        let before = record.limits;
+        record.limits = Limits {
+            quota_bytes: change.quota_bytes.or(before.quota_bytes),
+            requests_per_second: change.requests_per_second.unwrap_or(before.requests_per_second),
+            bytes_per_second: change.bytes_per_second.unwrap_or(before.bytes_per_second),
+            cpu_percent: change.cpu_percent.unwrap_or(before.cpu_percent),
+            watches: change.watches.unwrap_or(before.watches),
+        };
+        if let Some(admits) = &change.admits {
+            if admits.len() > ADMITS_MAX {
+                return Err(TenantError::Invalid(format!("a tenant can admit {ADMITS_MAX} others")));
+            }
+            // A misspelled name would admit whoever gets it later.
+            if let Some(unknown) = admits.difference(&record.admits).find(|name| !catalog.names.contains_key(*name)) {
+                return Err(TenantError::Invalid(format!("there is no tenant {unknown:?} to admit: create it first")));
+            }
+            record.admits.clone_from(admits);
+        }
+        match (change.port, record.port) {
+            (Some(true), None) => {
+                let port = self.free_port(catalog)?;
+                plan.expect(&Key::Port(port), 0);
+                plan.put(&Key::Port(port), &record.id);
+                plan.put(&Key::LastPort, &port);
+                record.port = Some(port);
+            }
+            (Some(false), Some(port)) => {
+                plan.delete(&Key::Port(port));
+                record.port = None;
+            }
+            (Some(true), Some(_)) | (Some(false), None) | (None, _) => {}
+        }
+        Ok(())
+    }
+
+    /// Ports are given out in turn, so that a forgotten client of a former tenant does not soon reach a new one.
+    fn free_port(&self, catalog: &Catalog) -> Result<u16, TenantError> {
+        let voters = self.roster.borrow().configuration.voters.clone();
+        let count = |id: &kontiki_raft::NodeId| catalog.port_ranges.get(&id.0).map_or(0, |ports| ports.len());
+        let count = voters.iter().map(count).min().unwrap_or(0);
+        if count == 0 {
+            let what = "a tenant can have a port only if every member has a range of them: start all with --tenant-ports FIRST-LAST";
+            return Err(TenantError::Invalid(what.to_owned()));
+        }
+        let first = catalog.last_port.map_or(0, |last| usize::from(last) + 1);
+        let mut ports = (first..first + count).filter_map(|port| u16::try_from(port % count).ok());
+        let full =
+            || TenantError::Invalid(format!("all {count} ports of --tenant-ports are taken, by deleted tenants too"));
+        ports.find(|port| !catalog.ports.contains_key(port)).ok_or_else(full)
+    }
+
+    /// Announces this member's range of ports.
+    ///
+    /// # Errors
+    /// If the directory has no quorum.
+    pub async fn announce_ports(&self, ports: Option<RangeInclusive<u16>>) -> Result<(), TenantError> {
+        let own = self.site.identity.member_id;
+        self.catch_up().await?;
+        if self.port_range(own) == ports {
+            return Ok(());
+        }
+        self.transact(|_, plan| {
+            match &ports {
+                Some(ports) => plan.put(&Key::Ports(own), &(ports.start(), ports.end())),
+                None => plan.delete(&Key::Ports(own)),
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Right after the founding, the members have not announced their ports yet.
+    async fn await_ports(&self, change: &Change) -> Option<tokio::sync::MutexGuard<'_, ()>> {
+        change.port.filter(|wanted| *wanted)?;
+        let turn = self.port_turn.lock().await;
+        let deadline = self.site.now() + 2 * self.site.template.election_timeout;
+        while self.free_port(&self.catalog()).is_err() && self.site.now() < deadline {
+            self.site.sleep(POLL).await;
+        }
+        Some(turn)
+    }
+
+    /// Creates a tenant. Returns when it has a leader, or should have had one.
+    ///
+    /// # Errors
+    /// If the name is taken, if a setting is wrong, or if the directory has no quorum.
+    pub async fn create(&self, name: &str, change: &Change) -> Result<Arc<Record>, TenantError> {
+        self.catch_up().await?;
+        let new = self.new_record(name, self.founders())?;
+        let turn = self.await_ports(change).await;
+        let record = self
+            .transact(|catalog, plan| {
+                let mut record = new.clone();
+                plan.claim_name(catalog, &record)?;
+                self.change(&mut record, change, catalog, plan)?;
+                plan.write(&record, 0);
+                Ok(record)
+            })
+            .await?;
+        drop(turn);
+        let deadline = self.site.now() + self.site.template.request_timeout / 2;
+        while let Some(slot) = self.slot(record.id) {
+            let changed = slot.changed.notified();
+            let is_led = slot.shared().replica.leader.is_some();
+            if is_led || before(&*self.site.surroundings.clock, deadline, changed).await.is_none() {
+                break;
+            }
+        }
+        Ok(Arc::new(record))
+    }
+
+    /// Changes the settings of a tenant.
+    ///
+    /// # Errors
+    /// If there is none, if a setting is wrong, or if the directory has no quorum.
+    pub async fn set(&self, name: &str, change: &Change) -> Result<Arc<Record>, TenantError> {
+        let _turn = self.await_ports(change).await;
+        self.transact(|catalog, plan| {
+            let (mut record, revision) = named(catalog, name)?;
+            self.change(&mut record, change, catalog, plan)?;
+            plan.write(&record, revision);
+            Ok(Arc::new(record))
+        })
+        .await
+    }
+
+    /// Stops serving a tenant. Its name is free at once, and its data is removed after `keep`.
+    ///
+    /// # Errors
+    /// If there is none, or if the directory has no quorum.
+    pub async fn delete(&self, name: &str, keep: Duration) -> Result<Arc<Record>, TenantError> {
+        self.transact(|catalog, plan| {
+            let (record, revision) = named(catalog, name)?;
+            let record = Record { state: self.deleted(keep), ..record };
+            plan.write(&record, revision);
+            plan.delete(&Key::Name(record.name.clone()));
+            // Whoever gets the name next must not inherit what it was allowed.
+            for (other, revision) in
+                catalog.records.values().filter(|(other, _)| other.admits.contains(name) && other.id != record.id)
+            {
+                let mut other = Record::clone(other);
+                other.admits.remove(name);
+                plan.write(&other, *revision);
+            }
+            Ok(Arc::new(record))
+        })
+        .await
+    }
+
+    /// Serves the tenant again that was deleted last with this name, perhaps under another one.
+    ///
+    /// # Errors
+    /// If there is none, if the name is taken, or if the directory has no quorum.
+    pub async fn undelete(&self, name: &str, new_name: &str) -> Result<Arc<Record>, TenantError> {
+        check_name(new_name)?;
+        self.transact(|catalog, plan| {
+            let deleted = catalog.records.values().filter_map(|(record, revision)| match record.state {
+                State::Deleted { since_ms, .. } if record.name == name => Some((since_ms, record, *revision)),
+                State::Deleted { .. } | State::Serving | State::Restoring { .. } => None,
+            });
+            let last = deleted.max_by_key(|(since_ms, _, revision)| (*since_ms, *revision));
+            let (_, record, revision) = last.ok_or_else(|| TenantError::NotDeleted(name.to_owned()))?;
+            let record = Record { name: new_name.to_owned(), state: State::Serving, ..Record::clone(record) };
+            plan.claim_name(catalog, &record)?;
+            plan.write(&record, revision);
+            Ok(Arc::new(record))
+        })
+        .await
+    }
+
+    /// Checks what can be checked before the snapshot of a restore is received. Returns a path for that file, which the caller
+    /// must remove.
+    ///
+    /// # Errors
+    /// If the name is wrong or taken, or if the directory has no quorum.
+    pub async fn prepare_restore(&self, name: &str, replace: Replace) -> Result<PathBuf, TenantError> {
+        check_name(name)?;
+        self.catch_up().await?;
+        if replace == Replace::No && self.catalog().names.contains_key(name) {
+            return Err(TenantError::Exists(name.to_owned()));
+        }
+        Ok(self.site.dir.join(format!("{:016x}{UPLOAD}", self.site.surroundings.entropy.draw())))
+    }
+
+    /// Makes a tenant of a snapshot file. Its group begins with this member alone, and is served when the others have a copy.
+    ///
+    /// # Errors
+    /// If the snapshot is damaged, or as for [`Host::create`].
+    pub async fn restore(
+        &self,
+        name: &str,
+        file: PathBuf,
+        bump_revision: u64,
+        replace: Replace,
+    ) -> Result<Arc<Record>, TenantError> {
+        let own = (self.site.identity.member_id, Some(self.site.identity.incarnation.0));
+        let state = State::Restoring { until_ms: self.time_of_day_ms(RESTORE_TIMEOUT) };
+        let new = Record { state, is_restored: true, ..self.new_record(name, vec![own])? };
+        let (mut files, founders, (sender, unpacked)) =
+            (self.site.files(new.id), Arc::new(new.founders()), oneshot::channel());
+        // This may take minutes, so it does not take one of the workers.
+        (self.site.surroundings.aside)(Box::new(move || {
+            let restored = SnapshotFile::open(&file, true, &mut |_| ())
+                .and_then(|file| files.restore(&file, &founders, bump_revision));
+            let has_failed = restored.is_err();
+            if sender.send(restored).is_err() || has_failed {
+                files.delete();
+            }
+        }));
+        let unpacked: Result<(), SnapshotError> = unpacked.await.map_err(|_| StoreError::Stopped)?;
+        unpacked?;
+        self.transact(|_, plan| {
+            plan.write(&new, 0);
+            Ok(())
+        })
+        .await?;
+        self.until_copied(&new).await?;
+        self.transact(|catalog, plan| {
+            let (record, revision) =
+                catalog.records.get(&new.id).ok_or_else(|| TenantError::NotFound(name.to_owned()))?;
+            let mut record = Record { state: State::Serving, ..Record::clone(record) };
+            match (named(catalog, name), replace) {
+                (Ok((former, revision)), Replace::Keeping(keep)) => {
+                    (record.port, record.limits) = (former.port, former.limits);
+                    record.admits.clone_from(&former.admits);
+                    plan.write(&Record { state: self.deleted(keep), port: None, ..former }, revision);
+                    plan.put(&Key::Name(record.name.clone()), &record.id);
+                    record.port.into_iter().for_each(|port| plan.put(&Key::Port(port), &record.id));
+                }
+                (Ok(_), Replace::No) | (Err(_), _) => plan.claim_name(catalog, &record)?,
+            }
+            plan.write(&record, *revision);
+            Ok(Arc::new(record))
+        })
+        .await
+    }
+
+    async fn until_copied(&self, record: &Record) -> Result<(), TenantError> {
+        let mut majority_since = None;
+        loop {
+            let slot = self.slot(record.id).ok_or_else(|| TenantError::NotFound(record.name.clone()))?;
+            let replica = slot.shared().replica.clone();
+            if let Some(trouble) = replica.trouble {
+                return Err(TenantError::Unavailable(trouble));
+            }
+            let voters = self.founders();
+            let copies =
+                voters.iter().filter(|(id, _)| replica.configuration.is_voter(kontiki_raft::NodeId(*id))).count();
+            let now = self.site.now();
+            if copies == voters.len()
+                || 2 * copies > voters.len() && now > *majority_since.get_or_insert(now) + STRAGGLER_TIMEOUT
+            {
+                return Ok(());
+            }
+            self.site.sleep(POLL).await;
+        }
+    }
+
+    /// Removes tenants whose time is over, while this member leads the directory. Runs for as long as the host does.
+    pub(super) async fn purge(self: Arc<Host>) {
+        loop {
+            self.site.sleep(PURGE_EVERY).await;
+            let now = self.time_of_day_ms(Duration::ZERO);
+            let is_over = |record: &Record| record.expiry_ms().is_some_and(|expiry| expiry <= now);
+            let leads = self.directory_replica().leader == Some(self.site.identity.member_id);
+            if !leads || !self.catalog().records.values().any(|(record, _)| is_over(record)) {
+                continue;
+            }
+            let purged = self.transact(|catalog, plan| {
+                for (record, revision) in catalog.records.values().filter(|(record, _)| is_over(record)).take(1_000) {
+                    plan.expect(&Key::Tenant(record.id), *revision);
+                    plan.delete(&Key::Tenant(record.id));
+                    record.port.into_iter().for_each(|port| plan.delete(&Key::Port(port)));
+                }
+                Ok(())
+            });
+            if let Err(error) = purged.await {
+                tracing::debug!(%error, "cannot remove deleted tenants; trying again");
+            }
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! Why a tenant cannot be used or changed.
+
+use crate::error::StoreError;
+use crate::snapshot_file::SnapshotError;
+
+/// Why a tenant cannot be used or changed.
+#[derive(Debug, thiserror::Error)]
+pub enum TenantError {
+    /// No tenant of this name is served.
+    #[error("there is no tenant {0:?}")]
+    NotFound(String),
+    /// No deleted tenant has this name.
+    #[error("there is no deleted tenant {0:?} that could be brought back")]
+    NotDeleted(String),
+    /// The name is taken.
+    #[error("the tenant {0:?} exists already")]
+    Exists(String),
+    /// The request is wrong. The text says how.
+    #[error("{0}")]
+    Invalid(String),
+    /// This member cannot serve the tenant now.
+    #[error("this member cannot serve the tenant now, because {0}; use another member")]
+    Unavailable(String),
+    /// The snapshot cannot be restored.
+    #[error(transparent)]
+    Snapshot(#[from] SnapshotError),
+    /// The store has failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+impl From<kontiki_kv::Failure> for TenantError {
+    fn from(failure: kontiki_kv::Failure) -> TenantError {
+        TenantError::Store(failure.into())
+    }
+}

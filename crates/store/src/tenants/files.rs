@@ -1,0 +1,212 @@
+//! The directory of one tenant: its state file and, while that is closed, a note of what it contains. With the note, a member starts
+//! without opening the states of dormant tenants.
+//!
+//! The note is removed, durably, before the state is opened or replaced. So a note that exists is true. One that is missing or
+//! torn only means that the state is opened at the next start.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+
+use bytes::{Buf, BufMut, BytesMut};
+use kontiki_engine::{FIRST_STATE, decode_configuration, encode_configuration};
+use kontiki_kv::{Kv, KvError, Options as KvOptions, Refounding};
+use kontiki_raft::{Configuration, Index, LogPosition, SnapshotMeta, Term};
+use kontiki_world::data_dir::read_file;
+use kontiki_world::{DirectoryLock, Disk, OpenMode};
+
+use crate::data_dir::StateDir;
+use crate::founding::encode_checkpoint;
+use crate::snapshot_file::{SnapshotError, SnapshotFile, unpack};
+
+const NOTE: &str = "dormant";
+const MAGIC: &[u8; 8] = b"dormant1";
+const NOTE_BYTES_MAX: u64 = 64 << 10;
+
+/// What a closed state contains.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Note {
+    pub meta: SnapshotMeta,
+    pub revision: i64,
+    pub bytes: u64,
+    /// True if a leader must open it, because time changes it.
+    pub has_duties: bool,
+}
+
+impl Note {
+    /// The note of a replica without a state.
+    pub fn empty() -> Note {
+        let meta = SnapshotMeta { position: LogPosition::START, configuration: Arc::default() };
+        Note { meta, revision: 0, bytes: 0, has_duties: false }
+    }
+
+    fn encode(&self) -> BytesMut {
+        let mut out = BytesMut::from(&MAGIC[..]);
+        let LogPosition { index, term } = self.meta.position;
+        for number in [index.0, term.0, self.revision.cast_unsigned(), self.bytes, self.has_duties.into()] {
+            out.put_u64_le(number);
+        }
+        encode_configuration(&self.meta.configuration, &mut out);
+        out.put_u32_le(crc32c::crc32c(&out));
+        out
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Note> {
+        let (content, sum) = bytes.split_last_chunk()?;
+        let mut rest = content.strip_prefix(MAGIC).filter(|_| crc32c::crc32c(content) == u32::from_le_bytes(*sum))?;
+        let mut number = || rest.try_get_u64_le().ok();
+        let position = LogPosition { index: Index(number()?), term: Term(number()?) };
+        let (revision, bytes, has_duties) = (number()?.cast_signed(), number()?, number()? != 0);
+        let meta = SnapshotMeta { position, configuration: Arc::new(decode_configuration(rest)?) };
+        Some(Note { meta, revision, bytes, has_duties })
+    }
+}
+
+/// Why a state is not open.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum OpenError {
+    #[error("its state is still being closed")]
+    Busy,
+    #[error("its state is missing or damaged: {0}")]
+    Damaged(String),
+    /// It may work later, as with too many open files.
+    #[error("its state cannot be opened: {0}")]
+    Failed(String),
+}
+
+impl From<io::Error> for OpenError {
+    fn from(error: io::Error) -> OpenError {
+        let text = error.to_string();
+        if error.kind() == io::ErrorKind::NotFound { OpenError::Damaged(text) } else { OpenError::Failed(text) }
+    }
+}
+
+impl From<KvError> for OpenError {
+    fn from(error: KvError) -> OpenError {
+        if error.is_damage() { OpenError::Damaged(error.to_string()) } else { OpenError::Failed(error.to_string()) }
+    }
+}
+
+/// The files of a tenant. One thread at a time works on them.
+#[derive(Debug)]
+pub(super) struct Files {
+    disk: Arc<dyn Disk>,
+    dir: PathBuf,
+    /// For everything but the open state.
+    pub state: StateDir,
+    /// Alive while anything reads the state that was opened last. redb writes when it closes, so no second one may be open.
+    instance: Weak<DirectoryLock>,
+    /// Grows when the state is replaced, so that work which was planned before is dropped.
+    pub generation: u64,
+}
+
+impl Files {
+    /// Touches no file. `parent` is the directory of all tenants.
+    pub fn new(disk: Arc<dyn Disk>, parent: &StateDir, dir: PathBuf) -> Files {
+        let state = parent.sibling(dir.clone(), Arc::new(DirectoryLock::unshared(&dir)));
+        Files { disk, dir, state, instance: Weak::new(), generation: 0 }
+    }
+
+    pub fn has_state(&self) -> io::Result<bool> {
+        self.disk.exists(&self.state.current())
+    }
+
+    pub fn read_note(&self) -> Option<Note> {
+        Note::decode(&read_file(&*self.disk, &self.dir.join(NOTE), NOTE_BYTES_MAX).ok()?)
+    }
+
+    /// The state must be durable. The note need not be.
+    pub fn write_note(&self, note: &Note) {
+        let file = self.disk.open(&self.dir.join(NOTE), OpenMode::New);
+        if let Err(error) = file.and_then(|file| file.write_all_at(&note.encode(), 0)) {
+            tracing::debug!(dir = %self.dir.display(), %error, "cannot write the note of a dormant tenant");
+        }
+    }
+
+    fn remove_note(&self) -> io::Result<()> {
+        match self.disk.remove(&self.dir.join(NOTE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        }
+    }
+
+    /// Opens the state. Its checkpoints must use the directory that is returned with it.
+    pub fn open(&mut self, options: KvOptions) -> Result<(Kv, StateDir), OpenError> {
+        if self.instance.strong_count() > 0 {
+            return Err(OpenError::Busy);
+        }
+        let instance = Arc::new(DirectoryLock::unshared(&self.dir));
+        self.instance = Arc::downgrade(&instance);
+        let state = self.state.sibling(self.dir.clone(), instance);
+        self.remove_note()?;
+        Ok((Kv::open(state.open_existing()?, options)?, state))
+    }
+
+    /// Creates the directory of a replica that will receive its state.
+    pub fn create_empty(&self) -> io::Result<()> {
+        self.disk.create_dir_all(&self.dir)
+    }
+
+    /// Creates a first state without keys, in place of what an interrupted attempt has left.
+    pub fn create(&self, founders: &Arc<Configuration>, options: KvOptions) -> Result<Note, OpenError> {
+        self.disk.clear_dir(&self.dir)?;
+        self.create_empty()?;
+        let mut kv = Kv::open(self.state.open_current()?, options)?;
+        kv.skip(FIRST_STATE.index.0, FIRST_STATE.term.0);
+        let checkpoint = kv.begin_checkpoint(encode_checkpoint(founders, None)).expect("an entry was applied");
+        drop(kv.finish_checkpoint(checkpoint.run()?));
+        let meta = SnapshotMeta { position: FIRST_STATE, configuration: Arc::clone(founders) };
+        let note = Note { meta, revision: kv.revision(), bytes: kv.size(), has_duties: false };
+        drop(kv);
+        self.write_note(&note);
+        Ok(note)
+    }
+
+    /// Makes a snapshot the first state.
+    pub fn restore(
+        &self,
+        snapshot: &SnapshotFile,
+        founders: &Arc<Configuration>,
+        bump_revision: u64,
+    ) -> Result<(), SnapshotError> {
+        let io = |source| SnapshotError::Io { action: "write to", path: self.dir.clone(), source };
+        self.create_empty().map_err(io)?;
+        let refounding = Refounding { opaque: encode_checkpoint(founders, None), bump_revision };
+        let revision = unpack(snapshot, &refounding, &self.state)?.revision;
+        let rewound =
+            kontiki_kv::rewind(self.state.open_existing().map_err(io)?, (FIRST_STATE.index.0, FIRST_STATE.term.0));
+        rewound.map_err(|source| SnapshotError::Kv { path: self.state.current(), source })?;
+        let meta = SnapshotMeta { position: FIRST_STATE, configuration: Arc::clone(founders) };
+        self.write_note(&Note { meta, revision, bytes: snapshot.bytes(), has_duties: true });
+        Ok(())
+    }
+
+    /// Begins to replace the state. Whoever still reads the old one keeps a file without a name.
+    fn retire(&mut self) -> io::Result<()> {
+        self.generation += 1;
+        self.instance = Weak::new();
+        self.create_empty()?;
+        self.remove_note()?;
+        self.disk.sync_dir(&self.dir)
+    }
+
+    /// Makes the snapshot that was received the state.
+    pub fn install(&mut self) -> io::Result<()> {
+        self.retire()?;
+        self.state.install_incoming().map(drop)
+    }
+
+    /// Renames a damaged state.
+    pub fn set_aside(&mut self) -> io::Result<()> {
+        self.retire()?;
+        if self.has_state()? { self.state.set_aside() } else { Ok(()) }
+    }
+
+    /// Removes everything. What stays after an error is removed after the next start.
+    pub fn delete(&mut self) {
+        self.generation += 1;
+        if let Err(error) = self.disk.clear_dir(&self.dir) {
+            tracing::warn!(dir = %self.dir.display(), %error, "cannot remove the files of a tenant");
+        }
+    }
+}

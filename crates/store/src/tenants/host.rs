@@ -1,0 +1,436 @@
+//! The tenants of one member: their engine, and the way from a name to a store.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
+use std::time::Duration;
+
+use kontiki_engine::{Engine, Event, GroupStart, Inbox, Orders, Timings};
+use kontiki_log::Log;
+use kontiki_raft::{Configuration, GroupId, Incarnation, Index, NodeId};
+use kontiki_world::{DirectoryLock, OpenMode, before};
+use tokio::sync::watch;
+
+use super::error::TenantError;
+use super::machine::TenantMachine;
+use super::membership::Roster;
+use super::record::{Catalog, DIRECTORY, Record, State};
+use super::site::{SharedEngine, Site, Spawn, Template};
+use super::slot::{Active, Replica, Session, Slot};
+use crate::auth;
+use crate::data_dir::{Identity, StateDir, log_identity};
+use crate::error::{StartError, StoreError};
+use crate::link::lock;
+use crate::mailbox::Request;
+use crate::store::{SpaceWaits, Store};
+use crate::surroundings::Surroundings;
+use crate::upkeep::Task;
+
+/// Beside the directory of the tenants. It exists once their log has something, which the member must then never forget.
+const STARTED: &str = "tenants-started";
+
+/// What the tenants of a member need.
+pub struct HostOptions {
+    /// The directory `member` in the data directory.
+    pub member_dir: PathBuf,
+    /// The lock of that directory.
+    pub lock: Arc<DirectoryLock>,
+    /// The cluster's ID.
+    pub cluster_id: u64,
+    /// This member's ID.
+    pub member_id: u64,
+    /// The incarnation of its disk.
+    pub incarnation: Incarnation,
+    /// The first members of the directory.
+    pub founders: Arc<Configuration>,
+    /// The members of the cluster.
+    pub roster: watch::Receiver<Roster>,
+    /// The settings of all tenants.
+    pub template: Template,
+    /// The memory that open tenants should take together.
+    pub memory_bytes_max: Arc<AtomicU64>,
+    /// Disk, time and chance.
+    pub surroundings: Surroundings,
+    /// Runs the tasks of open tenants.
+    pub spawn: Spawn,
+}
+
+/// The parts that the caller must run.
+pub struct HostParts {
+    /// The handle.
+    pub host: Arc<Host>,
+    /// The engine of all tenants.
+    pub engine: Engine<TenantMachine>,
+    /// Its events.
+    pub inbox: Arc<Inbox<TenantMachine>>,
+    /// To be run beside it.
+    pub tasks: Vec<Task>,
+    pub(super) waits: SpaceWaits,
+}
+
+impl HostParts {
+    /// As [`MemberParts::hold`](crate::MemberParts::hold).
+    pub fn hold(&self) -> impl Fn(bool) + Send + 'static {
+        let state = self.waits.0.clone();
+        move |held| state.hold(held)
+    }
+}
+
+/// The tenants of a member.
+#[derive(Debug)]
+pub struct Host {
+    pub(super) site: Arc<Site>,
+    pub(super) inbox: Arc<Inbox<TenantMachine>>,
+    pub(super) orders: Orders<TenantMachine>,
+    pub(super) roster: watch::Receiver<Roster>,
+    /// All replicas here, including that of the directory.
+    pub(super) slots: RwLock<BTreeMap<u64, Arc<Slot>>>,
+    pub(super) active: Arc<Active>,
+    pub(super) catalog: RwLock<Catalog>,
+    /// The revision of the directory that the catalog shows. Zero until it is read.
+    pub(super) revision: watch::Sender<i64>,
+    /// Calls to all tenants since the start.
+    requests: AtomicU64,
+    /// Changes that concern the ports take turns.
+    pub(super) port_turn: tokio::sync::Mutex<()>,
+}
+
+/// Totals of all tenants at a member.
+#[derive(Clone, Debug, Default)]
+pub struct Figures {
+    /// Tenants that are served.
+    pub serving: u64,
+    /// Tenants that are deleted and can be brought back.
+    pub deleted: u64,
+    /// Of those that are served, the ones that are open here,
+    pub open: u64,
+    /// that this member leads,
+    pub led: u64,
+    /// for which it knows no leader,
+    pub leaderless: u64,
+    /// whose replica here is missing, damaged or stopped,
+    pub troubled: u64,
+    /// and whose voters are not the cluster's yet.
+    pub moving: u64,
+    /// The size of all states.
+    pub bytes: u64,
+    /// The size of their log.
+    pub log_bytes: u64,
+    /// An estimate of the memory that the open ones take, and the budget for it.
+    pub memory_bytes: u64,
+    /// See `memory_bytes`.
+    pub memory_bytes_max: u64,
+    /// Calls since the start.
+    pub requests: u64,
+}
+
+/// A tenant that is open. It stays so for as long as this or a clone of its store exists.
+#[derive(Clone, Debug)]
+pub struct Tenant {
+    /// Its record when it was found.
+    pub record: Arc<Record>,
+    session: Session,
+    slot: Arc<Slot>,
+}
+
+impl Tenant {
+    /// Its store.
+    #[must_use]
+    pub fn store(&self) -> &Store {
+        &self.session.store
+    }
+
+    /// Something that the caller keeps with the tenant until that becomes dormant. It must not contain the store.
+    ///
+    /// # Panics
+    /// If an earlier call had another type.
+    pub fn attachment<T: Any + Send + Sync>(&self, make: impl FnOnce() -> T) -> Arc<T> {
+        let attachment = self.session.attachment.get_or_init(|| Arc::new(make()));
+        Arc::clone(attachment).downcast().expect("there is one kind of attachment")
+    }
+
+    /// Returns when streams must end: the store is closed, or the tenant is deleted or may no longer be reached as before.
+    pub async fn ended(&self) {
+        let (mut closed, mut record, before) =
+            (self.session.closed.clone(), self.slot.record.subscribe(), &self.record);
+        let is_same = |now: &Record| now.state == State::Serving && now.admits.is_superset(&before.admits);
+        tokio::select! {
+            biased;
+            _ = closed.wait_for(|closed| *closed) => {}
+            _ = record.wait_for(|now| !now.as_deref().is_some_and(is_same)) => {}
+        }
+    }
+}
+
+struct EngineHandle {
+    inbox: Arc<Inbox<TenantMachine>>,
+    orders: Orders<TenantMachine>,
+}
+
+impl SharedEngine for EngineHandle {
+    fn post(&self, group: GroupId, request: Request) -> bool {
+        self.inbox.post(request.event(group))
+    }
+
+    fn halt(&self, group: GroupId) {
+        self.orders.halt(group);
+        self.inbox.post(Event::Received(Vec::new()));
+    }
+}
+
+fn io(action: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> StartError + use<> {
+    let path = path.to_owned();
+    move |source| StartError::Io { action, path, source }
+}
+
+impl Host {
+    /// Opens the log of the tenants, and gives the engine every replica in it. This blocks.
+    ///
+    /// # Errors
+    /// If the log is missing or cannot be used. A tenant whose own files fail is no error.
+    pub fn open(options: HostOptions) -> Result<HostParts, StartError> {
+        let HostOptions { member_dir, lock, cluster_id, member_id, incarnation, founders, roster, template, .. } =
+            options;
+        let (surroundings, dir) = (options.surroundings, member_dir.join("tenants"));
+        let (disk, log_dir, started) = (surroundings.disk.clone(), dir.join("wal"), member_dir.join(STARTED));
+        let (name, token, members, logged_urls) = Default::default();
+        let identity =
+            Identity { cluster_id, member_id, incarnation, name, token, joined: false, members, logged_urls };
+
+        let has_started = disk.exists(&started).map_err(io("look for", &started))?;
+        let missing = || StartError::LogMissing { dir: member_dir.clone(), log: log_dir.clone() };
+        if has_started && !disk.exists(&log_dir).map_err(io("look for", &log_dir))? {
+            return Err(missing());
+        }
+        let space =
+            StateDir::open(disk.clone(), &dir, Arc::new(DirectoryLock::unshared(&dir))).map_err(io("make", &dir))?;
+        disk.create_dir_all(&log_dir).map_err(io("make", &log_dir))?;
+        let (log, recovered) = Log::open(disk.clone(), &log_dir, log_identity(&identity), template.log)?;
+        log.findings().iter().for_each(|finding| tracing::info!(%finding, "opening the log of the tenants"));
+        if has_started && recovered.is_empty() {
+            return Err(missing());
+        }
+
+        let mut engine = Engine::new(NodeId(member_id), log, template.engine, surroundings.clock.now());
+        engine.remember_forks(disk, &dir).map_err(io("read the forks in", &dir))?;
+        engine.let_groups_sleep(template.election_timeout / 10, surroundings.entropy.draw());
+        let (inbox, orders) = (Arc::<Inbox<TenantMachine>>::default(), engine.orders());
+        let site = Arc::new(Site {
+            dir,
+            space: space.clone(),
+            lock: Arc::downgrade(&lock),
+            identity,
+            auth: auth::Settings::new(&template.auth, &surroundings)?,
+            template,
+            surroundings,
+            spawn: options.spawn,
+            engine: Box::new(EngineHandle { inbox: Arc::clone(&inbox), orders: orders.clone() }),
+            timings: Arc::new(Timings::default()),
+            memory_bytes_max: options.memory_bytes_max,
+            queued: Arc::default(),
+            workers: Mutex::default(),
+        });
+
+        let (mut slots, active) = (BTreeMap::new(), Arc::<Active>::default());
+        let members = Some(Arc::clone(&roster.borrow().configuration)).filter(|members| !members.voters.is_empty());
+        for (group, log) in recovered {
+            if engine.was_removed(group) {
+                continue;
+            }
+            let slot = Slot::new(&site, group.0);
+            slot.shared().is_created = true;
+            // These members only say whom a replica without its state asks for one. A new replica must know none.
+            let configuration =
+                if log.last == Index(0) { Arc::default() } else { members.clone().unwrap_or_else(|| founders.clone()) };
+            let seed = site.surroundings.entropy.draw();
+            let start =
+                GroupStart { group, configuration, incarnation: Some(incarnation), seed, force_new_cluster: false };
+            engine.add_group(start, Some(log), TenantMachine::recover(&slot, Arc::downgrade(&active)))?;
+            slots.insert(group.0, slot);
+        }
+        let host = Arc::new(Host {
+            site,
+            inbox: Arc::clone(&inbox),
+            orders,
+            roster,
+            slots: RwLock::new(slots),
+            active,
+            catalog: RwLock::default(),
+            revision: watch::Sender::new(0),
+            requests: AtomicU64::new(0),
+            port_turn: tokio::sync::Mutex::default(),
+        });
+        host.ensure_replica(DIRECTORY, &founders, false);
+        let mut tasks: Vec<Task> = vec![
+            Box::pin(Arc::clone(&host).follow_directory()),
+            Box::pin(Arc::clone(&host).keep_house()),
+            Box::pin(Arc::clone(&host).follow_members()),
+            Box::pin(Arc::clone(&host).purge()),
+        ];
+        tasks.extend((!has_started).then(|| Box::pin(Arc::clone(&host).mark_started(member_dir)) as Task));
+        Ok(HostParts { host, engine, inbox, tasks, waits: SpaceWaits(space) })
+    }
+
+    /// The directory can be read only when the log has it.
+    async fn mark_started(self: Arc<Host>, member_dir: PathBuf) {
+        drop(self.revision.subscribe().wait_for(|revision| *revision > 0).await);
+        let disk = self.site.surroundings.disk.clone();
+        self.site.work(super::site::Urgency::Now, move || {
+            let made =
+                disk.open(&member_dir.join(STARTED), OpenMode::ExistingOrNew).and_then(|_| disk.sync_dir(&member_dir));
+            if let Err(error) = made {
+                tracing::warn!(%error, "could not record that this member has tenants; the next start will try again");
+            }
+        });
+    }
+
+    pub(super) fn catalog(&self) -> RwLockReadGuard<'_, Catalog> {
+        self.catalog.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn slots(&self) -> RwLockReadGuard<'_, BTreeMap<u64, Arc<Slot>>> {
+        self.slots.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn slot(&self, id: u64) -> Option<Arc<Slot>> {
+        self.slots().get(&id).cloned()
+    }
+
+    /// Makes the engine look at its orders.
+    pub(super) fn wake_engine(&self) {
+        self.inbox.post(Event::Received(Vec::new()));
+    }
+
+    pub(super) async fn directory(&self) -> Result<Session, TenantError> {
+        self.slot(DIRECTORY).expect("the directory has a slot from the start").session(Duration::ZERO).await
+    }
+
+    /// Waits until the catalog shows this revision of the directory.
+    pub(super) async fn until_seen(&self, revision: i64) -> Result<(), TenantError> {
+        let mut seen = self.revision.subscribe();
+        let deadline = self.site.now() + self.site.template.request_timeout;
+        let waited = before(&*self.site.surroundings.clock, deadline, seen.wait_for(|seen| *seen >= revision)).await;
+        waited.map(drop).ok_or(StoreError::Timeout.into())
+    }
+
+    /// Waits until this member knows of every change of tenants that was complete before the call.
+    ///
+    /// # Errors
+    /// If the directory has no quorum.
+    pub async fn catch_up(&self) -> Result<(), TenantError> {
+        let store = self.directory().await?.store;
+        store.read_barrier().await?;
+        self.until_seen(store.reader().revision()).await
+    }
+
+    /// The tenant that is served under this name. It may have been created at another member a moment ago.
+    ///
+    /// # Errors
+    /// If there is none, or if the directory has no quorum.
+    pub async fn find(&self, name: &str) -> Result<Arc<Record>, TenantError> {
+        let find = || self.catalog().named(name).map(|(record, _)| Arc::clone(record));
+        if let Some(record) = find() {
+            return Ok(record);
+        }
+        Box::pin(self.catch_up()).await?;
+        find().ok_or_else(|| TenantError::NotFound(name.to_owned()))
+    }
+
+    /// The record of a tenant as this member knows it, in any state.
+    #[must_use]
+    pub fn record(&self, id: u64) -> Option<Arc<Record>> {
+        self.catalog().records.get(&id).map(|(record, _)| Arc::clone(record))
+    }
+
+    /// All records that this member knows, in any state.
+    #[must_use]
+    pub fn records(&self) -> Vec<Arc<Record>> {
+        self.catalog().records.values().map(|(record, _)| Arc::clone(record)).collect()
+    }
+
+    /// Changes whenever the directory does.
+    #[must_use]
+    pub fn changes(&self) -> watch::Receiver<i64> {
+        self.revision.subscribe()
+    }
+
+    /// The tenants that have a port, by its position in the ranges of the members.
+    #[must_use]
+    pub fn ports(&self) -> BTreeMap<u16, u64> {
+        self.catalog().ports.clone()
+    }
+
+    /// The range of ports that a member has announced.
+    #[must_use]
+    pub fn port_range(&self, member: u64) -> Option<RangeInclusive<u16>> {
+        self.catalog().port_ranges.get(&member).cloned()
+    }
+
+    /// Opens a tenant for a call.
+    ///
+    /// # Errors
+    /// If it is not served, or if this member does not have its data.
+    pub async fn enter(&self, record: Arc<Record>) -> Result<Tenant, TenantError> {
+        let tenant = self.open_for(record, self.site.template.idle).await?;
+        self.requests.fetch_add(1, Relaxed);
+        tenant.slot.shared().replica.requests += 1;
+        Ok(tenant)
+    }
+
+    /// The same for work of the member itself, after which a dormant tenant need not stay open.
+    ///
+    /// # Errors
+    /// As for [`Host::enter`].
+    pub async fn visit(&self, record: Arc<Record>) -> Result<Tenant, TenantError> {
+        self.open_for(record, Duration::ZERO).await
+    }
+
+    async fn open_for(&self, record: Arc<Record>, keep: Duration) -> Result<Tenant, TenantError> {
+        let slot = self.slot(record.id).filter(|_| record.state == State::Serving);
+        let slot = slot.ok_or_else(|| TenantError::NotFound(record.name.clone()))?;
+        Ok(Tenant { record, session: slot.session(keep).await?, slot })
+    }
+
+    /// What this member has of a tenant. This does not open it.
+    #[must_use]
+    pub fn replica(&self, id: u64) -> Replica {
+        self.slot(id).map(|slot| slot.shared().replica.clone()).unwrap_or_default()
+    }
+
+    /// What this member has of the directory of tenants.
+    #[must_use]
+    pub fn directory_replica(&self) -> Replica {
+        self.replica(DIRECTORY)
+    }
+
+    /// Totals of all tenants.
+    #[must_use]
+    pub fn figures(&self) -> Figures {
+        let (own, members) = (self.site.identity.member_id, Arc::clone(&self.roster.borrow().configuration));
+        let mut figures = Figures {
+            log_bytes: self.site.timings.log_bytes.load(Relaxed),
+            memory_bytes: lock(&self.active).values().map(|slot| self.memory_of(&slot.shared())).sum(),
+            memory_bytes_max: self.site.memory_bytes_max.load(Relaxed),
+            requests: self.requests.load(Relaxed),
+            ..Figures::default()
+        };
+        for record in self.records() {
+            let replica = self.replica(record.id);
+            figures.bytes += replica.bytes;
+            figures.deleted += u64::from(matches!(record.state, State::Deleted { .. }));
+            if record.state == State::Serving {
+                let has_state = !replica.configuration.voters.is_empty();
+                figures.serving += 1;
+                figures.open += u64::from(replica.is_open);
+                figures.led += u64::from(replica.leader == Some(own));
+                figures.leaderless += u64::from(replica.leader.is_none());
+                figures.troubled += u64::from(replica.is_mending || replica.trouble.is_some());
+                figures.moving += u64::from(!has_state || replica.configuration.voters != members.voters);
+            }
+        }
+        figures
+    }
+}

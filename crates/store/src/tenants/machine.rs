@@ -1,0 +1,486 @@
+//! The state machine of a tenant, as the engine sees it. If the tenant is open, the calls go to its store. If it is dormant, it
+//! knows only its last checkpoint, and keeps new entries until the store is open. `dormancy.rs` decides between the two.
+//!
+//! Damage is reported to the engine, which repairs the replica. Any other error would stop the engine, and all tenants with it. So
+//! it only halts this replica.
+
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_engine::{
+    ChangeOutcome, CheckpointJob, Committed, EngineError, HistoryConflict, HistoryGuard, InLog, MachineError, Mend,
+    NotTaken, Progress, ReceiveJob, ScrubStateJob, ScrubbedState, SnapshotSource, StateMachine,
+};
+use kontiki_raft::{Configuration, Exclusion, GroupId, Leadership, LogPosition, ReadId, RoleKind, SnapshotMeta};
+use tokio::sync::watch;
+
+use super::files::Note;
+use super::site::Urgency;
+use super::slot::{Active, Slot};
+use crate::calls::Call;
+use crate::entry::Proposal;
+use crate::link::{Link, lock};
+use crate::machine::receiving::Receiving;
+use crate::machine::{Done, StoreMachine, failure};
+
+mod dormancy;
+
+/// The state machine of a tenant.
+pub struct TenantMachine {
+    slot: Arc<Slot>,
+    active: Weak<Active>,
+    open: Option<Box<Open>>,
+    /// The last checkpoint, while the store is closed.
+    note: Note,
+    /// Entries after it, which the engine counts as applied. Those of Raft itself can wait here for long, so an election opens
+    /// no file.
+    backlog: Vec<Committed>,
+    /// What the engine has said last, for a store that is opened later.
+    leadership: Option<Leadership>,
+    progress: Progress,
+    receiving: Receiving,
+    /// Snapshots that are being sent. They keep the store open.
+    sources: Vec<Weak<Mutex<Source>>>,
+    /// The [generation](super::files::Files::generation) of the state.
+    generation: u64,
+    opening: Opening,
+    condition: Condition,
+    wants_tick: bool,
+}
+
+/// A store that is open.
+struct Open {
+    machine: StoreMachine,
+    link: Arc<Link>,
+    close: watch::Sender<bool>,
+    /// A checkpoint is wanted, or is being written.
+    wants_save: bool,
+    is_saving: bool,
+    /// When it applied its last command, and got its last tick.
+    changed: Option<Duration>,
+    ticked: Duration,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Opening {
+    No,
+    UnderWay,
+    /// It has failed, and is tried again at this time.
+    Again(Duration),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Condition {
+    Sound,
+    /// The engine is about to hear of it.
+    Damaged,
+    /// The state is gone, and another member must send one.
+    Lost,
+    /// The replica takes no part until the process starts again.
+    Halted,
+}
+
+/// The end of a checkpoint.
+#[derive(Debug)]
+pub struct Saved(Result<Done, MachineError>);
+
+/// The rows of a snapshot. None until the store is open.
+type Source = Option<Box<dyn SnapshotSource>>;
+
+impl std::fmt::Debug for TenantMachine {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("TenantMachine").field(&self.slot).finish()
+    }
+}
+
+impl TenantMachine {
+    fn store(&mut self) -> Option<&mut StoreMachine> {
+        self.open.as_mut().map(|open| &mut open.machine)
+    }
+
+    fn leads(&self) -> bool {
+        self.leadership.is_some_and(|leadership| leadership.role == RoleKind::Leader)
+    }
+
+    /// Passes on damage, and halts the replica after any other error.
+    fn contain(&mut self, done: Result<(), MachineError>) -> Result<(), MachineError> {
+        match done {
+            Err(error) if error.damaged => Err(MachineError { group: self.slot.id, ..error }),
+            Err(error) => {
+                self.halt(&error.reason);
+                Ok(())
+            }
+            Ok(()) => Ok(()),
+        }
+    }
+
+    pub(super) fn halt(&mut self, reason: &str) {
+        self.condition = Condition::Halted;
+        self.shut();
+        halt(&self.slot, reason);
+    }
+
+    /// Takes note of the members, for the tasks that change them.
+    fn note_members(&self, configuration: &Arc<Configuration>) {
+        let mut shared = self.slot.shared();
+        let before = std::mem::replace(&mut shared.replica.configuration, Arc::clone(configuration));
+        let promoted = configuration.voters.iter().find(|id| before.is_learner(**id));
+        shared.promoted = promoted.copied().filter(|_| self.leads());
+    }
+
+    /// The state was replaced while its file was closed.
+    fn replaced(&mut self, note: Note, condition: Condition) {
+        self.generation = lock(&self.slot.files).generation;
+        self.note_members(&note.meta.configuration);
+        (self.note, self.condition, self.opening) = (note, condition, Opening::No);
+        self.backlog = Vec::new();
+        self.sources = Vec::new();
+    }
+}
+
+/// Takes a replica out of its group.
+fn halt(slot: &Slot, reason: &str) {
+    tracing::error!(
+        tenant = slot.name(),
+        reason,
+        "this member serves a tenant no longer: remove the cause, and restart the member"
+    );
+    slot.shared().replica.trouble = Some(format!("its replica has stopped ({reason})"));
+    slot.changed.notify_waiters();
+    slot.site.engine.halt(GroupId(slot.id));
+}
+
+impl Drop for TenantMachine {
+    fn drop(&mut self) {
+        drop(self.take_store());
+        self.set_active(false);
+        self.slot.shared().is_removed = true;
+        self.slot.changed.notify_waiters();
+    }
+}
+
+impl StateMachine for TenantMachine {
+    type CheckpointDone = Saved;
+
+    fn checkpointed(&self) -> SnapshotMeta {
+        self.open.as_ref().map_or_else(|| self.note.meta.clone(), |open| open.machine.checkpointed())
+    }
+
+    fn apply(&mut self, entries: Vec<Committed>) -> Result<(), MachineError> {
+        if self.condition != Condition::Sound {
+            return Ok(()); // no checkpoint follows, so the log keeps them
+        }
+        entries.iter().filter_map(|entry| entry.configuration.as_ref()).for_each(|members| self.note_members(members));
+        if let Some(last) = entries.iter().rfind(|entry| entry.command.is_some()) {
+            self.slot.shared().replica.last_command = last.index.0;
+        }
+        if self.open.is_none() {
+            self.backlog.extend(entries);
+            return Ok(());
+        }
+        let applied = self.apply_to_store(entries);
+        self.contain(applied)
+    }
+
+    fn takes_entries(&self) -> bool {
+        !self.has_commands_waiting()
+    }
+
+    fn unsaved_bytes(&self) -> u64 {
+        self.open.as_ref().map_or(0, |open| open.machine.unsaved_bytes())
+    }
+
+    fn wants_checkpoint(&self) -> bool {
+        self.open.as_ref().is_some_and(|open| open.wants_save || open.machine.wants_checkpoint())
+    }
+
+    fn begin_checkpoint(
+        &mut self,
+        at: LogPosition,
+        configuration: &Arc<Configuration>,
+        _: InLog<'_>,
+    ) -> Option<CheckpointJob<Saved>> {
+        let Some(open) = &mut self.open else {
+            self.begin_opening(Urgency::Later); // the engine asks again
+            return None;
+        };
+        open.wants_save = false;
+        // Large values are copied. In the log they would keep the entries of all other tenants with them.
+        let job = open.machine.begin_checkpoint(at, configuration, &|_| None)?;
+        open.is_saving = true;
+        Some(Box::new(move || match job() {
+            Err(error) if error.damaged => Err(error),
+            done => Ok(Saved(done)),
+        }))
+    }
+
+    fn finish_checkpoint(&mut self, Saved(done): Saved) -> Result<(), MachineError> {
+        let Some(open) = &mut self.open else { return Ok(()) };
+        open.is_saving = false;
+        let finished = done.and_then(|done| open.machine.finish_checkpoint(done));
+        self.contain(finished)
+    }
+
+    fn snapshot(&mut self) -> Result<(SnapshotMeta, Box<dyn SnapshotSource>), MachineError> {
+        let rows = self.store().map(StateMachine::snapshot).transpose()?.map(|(_, rows)| rows);
+        let source = Arc::new(Mutex::new(rows));
+        self.sources.push(Arc::downgrade(&source));
+        let meta = self.checkpointed();
+        self.begin_opening(Urgency::Later);
+        Ok((meta, Box::new(Rows { source, slot: Arc::clone(&self.slot) })))
+    }
+
+    fn state_lost(&self) -> bool {
+        self.condition == Condition::Lost
+    }
+
+    fn lose_state(&mut self) -> Result<(), MachineError> {
+        if self.condition == Condition::Halted {
+            return Ok(());
+        }
+        tracing::warn!(
+            tenant = self.slot.name(),
+            "the state of a tenant is damaged; it will be restored from another member"
+        );
+        self.shut();
+        self.receiving = Receiving::default();
+        let set_aside = lock(&self.slot.files).set_aside();
+        self.replaced(Note::empty(), Condition::Lost);
+        self.slot.shared().has_caught_up = false;
+        self.contain(set_aside.map_err(failure))
+    }
+
+    fn scrub_job(&mut self) -> Option<ScrubStateJob> {
+        let (job, slot) = (self.store()?.scrub_job()?, Arc::clone(&self.slot));
+        Some(Box::new(move || match job() {
+            Err(error) if !error.damaged => {
+                tracing::warn!(tenant = slot.name(), error = error.reason, "cannot read the state of a tenant");
+                Ok(ScrubbedState::default())
+            }
+            scrubbed => scrubbed,
+        }))
+    }
+
+    fn mended(&mut self, mend: Mend) {
+        self.slot.shared().replica.trouble = None;
+        self.store().into_iter().for_each(|store| store.mended(mend));
+    }
+
+    fn stopped(&mut self, _: &EngineError) {
+        let trouble = "its replica is damaged, and no member that runs has what it lacks";
+        self.slot.shared().replica.trouble = Some(trouble.to_owned());
+        self.slot.changed.notify_waiters();
+    }
+
+    fn receive_begin(&mut self, _: &SnapshotMeta) -> Result<bool, MachineError> {
+        let site = &self.slot.site;
+        if site.space.full() || self.condition == Condition::Halted {
+            return Ok(false);
+        }
+        self.receiving = Receiving::begin(&site.files(self.slot.id).state, site.surroundings.entropy.draw());
+        Ok(true)
+    }
+
+    fn receive_rows(&mut self, rows: &Bytes) -> Result<bool, MachineError> {
+        Ok(receive(&self.slot, &self.receiving, rows, false))
+    }
+
+    fn receive_end(&mut self) -> Result<bool, MachineError> {
+        Ok(receive(&self.slot, &self.receiving, &Bytes::new(), true))
+    }
+
+    fn receive_job(&mut self, rows: &Bytes, last: bool) -> Option<ReceiveJob> {
+        let (slot, receiving, rows) = (Arc::clone(&self.slot), self.receiving.clone(), rows.clone());
+        Some(Box::new(move || Ok(receive(&slot, &receiving, &rows, last))))
+    }
+
+    fn install(&mut self, meta: &SnapshotMeta) -> Result<(), MachineError> {
+        self.slot.shared().replica.last_command = meta.position.index.0;
+        let installed = match &mut self.open {
+            _ if self.condition == Condition::Halted => Ok(()),
+            Some(open) => {
+                open.is_saving = false; // the engine drops its result
+                let installed = open.machine.install(meta);
+                self.note_members(&meta.configuration);
+                installed
+            }
+            None => {
+                let installed = lock(&self.slot.files).install();
+                self.replaced(Note { meta: meta.clone(), ..Note::empty() }, Condition::Sound);
+                self.begin_opening(Urgency::Later); // to learn the rest of the note
+                installed.map_err(failure)
+            }
+        };
+        self.contain(installed)
+    }
+
+    fn leadership(&mut self, now: Duration, leadership: Leadership) -> Result<(), MachineError> {
+        self.leadership = Some(leadership);
+        self.slot.shared().replica.leader = leadership.leader.map(|leader| leader.0);
+        self.slot.changed.notify_waiters();
+        let told = self.store().map_or(Ok(()), |store| store.leadership(now, leadership));
+        self.contain(told)
+    }
+
+    fn reads_begin(&mut self, id: ReadId) -> bool {
+        self.store().is_some_and(|store| store.reads_begin(id))
+    }
+
+    fn reads_ready(&mut self, id: ReadId) {
+        self.store().into_iter().for_each(|store| store.reads_ready(id));
+    }
+
+    fn reads_again(&mut self, id: ReadId) {
+        self.store().into_iter().for_each(|store| store.reads_again(id));
+    }
+
+    fn refused(&mut self, payload: Bytes, why: NotTaken) {
+        if let Some(store) = self.store() {
+            store.refused(payload, why);
+        }
+    }
+
+    fn accepts(&self, command: &Bytes) -> bool {
+        Proposal::read(command.clone()).is_ok()
+    }
+
+    fn takes_space(&self, command: &Bytes) -> bool {
+        Proposal::read(command.clone()).is_ok_and(|proposal| kontiki_kv::cost(&proposal.command) > 0)
+    }
+
+    fn is_low_on_space(&self) -> bool {
+        self.slot.site.space.full()
+    }
+
+    fn question(&mut self, now: Duration) -> Option<(u64, Bytes)> {
+        let open = self.open.as_mut().filter(|open| open.changed.is_some())?;
+        open.machine.question(now)
+    }
+
+    /// A dormant leader responds like a member that does not lead, so the caller asks again.
+    fn call(&mut self, now: Duration, body: &Bytes) -> Bytes {
+        if let Some(store) = self.store() {
+            return store.call(now, body);
+        }
+        if !matches!(Call::decode(body), Some(Call::Report(_))) {
+            self.keep_open(now + self.slot.site.template.idle);
+            self.begin_opening(Urgency::Now);
+        }
+        Bytes::new()
+    }
+
+    fn answered(&mut self, id: u64, body: Option<Bytes>) {
+        if let Some(store) = self.store() {
+            store.answered(id, body);
+        }
+    }
+
+    /// The task that changes the members looks at the configuration.
+    fn membership_answered(&mut self, _: u64, _: ChangeOutcome) {}
+
+    fn excluded(&mut self, exclusion: Exclusion) {
+        self.slot.shared().replica.trouble = Some(format!("its replica is {exclusion}"));
+        self.slot.changed.notify_waiters();
+    }
+
+    /// The directory makes sure that a group is founded only once.
+    fn history_guard(&self) -> HistoryGuard {
+        HistoryGuard::Forks
+    }
+
+    fn repeats_lost_commands(&self) -> bool {
+        true
+    }
+
+    fn history_conflict(&mut self, conflict: Option<&HistoryConflict>) {
+        let why = conflict.and_then(|conflict| conflict.members.values().next());
+        if let Some(why) = why {
+            tracing::error!(tenant = self.slot.name(), %why, "the replicas of a tenant have different histories");
+        }
+        if self.condition != Condition::Halted {
+            let why = why.filter(|_| conflict.is_some_and(|conflict| conflict.isolated));
+            self.slot.shared().replica.trouble =
+                why.map(|why| format!("its replica has another history than the others: {why}"));
+        }
+    }
+
+    fn tick(&mut self, now: Duration, leading: bool) -> Vec<Bytes> {
+        let own = self.open.as_mut().map(|open| {
+            open.ticked = now;
+            open.machine.tick(now, leading)
+        });
+        self.review();
+        own.unwrap_or_default()
+    }
+
+    fn may_sleep(&self) -> bool {
+        !self.wants_tick
+    }
+
+    fn dropped(&mut self) {
+        self.store().into_iter().for_each(StateMachine::dropped);
+    }
+
+    fn wants_status(&self) -> bool {
+        self.open.as_ref().is_some_and(|open| open.machine.wants_status())
+    }
+
+    fn describe(&mut self, status: kontiki_raft::Status) {
+        if let Some(store) = self.store() {
+            store.describe(status);
+        }
+    }
+
+    /// The first state is durable before the engine hears of the group.
+    fn recovers_first_state(&self) -> bool {
+        true
+    }
+
+    fn removed(&mut self) -> Option<CheckpointJob<Saved>> {
+        self.condition = Condition::Halted;
+        let (store, slot) = (self.take_store(), Arc::clone(&self.slot));
+        Some(Box::new(move || {
+            drop(store);
+            lock(&slot.files).delete();
+            Ok(Saved(Err(failure("the tenant is removed"))))
+        }))
+    }
+
+    fn observe(&mut self, progress: Progress) {
+        self.progress = progress;
+        self.store().into_iter().for_each(|store| store.observe(progress));
+        self.review();
+    }
+}
+
+/// Writes a part of a snapshot. False gives up the transfer, which the leader then repeats.
+fn receive(slot: &Slot, receiving: &Receiving, rows: &Bytes, last: bool) -> bool {
+    let taken = receiving.take(rows, last);
+    taken
+        .inspect_err(|error| tracing::warn!(tenant = slot.name(), error, "cannot write the snapshot of a tenant"))
+        .unwrap_or(false)
+}
+
+/// A snapshot whose store may not be open yet.
+struct Rows {
+    source: Arc<Mutex<Source>>,
+    slot: Arc<Slot>,
+}
+
+impl SnapshotSource for Rows {
+    fn is_ready(&self, _: usize) -> bool {
+        lock(&self.source).is_some()
+    }
+
+    fn next_rows(&mut self, bytes_max: usize) -> Result<Option<Bytes>, MachineError> {
+        match lock(&self.source).as_mut().map_or(Ok(None), |source| source.next_rows(bytes_max)) {
+            // The receiver notices that the last piece is missing.
+            Err(error) if !error.damaged => {
+                halt(&self.slot, &error.reason);
+                Ok(None)
+            }
+            rows => rows,
+        }
+    }
+}

@@ -1,0 +1,162 @@
+//! Gives the group of every tenant the members of the cluster. The operator changes only the default tenant's, and each leader then
+//! changes its own groups, one step at a time.
+//!
+//! The cluster refuses the connections of a member as soon as it is removed. So before that, every group must have a quorum
+//! without it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_kv::{Command, PutRequest, Reply};
+use kontiki_raft::{Configuration, GroupId, MemberChange, NodeId};
+use kontiki_world::before;
+
+use super::error::TenantError;
+use super::host::Host;
+use super::record::Key;
+use super::slot::Slot;
+use crate::mailbox::Request;
+
+/// The time between two looks at all groups, and the same while some of them change.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+const LOOK_SOON: Duration = Duration::from_millis(50);
+/// Most groups of one leader that are being changed at a time. Each may need a snapshot.
+const CHANGING_MAX: usize = 64;
+/// If the operator does not remove a member in this many seconds, it gets its votes back.
+const LEAVING_SECONDS: i64 = 600;
+
+/// The members of the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Roster {
+    /// The configuration of the default tenant.
+    pub configuration: Arc<Configuration>,
+    /// Former members. Their IDs are never used again.
+    pub removed: BTreeSet<u64>,
+}
+
+impl Roster {
+    /// The next change of a group's members, if one is needed. A stale roster does no harm: it only repeats a change later.
+    fn next_change(&self, group: &Configuration, leaving: &BTreeSet<u64>) -> Option<MemberChange> {
+        let cluster = &self.configuration;
+        if let Some(id) = group.members().into_iter().find(|id| self.removed.contains(&id.0)) {
+            return Some(MemberChange::Remove(id));
+        }
+        let should_vote = |id: NodeId| cluster.voters.contains(&id) && !leaving.contains(&id.0);
+        // Its disk is known once it has started.
+        let is_missing = |id: &NodeId| !group.is_member(*id) && cluster.attributes(*id).incarnation.is_some();
+        if let Some(id) = cluster.members().into_iter().find(is_missing) {
+            return Some(MemberChange::AddLearner { id, promote: should_vote(id) });
+        }
+        match group.learners.iter().find(|id| should_vote(**id)) {
+            Some(id) => (!group.attributes(*id).promote).then_some(MemberChange::Promote(*id)),
+            // Only after all that stay have their votes, so that the data never has fewer copies than it must.
+            None => group.voters.iter().find(|id| leaving.contains(&id.0)).map(|id| MemberChange::Demote(*id)),
+        }
+    }
+
+    /// True after `--force-new-cluster`: all other voters of a group are gone for good, and it has no quorum without them.
+    fn has_left_alone(&self, group: &Configuration, own: NodeId) -> bool {
+        let mut others = group.voters.iter().chain(&group.outgoing).filter(|id| **id != own).peekable();
+        self.configuration.is_voter(own) && others.peek().is_some() && others.all(|id| self.removed.contains(&id.0))
+    }
+}
+
+impl Host {
+    /// Runs for as long as the host does.
+    pub(super) async fn follow_members(self: Arc<Host>) {
+        let mut roster = self.roster.clone();
+        loop {
+            let members = roster.borrow_and_update().clone();
+            let pause = if self.change_members(&members) { LOOK_SOON } else { LOOK_EVERY };
+            if let Some(Err(_)) =
+                before(&*self.site.surroundings.clock, self.site.now() + pause, roster.changed()).await
+            {
+                self.site.sleep(pause).await;
+            }
+        }
+    }
+
+    /// Begins the next step in the groups that this member leads. True if any of them is changing.
+    fn change_members(&self, roster: &Roster) -> bool {
+        let (own, leaving) = (NodeId(self.site.identity.member_id), self.catalog().leaving.clone());
+        let (mut changing, mut has_asked) = (0, false);
+        for slot in self.slots().values() {
+            let mut shared = slot.shared();
+            let (group, leader, promoted) =
+                (Arc::clone(&shared.replica.configuration), shared.replica.leader, shared.promoted.take());
+            drop(shared);
+            if leader != Some(own.0) {
+                if roster.has_left_alone(&group, own) {
+                    self.orders.go_on_alone(GroupId(slot.id));
+                    has_asked = true;
+                }
+                continue;
+            }
+            // IDs are random, so a new voter gets its share of the leaderships.
+            if let Some(to) = promoted.filter(|_| slot.id.is_multiple_of(group.voters.len() as u64)) {
+                self.orders.hand_over(GroupId(slot.id), to);
+                has_asked = true;
+            }
+            let is_copying =
+                group.learners.iter().any(|id| group.attributes(*id).promote && !roster.removed.contains(&id.0));
+            match roster.next_change(&group, &leaving) {
+                Some(change) if changing < CHANGING_MAX || matches!(change, MemberChange::Remove(_)) => {
+                    slot.post(Request::ChangeMembership { id: 0, changes: vec![change] });
+                    changing += 1;
+                    has_asked = true;
+                }
+                Some(_) | None => changing += usize::from(is_copying),
+            }
+        }
+        if has_asked {
+            self.wake_engine();
+        }
+        has_asked || changing > 0
+    }
+
+    /// The voters of the cluster, as the first members of a group.
+    pub(super) fn founders(&self) -> Vec<(u64, Option<u64>)> {
+        let (cluster, catalog) = (Arc::clone(&self.roster.borrow().configuration), self.catalog());
+        let stay = cluster.voters.iter().filter(|id| !catalog.leaving.contains(&id.0));
+        stay.map(|id| (id.0, cluster.attributes(*id).incarnation.map(|disk| disk.0))).collect()
+    }
+
+    /// Returns when every group has a quorum without this member, as far as the replicas here show. Groups that have none take
+    /// its vote first. `is_connected` says which members count for a quorum.
+    ///
+    /// # Errors
+    /// If that takes longer than a client would wait. It goes on nevertheless.
+    pub async fn prepare_removal(&self, member: u64, is_connected: impl Fn(u64) -> bool) -> Result<(), TenantError> {
+        let removed = self.roster.borrow().removed.clone();
+        let stays = |id: &&NodeId| id.0 != member && !removed.contains(&id.0) && is_connected(id.0);
+        let needs_it = |slot: &&Arc<Slot>| {
+            let voters = &Arc::clone(&slot.shared().replica.configuration).voters;
+            2 * voters.iter().filter(stays).count() <= voters.len()
+        };
+        let dependent = || self.slots().values().filter(needs_it).count();
+        let deadline = self.site.now() + self.site.template.request_timeout / 2;
+        self.catch_up().await?;
+        if dependent() > 0 && is_connected(member) {
+            let directory = self.directory().await?.store;
+            let Reply::LeaseGrant { id: lease, .. } = directory.lease_grant(0, LEAVING_SECONDS).await?.reply else {
+                unreachable!("a grant is answered with its lease");
+            };
+            directory
+                .propose(Command::Put(PutRequest { key: Key::Leaving(member).bytes(), lease, ..PutRequest::default() }))
+                .await?;
+        }
+        loop {
+            match dependent() {
+                0 => return Ok(()),
+                _ if self.site.now() < deadline => self.site.sleep(LOOK_SOON).await,
+                count => {
+                    return Err(TenantError::Invalid(format!(
+                        "{count} tenants would have no quorum without member {member:x}, or have not reached this member yet. \
+                         Their data is being moved: wait until `kontiki tenant list` shows none that is moving, and try again"
+                    )));
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! Tenants: further stores in the same members. Each is a complete [`Store`](crate::Store) with a Raft group of its own.
+//!
+//! They share a second engine with its log and its threads, which starts when the cluster gets its first tenant. So the default
+//! tenant runs as it does without them. `docs/internals/tenants.md` explains the design.
+//!
+//! | file | what it does |
+//! |---|---|
+//! | `tenancy` | joins all this to a real member: the founding, the threads, the connections |
+//! | `host` | opens the tenants' engine, and finds a tenant for a client |
+//! | `admin` | creates, changes and deletes tenants, by transactions in the directory |
+//! | `follower` | follows the directory, and creates and removes replicas as it says |
+//! | `membership` | gives every group the members of the cluster |
+//! | `housekeeping` | the one timer of all tenants, and their budget of memory |
+//! | `machine` | the state machine: a store that is open, or only the position of its last checkpoint |
+//! | `slot` | what that state machine shares with its clients |
+//! | `site` | what all slots share |
+//! | `files` | the directory of one tenant |
+//! | `record` | what the directory says about a tenant |
+//!
+//! This module is internal to the program `kontiki`: its items can change in any version.
+
+mod admin;
+mod error;
+mod files;
+mod follower;
+mod host;
+mod housekeeping;
+mod machine;
+mod membership;
+mod record;
+mod site;
+mod slot;
+mod tenancy;
+
+pub use admin::{Change, Replace};
+pub use error::TenantError;
+pub use host::{Figures, Host, HostOptions, HostParts, Tenant};
+pub use machine::TenantMachine;
+pub use membership::Roster;
+pub use record::{Limits, NAME_BYTES_MAX, Record, State, check_name};
+pub use site::{MEMORY_BYTES_DEFAULT, Spawn, Template};
+pub use slot::Replica;
+pub use tenancy::Tenants;
+pub(crate) use tenancy::{Router, attach};

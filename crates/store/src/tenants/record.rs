@@ -1,0 +1,230 @@
+//! The directory of tenants is a store like each of them. These are its keys and values (`docs/internals/formats/tenants.md`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kontiki_raft::{Attributes, Configuration, Incarnation, NodeId};
+use serde::{Deserialize, Serialize};
+
+use super::error::TenantError;
+
+/// The group of the directory.
+pub(super) const DIRECTORY: u64 = 2;
+/// The longest name. With its prefix it still fits into the common name of a certificate.
+pub const NAME_BYTES_MAX: usize = 48;
+
+/// A tenant.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Record {
+    /// The number of its Raft group, and the cluster ID that its clients see. It is random, and never used again.
+    pub id: u64,
+    /// Its name.
+    pub name: String,
+    /// When it was created, in milliseconds since 1970.
+    pub created_ms: u64,
+    /// Whether it is served.
+    pub state: State,
+    /// Its position in each member's range of ports, if it has a port.
+    pub port: Option<u16>,
+    /// Other tenants whose certificates may use it.
+    pub admits: BTreeSet<String>,
+    /// What it may use.
+    pub limits: Limits,
+    /// The first members of its group, with their disks.
+    pub(super) founders: Vec<(u64, Option<u64>)>,
+    /// True if its first state is a snapshot, which only its one founder has.
+    pub(super) is_restored: bool,
+}
+
+/// Whether a tenant is served. Times are in milliseconds since 1970.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum State {
+    /// It is.
+    Serving,
+    /// Its data is being copied to all members.
+    Restoring {
+        /// When it is removed if that has not ended.
+        until_ms: u64,
+    },
+    /// It can still be brought back.
+    Deleted {
+        /// When it was deleted.
+        since_ms: u64,
+        /// When it is removed.
+        until_ms: u64,
+    },
+}
+
+/// What a tenant may use at each member. Zero means no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Limits {
+    /// The size of its data. None means the member's `--quota-backend-bytes`.
+    pub quota_bytes: Option<u64>,
+    /// Calls in a second.
+    pub requests_per_second: u32,
+    /// Bytes of requests and responses in a second.
+    pub bytes_per_second: u64,
+    /// The share of one core that its calls may take.
+    pub cpu_percent: u32,
+    /// Watches at the same time.
+    pub watches: u32,
+}
+
+impl Default for Limits {
+    fn default() -> Limits {
+        Limits {
+            quota_bytes: None,
+            requests_per_second: 1_000,
+            bytes_per_second: 64 << 20,
+            cpu_percent: 20,
+            watches: 10_000,
+        }
+    }
+}
+
+impl Record {
+    pub(super) fn founders(&self) -> Configuration {
+        let mut founders = Configuration::of(self.founders.iter().map(|(id, _)| NodeId(*id)));
+        for (id, disk) in &self.founders {
+            founders.set_attributes(
+                NodeId(*id),
+                Attributes { incarnation: disk.map(Incarnation), ..Attributes::default() },
+            );
+        }
+        founders
+    }
+
+    /// When its data is removed, unless it is served.
+    pub(super) fn expiry_ms(&self) -> Option<u64> {
+        match self.state {
+            State::Serving => None,
+            State::Restoring { until_ms } | State::Deleted { until_ms, .. } => Some(until_ms),
+        }
+    }
+}
+
+/// Checks the name of a tenant. It must be a label of a host name.
+///
+/// # Errors
+/// If it is not.
+pub fn check_name(name: &str) -> Result<(), TenantError> {
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    let is_label = name.bytes().all(is_allowed) && !name.starts_with('-') && !name.ends_with('-');
+    if name == "default" {
+        return Err(TenantError::Invalid("\"default\" is the cluster's own store: choose another name".to_owned()));
+    }
+    if is_label && (1..=NAME_BYTES_MAX).contains(&name.len()) {
+        return Ok(());
+    }
+    Err(TenantError::Invalid(format!(
+        "{name:?} cannot be the name of a tenant: use up to {NAME_BYTES_MAX} lower-case letters, digits and hyphens, with no \
+         hyphen at either end"
+    )))
+}
+
+/// A key of the directory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Key {
+    /// The record of a tenant.
+    Tenant(u64),
+    /// The ID of the tenant that is served under a name.
+    Name(String),
+    /// The ID of the tenant that has a port.
+    Port(u16),
+    /// The port that was given out last.
+    LastPort,
+    /// A member's range of ports.
+    Ports(u64),
+    /// A member that is about to be removed.
+    Leaving(u64),
+}
+
+impl Key {
+    pub fn bytes(&self) -> Bytes {
+        Bytes::from(match self {
+            Key::Tenant(id) => format!("tenant/{id:x}"),
+            Key::Name(name) => format!("name/{name}"),
+            Key::Port(port) => format!("port/{port}"),
+            Key::LastPort => "last-port/".to_owned(),
+            Key::Ports(member) => format!("ports/{member:x}"),
+            Key::Leaving(member) => format!("leaving/{member:x}"),
+        })
+    }
+
+    /// None for a key of a later version.
+    pub fn read(key: &[u8]) -> Option<Key> {
+        let (kind, rest) = std::str::from_utf8(key).ok()?.split_once('/')?;
+        let id = || u64::from_str_radix(rest, 16).ok();
+        match kind {
+            "tenant" => id().map(Key::Tenant),
+            "name" => Some(Key::Name(rest.to_owned())),
+            "port" => rest.parse().ok().map(Key::Port),
+            "last-port" => Some(Key::LastPort),
+            "ports" => id().map(Key::Ports),
+            "leaving" => id().map(Key::Leaving),
+            _ => None,
+        }
+    }
+}
+
+/// The content of the directory, in memory.
+#[derive(Debug, Default)]
+pub(super) struct Catalog {
+    /// With the revision of their last change.
+    pub records: BTreeMap<u64, (Arc<Record>, i64)>,
+    /// Tenants whose records a later version has written. Their replicas stay.
+    pub unreadable: BTreeSet<u64>,
+    pub names: BTreeMap<String, u64>,
+    pub ports: BTreeMap<u16, u64>,
+    pub last_port: Option<u16>,
+    pub port_ranges: BTreeMap<u64, RangeInclusive<u16>>,
+    pub leaving: BTreeSet<u64>,
+}
+
+impl Catalog {
+    /// Takes note of a key's value and revision. No value means that it was deleted.
+    pub fn set(&mut self, key: Key, value: Option<&[u8]>, revision: i64) {
+        fn read<T: serde::de::DeserializeOwned>(value: Option<&[u8]>) -> Option<T> {
+            serde_json::from_slice(value?).ok()
+        }
+        fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
+            match value {
+                Some(value) => map.insert(key, value),
+                None => map.remove(&key),
+            };
+        }
+        match key {
+            Key::Tenant(id) => {
+                let record = read::<Record>(value).map(|record| (Arc::new(record), revision));
+                self.unreadable.remove(&id);
+                if value.is_some() && record.is_none() {
+                    tracing::error!(
+                        tenant_id = format_args!("{id:x}"),
+                        "cannot read the record of a tenant: upgrade this member"
+                    );
+                    self.unreadable.insert(id);
+                }
+                set(&mut self.records, id, record);
+            }
+            Key::Name(name) => set(&mut self.names, name, read(value)),
+            Key::Port(port) => set(&mut self.ports, port, read(value)),
+            Key::LastPort => self.last_port = read(value),
+            Key::Ports(member) => set(&mut self.port_ranges, member, read(value).map(|(first, last)| first..=last)),
+            Key::Leaving(member) if value.is_some() => drop(self.leaving.insert(member)),
+            Key::Leaving(member) => drop(self.leaving.remove(&member)),
+        }
+    }
+
+    pub fn has(&self, id: u64) -> bool {
+        id == DIRECTORY || self.records.contains_key(&id) || self.unreadable.contains(&id)
+    }
+
+    /// The tenant that is served under a name.
+    pub fn named(&self, name: &str) -> Option<&(Arc<Record>, i64)> {
+        self.records.get(self.names.get(name)?)
+    }
+}

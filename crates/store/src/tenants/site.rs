@@ -1,0 +1,179 @@
+//! What the tenants of a member share: their settings, their engine, and the threads that open and close their files.
+
+use std::collections::VecDeque;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use kontiki_engine::{Settings, Timings};
+use kontiki_kv::Options as KvOptions;
+use kontiki_raft::GroupId;
+use kontiki_world::DirectoryLock;
+
+use super::files::Files;
+use crate::auth;
+use crate::data_dir::{Identity, StateDir};
+use crate::link::lock;
+use crate::mailbox::Request;
+use crate::options::{Options, Upkeep};
+use crate::surroundings::{Surroundings, Work};
+use crate::upkeep::Task;
+use crate::watch::WatchBounds;
+
+/// The default for the memory that the open tenants of a member should take together.
+pub const MEMORY_BYTES_DEFAULT: u64 = 1 << 30;
+/// Most threads that open and close files. They mostly wait for the disk.
+const WORKERS_MAX: usize = 8;
+
+/// Runs a task beside the others.
+pub type Spawn = Arc<dyn Fn(Task) + Send + Sync>;
+
+/// The settings of all tenants.
+#[derive(Clone, Debug)]
+pub struct Template {
+    /// Of their engine.
+    pub engine: Settings,
+    /// Of their log.
+    pub log: kontiki_log::Options,
+    /// A tenant that was not used for this long becomes dormant.
+    pub idle: Duration,
+    pub(super) kv: KvOptions,
+    pub(super) watch: WatchBounds,
+    pub(super) upkeep: Upkeep,
+    pub(super) auth: auth::AuthOptions,
+    pub(super) quota: i64,
+    pub(super) election_timeout: Duration,
+    pub(super) request_timeout: Duration,
+    pub(super) request_bytes_max: usize,
+    pub(super) progress_interval: Duration,
+}
+
+impl Template {
+    /// Tenants have the flags of their member, and smaller shares of its memory.
+    #[must_use]
+    pub fn of(options: &Options) -> Template {
+        let (engine, watch) = (options.engine_settings(), options.tuning.watch);
+        Template {
+            engine: Settings {
+                checkpoint_bytes: engine.checkpoint_bytes.min(4 << 20),
+                unsaved_bytes_max: engine.unsaved_bytes_max.min(16 << 20),
+                // A control plane writes about once a second, so a pause is no reason for a checkpoint.
+                checkpoint_quiet: Duration::from_secs(3_600),
+                checkpoint_age: Duration::from_secs(60),
+                trailing_entries: engine.trailing_entries.min(500),
+                trailing_bytes: engine.trailing_bytes.min(1 << 20),
+                // The others wait while a tenant's entries are applied.
+                apply_bytes_max: engine.apply_bytes_max.min(256 << 10),
+                ..engine
+            },
+            log: options.tuning.log,
+            idle: Duration::from_secs(30),
+            kv: KvOptions { cache_bytes: 2 << 20, ..options.tuning.kv },
+            watch: WatchBounds { queued_bytes: watch.queued_bytes.min(1 << 20), ..watch },
+            upkeep: options.upkeep,
+            auth: auth::AuthOptions { token: "simple".to_owned(), ..options.auth.clone() },
+            quota: options.quota(),
+            election_timeout: options.election_timeout,
+            request_timeout: options.request_timeout(),
+            request_bytes_max: options.request_bytes_max,
+            progress_interval: options.progress_notify_interval,
+        }
+    }
+}
+
+/// The engine of the tenants, for code that does not know its state machine.
+pub(super) trait SharedEngine: Send + Sync {
+    fn post(&self, group: GroupId, request: Request) -> bool;
+
+    /// See [`Orders::halt`](kontiki_engine::Orders::halt).
+    fn halt(&self, group: GroupId);
+}
+
+/// Whether a client waits for some work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Urgency {
+    Now,
+    Later,
+}
+
+#[derive(Default)]
+pub(super) struct Workers {
+    now: VecDeque<Work>,
+    later: VecDeque<Work>,
+    running: usize,
+}
+
+/// What the tenants of a member share.
+pub(super) struct Site {
+    /// Has a directory for each tenant.
+    pub dir: PathBuf,
+    /// The same, as the place where their writes wait for space.
+    pub space: StateDir,
+    /// Work on files begins only while the member has its data directory.
+    pub lock: Weak<DirectoryLock>,
+    pub identity: Identity,
+    pub template: Template,
+    pub surroundings: Surroundings,
+    pub auth: auth::Settings,
+    pub spawn: Spawn,
+    pub engine: Box<dyn SharedEngine>,
+    pub timings: Arc<Timings>,
+    pub memory_bytes_max: Arc<AtomicU64>,
+    /// Bytes that wait for the watches of all tenants.
+    pub queued: Arc<AtomicUsize>,
+    pub workers: Mutex<Workers>,
+}
+
+impl std::fmt::Debug for Site {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Site").field("dir", &self.dir).finish_non_exhaustive()
+    }
+}
+
+impl Site {
+    pub fn now(&self) -> Duration {
+        self.surroundings.clock.now()
+    }
+
+    pub async fn sleep(&self, time: Duration) {
+        self.surroundings.clock.sleep_until(self.now() + time).await;
+    }
+
+    pub fn files(&self, id: u64) -> Files {
+        Files::new(self.surroundings.disk.clone(), &self.space, self.dir.join(format!("{id:016x}")))
+    }
+
+    pub fn kv_options(&self) -> KvOptions {
+        KvOptions { salt: self.surroundings.entropy.draw(), ..self.template.kv }
+    }
+
+    /// Runs work on files in the background. In a simulation that happens within this call, so the caller must hold no lock.
+    pub fn work(self: &Arc<Site>, urgency: Urgency, work: impl FnOnce() + Send + 'static) {
+        let mut workers = lock(&self.workers);
+        match urgency {
+            Urgency::Now => workers.now.push_back(Box::new(work)),
+            Urgency::Later => workers.later.push_back(Box::new(work)),
+        }
+        if workers.running == WORKERS_MAX {
+            return;
+        }
+        workers.running += 1;
+        drop(workers);
+        let site = Arc::clone(self);
+        (self.surroundings.aside)(Box::new(move || {
+            while let Some(work) = site.next_work() {
+                if let Some(_lock) = site.lock.upgrade() {
+                    work();
+                }
+            }
+        }));
+    }
+
+    fn next_work(&self) -> Option<Work> {
+        let mut workers = lock(&self.workers);
+        let work = workers.now.pop_front().or_else(|| workers.later.pop_front());
+        workers.running -= usize::from(work.is_none());
+        work
+    }
+}
