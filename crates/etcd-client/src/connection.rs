@@ -64,6 +64,8 @@ pub struct Connection {
     token: Token,
     limits: Limits,
     names: Names,
+    /// Its path comes before that of each call.
+    origin: http::Uri,
     /// The endpoint as it was given.
     pub endpoint: String,
     /// Its position in `--endpoints`.
@@ -76,7 +78,7 @@ macro_rules! client {
         $(#[$doc])*
         pub fn $name(&self) -> $client<Link> {
             let link = InterceptedService::new(self.channel.clone(), self.token.clone());
-            let client = $client::new(link).max_encoding_message_size(self.limits.send);
+            let client = $client::with_origin(link, self.origin.clone()).max_encoding_message_size(self.limits.send);
             client.max_decoding_message_size(self.limits.receive)
         }
     };
@@ -85,7 +87,20 @@ macro_rules! client {
 impl Connection {
     /// A connection over this channel.
     pub fn over(channel: Channel, limits: Limits, names: Names, endpoint: &str) -> Connection {
-        Connection { channel, token: Token::default(), limits, names, endpoint: endpoint.to_string(), position: 0 }
+        Connection {
+            channel,
+            token: Token::default(),
+            limits,
+            names,
+            origin: http::Uri::default(),
+            endpoint: endpoint.to_string(),
+            position: 0,
+        }
+    }
+
+    /// The same connection, with this in front of the path of each call.
+    pub fn below(self, prefix: &str) -> Connection {
+        Connection { origin: prefix.parse().unwrap_or_default(), ..self }
     }
 
     /// The same connection, with this position in `--endpoints`.

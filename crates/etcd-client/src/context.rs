@@ -28,6 +28,7 @@ use super::secure::{ClientTls, TlsChoice};
 use super::settings::Settings;
 use super::trouble::describe;
 use super::trouble::{Cause, Trouble, advice, is_broken, mismatch};
+use crate::http;
 
 /// Pause before a failed attempt is repeated.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -218,8 +219,14 @@ impl Context {
 
     /// Sends a request in HTTP/1.1 to this endpoint, with the settings for TLS.
     pub async fn http(&self, endpoint: &str, request: Request<'_>) -> Result<Response, String> {
-        let address = Address::parse(endpoint)?;
-        request.send(&address, self.tls.for_address(&address)?.map(|_| self.tls.files())).await
+        self.http_with(endpoint, request, http::empty()).await
+    }
+
+    /// The same with a body.
+    pub async fn http_with(&self, endpoint: &str, request: Request<'_>, body: http::Body) -> Result<Response, String> {
+        let (address, path) = (Address::parse(endpoint)?, self.settings.path_prefix() + request.path);
+        let request = Request { path: &path, ..request };
+        request.send_with(&address, self.tls.for_address(&address)?.map(|_| self.tls.files()), body).await
     }
 
     /// Connects to this endpoint only. An error is the reason as text.
@@ -253,7 +260,7 @@ impl Context {
         };
         let limits =
             Limits { send: at_most(self.settings.max_request_bytes), receive: at_most(self.settings.max_recv_bytes) };
-        let connection = Connection::over(channel, limits, names, endpoint);
+        let connection = Connection::over(channel, limits, names, endpoint).below(&self.settings.path_prefix());
         match connection.identify().await {
             Ok(Server::Member) => Ok(connection),
             Ok(Server::ShardedStore) => Err(Trouble::sharded_store()),

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONNECTION, CONTENT_LENGTH, DATE, HOST};
-use http_body_util::{BodyExt as _, Empty, Limited};
+use http_body_util::{BodyExt as _, Full, Limited, StreamBody};
 use hyper_util::rt::TokioIo;
 use kontiki_tls::{Connector, ConnectorFiles, Explained};
 use tokio::time::timeout;
@@ -15,9 +15,25 @@ use super::dial::{Address, Wire};
 pub use http::Method;
 
 /// The largest response.
-const BYTES_MAX: usize = 16 << 20;
+const BYTES_MAX: usize = 128 << 20;
 
-/// A request without a body.
+/// The body of a request.
+pub type Body = http_body_util::combinators::UnsyncBoxBody<Bytes, std::io::Error>;
+
+pub fn empty() -> Body {
+    whole(Bytes::new())
+}
+
+pub fn whole(bytes: Bytes) -> Body {
+    Full::new(bytes).map_err(|never| match never {}).boxed_unsync()
+}
+
+/// A body that is made while it is sent.
+pub fn pieces(pieces: impl Iterator<Item = std::io::Result<Bytes>> + Send + 'static) -> Body {
+    StreamBody::new(futures_util::stream::iter(pieces.map(|piece| piece.map(hyper::body::Frame::data)))).boxed_unsync()
+}
+
+/// The head of a request.
 #[derive(Debug)]
 pub struct Request<'a> {
     pub method: Method,
@@ -45,13 +61,23 @@ impl Request<'_> {
 
     /// Sends the request on a connection of its own, with TLS if there are files for it.
     pub async fn send(&self, address: &Address, tls: Option<&ConnectorFiles>) -> Result<Response, String> {
+        self.send_with(address, tls, empty()).await
+    }
+
+    /// The same with a body.
+    pub async fn send_with(
+        &self,
+        address: &Address,
+        tls: Option<&ConnectorFiles>,
+        body: Body,
+    ) -> Result<Response, String> {
         let asked = timeout(self.timeout, async {
             let mut wire = address.open(None).await?;
             if let Some(files) = tls {
                 let connector = Connector::for_http1(files.clone())?;
                 wire = Box::new(Explained::from(connector.connect(address.host(), wire, self.timeout).await?));
             }
-            self.exchange(wire, &address.uri(false).replace("http://", "")).await
+            self.exchange(wire, &address.uri(false).replace("http://", ""), body).await
         });
         let answered = asked.await.map_err(|_| format!("no response within {:?}", self.timeout))?;
         answered.map_err(|error| match error.source() {
@@ -60,16 +86,24 @@ impl Request<'_> {
         })
     }
 
-    async fn exchange(&self, wire: Box<dyn Wire>, host: &str) -> Result<Response, Box<dyn Error + Send + Sync>> {
+    async fn exchange(
+        &self,
+        wire: Box<dyn Wire>,
+        host: &str,
+        body: Body,
+    ) -> Result<Response, Box<dyn Error + Send + Sync>> {
         let head = http::Request::builder().method(&self.method).uri(self.path).header(HOST, host);
-        let mut head = head.header(CONNECTION, "close").header(CONTENT_LENGTH, 0);
+        let mut head = head.header(CONNECTION, "close");
+        if let Some(bytes) = hyper::body::Body::size_hint(&body).exact() {
+            head = head.header(CONTENT_LENGTH, bytes);
+        }
         if let Some(token) = self.token {
             head = head.header(AUTHORIZATION, token);
         }
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(wire)).await?;
         tokio::spawn(connection); // its errors also reach the request, and it ends with it
         let sent = seconds(SystemTime::now());
-        let (head, body) = sender.send_request(head.body(Empty::<Bytes>::new())?).await?.into_parts();
+        let (head, body) = sender.send_request(head.body(body)?).await?.into_parts();
         let received = seconds(SystemTime::now());
         let date = head.headers.get(DATE).and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
         let body = Limited::new(body, BYTES_MAX).collect().await?.to_bytes();
@@ -100,7 +134,7 @@ mod tests {
             far.write_all(bytes).await.unwrap();
         };
         let request = Request::get("/", Duration::MAX);
-        tokio::join!(request.exchange(Box::new(near), "host"), server).0.ok()
+        tokio::join!(request.exchange(Box::new(near), "host", empty()), server).0.ok()
     }
 
     #[tokio::test]

@@ -20,6 +20,9 @@ pub struct Settings {
     /// Addresses of members, separated by commas: host:port, http://…, https://… or unix://PATH
     #[arg(long, global = true, env = variable("ETCDCTL_ENDPOINTS"), default_value = "127.0.0.1:2379", value_delimiter = ',', value_parser = endpoint)]
     pub endpoints: Vec<String>,
+    /// Use this tenant instead of the default one
+    #[arg(long, global = true, value_name = "NAME", value_parser = tenant)]
+    pub tenant: Option<String>,
     /// Output format: simple, fields, json, protobuf or table
     #[arg(short, long, global = true, env = variable("ETCDCTL_WRITE_OUT"), default_value = "simple", value_name = "FORM")]
     pub write_out: String,
@@ -132,7 +135,25 @@ pub fn endpoint(text: &str) -> Result<String, std::convert::Infallible> {
     Ok(text.trim_matches(|c: char| c.is_whitespace() || c == '"' || c == '\'').to_string())
 }
 
+/// The name of a tenant. An empty variable in a script must not mean the default one.
+pub fn tenant(text: &str) -> Result<String, String> {
+    kontiki_store::tenants::check_name(text.trim()).map(|()| text.trim().to_owned()).map_err(|error| error.to_string())
+}
+
 impl Settings {
+    /// What the paths of all requests begin with.
+    pub fn path_prefix(&self) -> String {
+        self.tenant.as_ref().map(|name| format!("/tenants/{name}/etcd")).unwrap_or_default()
+    }
+
+    /// For commands that work on files, which would otherwise use those of the default tenant.
+    pub fn refuse_tenant(&self) -> Result<(), Failure> {
+        let Some(name) = &self.tenant else { return Ok(()) };
+        Err(Failure::arguments(format!(
+            "--tenant needs a running cluster, and this command works on files. To restore a tenant, use `kontiki tenant restore {name}`"
+        )))
+    }
+
     /// Replaces the endpoints by those in the SRV records of `--discovery-srv`, if that is given and has usable ones.
     pub async fn discover(&mut self) -> Result<(), Failure> {
         let Some(domain) = self.discovery_srv.as_deref().filter(|domain| !domain.is_empty()) else { return Ok(()) };
@@ -165,6 +186,7 @@ impl Settings {
     pub fn of(endpoints: Vec<String>, login: Login, tls: TlsSettings, command_timeout: Duration) -> Settings {
         Settings {
             endpoints,
+            tenant: None,
             write_out: "simple".into(),
             hex: false,
             dial_timeout: Duration::from_secs(5),
@@ -185,7 +207,7 @@ impl Settings {
 
     /// The same settings for the destination of `make-mirror`, with its own user and certificates.
     pub fn toward(&self, endpoints: Vec<String>, login: Login, tls: TlsSettings) -> Settings {
-        Settings { endpoints, login, tls, discovery_srv: None, names: Names::Destination, ..self.clone() }
+        Settings { endpoints, tenant: None, login, tls, discovery_srv: None, names: Names::Destination, ..self.clone() }
     }
 
     /// The same settings, with other names of the flags in messages.

@@ -4,12 +4,10 @@
 //! history.
 
 use std::fs::File;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
-use kontiki_api::rpc::SnapshotRequest;
 use kontiki_cli::Failure;
 use kontiki_cli::file_kinds::refuse_ranges_backup;
 use kontiki_cli::output::{gotext, print};
@@ -22,7 +20,9 @@ use kontiki_kv::{Kv, KvError, Options, SnapshotSink};
 use kontiki_store::{SnapshotError, SnapshotFile, SnapshotOrigin, offline_snapshot};
 use kontiki_world::data_dir::directory_of;
 
+use crate::download::{append, download};
 use crate::etcd::{Error, backend, save, temporary_file};
+use crate::runtime::runtime;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -52,6 +52,9 @@ pub fn run(args: ExportArgs) -> ExitCode {
 }
 
 fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -> Result<(), Failure> {
+    if snapshot.is_some() || data_dir.is_some() {
+        settings.refuse_tenant()?;
+    }
     let dir = directory_of(&path);
     let is_source = |source: &PathBuf| {
         source.canonicalize().is_ok_and(|source| path.canonicalize().is_ok_and(|path| path == source))
@@ -96,10 +99,6 @@ fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -
     print(text.as_bytes()).map_err(Failure::io)
 }
 
-fn append(mut file: &File, bytes: &[u8], dir: &Path) -> Result<(), Error> {
-    Ok(file.write_all(bytes).map_err(FileError::io("write a temporary file in", dir))?)
-}
-
 fn read_stopped(data_dir: &Path, file: &File, dir: &Path) -> Result<(), Failure> {
     let mut stream = offline_snapshot(data_dir).map_err(Error::from)?;
     while let Some(blob) = stream.next_blob().map_err(|error| Failure::error(error.to_string()))? {
@@ -108,29 +107,10 @@ fn read_stopped(data_dir: &Path, file: &File, dir: &Path) -> Result<(), Failure>
     Ok(())
 }
 
-/// Receives a snapshot from the first endpoint that can be reached.
 fn fetch(mut settings: Settings, file: &File, dir: &Path) -> Result<(), Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    runtime.map_err(|error| Failure::io(format!("cannot start the program's threads: {error}")))?.block_on(async {
+    runtime()?.block_on(async {
         settings.discover().await?;
-        let context = Context::new(settings)?;
-        let mut connection = context.connect(0).await;
-        for next in 1..context.settings.endpoints.len() {
-            if connection.is_err() {
-                connection = context.connect(next).await;
-            }
-        }
-        let connection = connection?;
-        let failed = |status: tonic::Status| connection.failure(&status);
-        let mut blobs = connection.maintenance().snapshot(SnapshotRequest {}).await.map_err(failed)?.into_inner();
-        let (progress, mut bytes) = (Progress::of_bytes("receiving", 0), 0);
-        while let Some(blob) = blobs.message().await.map_err(failed)? {
-            append(file, &blob.blob, dir)?;
-            bytes += blob.blob.len() as u64;
-            progress.expect(bytes.saturating_add(blob.remaining_bytes));
-            progress.reach(bytes);
-        }
-        Ok(())
+        download(&Context::new(settings)?, file, dir).await
     })
 }
 

@@ -10,12 +10,16 @@ pub mod backup_commands;
 pub mod check;
 pub mod ctl;
 pub mod doctor;
+mod download;
 pub mod dump;
 mod etcd;
 pub mod export;
 mod health;
 pub mod import;
 mod new_member;
+mod runtime;
+pub mod tenant;
+mod tenants;
 
 /// The part of the program's command line that tests need.
 #[cfg(test)]

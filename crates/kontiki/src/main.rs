@@ -8,7 +8,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use kontiki_cli::file_kinds::is_store_dir;
 use kontiki_cli::inspect::{CheckArgs, DumpArgs};
 use kontiki_etcd_member::version;
-use kontiki_etcd_tools::{backup_commands, check, ctl, doctor, dump, export, import};
+use kontiki_etcd_tools::{backup_commands, check, ctl, doctor, dump, export, import, tenant};
 use kontiki_lab_bench as bench;
 #[cfg(feature = "playground")]
 use kontiki_lab_tools::playground;
@@ -65,6 +65,8 @@ enum Command {
     Demo(demo::DemoArgs),
     /// Read and change a cluster, with etcdctl's commands
     Ctl(Box<ctl::CtlArgs>),
+    /// Create, show, change, delete and restore tenants: further etcds in the same members
+    Tenant(Box<tenant::TenantArgs>),
     /// Save, check and restore snapshots
     Snapshot(Box<ctl::SnapshotArgs>),
     /// Make, list, verify and restore backups in a folder or in S3-compatible storage
@@ -132,6 +134,7 @@ fn run(command: Command) -> ExitCode {
         Command::Demo(args) => demo::run(&args),
         Command::Ctl(args) => ctl::run(*args, command_line),
         Command::Snapshot(args) => ctl::run(args.into(), command_line),
+        Command::Tenant(args) => tenant::run(*args),
         Command::Backup(args) => backup_commands::run(*args),
         Command::Import(args) => import::run(&args),
         Command::Export(args) => export::run(*args),

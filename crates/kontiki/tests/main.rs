@@ -36,4 +36,6 @@ mod sim;
 mod snapshots;
 mod stores;
 mod support;
+#[cfg(target_os = "linux")]
+mod tenants;
 mod whole;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use kontiki_api::rpc::SnapshotRequest;
-use kontiki_backups::place::Place;
+use kontiki_backups::place::{Place, Subfolder};
 use kontiki_backups::time;
 use kontiki_cli::Failure;
 use kontiki_cli::output::print_text;
@@ -16,7 +16,7 @@ use kontiki_etcd_member::backup::names::{Branch, ShelfName};
 use kontiki_etcd_member::backup::retention::{self, Retention};
 use kontiki_etcd_member::backup::save::Snapshot;
 use kontiki_etcd_member::backup::shelf::Shelf;
-use kontiki_etcd_member::backup::{keys, save};
+use kontiki_etcd_member::backup::{keys, save, tenants};
 use kontiki_server::{BACKUP_BRANCH_HEADER, HISTORY_HEADER};
 use kontiki_store::SnapshotHeader;
 use tonic::metadata::MetadataMap;
@@ -43,7 +43,10 @@ pub struct NowArgs {
 pub fn run(args: NowArgs) -> Result<(), Failure> {
     let NowArgs { to, keep, place, mut settings } = args;
     let location = place.settle("to", to.as_ref())?;
-    let place = location.open(&location.address)?;
+    let mut place = location.open(&location.address)?;
+    if let Some(name) = &settings.tenant {
+        place = Arc::new(Subfolder::new(&place, &tenants::folder(name)));
+    }
     if let Some(file) = &location.file {
         reach_member(&mut settings, file);
     }

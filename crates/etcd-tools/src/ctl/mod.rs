@@ -53,6 +53,8 @@ use kontiki_cli::Failure;
 use kontiki_cli::goflags;
 use kontiki_etcd_client::{Context, settings, variables};
 
+use crate::runtime::runtime;
+
 /// The command line of `kontiki ctl`.
 #[derive(Debug)]
 pub struct CtlArgs(Parsed);
@@ -177,23 +179,22 @@ impl From<Box<SnapshotArgs>> for CtlArgs {
 /// `completion`.
 pub fn run(args: CtlArgs, program: fn() -> Command) -> ExitCode {
     let Parsed { mut settings, command } = args.0;
-    let outcome = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::io(format!("cannot start the program's threads: {error}")))
-        .and_then(|runtime| {
-            runtime.block_on(async {
-                if command.is_offline() {
-                    return dispatch(&Context::offline(settings), command, program).await;
+    let outcome = runtime().and_then(|runtime| {
+        runtime.block_on(async {
+            if command.is_offline() {
+                if matches!(command, Family::Snapshot(_)) {
+                    settings.refuse_tenant()?;
                 }
-                let flags = settings::Settings::augment_args(Command::new("ctl"));
-                for warning in variables::warnings(variables::environment(), &flags) {
-                    eprintln!("WARNING: {warning}");
-                }
-                settings.discover().await?;
-                dispatch(&Context::new(settings)?, command, program).await
-            })
-        });
+                return dispatch(&Context::offline(settings), command, program).await;
+            }
+            let flags = settings::Settings::augment_args(Command::new("ctl"));
+            for warning in variables::warnings(variables::environment(), &flags) {
+                eprintln!("WARNING: {warning}");
+            }
+            settings.discover().await?;
+            dispatch(&Context::new(settings)?, command, program).await
+        })
+    });
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),

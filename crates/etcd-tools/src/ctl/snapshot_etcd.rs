@@ -6,8 +6,6 @@ use kontiki_cli::output::gotext;
 use kontiki_cli::output::json::{Json, Object};
 use kontiki_cli::output::table::Table;
 use kontiki_cli::progress::Progress;
-use kontiki_etcd_files::Database;
-use kontiki_etcd_files::schema::Meta;
 use kontiki_store::{RestoreOptions, Restored, restore_state};
 
 use super::show::{Fields, Show, Text};
@@ -19,27 +17,14 @@ pub struct EtcdState(Summary);
 
 /// Checks and summarizes a snapshot.
 pub fn status(path: &Path) -> Result<EtcdState, Error> {
-    load::summary(&open(path, true)?).map(EtcdState)
+    load::summary(&load::open_snapshot(path, true)?).map(EtcdState)
 }
 
 /// Creates a member from a snapshot.
 pub fn restore(path: &Path, check_digest: bool, options: &RestoreOptions) -> Result<Restored, Error> {
-    let database = open(path, check_digest)?;
-    let meta = Meta::read(&database)?;
-    let state = load::load(&database, &meta, &options.data_dir)?.finish(meta.index.max(1), meta.term.max(1))?;
+    let state = load::snapshot(path, check_digest, &options.data_dir)?;
     let progress = Progress::of_bytes("restoring", state.row_bytes());
     Ok(restore_state(state, options, &mut |bytes| progress.advance(bytes))?)
-}
-
-fn open(path: &Path, check_digest: bool) -> Result<Database, Error> {
-    let database = Database::open_snapshot(path, check_digest)?;
-    if check_digest && !database.has_digest() {
-        eprintln!(
-            "WARNING: the snapshot has no hash at its end, so damaged values would not be noticed. If it is a copy of \
-             member/snap/db, it lacks the last writes: `kontiki import --data-dir` also reads etcd's log"
-        );
-    }
-    Ok(database)
 }
 
 impl EtcdState {

@@ -146,3 +146,22 @@ pub(super) fn alarm(number: i32) -> Option<Alarm> {
         _ => None,
     }
 }
+
+/// The state in a snapshot of etcd. It is kept in a temporary file close to `near`.
+pub fn snapshot(path: &Path, check_digest: bool, near: &Path) -> Result<kontiki_kv::SnapshotSource, Error> {
+    let database = open_snapshot(path, check_digest)?;
+    let meta = Meta::read(&database)?;
+    Ok(load(&database, &meta, near)?.finish(meta.index.max(1), meta.term.max(1))?)
+}
+
+/// Opens a snapshot of etcd.
+pub fn open_snapshot(path: &Path, check_digest: bool) -> Result<Database, Error> {
+    let database = Database::open_snapshot(path, check_digest)?;
+    if check_digest && !database.has_digest() {
+        eprintln!(
+            "WARNING: the snapshot has no hash at its end, so damaged values would not be noticed. If it is a copy of \
+             member/snap/db, it lacks the last writes: `kontiki import --data-dir` also reads etcd's log"
+        );
+    }
+    Ok(database)
+}

@@ -40,6 +40,10 @@ pub struct ImportArgs {
     pub to: Vec<String>,
     #[command(flatten)]
     target: Target,
+    /// Create this tenant in the cluster of --to, from a snapshot of etcd: with its revisions, its history and its users' passwords. Stop etcd's clients first
+    #[arg(long, value_name = "NAME", requires_all = ["from", "to"], value_parser = kontiki_etcd_client::settings::tenant,
+conflicts_with_all = ["follow", "resume", "force", "passwords"])]
+    pub tenant: Option<String>,
     /// Without --from: the data directory of a stopped etcd, which is taken over in place. With --from: the data
     /// directory to create for the first member of a new cluster, instead of writing to a running one
     #[arg(long, value_name = "DIR", conflicts_with = "to")]

@@ -1,5 +1,6 @@
 //! `kontiki import`: copies the data of a running etcd (3.4 or later), through the API of both clusters.
-//! Without `--from`, it takes over the files of a stopped one instead: see [`takeover`].
+//! Without `--from`, it takes over the files of a stopped one instead: see [`takeover`]. With `--tenant`, it
+//! makes a [`tenant`] of a snapshot.
 //!
 //! 1. [`spool`]: reads all keys at one revision, page by page, into a temporary file.
 //! 2. [`leases`]: grants the leases with the same IDs, and renews them as long as they exist in the source.
@@ -23,6 +24,7 @@ mod switch;
 mod takeover;
 mod takeover_report;
 mod target;
+mod tenant;
 mod write;
 
 use std::collections::BTreeMap;
@@ -45,15 +47,16 @@ use report::{Auth, Report};
 use spool::Spool;
 use write::{Cut, Written};
 
+use crate::runtime::runtime;
+
 /// Runs the import, and reports an error on standard error.
 pub fn run(args: &ImportArgs) -> ExitCode {
     let outcome = match &args.data_dir {
         Some(dir) if args.from.is_empty() => takeover::run(args, dir),
-        Some(_) | None => tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .map_err(|error| Failure::io(format!("cannot start the program's threads: {error}")))
-            .and_then(|runtime| runtime.block_on(import(args))),
+        Some(_) | None => runtime().and_then(|runtime| match &args.tenant {
+            Some(name) => runtime.block_on(tenant::run(args, name)),
+            None => runtime.block_on(import(args)),
+        }),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,

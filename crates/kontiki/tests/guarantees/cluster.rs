@@ -332,8 +332,8 @@ pub fn hoard_over_grpc(address: &str, path: &str, messages: Vec<Vec<u8>>, stream
         for _ in 0..streams {
             let request = http::Request::post(format!("http://{address}{path}"));
             let request = request.header("content-type", "application/grpc").body(()).unwrap();
-            // A server may limit the streams of a connection.
-            let Ok(ready) = tokio::time::timeout(
+            // A server may limit the streams of a connection, or close it.
+            let Ok(Ok(())) = tokio::time::timeout(
                 Duration::from_secs(1),
                 std::future::poll_fn(|context| sender.poll_ready(context)),
             )
@@ -341,11 +341,11 @@ pub fn hoard_over_grpc(address: &str, path: &str, messages: Vec<Vec<u8>>, stream
             else {
                 break;
             };
-            ready.unwrap();
-            let (response, mut stream) = sender.send_request(request, false).unwrap();
-            stream.send_data(body.clone(), true).unwrap();
+            let Ok((response, mut stream)) = sender.send_request(request, false) else { break };
+            drop(stream.send_data(body.clone(), true));
             calls.push((response, stream));
         }
+        assert!(calls.len() >= streams.min(50), "the server has taken only {} calls", calls.len());
         Box::new((tasks, calls))
     })
 }

@@ -16,14 +16,24 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::cluster::{CALL_TIMEOUT, Client, Cluster, Driver, Member, Tls, hoard_over_grpc, within};
 use crate::support::{eventually, kontiki, told};
 
-pub struct Etcd;
+/// The default tenant, or another one.
+pub struct Etcd(Option<&'static str>);
+
+pub const ETCD: Etcd = Etcd(None);
+pub const TENANT: Etcd = Etcd(Some("shop"));
 
 fn peer_url(member: &Member) -> String {
     format!("{}://{}", if member.tls == Tls::Required { "https" } else { "http" }, member.peer_address())
 }
 
-fn status(cluster: &Cluster, at: usize) -> Result<Value, String> {
-    Gateway::new(cluster, at).call("maintenance/status", &json!({}), Duration::from_secs(2))
+impl Etcd {
+    fn host(&self) -> String {
+        self.0.map_or("127.0.0.1".to_owned(), |name| format!("{name}.kontiki-tenant.test"))
+    }
+
+    fn status(&self, cluster: &Cluster, at: usize) -> Result<Value, String> {
+        Gateway::new(cluster, at, self.host()).call("maintenance/status", &json!({}), Duration::from_secs(2))
+    }
 }
 
 fn number(value: &Value) -> Result<u64, String> {
@@ -62,21 +72,34 @@ impl Driver for Etcd {
     }
 
     fn client(&self, cluster: &Cluster, at: usize) -> Box<dyn Client> {
-        Box::new(Gateway::new(cluster, at))
+        Box::new(Gateway::new(cluster, at, self.host()))
     }
 
     fn id(&self, cluster: &Cluster, at: usize) -> u64 {
-        eventually(|| number(&status(cluster, at)?["header"]["member_id"]))
+        eventually(|| number(&ETCD.status(cluster, at)?["header"]["member_id"]))
     }
 
     fn leader(&self, cluster: &Cluster) -> Result<u64, String> {
-        number(&status(cluster, cluster.running()[0])?["leader"])
+        number(&self.status(cluster, cluster.running()[0])?["leader"])
     }
 
     fn is_whole(&self, cluster: &Cluster) -> Result<(), String> {
         let text = cluster.tool("ctl", &["status", "-w", "json"])?;
         let report: Value = serde_json::from_str(&text).map_err(|_| text.clone())?;
-        if report["voters"] == cluster.running().len() { Ok(()) } else { Err(text) }
+        if report["voters"] != cluster.running().len() {
+            return Err(text);
+        }
+        let tenants = self.0.map_or(Ok(String::new()), |_| cluster.tool("tenant", &["list"]))?;
+        if tenants.contains("moving") { Err(tenants) } else { Ok(()) }
+    }
+
+    fn found(&self, cluster: &mut Cluster) {
+        cluster.all().for_each(|at| cluster.start(at));
+        if let Some(name) = self.0 {
+            // A build for tests is too slow for the usual share of a core.
+            let create = || cluster.tool("tenant", &["create", name, "--cpu-percent=0"]);
+            eventually(|| create().or_else(|_| cluster.tool("tenant", &["show", name])));
+        }
     }
 
     fn announce_tls(&self, cluster: &Cluster, at: usize) {
@@ -104,7 +127,10 @@ impl Driver for Etcd {
     }
 
     fn is_state(&self, path: &Path) -> bool {
-        path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("state"))
+        let is_of_tenant = path.components().any(|part| part.as_os_str() == "tenants");
+        let is_of_directory = path.parent().is_some_and(|dir| dir.ends_with("0000000000000002"));
+        let is_state = path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("state"));
+        is_state && is_of_tenant == self.0.is_some() && !is_of_directory
     }
 
     fn hoard(&self, cluster: &Cluster, at: usize, key: &str) -> Box<dyn Send> {
@@ -121,7 +147,10 @@ impl Driver for Etcd {
         };
         hoard_over_grpc(
             &cluster.members[at].client_address(),
-            &format!("/etcdserverpb.KV/{method}"),
+            &format!(
+                "{}/etcdserverpb.KV/{method}",
+                self.0.map(|name| format!("/tenants/{name}/etcd")).unwrap_or_default()
+            ),
             vec![request],
             20_000,
         )
@@ -134,20 +163,21 @@ impl Driver for Etcd {
 
 struct Gateway {
     url: String,
+    host: String,
     connector: Option<Connector>,
 }
 
 impl Gateway {
-    fn new(cluster: &Cluster, at: usize) -> Gateway {
+    fn new(cluster: &Cluster, at: usize, host: String) -> Gateway {
         let connector = cluster.client_files().map(|files| Connector::for_http1(files).unwrap());
         let scheme = if connector.is_some() { "https" } else { "http" };
-        Gateway { url: format!("{scheme}://{}", cluster.members[at].client_address()), connector }
+        Gateway { url: format!("{scheme}://{}", cluster.members[at].client_address()), host, connector }
     }
 
     fn call(&self, path: &str, request: &Value, limit: Duration) -> Result<Value, String> {
         let (body, mut response) = (request.to_string(), Vec::new());
         let request =
-            format!("POST /v3/{path} HTTP/1.0\r\nHost: 127.0.0.1\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+            format!("POST /v3/{path} HTTP/1.0\r\nHost: {}\r\nContent-Length: {}\r\n\r\n{body}", self.host, body.len());
         within::<_, Box<dyn std::error::Error>>(limit, async {
             let mut stream = Dialer::new(self.connector.as_ref(), None).connect(&self.url, limit).await?;
             stream.write_all(request.as_bytes()).await?;

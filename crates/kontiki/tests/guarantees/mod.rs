@@ -1,4 +1,4 @@
-//! The guarantees of docs/guarantees.md. Each is written once, in [`rows`], and tried on real processes of all three products.
+//! The guarantees of docs/guarantees.md. Each is written once, in [`rows`], and tried on real processes of all three products, and in a tenant.
 //! A [`Driver`](cluster::Driver) knows how its product is started and asked, and what its manual tells an operator to do.
 
 pub mod authority;
@@ -16,7 +16,12 @@ macro_rules! for_all_products {
         mod $row {
             #[test]
             fn etcd() {
-                super::rows::$row(&super::etcd::Etcd);
+                super::rows::$row(&super::etcd::ETCD);
+            }
+
+            #[test]
+            fn tenant() {
+                super::rows::$row(&super::etcd::TENANT);
             }
 
             #[test]
@@ -48,13 +53,13 @@ for_all_products!(
 
 /// The releases are built from the history of the repository, which a copy of the sources lacks. `.ci/run` runs these tests.
 mod upgrade {
-    use super::{embed::Embed, etcd::Etcd, rows::upgrade, sharded::Sharded};
+    use super::{embed::Embed, etcd::ETCD, rows::upgrade, sharded::Sharded};
 
     #[test]
     #[ignore = "needs the builds of clients/upgrade"]
     fn etcd() {
-        upgrade(&Etcd, "6782a7c");
-        upgrade(&Etcd, "e36a1c2");
+        upgrade(&ETCD, "6782a7c");
+        upgrade(&ETCD, "e36a1c2");
     }
 
     #[test]

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::authority::{Authority, replace};
 use super::cluster::{Cluster, Driver, Tls};
-use super::{etcd::Etcd, sharded::Sharded};
+use super::{etcd::ETCD, sharded::Sharded};
 use crate::support::eventually;
 
 /// The verdict must be right if it is asked for so long after a fault.
@@ -100,7 +100,7 @@ fn agrees(
 
 #[test]
 fn etcd() {
-    agrees(&Etcd, ("ctl", &["status"], ""), |at, _| format!("m{at}"));
+    agrees(&ETCD, ("ctl", &["status"], ""), |at, _| format!("m{at}"));
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn sharded() {
 
 #[test]
 fn a_wrong_certificate_is_named_before_a_restart_needs_it() {
-    let mut cluster = Cluster::of_three(&Etcd);
+    let mut cluster = Cluster::of_three(&ETCD);
     let good = Authority::new("good");
     let holders = cluster.members.iter().map(|member| (member.host.as_str(), member.machine.as_path()));
     for (host, dir) in holders.chain([("client", cluster.place.path())]) {
@@ -120,7 +120,7 @@ fn a_wrong_certificate_is_named_before_a_restart_needs_it() {
     for tls in [Tls::Optional, Tls::Required] {
         for at in cluster.all() {
             cluster.members[at].tls = tls;
-            Etcd.announce_tls(&cluster, at);
+            ETCD.announce_tls(&cluster, at);
             cluster.restart(at);
         }
         cluster.has_tls_clients = true;
@@ -137,7 +137,7 @@ fn a_wrong_certificate_is_named_before_a_restart_needs_it() {
 
 #[test]
 fn a_command_passes_over_an_endpoint_that_knows_no_leader() {
-    let cluster = Cluster::with_links(&Etcd, 3);
+    let cluster = Cluster::with_links(&ETCD, 3);
     cluster.links.cut(0, true);
     sleep(2 * DELAY);
     cluster.until_serves(1);
@@ -176,7 +176,7 @@ fn a_recovery_ends_although_the_survivor_was_draining() {
 
 #[test]
 fn a_member_that_advertises_a_wrong_address_is_not_down() {
-    let mut cluster = Cluster::of_three(&Etcd);
+    let mut cluster = Cluster::of_three(&ETCD);
     cluster.stop(2);
     let (member, other_port) = (&mut cluster.members[2], crate::support::free_ports(1)[0]);
     member.extra = vec![format!("--listen-client-urls=http://{}:{other_port}", member.host)];

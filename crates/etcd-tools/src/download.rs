@@ -1,0 +1,39 @@
+//! Receives the snapshot of a running cluster into a temporary file.
+
+use std::fs::File;
+use std::io::Write;
+use std::path::Path;
+
+use kontiki_api::rpc::SnapshotRequest;
+use kontiki_cli::Failure;
+use kontiki_cli::progress::Progress;
+use kontiki_etcd_client::Context;
+use kontiki_etcd_files::Error as FileError;
+
+use crate::etcd::Error;
+
+/// Writes to a temporary file in `dir`.
+pub fn append(mut file: &File, bytes: &[u8], dir: &Path) -> Result<(), Error> {
+    Ok(file.write_all(bytes).map_err(FileError::io("write a temporary file in", dir))?)
+}
+
+/// Receives a snapshot from the first endpoint that can be reached.
+pub async fn download(context: &Context, file: &File, dir: &Path) -> Result<(), Failure> {
+    let mut connection = context.connect(0).await;
+    for next in 1..context.settings.endpoints.len() {
+        if connection.is_err() {
+            connection = context.connect(next).await;
+        }
+    }
+    let connection = connection?;
+    let failed = |status: tonic::Status| connection.failure(&status);
+    let mut blobs = connection.maintenance().snapshot(SnapshotRequest {}).await.map_err(failed)?.into_inner();
+    let (progress, mut bytes) = (Progress::of_bytes("receiving", 0), 0);
+    while let Some(blob) = blobs.message().await.map_err(failed)? {
+        append(file, &blob.blob, dir)?;
+        bytes += blob.blob.len() as u64;
+        progress.expect(bytes.saturating_add(blob.remaining_bytes));
+        progress.reach(bytes);
+    }
+    Ok(())
+}

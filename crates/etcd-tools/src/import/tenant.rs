@@ -1,0 +1,34 @@
+//! `kontiki import --tenant`: makes a tenant of the snapshot of a running etcd. Unlike a copy through the API, this keeps the
+//! revisions, so clients go on with their watches and their resource versions.
+
+use kontiki_cli::Failure;
+use kontiki_cli::output::print_text;
+use kontiki_cli::pipes::path_of;
+
+use super::args::ImportArgs;
+use super::follow::present_revision;
+use crate::download::download;
+use crate::etcd::temporary_file;
+use crate::tenants::upload::Restore;
+use crate::tenants::{Admin, show};
+use kontiki_cli::output::Form;
+
+pub async fn run(args: &ImportArgs, name: &str) -> Result<(), Failure> {
+    let (source, admin) = (args.source()?, Admin::connect(args.target(&args.to)?).await?);
+    admin.check_restore(name, &Restore::default()).await?;
+    let dir = std::env::temp_dir();
+    let file = temporary_file(&dir)?;
+    download(&source, &file, &dir).await?;
+    let tenant = admin.restore(name, &path_of(&file), &Restore::default()).await?;
+    print_text(&match args.write_out {
+        Form::Simple => show::whole(&tenant),
+        Form::Json => format!("{tenant}\n"),
+    })?;
+    let (now, copied) = (present_revision(&source).await?, tenant["revision"].as_i64().unwrap_or_default());
+    if now > copied {
+        let advice = format!("Stop its clients, run `kontiki tenant delete {name}`, and import it again");
+        return Err(Failure::error(format!("the tenant has revision {copied}, but etcd has gone on to {now}"))
+            .advising(Some(advice)));
+    }
+    Ok(())
+}

@@ -1,0 +1,91 @@
+//! Asks a cluster about its tenants, and makes a tenant of a snapshot. `kontiki tenant` and `kontiki import` use this.
+
+pub mod show;
+pub mod upload;
+
+use std::time::Duration;
+
+use kontiki_cli::Failure;
+use kontiki_etcd_client::Context;
+use kontiki_etcd_client::http::{self, Body, Method, Request};
+use serde_json::Value;
+
+/// The status of a tenant that does not exist.
+const NOT_FOUND: u16 = 404;
+/// A member gives up after about seven seconds, and then says why.
+const TIMEOUT_MIN: Duration = Duration::from_secs(20);
+
+/// The requests below `/tenants` at one member.
+pub struct Admin {
+    pub context: Context,
+    endpoint: String,
+}
+
+impl Admin {
+    /// Chooses the first member that responds.
+    pub async fn connect(context: Context) -> Result<Admin, Failure> {
+        let connected = context.connect(0).await;
+        let first = connected.as_ref().ok().map(|connection| connection.endpoint.clone());
+        // With --listen-client-http-urls, HTTP has other ports than gRPC.
+        for endpoint in first.into_iter().chain(context.settings.endpoints.clone()) {
+            let version = context.http(&endpoint, Request::get("/version", context.settings.command_timeout)).await;
+            if version.is_ok_and(|response| response.status == 200) {
+                return Ok(Admin { context, endpoint });
+            }
+        }
+        connected?;
+        Err(Failure::connection(
+            "no endpoint serves HTTP. If the members have --listen-client-http-urls, add one of those to the endpoints",
+        ))
+    }
+
+    /// Sends a request with a body in JSON.
+    pub async fn ask(&self, method: Method, path: &str, body: &Value) -> Result<Value, Failure> {
+        let body = if body.is_null() { http::empty() } else { http::whole(body.to_string().into()) };
+        let timeout = self.context.settings.command_timeout.max(TIMEOUT_MIN);
+        self.send(method, path, body, timeout).await?.map_err(|(_, message)| Failure::error(message))
+    }
+
+    /// True if a tenant of this name is served.
+    pub async fn has(&self, name: &str) -> Result<bool, Failure> {
+        match self.send(Method::GET, &format!("/{name}"), http::empty(), TIMEOUT_MIN).await? {
+            Ok(_) => Ok(true),
+            Err((NOT_FOUND, _)) => Ok(false),
+            Err((_, message)) => Err(Failure::error(message)),
+        }
+    }
+
+    /// The answer, or the status and the message of a refusal.
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: Body,
+        timeout: Duration,
+    ) -> Result<Result<Value, (u16, String)>, Failure> {
+        // A token of an earlier request may have expired while a snapshot was converted.
+        let login = &self.context.settings.login;
+        let has_login = login.given().is_some() || login.auth_jwt_token.is_some();
+        let token = if has_login { self.context.connect(0).await?.token() } else { None };
+        let (changes, path) = (method != Method::GET, format!("/tenants{path}"));
+        let request = Request { method, path: &path, token: token.as_deref(), timeout };
+        let response = self.context.http_with(&self.endpoint, request, body).await.map_err(|problem| {
+            let advice =
+                changes.then(|| "The change may have been made nevertheless: see `kontiki tenant list`".to_owned());
+            Failure::connection(format!("{}: {problem}", self.endpoint)).advising(advice)
+        })?;
+        let Ok(answer) = serde_json::from_str::<Value>(&response.body) else {
+            return Err(Failure::error(format!(
+                "{} has no /tenants. It is etcd or an earlier version of Kontiki, or the address or the certificate is that of a tenant",
+                self.endpoint
+            )));
+        };
+        let message = answer["message"].as_str().unwrap_or(&response.body).trim_start_matches("kontiki: ").to_owned();
+        match response.status {
+            200 => Ok(Ok(answer)),
+            400..=403 if message.starts_with("etcdserver: ") => Err(Failure::error(message)
+                .advising(Some("Tenants are managed by users with the role root: log in as one".to_owned()))),
+            status => Ok(Err((status, message))),
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Makes a tenant of a snapshot of Kontiki or of etcd. That of etcd is converted while it is sent.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_cli::Failure;
+use kontiki_cli::file_kinds::refuse_ranges_backup;
+use kontiki_cli::progress::Progress;
+use kontiki_etcd_client::http::{self, Method};
+use kontiki_etcd_files::Database;
+use kontiki_store::{SnapshotFile, SnapshotStream};
+use serde_json::Value;
+
+use super::Admin;
+use crate::etcd::{Error, load};
+
+/// A member gives up a restore after this time.
+const TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
+const PIECE_BYTES: u64 = 256 << 10;
+
+type Pieces = Box<dyn Iterator<Item = io::Result<Bytes>> + Send>;
+
+/// What a restore does beside creating the tenant.
+#[derive(Default)]
+pub struct Restore {
+    /// Replaces a tenant of the same name, which is then kept for this long.
+    pub replace: Option<Duration>,
+    pub bump_revision: u64,
+}
+
+impl Admin {
+    /// Fails if the restore would be refused, before anything large is read.
+    pub async fn check_restore(&self, name: &str, restore: &Restore) -> Result<(), Failure> {
+        if self.has(name).await? && restore.replace.is_none() {
+            let advice = format!(
+                "Choose another name, or put the snapshot in its place with `kontiki tenant restore {name} --replace`"
+            );
+            return Err(Failure::error(format!("the tenant {name:?} exists already")).advising(Some(advice)));
+        }
+        Ok(())
+    }
+
+    /// Sends a file that is not compressed. Returns the tenant when it is served.
+    pub async fn restore(&self, name: &str, file: &Path, restore: &Restore) -> Result<Value, Failure> {
+        refuse_ranges_backup(file)?;
+        let (pieces, bytes) = if Database::is_one(file) { converted(file)? } else { as_it_is(file)? };
+        let progress = Progress::of_bytes("sending", bytes);
+        let body = http::pieces(
+            pieces.inspect(move |piece| progress.advance(piece.as_ref().map_or(0, |piece| piece.len() as u64))),
+        );
+        let replace =
+            restore.replace.map(|keep| format!("&replace=true&keep_seconds={}", keep.as_secs())).unwrap_or_default();
+        let path = format!("/{name}/snapshot?bump_revision={}{replace}", restore.bump_revision);
+        self.send(Method::PUT, &path, body, TIMEOUT).await?.map_err(|(_, message)| Failure::error(message))
+    }
+}
+
+fn converted(path: &Path) -> Result<(Pieces, u64), Error> {
+    let mut stream = SnapshotStream::of_state(load::snapshot(path, true, &std::env::temp_dir())?);
+    let bytes = stream.estimated_bytes();
+    let next = move || stream.next_blob().map(|blob| blob.map(|blob| blob.bytes)).map_err(io::Error::other).transpose();
+    Ok((Box::new(std::iter::from_fn(next)), bytes))
+}
+
+/// The member checks the file, too, but its errors would name its own copy.
+fn as_it_is(path: &Path) -> Result<(Pieces, u64), Failure> {
+    let bytes = SnapshotFile::open(path, true, &mut |_| ()).map_err(Error::from)?.bytes();
+    let file = File::open(path).map_err(|error| Failure::io(format!("cannot open {}: {error}", path.display())))?;
+    let next = move || {
+        let mut piece = Vec::new();
+        (&file).take(PIECE_BYTES).read_to_end(&mut piece).map(|read| (read > 0).then(|| piece.into())).transpose()
+    };
+    Ok((Box::new(std::iter::from_fn(next)), bytes))
+}

@@ -1,0 +1,95 @@
+//! Snapshots, backups and damaged files of tenants.
+
+use std::os::unix::fs::FileExt;
+
+use super::{Site, get, put};
+use crate::support::{told, until, wait_for};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_becomes_a_tenant_with_its_history() {
+    let site = Site::start(3, &[]).await;
+    site.told("ctl put key first");
+    site.told("ctl put key second");
+    let endpoint = format!("--endpoints={}", site.cluster.client_url(0));
+    let save = |words: &[&str]| told(site.cluster.directory(), &[&["snapshot", "save", &endpoint], words].concat());
+    save(&["default.db"]);
+    site.told("tenant restore copy --snapshot default.db");
+    assert_eq!(site.get("copy", "key --rev 2"), "first");
+    site.refuses("tenant restore copy --snapshot default.db", "--replace");
+
+    site.told("tenant set copy --port --watches 7");
+    let channel = site.channel("copy", 2);
+    save(&["--tenant=copy", "copy.db"]);
+    put(&channel, "key", "third").await.unwrap();
+    let mut cut = std::fs::read(site.cluster.directory().join("copy.db")).unwrap();
+    cut.truncate(cut.len() - 9);
+    std::fs::write(site.cluster.directory().join("cut.db"), cut).unwrap();
+    site.refuses("tenant restore copy --replace --snapshot cut.db", "");
+    assert_eq!(site.get("copy", "key"), "third", "a restore that fails changes nothing");
+
+    site.told("tenant restore copy --replace --snapshot copy.db --bump-revision 1000");
+    assert_eq!(site.json("tenant show copy")["limits"]["watches"], 7);
+    let value = wait_for(async || get(&channel, "key").await.map_err(|error| error.to_string())).await;
+    assert_eq!(value.unwrap(), "second", "it is served at the same port");
+    assert_eq!(put(&channel, "key", "fourth").await.unwrap(), 1_004);
+    site.told("tenant undelete copy --as former");
+    assert_eq!(site.get("former", "key"), "third");
+
+    // A tenant can also become a cluster of its own.
+    told(site.cluster.directory(), &["snapshot", "restore", "copy.db", "--data-dir=alone"]);
+    assert!(told(site.cluster.directory(), &["dump", "alone"]).contains("key"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scheduled_backups_restore_one_tenant() {
+    let place = tempfile::tempdir().unwrap();
+    let place = place.path().display();
+    let site = Site::start(3, &[&format!("--backup-to={place}"), "--backup-interval=1s"]).await;
+    for name in ["shop", "bank"] {
+        site.told(&format!("tenant create {name}"));
+        site.told(&format!("ctl --tenant {name} put key {name}"));
+    }
+    let mut number = 0;
+    until("a backup has the key", || {
+        number += 1;
+        site.insists(&format!("tenant restore try{number} --from {place} --of shop"));
+        site.get(&format!("try{number}"), "key") == "shop"
+    });
+    site.told("tenant delete shop --keep 0s");
+    site.told(&format!("tenant restore shop --from {place}"));
+    assert_eq!([site.get("shop", "key"), site.get("bank", "key")], ["shop", "bank"]);
+    site.refuses(&format!("tenant restore other --from {place}"), "other");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_tenant_is_repaired_or_stops_alone() {
+    for members in [3, 1] {
+        let mut site = Site::start(members, &[]).await;
+        for name in ["hurt", "sound"] {
+            site.told(&format!("tenant create {name} --port"));
+            site.told(&format!("ctl --tenant {name} put key {name}"));
+        }
+        // A restored tenant has its keys in no log.
+        let endpoint = format!("--endpoints={}", site.cluster.client_url(0));
+        told(site.cluster.directory(), &["snapshot", "save", &endpoint, "--tenant=hurt", "hurt.db"]);
+        site.told("tenant restore hurt --replace --snapshot hurt.db");
+        let (dir, hurt, sound) = (site.dir("hurt", 0), site.channel("hurt", 0), site.channel("sound", 0));
+        assert!(site.cluster.terminate(0).await.success());
+        let file = std::fs::File::options().write(true).open(dir.join("state.redb")).unwrap();
+        file.write_all_at(&[0x55; 16_384], 0).unwrap();
+        site.cluster.start_member(0).await;
+
+        let read = async |channel| get(channel, "key").await.map_err(|error| error.to_string());
+        if members == 3 {
+            assert_eq!(wait_for(async || read(&hurt).await).await.unwrap(), "hurt");
+        } else {
+            assert!(read(&hurt).await.is_err());
+            until("it is reported", || site.told("tenant list").contains("not served"));
+            assert_eq!(site.metric(0, "kontiki_tenants_troubled").await, Some(1.0));
+            site.told("tenant restore hurt --replace --snapshot hurt.db");
+            assert_eq!(site.get("hurt", "key"), "hurt");
+        }
+        assert_eq!(wait_for(async || read(&sound).await).await.unwrap(), "sound");
+        site.told("ctl put key default");
+    }
+}

@@ -1,0 +1,160 @@
+//! Tenants come and go, sleep and wake, and keep within their limits.
+
+use std::time::{Duration, Instant};
+
+use kontiki_api::rpc::watch_client::WatchClient;
+use kontiki_api::rpc::{WatchCreateRequest, WatchRequest, watch_request};
+use tonic::Code;
+
+use super::{Site, get, put};
+use crate::support::{until, wait_for};
+
+fn watch(key: &'static str) -> WatchRequest {
+    let create = WatchCreateRequest { key: key.into(), ..WatchCreateRequest::default() };
+    WatchRequest { request_union: Some(watch_request::RequestUnion::CreateRequest(create)) }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tenant_is_created_deleted_brought_back_and_removed() {
+    let mut site = Site::start(3, &[]).await;
+    assert_eq!(site.told("tenant list"), "");
+    site.refuses("ctl --tenant shop put a b", "shop");
+    site.refuses("tenant create Shop_1", "lower-case");
+    assert!(!site.cluster.data_dir(0).join("member/tenants").exists(), "nothing has changed before the first tenant");
+
+    let created = site.told("tenant create shop --port");
+    assert!(created.contains("--etcd-servers=http://") && created.contains(&site.url("shop", 2)), "{created}");
+    site.refuses("tenant create shop", "exists");
+    site.told("ctl put key default");
+    let shop = site.channel("shop", 1);
+    assert_eq!(put(&shop, "key", "first").await.unwrap(), 2, "it has its own revisions");
+    assert_eq!(site.get("shop", "key"), "first");
+
+    let mut stream = WatchClient::new(shop.clone()).watch(futures_util::stream::iter([watch("key")])).await.unwrap();
+    assert!(stream.get_mut().message().await.unwrap().unwrap().created);
+    let first = site.dir("shop", 0);
+    site.told("tenant delete shop");
+    assert!(stream.get_mut().message().await.is_err(), "its streams end");
+    assert!(get(&shop, "key").await.is_err());
+    site.refuses("ctl --tenant shop get key", "shop");
+
+    site.told("tenant create shop --port");
+    assert_eq!(site.get("shop", "key"), "", "a new tenant inherits nothing");
+    assert!(get(&shop, "key").await.is_err(), "and not the port either");
+    site.refuses("tenant undelete shop", "exists");
+    (0..3).for_each(|at| site.cluster.kill(at));
+    site.cluster.start_all().await;
+    site.insists("tenant undelete shop --as old");
+    assert_eq!(site.get("old", "key"), "first");
+
+    // A member that is away removes the data when it returns.
+    site.cluster.kill(0);
+    site.insists("tenant delete old --keep 0s");
+    let at_member = |at| site.cluster.data_dir(at).join("member/tenants").join(first.file_name().unwrap());
+    let [second, third] = [1, 2].map(at_member);
+    until("the data is removed", || !second.exists() && !third.exists());
+    site.cluster.start_member(0).await;
+    until("the data is removed after the start", || !first.exists());
+    site.refuses("tenant undelete old", "old");
+    assert_eq!(site.told("ctl get key --print-value-only"), "default\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dormant_tenants_wake_with_their_data_and_their_leases_end() {
+    let mut site = Site::start(3, &["--tenant-memory=16MiB"]).await;
+    let names: Vec<String> = (0..12).map(|number| format!("t{number}")).collect();
+    for name in &names {
+        site.told(&format!("tenant create {name}"));
+        site.told(&format!("ctl --tenant {name} put key {name}"));
+    }
+    let leaders = site.json("tenant list");
+    let leaders = leaders["tenants"].as_array().unwrap().iter().map(|tenant| tenant["leader"].to_string());
+    assert!(leaders.collect::<std::collections::BTreeSet<_>>().len() > 1, "the leaders are spread");
+
+    let lease = site.told("ctl --tenant t0 lease grant 45").split(' ').nth(1).unwrap().to_owned();
+    site.told(&format!("ctl --tenant t0 put short life --lease {lease}"));
+    let is_dormant = async |site: &Site, at, most: f64| {
+        let open = site.metric(at, "kontiki_tenants_open").await;
+        open.filter(|open| *open <= most).map(drop).ok_or(format!("{open:?} are open"))
+    };
+    for at in 0..3 {
+        wait_for(async || is_dormant(&site, at, 1.0).await).await;
+    }
+    // Its new leader has never opened it.
+    (0..3).for_each(|at| site.cluster.kill(at));
+    site.cluster.start_all().await;
+    let is_gone = |tenant: &serde_json::Value| tenant["name"] == "t0" && tenant["revision"] == 4;
+    let began = Instant::now();
+    while !site.json("tenant list")["tenants"].as_array().unwrap().iter().any(is_gone) {
+        assert!(began.elapsed() < Duration::from_secs(120), "the lease has not ended without a client");
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    is_dormant(&site, 0, 1.0).await.expect("a start and an election open no other tenant");
+    assert_eq!(site.get("t0", "short"), "");
+    names.iter().for_each(|name| assert_eq!(site.get(name, "key"), *name));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn limits_hold_for_their_tenant_alone() {
+    let site = Site::start(1, &[]).await;
+    site.told("tenant create small --port --quota 1MiB --watches 1");
+    site.told("tenant create other --port --requests-per-second 0 --cpu-percent 0");
+    site.refuses("tenant set small --quota 8", "unit");
+    let (small, other) = (site.channel("small", 0), site.channel("other", 0));
+
+    let requests = futures_util::stream::iter([watch("a"), watch("b")]);
+    let mut stream = WatchClient::new(small.clone()).watch(requests).await.unwrap().into_inner();
+    assert!(!stream.message().await.unwrap().unwrap().canceled);
+    let second = stream.message().await.unwrap().unwrap();
+    assert!(second.canceled && second.cancel_reason.contains("watches"), "{second:?}");
+
+    let mut refusal = None;
+    for number in 0..100 {
+        refusal = refusal.or(put(&small, &format!("{number}"), vec![1; 100_000]).await.err());
+    }
+    assert_eq!(refusal.unwrap().code(), Code::ResourceExhausted);
+    assert!(site.told("ctl --tenant small alarm list").contains("NOSPACE"));
+    assert_eq!(site.told("ctl --tenant other alarm list") + &site.told("ctl alarm list"), "");
+    put(&other, "key", "value").await.unwrap();
+    site.told("tenant set small --quota 1GiB --requests-per-second 20");
+    site.told("ctl --tenant small alarm disarm");
+
+    let began = Instant::now();
+    let waiting = futures_util::future::try_join_all((0..100).map(|_| put(&small, "key", "value")));
+    let (waiting, quick) = tokio::join!(waiting, async { put(&other, "key", "value").await.map(|_| began.elapsed()) });
+    waiting.expect("calls above the limit wait, and do not fail");
+    assert!(began.elapsed() > Duration::from_millis(4_500) && quick.unwrap() < began.elapsed() / 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_is_removed_and_one_that_joins_change_all_tenants() {
+    let mut site = Site::start(3, &[]).await;
+    for name in ["a", "b", "c", "d"] {
+        site.told(&format!("tenant create {name}"));
+        site.told(&format!("ctl --tenant {name} put key {name}"));
+    }
+    // With two members, neither has a majority without the other.
+    for at in [2, 1] {
+        let id = site.cluster.status(at).await.unwrap().header.unwrap().member_id;
+        site.insists(&format!("ctl member remove {id:x}"));
+        site.cluster.kill(at);
+    }
+    site.flags = vec![format!("--endpoints={}", site.cluster.client_url(0))];
+    for name in ["a", "b", "c", "d"] {
+        site.insists(&format!("ctl --tenant {name} put other value"));
+    }
+
+    let flag = |at: usize| {
+        let mut flags = site.cluster.arguments(at).iter();
+        flags.find_map(|flag| flag.strip_prefix("--listen-peer-urls=")).unwrap().to_owned()
+    };
+    let (first, second) = (flag(0), flag(1));
+    std::fs::remove_dir_all(site.cluster.data_dir(1)).unwrap();
+    site.insists(&format!("ctl member add m1 --peer-urls {second}"));
+    site.cluster.add_flag(1, format!("--initial-cluster=m0={first},m1={second}"));
+    site.cluster.add_flag(1, "--initial-cluster-state=existing".to_owned());
+    site.cluster.start_member(1).await;
+    site.flags = vec![format!("--endpoints={}", site.cluster.client_url(1))];
+    until("all have moved", || !site.insists("tenant list").contains("moving"));
+    ["a", "b", "c", "d"].into_iter().for_each(|name| assert_eq!(site.get(name, "key"), name));
+}
