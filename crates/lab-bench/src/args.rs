@@ -65,7 +65,17 @@ pub struct BenchArgs {
     /// Number of watchers. Each watches all keys
     #[arg(long, default_value_t = 100, value_name = "N")]
     pub watchers: usize,
+    /// Number of dormant tenants. With 0 that part is left out
+    #[arg(long, default_value_t = 10_000, value_name = "N")]
+    pub tenants: usize,
+    /// Number of tenants with watches and writes. With 0 they and the noisy neighbours are left out
+    #[arg(long, default_value_t = 200, value_name = "N")]
+    pub live: usize,
+    /// Also start ten clusters of this program, and give each the load of a live tenant
+    #[arg(long, value_name = "PROGRAM")]
+    pub etcd: Option<PathBuf>,
     /// Number of Raft groups
+
     #[arg(long, default_value_t = 1_000, value_name = "N")]
     pub groups: u64,
     /// How long nobody uses the groups
@@ -152,6 +162,8 @@ pub enum Operation {
     Shards,
     /// The sharded store: start five stores, kill them and cut them off under load, and check that nothing is lost
     ShardFaults,
+    /// Tenants: start three members, and measure live tenants, noisy neighbours and dormant tenants
+    Tenants,
 }
 
 /// How a member fails.
@@ -180,7 +192,7 @@ impl Operation {
             | Operation::Cas
             | Operation::Mixed => true,
             Operation::Put | Operation::Watch | Operation::Lease => false,
-            Operation::Groups | Operation::Shards | Operation::ShardFaults => false,
+            Operation::Groups | Operation::Shards | Operation::ShardFaults | Operation::Tenants => false,
         }
     }
 }

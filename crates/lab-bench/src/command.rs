@@ -37,6 +37,7 @@ fn own_flags(operation: Operation) -> impl Iterator<Item = &'static str> {
         }
         Operation::Shards => ["running splits keys prefix", "clients seconds value_size"],
         Operation::ShardFaults => ["seed progress", "seconds"],
+        Operation::Tenants => ["tenants live etcd", "seconds"],
     };
     lists.into_iter().flat_map(str::split_whitespace)
 }
@@ -48,6 +49,7 @@ fn own_help(operation: Operation, flag: &str) -> Option<&'static str> {
         (Operation::Shards, "seconds") => "Seconds for each part [default: 5]",
         (Operation::Shards, "splits") => "Number of splits [default: 10000]",
         (Operation::Shards, "keys") => "Number of rows in the scan",
+        (Operation::Tenants, "seconds") => "Seconds for each part [default: 20]",
         (Operation::ShardFaults, "seconds") => "Seconds of load and faults [default: 600]",
         (Operation::ShardFaults, "progress") => "Print each fault to standard error",
         _ => return None,

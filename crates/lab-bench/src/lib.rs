@@ -6,7 +6,7 @@
 //! 3. [`run`](mod@run) starts clients ([`load`]) and [`watchers`]. [`pace`] decides which client may send next, and
 //!    when; [`arrivals`] has the times at which operations of an open loop are due. [`operate`] makes the calls on the
 //!    [`keys`], and adds a [`stamp`] to values that are watched.
-//!    `kontiki bench groups` is a program of its own ([`groups`]), and so are [`shards`] and [`shard_faults`].
+//!    `kontiki bench groups` is a program of its own ([`groups`]), and so are [`shards`], [`shard_faults`] and [`tenants`].
 //! 4. [`tally`] counts the results, [`process`] measures the server processes, and [`report`], [`text`] and [`hgrm`]
 //!    write the output.
 //!
@@ -32,6 +32,7 @@ mod shard_faults;
 mod shards;
 mod stamp;
 mod tally;
+mod tenants;
 mod text;
 mod watchers;
 
@@ -65,6 +66,7 @@ pub fn run(args: &BenchArgs) -> ExitCode {
             Operation::Groups => runtime.block_on(groups::run(args)),
             Operation::Shards => runtime.block_on(shards::run(args)),
             Operation::ShardFaults => runtime.block_on(shard_faults::run(args)),
+            Operation::Tenants => runtime.block_on(tenants::run(args)),
             _ => runtime.block_on(bench(args)),
         });
     match outcome {

@@ -36,6 +36,8 @@ pub enum DemoError {
     PeerPort { port: u16, name: String },
     #[error("the system has no free port ({0})")]
     NoPort(std::io::Error),
+    #[error("cannot create the tenants: {0}")]
+    Tenants(String),
     #[error("member {name}: {problem}")]
     Member { name: String, problem: String },
     #[error("the members elected no leader within {} s; their log is {log}", ELECTION_TIMEOUT.as_secs(), log = log.display())]

@@ -11,3 +11,4 @@ pub mod links;
 pub mod plan;
 pub mod process;
 pub mod stores;
+pub mod tenants;

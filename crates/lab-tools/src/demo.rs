@@ -14,7 +14,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use kontiki_lab_processes::error::{DemoError, ELECTION_TIMEOUT};
 use kontiki_lab_processes::plan::Plan;
-use kontiki_lab_processes::process;
+use kontiki_lab_processes::{process, tenants};
 
 mod cluster;
 mod command;
@@ -57,6 +57,9 @@ pub struct DemoArgs {
     /// Run some clients that write and read all the time
     #[arg(long)]
     load: bool,
+    /// Create so many tenants, t1, t2, …, each a complete etcd of its own
+    #[arg(long, value_name = "N", conflicts_with = "sharded", value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    tenants: Option<u16>,
     /// Print plain lines instead of a status line that changes; commands are read from a pipe only
     #[arg(long)]
     no_tty: bool,
@@ -187,10 +190,17 @@ async fn play(args: &DemoArgs, place: DemoDirectory<'_>, mut screen: Screen) -> 
     let DemoDirectory { directory, temporary, plan } = place;
     let mut endings = Endings::listen()?;
     let mut cluster = Cluster::start(directory, &plan).await?;
-    let ready = tokio::select! {
-        ready = timeout(ELECTION_TIMEOUT, cluster.until_ready()) => {
-            ready.unwrap_or_else(|_| Err(DemoError::NoLeader { log: directory.join("demo.log") }))
+    let names: Vec<String> = (1..=args.tenants.unwrap_or(0)).map(|number| format!("t{number}")).collect();
+    let prepare = async {
+        let ready = timeout(ELECTION_TIMEOUT, cluster.until_ready()).await;
+        ready.unwrap_or_else(|_| Err(DemoError::NoLeader { log: directory.join("demo.log") }))?;
+        if names.len() > 1_000 {
+            screen.say(&format!("creating {} tenants …", names.len()));
         }
+        tenants::populate(&cluster.endpoints()[0], &names).await.map_err(DemoError::Tenants)
+    };
+    let ready = tokio::select! {
+        ready = prepare => ready,
         () = endings.next() => {
             cluster.end(!temporary).await;
             return Ok(());
@@ -203,6 +213,9 @@ async fn play(args: &DemoArgs, place: DemoDirectory<'_>, mut screen: Screen) -> 
     let mut control = Control::start(Page::Members, cluster.endpoints(), plan.page_port(args.port)).await;
     control.show(cluster.rows());
     screen.introduce(&cluster, temporary, directory, plan.taken, control.url());
+    if let Some(last) = names.last() {
+        screen.say(&screen::tenants(&cluster, last));
+    }
     if screen.is_lively() && !args.no_open {
         control.open_in_browser();
     }

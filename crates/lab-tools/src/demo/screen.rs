@@ -155,6 +155,16 @@ impl Screen {
     }
 }
 
+/// What can be tried with tenants, of which `last` is the last.
+pub fn tenants(cluster: &Cluster, last: &str) -> String {
+    let (program, endpoints) = (program::command(), cluster.endpoints().join(","));
+    let commands = ["tenant list", &format!("ctl --tenant {last} get name"), &format!("tenant show {last}")];
+    let commands = commands.map(|command| format!("  {program} {command} --endpoints {endpoints}\n")).concat();
+    format!(
+        "The tenants up to {last} each have their own keys. Those that nobody uses are dormant after 30 s. Try:\n{commands}"
+    )
+}
+
 /// Every member: role, term, client URL, data directory.
 pub fn table(cluster: &Cluster) -> String {
     let mut text = format!("{:<8}{:<12}{:>4}  {:<24}{}\n", "MEMBER", "ROLE", "TERM", "CLIENT URL", "DATA DIRECTORY");

@@ -1,0 +1,96 @@
+//! `kontiki bench tenants`: what tenants cost, and what they notice of each other, in three [`members`] that it starts.
+//!
+//! The parts are [`live`] tenants, [`neighbours`] that flood, and [`dormant`] tenants. `docs/bench.md` describes their loads.
+
+mod dormant;
+mod live;
+mod members;
+mod neighbours;
+
+use std::time::Duration;
+
+use kontiki_cli::Failure;
+use kontiki_cli::output::print;
+use kontiki_etcd_client::Context;
+use kontiki_etcd_client::session::asked_to_end;
+use serde::Serialize;
+
+use super::args::BenchArgs;
+use super::environment::Environment;
+use super::plan;
+
+const TENANTS_MAX: usize = 90_000;
+const LIVE_MAX: usize = 2_000;
+
+/// A result.
+#[derive(Debug, Serialize)]
+struct Figure {
+    name: String,
+    value: f64,
+    unit: &'static str,
+}
+
+/// The results so far. A run takes minutes, so text is printed as it comes.
+#[derive(Debug, Serialize)]
+struct Report {
+    environment: Environment,
+    figures: Vec<Figure>,
+    #[serde(skip)]
+    is_json: bool,
+}
+
+impl Report {
+    fn add(&mut self, name: impl Into<String>, value: f64, unit: &'static str) {
+        let name = name.into();
+        if !self.is_json {
+            drop(print(format!("{name:<66} {value:>10.2} {unit}\n").as_bytes())); // the run goes on without a reader
+        }
+        self.figures.push(Figure { name, value, unit });
+    }
+
+    /// Adds the median and the 99th percentile.
+    fn add_times(&mut self, name: &str, mut times: Vec<Duration>) {
+        times.sort_unstable();
+        for (label, percent) in [("median", 50), ("p99", 99)] {
+            let time = times.get(times.len() * percent / 100).copied().unwrap_or_default();
+            self.add(format!("{name}, {label}"), time.as_secs_f64() * 1e3, "ms");
+        }
+    }
+}
+
+/// Runs the benchmark and prints the report.
+pub async fn run(args: &BenchArgs) -> Result<(), Failure> {
+    plan::check_time(args)?;
+    for (flag, value, most) in [("--tenants", args.tenants, TENANTS_MAX), ("--live", args.live, LIVE_MAX)] {
+        if value > most {
+            return Err(Failure::arguments(format!("{flag} must be from 0 to {most}")));
+        }
+    }
+    let is_json = plan::as_json(&Context::new(args.settings.clone())?)?;
+    let mut report = Report { environment: Environment::look(), figures: Vec::new(), is_json };
+    tokio::select! {
+        measured = measure(args, &mut report) => measured.map_err(Failure::error)?,
+        () = asked_to_end() => return Err(Failure::interrupted("interrupted")),
+    }
+    let json = serde_json::to_string(&report).map_err(|error| Failure::io(error.to_string()))? + "\n";
+    if is_json { print(json.as_bytes()).map_err(Failure::io) } else { Ok(()) }
+}
+
+async fn measure(args: &BenchArgs, report: &mut Report) -> Result<(), String> {
+    let time = Duration::from_secs_f64(args.seconds.unwrap_or(20.0));
+    if let Some(etcd) = &args.etcd {
+        live::of_etcd(etcd, time, report).await?;
+    }
+    if args.live > 0 {
+        live::of_tenants(args.live, time, report).await?;
+        neighbours::measure(time, report).await?;
+    }
+    if args.tenants > 0 {
+        dormant::measure(args.tenants, time, report).await?;
+    }
+    Ok(())
+}
+
+fn names(prefix: &str, count: usize) -> Vec<String> {
+    (0..count).map(|number| format!("{prefix}{number}")).collect()
+}

@@ -1,0 +1,108 @@
+//! The load of an idle Kubernetes cluster, on many tenants and on clusters of etcd.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use kontiki_api::rpc::kv_client::KvClient;
+use kontiki_api::rpc::watch_client::WatchClient;
+use kontiki_api::rpc::{PutRequest, WatchCreateRequest, WatchRequest, watch_request::RequestUnion};
+use kontiki_lab_processes::tenants::{channel, origin, populate};
+use tokio::task::JoinSet;
+use tonic::Status;
+use tonic::transport::{Channel, Uri};
+
+use super::members::{Members, watch_use};
+use super::{Report, names};
+
+const WATCHES: usize = 60;
+const WRITE_EVERY: Duration = Duration::from_millis(500);
+const ETCD_CLUSTERS: usize = 10;
+
+/// Clients that run until they are dropped, or fail.
+#[derive(Default)]
+pub struct Load {
+    pub tasks: JoinSet<Result<(), Status>>,
+    /// Events that have arrived.
+    pub events: Arc<AtomicU64>,
+}
+
+impl Load {
+    /// Watches a key on a stream of its own.
+    pub fn watch(&mut self, channel: &Channel, origin: &Uri, key: String, times: usize) {
+        let (mut client, events) =
+            (WatchClient::with_origin(channel.clone(), origin.clone()), Arc::clone(&self.events));
+        let create = WatchCreateRequest { key: key.into(), ..WatchCreateRequest::default() };
+        let requests = vec![WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }; times];
+        self.tasks.spawn(async move {
+            let mut responses = client.watch(stream::iter(requests).chain(stream::pending())).await?.into_inner();
+            while let Some(response) = responses.message().await? {
+                events.fetch_add(response.events.len() as u64, Relaxed);
+            }
+            Err(Status::aborted("a watch has ended"))
+        });
+    }
+
+    /// A failure of any client.
+    pub fn check(&mut self) -> Result<(), String> {
+        self.tasks.try_join_next().map_or(Ok(()), |ended| Err(format!("a client has failed: {ended:?}")))
+    }
+}
+
+pub fn put(key: String, bytes: usize) -> PutRequest {
+    PutRequest { key: key.into(), value: vec![b'v'; bytes].into(), ..PutRequest::default() }
+}
+
+pub async fn of_tenants(count: usize, time: Duration, report: &mut Report) -> Result<(), String> {
+    let (members, names) = (Members::start(None).await?, names("live", count));
+    let urls = members.urls();
+    populate(&urls[0], &names).await?;
+    let stores = names.iter().zip(urls.iter().cycle()).map(|(name, url)| (url.clone(), origin(name)));
+    measure(&format!("{count} live tenants"), stores.collect(), &members.pids(), time, report).await
+}
+
+pub async fn of_etcd(program: &Path, time: Duration, report: &mut Report) -> Result<(), String> {
+    let mut clusters = Vec::new();
+    for _ in 0..ETCD_CLUSTERS {
+        clusters.push(Members::start(Some(program)).await?);
+    }
+    let stores = clusters.iter().enumerate().map(|(at, cluster)| (cluster.urls().swap_remove(at % 3), Uri::default()));
+    let pids: Vec<u32> = clusters.iter().flat_map(Members::pids).collect();
+    measure(&format!("{ETCD_CLUSTERS} clusters of etcd"), stores.collect(), &pids, time, report).await
+}
+
+async fn measure(
+    what: &str,
+    stores: Vec<(String, Uri)>,
+    pids: &[u32],
+    time: Duration,
+    report: &mut Report,
+) -> Result<(), String> {
+    let (mut load, count) = (Load::default(), stores.len() as f64);
+    for (number, (url, origin)) in stores.into_iter().enumerate() {
+        let channel = channel(&url);
+        (0..WATCHES).for_each(|key| load.watch(&channel, &origin, key.to_string(), 1));
+        let mut client = KvClient::with_origin(channel, origin);
+        // Real clients do not write at the same moment, which would let them share a sync.
+        let first = tokio::time::Instant::now() + WRITE_EVERY.mul_f64(number as f64 / count);
+        load.tasks.spawn(async move {
+            let mut ticks = tokio::time::interval_at(first, WRITE_EVERY);
+            for key in (0..WATCHES).cycle() {
+                ticks.tick().await;
+                client.put(put(key.to_string(), 1_024)).await?;
+            }
+            Ok(())
+        });
+    }
+    tokio::time::sleep(time).await;
+    load.events.store(0, Relaxed);
+    let used = watch_use(pids, time).await?;
+    load.check()?;
+    let events = load.events.load(Relaxed) as f64 / time.as_secs_f64();
+    report.add(format!("{what}: memory of each, in all three members"), used.resident_bytes / count / 1024.0, "KiB");
+    report.add(format!("{what}: processor time of each"), used.cores / count * 1e3, "ms/s");
+    report.add(format!("{what}: writes that each has made and seen"), events / count, "/s");
+    Ok(())
+}
