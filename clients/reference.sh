@@ -8,5 +8,5 @@ model=$1 tested=$2
 shift 2
 here=$(dirname "${BASH_SOURCE[0]}")
 # shellcheck disable=SC2016  # ENDPOINTS is set for the inner shells
-exec "$here/with-cluster" "$model" bash -c 'MODEL=$ENDPOINTS exec "$@"' - \
+exec env TENANT= "$here/with-cluster" "$model" env TENANT="${TENANT:-}" bash -c 'MODEL=$ENDPOINTS exec "$@"' - \
     "$here/with-cluster" "$tested" bash -c '"$@" --model "$MODEL" --tested "$ENDPOINTS"' - "$@"

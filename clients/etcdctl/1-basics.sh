@@ -62,7 +62,11 @@ matches "lease revoke, gone" "requested lease not found" "$(ctl lease revoke "$l
 
 members=$(ctl member list)
 expect "member list" 3 "$(wc -l <<<"$members")"
-for name in m0 m1 m2; do matches "member list" "started, $name, http://127.0.0.1:[0-9]+, http://" "$members"; done
+for i in 0 1 2; do
+    listed="m$i, http://127.0.0.1:[0-9]+"
+    [ -z "${TENANT:-}" ] || listed="$TENANT-$((i + 1)), "
+    matches "member list" "started, $listed, http://" "$members"
+done
 expect "endpoint health" 3 "$(ctl endpoint health 2>&1 | grep -c 'is healthy: successfully committed proposal')"
 status=$(ctl endpoint status -w json)
 python3 - "$status" <<'PYTHON'

@@ -29,10 +29,14 @@ moved() {
     read -r other_url other_id <<<"$(leads other)"
     [ "$(ctl move-leader "$other_id" 2>&1 | tail -n 1)" = "Leadership transferred from $leader_id to $other_id" ]
 }
-soon 10 moved || { echo "etcdctl move-leader: $(ctl move-leader "$other_id" 2>&1)" >&2; exit 1; }
-fails "move-leader asked of one that does not lead" 'no leader endpoint given at' \
-    "$program" --endpoints "$leader_url" move-leader "$other_id"
-fails "move-leader to nobody" 'etcdserver: bad leader transferee' "$program" --endpoints "$other_url" move-leader 5
+if [ -n "${TENANT:-}" ]; then
+    fails "move-leader in a tenant" PermissionDenied ctl move-leader 5
+else
+    soon 10 moved || { echo "etcdctl move-leader: $(ctl move-leader "$other_id" 2>&1)" >&2; exit 1; }
+    fails "move-leader asked of one that does not lead" 'no leader endpoint given at' \
+        "$program" --endpoints "$leader_url" move-leader "$other_id"
+    fails "move-leader to nobody" 'etcdserver: bad leader transferee' "$program" --endpoints "$other_url" move-leader 5
+fi
 fails "move-leader to nonsense" '.' ctl move-leader nonsense
 
 ctl put mirror/a 1 >/dev/null
@@ -47,7 +51,7 @@ soon 10 copied $'copy/b\n2' || { cat "$work/mirror" >&2; exit 1; }
 kill "$watcher" && wait "$watcher" 2>/dev/null || true
 watcher=
 
-if ((minor >= 7)); then
+if ((minor >= 7)) && [ -z "${TENANT:-}" ]; then
     fails "downgrade to nonsense" 'wrong downgrade target version format' ctl downgrade validate nonsense
     fails "downgrade by two" 'invalid downgrade target version' ctl downgrade validate 2.0
     matches "downgrade cancel" '^Downgrade cancel success, cluster version 3\.[0-9]+' "$(ctl downgrade cancel)"

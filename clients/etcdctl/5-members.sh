@@ -1,6 +1,11 @@
 # member add, update, promote and remove, with a member that never starts.
 # shellcheck shell=bash
 
+if [ -n "${TENANT:-}" ]; then
+    fails "member add in a tenant" PermissionDenied ctl member add newcomer --peer-urls http://127.0.0.1:9 --learner
+    return
+fi
+
 # After a change of leaders etcd wants five seconds of contact before it lets members change.
 forgetful=$(first endpoint status | grep -o ', 3\.5\.1, ' || true)
 added=

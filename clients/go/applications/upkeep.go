@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"io"
+	"os"
 	"strings"
 	"time"
 
@@ -54,6 +55,10 @@ func maintenance(s *session) {
 		client := must(clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, DialTimeout: patience}))
 		defer client.Close()
 		_, err := client.MoveLeader(s, 5)
+		if os.Getenv("TENANT") != "" {
+			holds("a tenant moves no leader", err != nil && strings.Contains(err.Error(), "PermissionDenied"))
+			return
+		}
 		refused("leadership for nobody", err, rpctypes.ErrBadLeaderTransferee.Error())
 		for _, member := range must(s.MemberList(s)).Members {
 			if member.ID != leader {
@@ -80,6 +85,11 @@ func (s *session) leaderAfter(endpoint string, before uint64) uint64 {
 }
 
 func members(s *session) {
+	if os.Getenv("TENANT") != "" {
+		_, err := s.MemberAddAsLearner(s, []string{"http://127.0.0.1:9"})
+		holds("a tenant adds no member", err != nil && strings.Contains(err.Error(), "PermissionDenied"))
+		return
+	}
 	count := len(must(s.MemberList(s)).Members)
 	added, err := s.MemberAddAsLearner(s, []string{"http://127.0.0.1:9"})
 	for err != nil && strings.Contains(err.Error(), "unhealthy cluster") {

@@ -491,6 +491,11 @@ fn own_words(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: 
                 MemberError::PeerTls(text) => {
                     Finding::problem("member-error", format!("{} reports: {text}", row.name), PEER_CERTIFICATES)
                 }
+                MemberError::Tenants(text) => Finding::problem(
+                    "member-error",
+                    format!("{} {text}", row.name),
+                    "see its log, and `kontiki tenant list` at that member. It still serves the other tenants",
+                ),
                 MemberError::DiskFull(text) => Finding::problem(
                     "member-error",
                     format!("{} reports: {text}", row.name),

@@ -55,6 +55,9 @@ impl Refusal {
     }
 }
 
+/// Begins the errors about tenants.
+pub const TENANTS: &str = "kontiki: tenants: ";
+
 /// One of the errors in the status of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberError<'a> {
@@ -65,6 +68,8 @@ pub enum MemberError<'a> {
     DiskHangs(&'a str),
     DiskFull(&'a str),
     PeerTls(&'a str),
+    /// The member cannot serve some tenants. The text has no prefix.
+    Tenants(&'a str),
     Other(&'a str),
 }
 
@@ -77,6 +82,7 @@ impl MemberError<'_> {
             "kontiki: the disk with this member's log does not respond" => MemberError::DiskHangs(text),
             "kontiki: a disk of this member is full" => MemberError::DiskFull(text),
             _ if text.starts_with(PEER_TLS) => MemberError::PeerTls(text),
+            _ if text.starts_with(TENANTS) => MemberError::Tenants(&text[TENANTS.len()..]),
             _ if text.starts_with(HISTORY_CONFLICT) => MemberError::HistoryConflict(text),
             _ if first_but_id.is_some_and(|field| field.starts_with("alarm:")) => MemberError::Alarm,
             _ => MemberError::Other(text),

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
-use kontiki_sim::{GroupsProfile, Order, Profile, mistakes, shards};
+use kontiki_sim::{GroupsProfile, Order, Profile, mistakes, shards, tenants};
 
 /// A run failed.
 const FAILED: u8 = 1;
@@ -95,6 +95,7 @@ pub fn run(args: &SimArgs) -> ExitCode {
             (mistakes::PROFILE, mistakes::ABOUT),
             (shards::PROFILE, shards::ABOUT),
             (shards::MISTAKES, shards::ABOUT_MISTAKES),
+            (tenants::PROFILE, tenants::ABOUT),
         ];
         let all = of_store.iter().chain(GroupsProfile::NAMES).chain(&others);
         let lines: String = all.map(|(name, about)| format!("{name:<12} {about}\n")).collect();

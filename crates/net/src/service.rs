@@ -17,8 +17,10 @@ use crate::body::Body;
 pub struct Arrival {
     /// True if the connection uses TLS or a Unix socket.
     pub secure: bool,
-    /// The common name in the client's verified certificate.
+    /// The common name in the client's verified certificate, if that identifies its user.
     pub common_name: Option<Arc<str>>,
+    /// The same in any case.
+    pub certificate_name: Option<Arc<str>>,
     /// The host name that the client has asked for in its TLS handshake.
     pub server_name: Option<Box<str>>,
 }

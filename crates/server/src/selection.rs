@@ -36,7 +36,7 @@ pub(crate) struct Selection {
 impl Selection {
     /// None for the default tenant. A tenant in the path is removed from it.
     pub fn of<B>(port: Option<u64>, arrival: &Arrival, request: &mut Request<B>) -> Option<Box<Selection>> {
-        let owner = arrival.common_name.as_deref().and_then(in_certificate).map(|(tenant, _)| tenant);
+        let owner = arrival.certificate_name.as_deref().and_then(in_certificate).map(|(tenant, _)| tenant);
         let authority = match request.uri().authority() {
             Some(authority) => Some(authority.as_str()),
             None => request.headers().get(header::HOST).and_then(|host| host.to_str().ok()),
@@ -141,7 +141,7 @@ struct Counted(Arc<TenantConnections>, String);
 impl TenantConnections {
     /// None if the tenant has too many.
     pub fn enter(self: &Arc<TenantConnections>, port: Option<u64>, arrival: &Arrival) -> Option<Box<dyn Send>> {
-        let owner = arrival.common_name.as_deref().and_then(in_certificate).map(|(tenant, _)| tenant);
+        let owner = arrival.certificate_name.as_deref().and_then(in_certificate).map(|(tenant, _)| tenant);
         let name = owner.or_else(|| in_host(arrival.server_name.as_deref()?)).map(str::to_ascii_lowercase);
         let Some(name) = name.or_else(|| port.map(|id| format!("#{id:x}"))) else { return Some(Box::new(())) };
         let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -86,6 +86,10 @@ impl Share {
         Some(turn)
     }
 
+    pub async fn until_paid(&self) {
+        drop(self.turn().await);
+    }
+
     /// Waits until a new call may begin. False if too many wait.
     pub async fn admit(&self) -> bool {
         let Ok(_waiting) = self.waiting.try_acquire() else { return false };

@@ -63,7 +63,7 @@ impl Ports {
             tracing::debug!(%error, "cannot announce the ports for tenants; trying again");
             tokio::time::sleep(AGAIN / 10).await;
         }
-        let (mut changes, mut next_look) = (host.changes(), tokio::time::Instant::now());
+        let (mut changes, mut next_look, mut leaderless) = (host.changes(), tokio::time::Instant::now(), 0);
         let (mut listening, mut failed) = (BTreeMap::<(u16, u64), Serving>::new(), BTreeSet::new());
         loop {
             changes.borrow_and_update();
@@ -92,24 +92,27 @@ impl Ports {
                 }
             }
             if tokio::time::Instant::now() >= next_look {
-                next_look = tokio::time::Instant::now() + AGAIN;
-                server.tenant_troubles.send_replace(troubles(&host, failed.len()));
+                let began = tokio::time::Instant::now();
+                server.tenant_troubles.send_replace(troubles(&host, failed.len(), &mut leaderless));
+                // Many dormant tenants must not keep the member busy.
+                next_look = began + (1_000 * began.elapsed()).clamp(AGAIN, 5 * AGAIN);
             }
             drop(tokio::time::timeout_at(next_look, changes.changed()).await);
         }
     }
 }
 
-fn troubles(host: &Host, closed_ports: usize) -> Vec<String> {
-    let (troubled, directory) = (host.figures().troubled, host.directory_replica().trouble);
+/// `leaderless` has the number of tenants without a leader at the last look. A short election is no trouble.
+fn troubles(host: &Host, closed_ports: usize, leaderless: &mut u64) -> Vec<String> {
+    let (figures, directory) = (host.figures(), host.directory_replica().trouble);
+    let leaderless = std::mem::replace(leaderless, figures.leaderless).min(figures.leaderless);
+    let has_quorum = host.directory_replica().leader.is_some();
     let all = [
-        directory.map(|why| format!("kontiki: this member cannot read the directory of tenants, because {why}")),
-        (troubled > 0).then(|| {
-            format!("kontiki: this member cannot serve {troubled} of the tenants; `kontiki tenant list` shows why")
-        }),
-        (closed_ports > 0).then(|| {
-            format!("kontiki: this member cannot open {closed_ports} of the ports of tenants; its log says why")
-        }),
+        directory.map(|why| format!("cannot read the directory of tenants, because {why}")),
+        (figures.troubled > 0).then(|| format!("cannot serve {} of the tenants", figures.troubled)),
+        (leaderless > figures.troubled && has_quorum)
+            .then(|| format!("knows no leader of {leaderless} of the tenants")),
+        (closed_ports > 0).then(|| format!("cannot open {closed_ports} of the ports of tenants")),
     ];
-    all.into_iter().flatten().collect()
+    all.into_iter().flatten().map(|trouble| format!("{}{trouble}", kontiki_etcd_health::messages::TENANTS)).collect()
 }

@@ -70,6 +70,8 @@ pub mod shards;
 mod shrink;
 mod subject;
 mod swarm;
+#[cfg(feature = "etcd")]
+pub mod tenants;
 mod trace;
 #[cfg(feature = "etcd")]
 mod variety;

@@ -23,6 +23,7 @@ use crate::script::{Action, ClockFault, Script};
 use crate::shards;
 use crate::subject::Subject;
 use crate::swarm::{GroupsProfile, Plan, Profile};
+use crate::tenants;
 use crate::trace::Line;
 
 /// The trace is reported in steps of this virtual time.
@@ -66,6 +67,7 @@ fn plan(order: &Order) -> Result<Plan, OrderError> {
     let mut plan = match GroupsProfile::named(&order.profile) {
         Some(profile) => Plan::draw_for_groups(order.seed, profile),
         None if order.profile == shards::PROFILE => Plan::draw_for_shards(order.seed),
+        None if order.profile == tenants::PROFILE => Plan::draw_for_tenants(order.seed),
         None if order.profile == mistakes::PROFILE => mistakes::plan(order.seed),
         None if order.profile == shards::MISTAKES => {
             Plan { script: Script::default(), ..Plan::draw_for_shards(order.seed) }
@@ -101,6 +103,10 @@ pub fn run(order: &Order, on_line: Option<&mut dyn FnMut(&Line)>) -> Result<Repo
     if order.profile == shards::PROFILE || order.profile == shards::MISTAKES {
         let run = if order.profile == shards::PROFILE { shards::run } else { shards::mistakes::run };
         let ((report, outcome), profile) = (run(plan, on_line), order.profile.clone());
+        return Ok(Report { seed: order.seed, profile, failure: outcome.err().map(failure), ..report });
+    }
+    if order.profile == tenants::PROFILE {
+        let ((report, outcome), profile) = (tenants::run(plan, on_line), order.profile.clone());
         return Ok(Report { seed: order.seed, profile, failure: outcome.err().map(failure), ..report });
     }
     if order.profile == mistakes::PROFILE {

@@ -42,6 +42,15 @@ pub struct Accepted<IO> {
     pub http2: bool,
 }
 
+impl<IO> Accepted<IO> {
+    /// The common name in the client's verified certificate, also without `client_cert_auth`.
+    #[must_use]
+    pub fn certificate_name(&self) -> Option<String> {
+        let read = || Certificate::read(self.stream.get_ref().1.peer_certificates()?.first()?).ok()?.common_name();
+        self.common_name.clone().or_else(read)
+    }
+}
+
 impl Acceptor {
     /// Reads the files and checks the settings.
     ///

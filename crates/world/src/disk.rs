@@ -78,6 +78,14 @@ pub trait Disk: Send + Sync + std::fmt::Debug {
     /// `NotFound` if the directory does not exist.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
 
+    /// Names of the directories in a directory, sorted.
+    ///
+    /// # Errors
+    /// As [`Disk::list`], and `Unsupported` if the disk cannot tell.
+    fn list_dirs(&self, _dir: &Path) -> io::Result<Vec<String>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Renames `from` to `to` and replaces `to` atomically. Durable only after [`Disk::sync_dir`].
     ///
     /// # Errors

@@ -129,6 +129,10 @@ impl Disk for FencedDisk {
         self.checked()?.list(dir)
     }
 
+    fn list_dirs(&self, dir: &Path) -> io::Result<Vec<String>> {
+        self.checked()?.list_dirs(dir)
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.checked()?.rename(from, to)
     }

@@ -333,6 +333,10 @@ impl Disk for FaultyDisk {
         self.inner.list(dir)
     }
 
+    fn list_dirs(&self, dir: &Path) -> io::Result<Vec<String>> {
+        self.inner.list_dirs(dir)
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         if self.script.happens(Operation::Rename, &name_of(to))? {
             let replaced = if self.script.counts_bytes() { self.len_of(to).unwrap_or(0) } else { 0 };

@@ -36,6 +36,10 @@ impl Disk for ReadOnlyDisk {
         RealDisk.list(dir)
     }
 
+    fn list_dirs(&self, dir: &Path) -> io::Result<Vec<String>> {
+        RealDisk.list_dirs(dir)
+    }
+
     fn rename(&self, _: &Path, _: &Path) -> io::Result<()> {
         Err(refused())
     }

@@ -272,6 +272,13 @@ impl Disk for SimDisk {
         Ok(lock(&self.state).directory(dir)?.seen.keys().cloned().collect())
     }
 
+    fn list_dirs(&self, dir: &Path) -> io::Result<Vec<String>> {
+        let mut state = lock(&self.state);
+        state.directory(dir)?;
+        let below = state.directories.keys().filter(|path| path.parent() == Some(dir));
+        Ok(below.filter_map(|path| Some(path.file_name()?.to_str()?.to_owned())).collect())
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let (dir, old) = split(from)?;
         let (dir_after, new) = split(to)?;

@@ -3,7 +3,7 @@
 use std::os::unix::fs::FileExt;
 
 use super::{Site, get, put};
-use crate::support::{told, until, wait_for};
+use crate::support::{run, told, until, wait_for};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_becomes_a_tenant_with_its_history() {
@@ -86,6 +86,9 @@ async fn a_damaged_tenant_is_repaired_or_stops_alone() {
             assert!(read(&hurt).await.is_err());
             until("it is reported", || site.told("tenant list").contains("not served"));
             assert_eq!(site.metric(0, "kontiki_tenants_troubled").await, Some(1.0));
+            until("the status has it", || {
+                run(site.cluster.directory(), &site.words("ctl status")).1.contains("m0 cannot serve 1 of the tenants")
+            });
             site.told("tenant restore hurt --replace --snapshot hurt.db");
             assert_eq!(site.get("hurt", "key"), "hurt");
         }

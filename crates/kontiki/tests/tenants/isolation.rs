@@ -75,7 +75,7 @@ impl Caller {
 
 /// One member that asks for certificates, with the tenants `shop` and `bank`. Each store has its name in `key`.
 async fn guarded(extra: &[&str]) -> (Site, Caller) {
-    let mut site = Site::prepare(1, &[&["--client-cert-auth", "--bcrypt-cost=4"], extra].concat());
+    let mut site = Site::prepare(1, &[&["--bcrypt-cost=4"], extra].concat());
     let (dir, authority) = (site.cluster.directory().to_owned(), Authority::new("test"));
     std::fs::write(dir.join("ca.crt"), &authority.pem).unwrap();
     let names = [("root", "root"), ("shop", "kontiki-tenant:shop"), ("nobody", "kontiki-tenant:nobody")];
@@ -113,7 +113,7 @@ fn everything(site: &Site, flag: &str) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_way_leads_to_the_tenant() {
-    let (site, shop) = guarded(&[]).await;
+    let (site, shop) = guarded(&["--client-cert-auth"]).await;
     let (dir, root) = (site.cluster.directory(), Caller { certificate: "root", ..shop.clone() });
     site.told("tenant create events --port --admit shop");
     site.told("ctl --tenant events put key events");
@@ -144,7 +144,7 @@ async fn every_way_leads_to_the_tenant() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_call_reaches_another_tenant() {
-    let (site, shop) = guarded(&[]).await;
+    let (site, shop) = guarded(&["--client-cert-auth"]).await;
     let (dir, root) = (site.cluster.directory(), Caller { certificate: "root", ..shop.clone() });
     site.told("ctl --tenant bank lease grant 600");
     let all = || ["", "--tenant bank "].map(|flag| everything(&site, flag));
@@ -195,7 +195,7 @@ async fn no_call_reaches_another_tenant() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_token_and_a_root_count_only_in_their_tenant() {
-    let (site, shop) = guarded(&[]).await;
+    let (site, shop) = guarded(&["--client-cert-auth"]).await;
     let (dir, root) = (site.cluster.directory(), Caller { certificate: "root", ..shop.clone() });
     site.told("tenant set bank --admit shop");
     // The same user, password and index in all three.
@@ -214,4 +214,11 @@ async fn a_token_and_a_root_count_only_in_their_tenant() {
     site.told("ctl user add clerk:secret");
     site.refuses("tenant list --user clerk:secret", "permission");
     assert!(site.told("tenant list --user root:secret").contains("bank"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_certificate_names_its_tenant_even_if_the_flag_is_forgotten() {
+    let (site, shop) = guarded(&[]).await;
+    let (_, found) = shop.post(site.cluster.directory(), "kv/range", json!({ "key": "a2V5" })).await;
+    assert_eq!(found["kvs"][0]["value"], BASE64_STANDARD.encode("shop"));
 }

@@ -53,8 +53,10 @@ async fn a_tenant_is_created_deleted_brought_back_and_removed() {
     let at_member = |at| site.cluster.data_dir(at).join("member/tenants").join(first.file_name().unwrap());
     let [second, third] = [1, 2].map(at_member);
     until("the data is removed", || !second.exists() && !third.exists());
+    let left_by_a_crash = first.with_file_name("4000000000000001");
+    std::fs::create_dir(&left_by_a_crash).unwrap();
     site.cluster.start_member(0).await;
-    until("the data is removed after the start", || !first.exists());
+    until("the data is removed after the start", || !first.exists() && !left_by_a_crash.exists());
     site.refuses("tenant undelete old", "old");
     assert_eq!(site.told("ctl get key --print-value-only"), "default\n");
 }
@@ -157,4 +159,12 @@ async fn a_member_that_is_removed_and_one_that_joins_change_all_tenants() {
     site.flags = vec![format!("--endpoints={}", site.cluster.client_url(1))];
     until("all have moved", || !site.insists("tenant list").contains("moving"));
     ["a", "b", "c", "d"].into_iter().for_each(|name| assert_eq!(site.get(name, "key"), name));
+
+    // Their last checkpoints have only members that are removed. That must not look as if this one was left alone.
+    (0..2).for_each(|at| site.cluster.kill(at));
+    site.cluster.start_all().await;
+    site.insists("ctl --tenant a put key new");
+    site.cluster.kill(1);
+    site.flags = vec![format!("--endpoints={}", site.cluster.client_url(0))];
+    site.refuses("ctl --tenant a put key alone", "");
 }

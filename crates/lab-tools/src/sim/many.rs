@@ -7,7 +7,9 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use kontiki_cli::output::print;
-use kontiki_sim::{Failure, GroupsProfile, Order, Summary, UnknownProfile, VariedSeeds, marks, mistakes, shards};
+use kontiki_sim::{
+    Failure, GroupsProfile, Order, Summary, UnknownProfile, VariedSeeds, marks, mistakes, shards, tenants,
+};
 
 use super::worker::{self, Worker};
 use super::{MINUTES_DEFAULT, SimArgs, one, replay};
@@ -88,7 +90,7 @@ pub fn run(args: &SimArgs, order: &Order) -> Result<bool, String> {
 /// Seeds for a run that ends with its time. They are chosen by their faults, unless a script gives all of them the same, or
 /// the profile has many groups.
 fn endless(first: u64, order: &Order) -> Result<Seeds, String> {
-    let is_own_kind = is_sharded(order) || order.profile == mistakes::PROFILE;
+    let is_own_kind = is_sharded(order) || [mistakes::PROFILE, tenants::PROFILE].contains(&&*order.profile);
     if order.script.is_some() || GroupsProfile::named(&order.profile).is_some() || is_own_kind {
         return Ok(Box::new(first..u64::MAX));
     }
@@ -167,7 +169,7 @@ fn conclude(args: &SimArgs, order: &Order, summary: &Summary, took: Duration) ->
     let required: Vec<&str> = match GroupsProfile::named(&order.profile) {
         Some(_) => marks::required_of_groups().collect(),
         None if is_sharded => marks::required_of_shards().collect(),
-        None if order.profile == mistakes::PROFILE => Vec::new(),
+        None if [mistakes::PROFILE, tenants::PROFILE].contains(&&*order.profile) => Vec::new(),
         None => marks::required().collect(),
     };
     let lacking: Vec<&str> = required.into_iter().filter(|name| !summary.marks.contains_key(*name)).collect();

@@ -128,7 +128,7 @@ async fn enter(raw: PlainSocket, client: Option<SocketAddr>, port: &Port) -> Opt
         Some(_) => first_byte(&raw, limits.tls_handshake.min(limits.first_words)).await,
         None => None,
     };
-    let (mut socket, common_name) = match &port.tls {
+    let (mut socket, [common_name, certificate_name]) = match &port.tls {
         Some(acceptor) if !acceptor.allows_plaintext() || first == Some(TLS_HANDSHAKE) => {
             // Both versions of HTTP begin with a capital letter.
             if first.is_some_and(|byte| byte.is_ascii_uppercase()) {
@@ -137,10 +137,14 @@ async fn enter(raw: PlainSocket, client: Option<SocketAddr>, port: &Port) -> Opt
             }
             handshake(raw, client, acceptor, deadline, port).await?
         }
-        Some(_) | None => (Socket::from(raw), None),
+        Some(_) | None => (Socket::from(raw), [None, None]),
     };
-    let arrival =
-        Arrival { secure: socket.is_tls() || socket.is_path(), common_name, server_name: socket.server_name() };
+    let arrival = Arrival {
+        secure: socket.is_tls() || socket.is_path(),
+        common_name,
+        certificate_name,
+        server_name: socket.server_name(),
+    };
     let Ok(http2) = timeout_at(deadline, socket.speaks_http2()).await else {
         count(&port.counters.silent);
         return None;
@@ -165,11 +169,14 @@ async fn handshake(
     acceptor: &Acceptor,
     deadline: Instant,
     port: &Port,
-) -> Option<(Socket, Option<Arc<str>>)> {
+) -> Option<(Socket, [Option<Arc<str>>; 2])> {
     let limits = &port.settings.limits;
     let accepted = timeout_at(deadline, acceptor.accept(raw, limits.tls_handshake)).await;
     match accepted.unwrap_or(Err(HandshakeError::Timeout(limits.first_words))) {
-        Ok(accepted) => Some((Socket::from(accepted.stream), accepted.common_name.map(Arc::from))),
+        Ok(accepted) => {
+            let names = [accepted.common_name.clone(), accepted.certificate_name()].map(|name| name.map(Arc::from));
+            Some((Socket::from(accepted.stream), names))
+        }
         Err(error) => {
             count(match error {
                 HandshakeError::Timeout(_) => &port.counters.tls_late,

@@ -66,6 +66,7 @@ function count(text, at, before) {
     log: value("kontiki_log_bytes"),
     repaired: value("kontiki_mended_total"),
     peers,
+    tenants: samples.has("kontiki_tenants") ? tenants(samples) : null,
   };
   const earlier = before && before.started === now.started ? before : null;
   return { ...now, recent: earlier && recent(now, earlier) };
@@ -83,5 +84,23 @@ function recent(now, before) {
     reads: now.reads - before.reads,
     sync: since(now.sync, before.sync),
     read: since(now.read, before.read),
+  };
+}
+
+/** @param {ReturnType<typeof parse>} samples */
+function tenants(samples) {
+  const value = (/** @type {string} */ name) => total(samples, `kontiki_tenants${name}`);
+  // A member lists the greatest first.
+  const first = (/** @type {string} */ name) => /tenant="([^"]*)"/.exec(samples.get(name)?.[0]?.labels ?? "")?.[1] ?? null;
+  return {
+    all: value(""),
+    open: value("_open"),
+    led: value("_led"),
+    leaderless: value("_leaderless"),
+    troubled: value("_troubled"),
+    moving: value("_moving"),
+    bytes: value("_size_bytes"),
+    busiest: first("kontiki_tenant_recent_requests"),
+    largest: first("kontiki_tenant_size_bytes"),
   };
 }

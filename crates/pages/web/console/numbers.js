@@ -39,21 +39,37 @@ const ROWS = [
     member.figures?.started ? span(Date.now() / 1000 - member.figures.started, 1) : null],
 ];
 
+/** @param {"all" | "open" | "led" | "leaderless" | "troubled" | "moving"} name */
+const counted = (name) => (/** @type {Cell} */ { member }) => (member.figures?.tenants ? whole(member.figures.tenants[name]) : null);
+
+/** @type {typeof ROWS} */
+export const TENANT_ROWS = [
+  ["Tenants", "Tenants that are served, without the default one. `kontiki tenant list` shows them.", counted("all")],
+  ["Open", "Tenants that are in use at this member. The others are dormant.", counted("open")],
+  ["Led", "Tenants whose leader this member is.", counted("led")],
+  ["Without a leader", "Tenants for which this member knows no leader.", counted("leaderless")],
+  ["Not served", "Tenants whose data at this member is damaged or stopped.", counted("troubled")],
+  ["Moving", "Tenants that do not have all members of the cluster yet.", counted("moving")],
+  ["Data", "Size of all tenants.", ({ member }) => (member.figures?.tenants ? size(member.figures.tenants.bytes) : null)],
+  ["Busiest", "The tenant with the most calls at this member in the last seconds.", ({ member }) => member.figures?.tenants?.busiest ?? null],
+  ["Largest", "The tenant with the most data.", ({ member }) => member.figures?.tenants?.largest ?? null],
+];
+
 /** @param {import("./cluster.js").Cluster} cluster */
-export function createNumbers(cluster) {
+export function createNumbers(cluster, rows = ROWS, label = "Members in numbers") {
   const table = el("table", { class: "numbers" });
-  const element = el("div", { class: "scrolls surface", tabindex: 0, role: "region", "aria-label": "Members in numbers" }, table);
+  const element = el("div", { class: "scrolls surface", tabindex: 0, role: "region", "aria-label": label }, table);
   let shown = "";
   /** @type {HTMLElement[][]} */
   let cells = [];
 
   /** @param {Member[]} members */
   function build(members) {
-    cells = ROWS.map(() => members.map(() => el("td")));
+    cells = rows.map(() => members.map(() => el("td")));
     const heads = members.map((member) => el("th", { scope: "col" }, el("a", { href: `#/member/${member.id}` }, member.name || "Not started")));
     table.replaceChildren(
       el("thead", {}, el("tr", {}, el("td"), ...heads)),
-      el("tbody", {}, ...ROWS.map(([title, help], row) => el("tr", {}, el("th", { scope: "row", title: help }, title), ...cells[row]))));
+      el("tbody", {}, ...rows.map(([title, help], row) => el("tr", {}, el("th", { scope: "row", title: help }, title), ...cells[row]))));
   }
 
   function update() {
@@ -62,7 +78,7 @@ export function createNumbers(cluster) {
     if (names !== shown) build(members);
     shown = names;
     const leader = cluster.leader();
-    ROWS.forEach(([, , value], row) => members.forEach((member, column) => {
+    rows.forEach(([, , value], row) => members.forEach((member, column) => {
       const text = value({ member, leader, behind: cluster.behind(member) });
       say(cells[row][column], text || "–");
       set(cells[row][column], "data-nothing", !text);

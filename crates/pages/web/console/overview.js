@@ -3,7 +3,7 @@ import { el, follow, say, set } from "./common/dom.js";
 import { icon } from "./common/icons.js";
 import { plain } from "./code.js";
 import { clock, hex, whole } from "./format.js";
-import { createNumbers } from "./numbers.js";
+import { TENANT_ROWS, createNumbers } from "./numbers.js";
 import { createPlots } from "./plots.js";
 
 /** The bar of a card shows so many of the newest log entries. */
@@ -26,12 +26,15 @@ export function createOverview(context) {
   /** @type {Map<string, (member: Member) => void>} */
   const updates = new Map();
   const numbers = createNumbers(cluster);
+  const tenants = createNumbers(cluster, TENANT_ROWS, "Tenants in numbers");
+  const ofTenants = el("section", { "aria-labelledby": "tenants", hidden: true }, el("h2", { id: "tenants" }, "Tenants"), tenants.element);
   const plots = createPlots(history);
   const happenings = createHappenings(history);
   const element = el("div", { class: "overview" },
     cards, findings.element,
     el("section", { "aria-labelledby": "speed" }, el("h2", { id: "speed" }, "Throughput and latency", el("span", { class: "muted period" }, "up to the last hour")), plots.element),
     el("section", { "aria-labelledby": "numbers" }, el("h2", { id: "numbers" }, "Members"), numbers.element),
+    ofTenants,
     el("section", { "aria-labelledby": "happened" }, el("h2", { id: "happened" }, "What has happened"), happenings.element));
 
   /** @param {Member} member */
@@ -51,6 +54,8 @@ export function createOverview(context) {
     set(element, "data-empty", !cluster.members().length);
     follow(cards, known, cluster.members(), (member) => member.id, make, (_, member) => updates.get(member.id)?.(member));
     numbers.update();
+    if (cluster.members().some((member) => member.figures?.tenants)) set(ofTenants, "hidden", false);
+    if (!ofTenants.hidden) tenants.update();
     plots.update();
     happenings.update();
   }

@@ -39,26 +39,39 @@ pub(crate) fn status(server: &Server) -> rpc::StatusResponse {
 /// Makes the state file smaller in the background. Neither the response nor any other call waits for it. Space that
 /// compactions free is also reused without it. As in etcd, the response has no header.
 pub(crate) fn defragment(server: &Server) -> rpc::DefragmentResponse {
-    server.store.defragment();
+    // All tenants share one thread for this and for their checkpoints, so they may use it only if it gains something.
+    let (size, in_use) = server.store.reader().size();
+    if server.tenant.is_none() || size - in_use > size / 8 {
+        server.store.defragment();
+    }
     rpc::DefragmentResponse { header: None }
 }
 
 /// A checksum of the current state. It can be compared between members of one cluster at the same revision, but not
 /// with etcd.
 pub(crate) async fn hash(server: &Server) -> Result<rpc::HashResponse, Status> {
-    let reader = server.store.reader();
+    let (turn, reader) = (server.long_turn().await, server.store.reader());
     let header = server.header(reader.revision());
-    let hash = server.apart(move || reader.hash()).await?;
+    let hash = server
+        .apart(move || {
+            let _turn = turn;
+            reader.hash()
+        })
+        .await?;
     Ok(rpc::HashResponse { header: Some(header), hash })
 }
 
 /// A checksum of everything that is readable up to a revision. It is equal on members with equal data. A checksum that
 /// was reported once stays the same after a compaction.
 pub(crate) async fn hash_kv(server: &Server, request: rpc::HashKvRequest) -> Result<rpc::HashKvResponse, Status> {
-    let reader = server.store.reader();
+    let (turn, reader) = (server.long_turn().await, server.store.reader());
     let header = server.header(reader.revision());
     let hashes = server.hashes.clone();
-    let sum = server.apart(move || hashes.settle(request.revision, reader.hash_kv(request.revision))).await?;
+    let sum = move || {
+        let _turn = turn;
+        hashes.settle(request.revision, reader.hash_kv(request.revision))
+    };
+    let sum = server.apart(sum).await?;
     Ok(rpc::HashKvResponse {
         header: Some(header),
         hash: sum.hash,

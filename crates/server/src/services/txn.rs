@@ -21,13 +21,14 @@ const READ_BYTES_MAX: u64 = i32::MAX as u64;
 pub(crate) async fn txn(server: &Server, request: rpc::TxnRequest) -> Result<rpc::TxnResponse, Status> {
     server.traffic.note_txn(&request);
     let (reads, short) = (Reads::of(&request), keys_max(&request) <= SHORT);
+    let is_long = server.tenant.is_some() && has_ranges(&request);
     let request = convert::txn_request(request, server.settings.txn_ops_max).map_err(errors::operation)?;
     check(&request, server.settings.txn_ops_max).map_err(errors::operation)?;
     if reads != Reads::No {
         return read(server, request, reads, short).await;
     }
     let nested_reads = (!writes(&request)).then(|| request.clone());
-    let applied = match (server.store.propose(Command::Txn(request)).await, nested_reads) {
+    let applied = match (server.propose_in_turn(Command::Txn(request), is_long).await, nested_reads) {
         // Nothing was written, so the transaction can be carried out again, where there is more room.
         (Err(StoreError::Operation(OperationError::AnswerTooLarge)), Some(request)) => {
             return read(server, request, Reads::Linearizable, false).await;
@@ -101,6 +102,19 @@ fn writes(request: &TxnRequest) -> bool {
 
 fn response(header: rpc::ResponseHeader, reply: TxnReply) -> rpc::TxnResponse {
     convert::txn_response(header, reply)
+}
+
+/// True if a transaction names more than single keys.
+fn has_ranges(request: &rpc::TxnRequest) -> bool {
+    use rpc::request_op::Request;
+    let is_range = |op: &rpc::RequestOp| match &op.request {
+        Some(Request::RequestRange(range)) => !range.range_end.is_empty(),
+        Some(Request::RequestDeleteRange(delete)) => !delete.range_end.is_empty(),
+        Some(Request::RequestTxn(nested)) => has_ranges(nested),
+        Some(Request::RequestPut(_)) | None => false,
+    };
+    request.compare.iter().any(|compare| !compare.range_end.is_empty())
+        || request.success.iter().chain(&request.failure).any(is_range)
 }
 
 /// The largest number of keys that a read-only transaction reads.

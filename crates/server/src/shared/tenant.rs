@@ -1,12 +1,13 @@
 //! The server of a tenant. It is the default tenant's with another store, so every call has one implementation.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use kontiki_api::rpc;
-use kontiki_kv::{Member, Proposer};
-use kontiki_store::Store;
+use kontiki_kv::{Command, Member, Proposer};
 use kontiki_store::tenants::{Host, Tenant};
-use tokio::sync::watch;
+use kontiki_store::{Applied, Store, StoreError};
+use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use super::Server;
 use super::hashes::Hashes;
@@ -44,6 +45,7 @@ struct Attachment {
     turns: Arc<Turns>,
     hashes: Arc<Hashes>,
     traffic: Arc<Traffic>,
+    websockets: Arc<AtomicUsize>,
     /// Always empty: these are about the connections between members.
     remarks: watch::Sender<Vec<String>>,
 }
@@ -62,16 +64,19 @@ impl Server {
                 turns,
                 hashes: Arc::default(),
                 traffic: Arc::default(),
+                websockets: Arc::default(),
                 remarks: Default::default(),
             }
         });
         own.share.set_limits(limits);
+        own.share.spend_processor(tenant.take_apply_time());
         let store = tenant.store().acting_for(Proposer::Anonymous);
         Arc::new(Server {
             metrics: Arc::clone(&own.metrics),
             turns: Arc::clone(&own.turns),
             hashes: Arc::clone(&own.hashes),
             traffic: Arc::clone(&own.traffic),
+            websockets: Arc::clone(&own.websockets),
             refusals: own.remarks.clone(),
             tenant_troubles: own.remarks.clone(),
             leadership: store.leadership(),
@@ -86,6 +91,30 @@ impl Server {
             store,
             ..self.clone()
         })
+    }
+
+    /// Work that may read all keys runs on threads that all tenants share. So a tenant does one such thing at a time, and has paid
+    /// for it before the next begins. None for the default tenant.
+    pub(crate) async fn long_turn(&self) -> Option<OwnedSemaphorePermit> {
+        let scope = self.tenant.as_ref()?;
+        let turn = self.turns.sort().await;
+        scope.share.until_paid().await;
+        turn
+    }
+
+    /// Proposes a command that `is_long` if it goes through ranges of keys.
+    pub(crate) async fn propose_in_turn(&self, command: Command, is_long: bool) -> Result<Applied, StoreError> {
+        let Some(scope) = self.tenant.as_ref().filter(|_| is_long).cloned() else {
+            return self.store.propose(command).await;
+        };
+        let (turn, store) = (Box::pin(self.long_turn()).await, self.store.clone());
+        // The turn lasts until the command is applied, even if the client does not wait for it.
+        let proposing = tokio::spawn(async move {
+            let (applied, _turn) = (store.propose(command).await, turn);
+            scope.share.spend_processor(scope.tenant.take_apply_time());
+            applied
+        });
+        proposing.await.unwrap_or(Err(StoreError::Stopped))
     }
 }
 

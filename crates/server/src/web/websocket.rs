@@ -24,6 +24,8 @@ use crate::shared::Server;
 
 /// Largest number of open WebSockets.
 const SOCKETS_MAX: usize = 4096;
+/// The same for each tenant.
+const SOCKETS_OF_TENANT_MAX: usize = 512;
 /// Number of messages that may wait for a slow call.
 const WAITING_MESSAGES: usize = 16;
 /// The protocol name with which a browser sends its token, because it cannot set headers.
@@ -92,7 +94,8 @@ struct SocketPermit(Arc<Server>);
 impl SocketPermit {
     fn take(server: &Arc<Server>) -> Option<SocketPermit> {
         let permit = SocketPermit(Arc::clone(server)); // its drop also undoes the count if there is no room
-        (sockets(server).fetch_add(1, Relaxed) < SOCKETS_MAX).then_some(permit)
+        let most = if server.tenant.is_some() { SOCKETS_OF_TENANT_MAX } else { SOCKETS_MAX };
+        (sockets(server).fetch_add(1, Relaxed) < most).then_some(permit)
     }
 }
 
@@ -123,9 +126,11 @@ async fn run(
     let (mut sink, stream) = socket.split();
     // The call and the client can both end the connection: the client by leaving, the call with its last line.
     tokio::select! {
-        () = read(stream, messages, info.kind) => {}
-        () = write(&server, call, &mut sink) => {}
-    }
+            () = read(stream, messages, info.kind) => {}
+            () = write(&server, call, &mut sink) => {}
+    // A call that still waits for its request would keep a deleted tenant open.
+    _ = server.stopped(), if server.tenant.is_some() && info.kind == Kind::Unary => {}
+        }
     drop(sink.close().await); // the client may have gone
     drop(permit);
 }

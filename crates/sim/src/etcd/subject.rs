@@ -251,14 +251,17 @@ fn unreadable(at: Duration, member: NodeId, error: &dyn std::error::Error) -> Vi
 
 /// Opens the files of a member.
 pub(super) fn open(birth: &Birth, options: Options) -> Result<Opened, StartFailure> {
-    let surroundings = Surroundings {
+    kontiki_store::open(options, surroundings(birth)).map_err(|error| refusal(birth.member, &error))
+}
+
+pub(crate) fn surroundings(birth: &Birth) -> Surroundings {
+    Surroundings {
         disk: birth.disk.clone(),
         clock: birth.clock.clone(),
         entropy: birth.entropy.clone(),
         aside: Arc::new(|work| work()),
         cores: 2,
-    };
-    kontiki_store::open(options, surroundings).map_err(|error| refusal(birth.member, &error))
+    }
 }
 
 /// Lets a member run.
@@ -284,7 +287,7 @@ pub(super) fn process(
 }
 
 /// The options of a member. All members have the same list of initial members, so that they belong to the same cluster.
-pub(super) fn options(birth: &Birth, watch: WatchBounds) -> Options {
+pub(crate) fn options(birth: &Birth, watch: WatchBounds) -> Options {
     let settings = birth.settings;
     let time = |ticks: u32| settings.tick * ticks;
     Options {
@@ -335,7 +338,7 @@ fn number(name: &str) -> u64 {
     name.trim_start_matches('m').parse().unwrap_or(0)
 }
 
-fn refusal(member: NodeId, error: &StartError) -> StartFailure {
+pub(crate) fn refusal(member: NodeId, error: &StartError) -> StartFailure {
     let damaged = match error {
         StartError::Damaged { .. }
         | StartError::Io { .. }

@@ -74,6 +74,20 @@ impl Plan {
         plan
     }
 
+    /// The same for a cluster with tenants. It has one spare member, and changes its members itself.
+    #[cfg(feature = "etcd")]
+    pub(crate) fn draw_for_tenants(seed: u64) -> Plan {
+        use crate::script::Action;
+        let plan = Plan::draw_for_groups(seed, GroupsProfile { faults: true, groups: None });
+        let mut plan = Plan { spares: 1, ..plan };
+        let families = GroupsProfile { faults: true, groups: None }.families().iter().copied();
+        let families =
+            families.filter(|(family, _)| !matches!(family, super::Family::Membership | super::Family::OldFormat));
+        plan.script = faults::script_of(&plan, &families.collect::<Vec<_>>(), false, None);
+        plan.script.lines.retain(|line| !matches!(line.action, Action::Members(_)));
+        plan
+    }
+
     pub(super) fn without_faults(seed: u64, sizes: &[u64], dice: &mut Dice<'_>) -> Plan {
         let founders = dice.pick(sizes).unwrap_or(3);
         let spares = if dice.percent(50) { dice.between(1, 2) } else { 0 };

@@ -13,6 +13,7 @@ use super::error::TenantError;
 use super::files::{Note, OpenError};
 use super::host::Host;
 use super::machine::TenantMachine;
+use super::membership::is_from_before_force;
 use super::record::{Catalog, Key};
 use super::site::Urgency;
 use super::slot::{Session, Slot};
@@ -87,7 +88,7 @@ impl Host {
         // Under the lock, so that a client that finds a record also finds its slot.
         let mut catalog = self.catalog.write().unwrap_or_else(PoisonError::into_inner);
         change(&mut catalog);
-        for id in ids {
+        for &id in &ids {
             if let Some((record, _)) = catalog.records.get(&id) {
                 self.ensure_replica(id, &Arc::new(record.founders()), record.is_restored)
                     .set_record(Some(Arc::clone(record)));
@@ -96,7 +97,7 @@ impl Host {
             }
         }
         if *self.revision.borrow() == 0 {
-            self.remove_leftovers(&catalog);
+            self.remove_leftovers(&catalog, &ids);
         }
         drop(catalog);
         self.revision.send_replace(revision);
@@ -114,8 +115,12 @@ impl Host {
         }
         let slot = Slot::new(&self.site, id);
         self.slots.write().unwrap_or_else(PoisonError::into_inner).insert(id, Arc::clone(&slot));
-        let is_founder = founders.is_voter(NodeId(self.site.identity.member_id));
-        self.create_replica(Arc::clone(&slot), is_founder.then(|| Arc::clone(founders)), is_restored, false);
+        let own = NodeId(self.site.identity.member_id);
+        let founders = match is_from_before_force(founders, &self.site.identity) {
+            true => Arc::new(Configuration::of([own])),
+            false => Arc::clone(founders),
+        };
+        self.create_replica(Arc::clone(&slot), founders.is_voter(own).then_some(founders), is_restored, false);
         slot
     }
 
@@ -192,12 +197,13 @@ impl Host {
         self.wake_engine();
     }
 
-    /// Removes what a crash has left of removed tenants and of restores. No restore begins before this.
-    fn remove_leftovers(&self, catalog: &Catalog) {
+    /// Removes what a crash has left of removed tenants and of restores. No restore begins before this. The files of
+    /// `replicas` may be in use, and go with them.
+    fn remove_leftovers(&self, catalog: &Catalog, replicas: &BTreeSet<u64>) {
         let (site, disk) = (&self.site, &self.site.surroundings.disk);
-        for name in disk.list(&site.dir).unwrap_or_default() {
+        for name in [disk.list(&site.dir), disk.list_dirs(&site.dir)].into_iter().flatten().flatten() {
             let id = u64::from_str_radix(&name, 16).ok().filter(|id| name == format!("{id:016x}"));
-            if let Some(id) = id.filter(|id| !catalog.has(*id)) {
+            if let Some(id) = id.filter(|id| !catalog.has(*id) && !replicas.contains(id)) {
                 let mut files = site.files(id);
                 site.work(Urgency::Later, move || files.delete());
             } else if name.ends_with(UPLOAD) {

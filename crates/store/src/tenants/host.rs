@@ -16,7 +16,7 @@ use tokio::sync::watch;
 
 use super::error::TenantError;
 use super::machine::TenantMachine;
-use super::membership::Roster;
+use super::membership::{Roster, is_from_before_force};
 use super::record::{Catalog, DIRECTORY, Record, State};
 use super::site::{SharedEngine, Site, Spawn, Template};
 use super::slot::{Active, Replica, Session, Slot};
@@ -143,6 +143,12 @@ impl Tenant {
         &self.session.store
     }
 
+    /// The time that this member has spent applying its commands since the last call.
+    #[must_use]
+    pub fn take_apply_time(&self) -> Duration {
+        std::mem::take(&mut self.slot.shared().apply_time)
+    }
+
     /// Something that the caller keeps with the tenant until that becomes dormant. It must not contain the store.
     ///
     /// # Panics
@@ -232,6 +238,7 @@ impl Host {
             memory_bytes_max: options.memory_bytes_max,
             queued: Arc::default(),
             workers: Mutex::default(),
+            unsettled: Mutex::default(),
         });
 
         let (mut slots, active) = (BTreeMap::new(), Arc::<Active>::default());
@@ -249,6 +256,9 @@ impl Host {
             let start =
                 GroupStart { group, configuration, incarnation: Some(incarnation), seed, force_new_cluster: false };
             engine.add_group(start, Some(log), TenantMachine::recover(&slot, Arc::downgrade(&active)))?;
+            if engine.node(group).is_some_and(|node| is_from_before_force(node.configuration(), &site.identity)) {
+                orders.go_on_alone(group);
+            }
             slots.insert(group.0, slot);
         }
         let host = Arc::new(Host {
@@ -389,6 +399,11 @@ impl Host {
     }
 
     async fn open_for(&self, record: Arc<Record>, keep: Duration) -> Result<Tenant, TenantError> {
+        let directory = self.directory_replica();
+        if directory.trouble.is_some() || directory.is_mending {
+            // It would not learn that a tenant is deleted or replaced, or admits another one no longer.
+            return Err(TenantError::Unavailable("it cannot read the directory of tenants".to_owned()));
+        }
         let slot = self.slot(record.id).filter(|_| record.state == State::Serving);
         let slot = slot.ok_or_else(|| TenantError::NotFound(record.name.clone()))?;
         Ok(Tenant { record, session: slot.session(keep).await?, slot })

@@ -127,6 +127,8 @@ impl TenantMachine {
         let before = std::mem::replace(&mut shared.replica.configuration, Arc::clone(configuration));
         let promoted = configuration.voters.iter().find(|id| before.is_learner(**id));
         shared.promoted = promoted.copied().filter(|_| self.leads());
+        drop(shared);
+        lock(&self.slot.site.unsettled).insert(self.slot.id);
     }
 
     /// The state was replaced while its file was closed.
@@ -318,6 +320,7 @@ impl StateMachine for TenantMachine {
     fn leadership(&mut self, now: Duration, leadership: Leadership) -> Result<(), MachineError> {
         self.leadership = Some(leadership);
         self.slot.shared().replica.leader = leadership.leader.map(|leader| leader.0);
+        lock(&self.slot.site.unsettled).insert(self.slot.id);
         self.slot.changed.notify_waiters();
         let told = self.store().map_or(Ok(()), |store| store.leadership(now, leadership));
         self.contain(told)

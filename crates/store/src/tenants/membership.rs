@@ -16,9 +16,11 @@ use super::error::TenantError;
 use super::host::Host;
 use super::record::Key;
 use super::slot::Slot;
+use crate::data_dir::Identity;
+use crate::link::lock;
 use crate::mailbox::Request;
 
-/// The time between two looks at all groups, and the same while some of them change.
+/// The time between two looks at the groups, and the same while some of them change.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 const LOOK_SOON: Duration = Duration::from_millis(50);
 /// Most groups of one leader that are being changed at a time. Each may need a snapshot.
@@ -54,21 +56,28 @@ impl Roster {
             None => group.voters.iter().find(|id| leaving.contains(&id.0)).map(|id| MemberChange::Demote(*id)),
         }
     }
+}
 
-    /// True after `--force-new-cluster`: all other voters of a group are gone for good, and it has no quorum without them.
-    fn has_left_alone(&self, group: &Configuration, own: NodeId) -> bool {
-        let mut others = group.voters.iter().chain(&group.outgoing).filter(|id| **id != own).peekable();
-        self.configuration.is_voter(own) && others.peek().is_some() && others.all(|id| self.removed.contains(&id.0))
-    }
+/// True if `--force-new-cluster` has been given since this configuration was made: nothing else changes the incarnation of a member
+/// that keeps its data. It must be the last one in the group's log. One that is only applied may be long outdated.
+pub(super) fn is_from_before_force(configuration: &Configuration, own: &Identity) -> bool {
+    configuration.attributes(NodeId(own.member_id)).incarnation.is_some_and(|known| known != own.incarnation)
 }
 
 impl Host {
     /// Runs for as long as the host does.
     pub(super) async fn follow_members(self: Arc<Host>) {
-        let mut roster = self.roster.clone();
+        let (mut roster, mut last) = (self.roster.clone(), None);
         loop {
+            // Others read the roster under the lock of the catalog.
             let members = roster.borrow_and_update().clone();
-            let pause = if self.change_members(&members) { LOOK_SOON } else { LOOK_EVERY };
+            let now = (members, self.catalog().leaving.clone());
+            if last.as_ref() != Some(&now) {
+                let all: Vec<u64> = self.slots().keys().copied().collect();
+                lock(&self.site.unsettled).extend(all);
+            }
+            let (members, leaving) = last.insert(now);
+            let pause = if self.change_members(members, leaving) { LOOK_SOON } else { LOOK_EVERY };
             if let Some(Err(_)) =
                 before(&*self.site.surroundings.clock, self.site.now() + pause, roster.changed()).await
             {
@@ -78,19 +87,15 @@ impl Host {
     }
 
     /// Begins the next step in the groups that this member leads. True if any of them is changing.
-    fn change_members(&self, roster: &Roster) -> bool {
-        let (own, leaving) = (NodeId(self.site.identity.member_id), self.catalog().leaving.clone());
-        let (mut changing, mut has_asked) = (0, false);
-        for slot in self.slots().values() {
+    fn change_members(&self, roster: &Roster, leaving: &BTreeSet<u64>) -> bool {
+        let (own, unsettled) = (NodeId(self.site.identity.member_id), std::mem::take(&mut *lock(&self.site.unsettled)));
+        let (mut changing, mut has_asked, mut left) = (0, false, Vec::new());
+        for slot in unsettled.into_iter().filter_map(|id| self.slot(id)) {
             let mut shared = slot.shared();
             let (group, leader, promoted) =
                 (Arc::clone(&shared.replica.configuration), shared.replica.leader, shared.promoted.take());
             drop(shared);
             if leader != Some(own.0) {
-                if roster.has_left_alone(&group, own) {
-                    self.orders.go_on_alone(GroupId(slot.id));
-                    has_asked = true;
-                }
                 continue;
             }
             // IDs are random, so a new voter gets its share of the leaderships.
@@ -100,7 +105,9 @@ impl Host {
             }
             let is_copying =
                 group.learners.iter().any(|id| group.attributes(*id).promote && !roster.removed.contains(&id.0));
-            match roster.next_change(&group, &leaving) {
+            let change = roster.next_change(&group, leaving);
+            left.extend((is_copying || change.is_some()).then_some(slot.id));
+            match change {
                 Some(change) if changing < CHANGING_MAX || matches!(change, MemberChange::Remove(_)) => {
                     slot.post(Request::ChangeMembership { id: 0, changes: vec![change] });
                     changing += 1;
@@ -109,6 +116,7 @@ impl Host {
                 Some(_) | None => changing += usize::from(is_copying),
             }
         }
+        lock(&self.site.unsettled).extend(left);
         if has_asked {
             self.wake_engine();
         }
@@ -117,7 +125,8 @@ impl Host {
 
     /// The voters of the cluster, as the first members of a group.
     pub(super) fn founders(&self) -> Vec<(u64, Option<u64>)> {
-        let (cluster, catalog) = (Arc::clone(&self.roster.borrow().configuration), self.catalog());
+        let cluster = Arc::clone(&self.roster.borrow().configuration);
+        let catalog = self.catalog();
         let stay = cluster.voters.iter().filter(|id| !catalog.leaving.contains(&id.0));
         stay.map(|id| (id.0, cluster.attributes(*id).incarnation.map(|disk| disk.0))).collect()
     }

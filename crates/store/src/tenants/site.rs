@@ -1,6 +1,6 @@
 //! What the tenants of a member share: their settings, their engine, and the threads that open and close their files.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, Weak};
@@ -123,6 +123,8 @@ pub(super) struct Site {
     /// Bytes that wait for the watches of all tenants.
     pub queued: Arc<AtomicUsize>,
     pub workers: Mutex<Workers>,
+    /// Groups whose leader or members have changed, or that still need a change. Others need no look until the cluster changes.
+    pub unsettled: Mutex<BTreeSet<u64>>,
 }
 
 impl std::fmt::Debug for Site {

@@ -93,6 +93,8 @@ pub(super) struct Shared {
     /// Memory is short, so the state machine should make a checkpoint.
     pub must_save: bool,
     pub unsaved_bytes: u64,
+    /// Time of the engine's thread that the tenant has not paid for yet.
+    pub apply_time: Duration,
     /// The state has had everything that was committed when this process started.
     pub has_caught_up: bool,
     /// The engine has the replica, or the order to create it.

@@ -106,7 +106,10 @@ impl TenantMachine {
         let open = self.open.as_mut().expect("the caller has checked that the store is open");
         open.changed = has_commands.then_some(now).or(open.changed);
         open.machine.set_time(now);
-        open.machine.apply(entries)
+        let applied = open.machine.apply(entries);
+        let time = self.slot.site.now().saturating_sub(now);
+        self.slot.shared().apply_time += time;
+        applied
     }
 
     /// Asks a worker to open the store, if that is possible and has not happened yet.
@@ -212,7 +215,7 @@ impl TenantMachine {
         self.slot.apply_limits(&session.store);
         (shared.session, shared.is_wanted, shared.replica.is_open) = (Some(session), false, true);
         shared.keep_until = shared.keep_until.max(now + OPEN_MIN);
-        shared.due = Some(now);
+        (shared.due, shared.apply_time) = (Some(now), Duration::ZERO);
         drop(shared);
         self.set_active(true);
         self.slot.changed.notify_waiters();

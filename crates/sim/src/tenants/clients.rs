@@ -1,0 +1,239 @@
+//! The clients and the administrator. All tenants have the same key and the same lease IDs, and every value names its tenant.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_kv::{Command, KeyRange, PutRequest, RangeRequest};
+use kontiki_lincheck::{
+    Checker, History, Operation, Register, RegisterCall, RegisterInput, RegisterOutput, Return, Verdict,
+};
+use kontiki_raft::NodeId;
+use kontiki_store::tenants::{Change, Host, Record, State, Tenant};
+use kontiki_store::{WatchCreate, WatchKind};
+use kontiki_world::Random;
+
+use super::subject::{SharedWorld, World};
+use crate::etcd::front::answer;
+use crate::etcd::{self, Answer};
+use crate::executor::Spawner;
+use crate::random::{purpose, stream};
+
+const KEY: &str = "key";
+/// Tenants with one of the first names are never deleted.
+const NAMES: u64 = 12;
+const LASTING: u64 = 4;
+/// With more requests at a member, the search for their order would take too long.
+const WORKING_MAX: usize = 8;
+const STEPS_MAX: u64 = 1_000_000;
+
+/// A write or a read of the key.
+pub type Request = Operation<RegisterInput<u64, String>, RegisterOutput<String>>;
+
+/// One piece of work in the process of a member.
+struct Visit {
+    world: SharedWorld,
+    spawner: Spawner,
+    member: NodeId,
+    host: Arc<Host>,
+    random: Random,
+}
+
+/// Begins work at random members, for as long as the run lasts.
+pub fn work(world: &SharedWorld, spawner: &Spawner, seed: u64) {
+    let (world, timer, mut random) = (world.clone(), spawner.clone(), stream(seed, purpose::CLIENTS, 0));
+    let pause_max_ms = 50 << random.below(4);
+    spawner.spawn(async move {
+        loop {
+            timer.sleep(Duration::from_millis(1 + random.below(pause_max_ms))).await;
+            let mut all = world.lock();
+            let chosen = random.below(all.residents.len().max(1) as u64) as usize;
+            let Some((member, resident)) = all.residents.iter_mut().nth(chosen) else { continue };
+            if resident.working == WORKING_MAX {
+                continue;
+            }
+            resident.working += 1;
+            let (host, random) = (Arc::clone(&resident.host), Random::new(random.next_u64()));
+            let mut visit = Visit { world: world.clone(), spawner: timer.clone(), member: *member, host, random };
+            let task = async move {
+                visit.act().await;
+                visit
+                    .world
+                    .lock()
+                    .residents
+                    .get_mut(&visit.member)
+                    .into_iter()
+                    .for_each(|resident| resident.working -= 1);
+            };
+            timer.spawn_in(resident.scope, Box::pin(task));
+        }
+    });
+}
+
+fn range() -> KeyRange {
+    KeyRange { key: KEY.into(), ..KeyRange::default() }
+}
+
+impl Visit {
+    /// None if something has failed, which faults may cause.
+    async fn act(&mut self) -> Option<()> {
+        let (leaving, rests, is_closing) = {
+            let world = self.world.lock();
+            (world.leaving.filter(|id| !world.is_removed(*id) && *id != self.member), world.rests, world.is_closing)
+        };
+        if let Some(member) = leaving.filter(|_| self.random.one_in(20)) {
+            let running: Vec<u64> = self.world.lock().residents.keys().map(|id| id.0).collect();
+            self.host.prepare_removal(member.0, |id| running.contains(&id)).await.ok()?;
+            self.world.lock().remove(member);
+            return Some(());
+        }
+        if is_closing {
+            return self.read_last().await;
+        }
+        // Some tenants are busy, and some mostly dormant.
+        let among = 1 + self.random.below(NAMES);
+        let (kind, any) = (self.random.below(100), self.random.below(NAMES));
+        let number = if kind < 12 { any } else { self.random.below(among) };
+        let name = format!("t{number}");
+        match kind {
+            _ if rests => {}
+            0..8 => {
+                let record = self.host.create(&name, &Change::default()).await.ok()?;
+                self.world.lock().created.insert(record.id, name);
+            }
+            8..10 if number >= LASTING => {
+                self.world.lock().doomed.insert(name.clone());
+                self.host.delete(&name, Duration::from_secs(self.random.below(3) * 5)).await.ok()?;
+            }
+            8..12 => drop(self.host.undelete(&name, &name).await.ok()?),
+            _ => {
+                let tenant = self.host.enter(self.host.find(&name).await.ok()?).await.ok()?;
+                match kind {
+                    12..16 => self.lease(&tenant).await?,
+                    16..24 => self.watch(&tenant).await,
+                    24..60 => self.read(&tenant).await?,
+                    _ => self.write(&tenant).await?,
+                }
+            }
+        }
+        Some(())
+    }
+
+    fn now(&self) -> u64 {
+        self.spawner.now().as_micros() as u64
+    }
+
+    /// Records a request whose result is not known yet.
+    fn begin(&self, tenant: &Tenant, call: RegisterCall<String>) -> usize {
+        let (mut world, input) = (self.world.lock(), RegisterInput { key: tenant.record.id, call });
+        let number = world.history.len();
+        world.history.push(Request { client: number as u64, invoke: self.now(), input, result: Return::Unknown });
+        number
+    }
+
+    async fn write(&mut self, tenant: &Tenant) -> Option<()> {
+        let value = format!("{:x} {:x}", tenant.record.id, self.random.next_u64());
+        let number = self.begin(tenant, RegisterCall::Write(value.clone()));
+        let put = PutRequest { key: KEY.into(), value: value.into(), ..PutRequest::default() };
+        tenant.store().propose(Command::Put(put)).await.ok()?;
+        self.world.lock().history[number].result = Return::Done { time: self.now(), output: RegisterOutput::Written };
+        Some(())
+    }
+
+    async fn read(&self, tenant: &Tenant) -> Option<()> {
+        let (number, range) =
+            (self.begin(tenant, RegisterCall::Read), RangeRequest { range: range(), ..RangeRequest::default() });
+        let Answer::Range(found, _) =
+            answer(tenant.store(), &etcd::Request::Range { range, serializable: false }).await
+        else {
+            return None;
+        };
+        let output = RegisterOutput::Read(found.kvs.first().map(|row| self.seen(&tenant.record, &row.value)));
+        self.world.lock().history[number].result = Return::Done { time: self.now(), output };
+        Some(())
+    }
+
+    fn seen(&self, record: &Record, value: &[u8]) -> String {
+        let value = String::from_utf8_lossy(value).into_owned();
+        if !value.starts_with(&format!("{:x} ", record.id)) {
+            self.world.lock().crossed =
+                Some(format!("a client of {:x} at {} has seen {value:?}", record.id, self.member));
+        }
+        value
+    }
+
+    /// The tenant can become dormant for good only when this lease has ended.
+    async fn lease(&mut self, tenant: &Tenant) -> Option<()> {
+        tenant.store().lease_grant(1 + self.random.below(3).cast_signed(), 5).await.ok().map(drop)
+    }
+
+    /// Follows the key from its beginning. Nothing else makes revisions, so none may be missing.
+    async fn watch(&self, tenant: &Tenant) {
+        let (mut stream, mut next) = (tenant.store().watch_stream(), 2);
+        stream.create(WatchCreate { range: range(), start_revision: next, ..WatchCreate::default() });
+        let until = self.spawner.now() + Duration::from_secs(1);
+        loop {
+            let response = tokio::select! {
+                biased;
+                () = self.spawner.sleep_until(until) => return,
+                () = tenant.ended() => return,
+                response = stream.next() => response,
+            };
+            let WatchKind::Events(events) = response.kind else { continue };
+            for event in &events {
+                let value = self.seen(&tenant.record, &event.kv.value);
+                if std::mem::replace(&mut next, event.kv.mod_revision + 1) != event.kv.mod_revision {
+                    self.world.lock().crossed = Some(format!("a watch at {} has a gap before {value:?}", self.member));
+                }
+            }
+        }
+    }
+
+    async fn read_last(&self) -> Option<()> {
+        let is_unread = |record: &Arc<Record>| {
+            record.state == State::Serving && !self.world.lock().last_reads.contains(&(self.member, record.id))
+        };
+        let tenant = self.host.enter(self.host.records().into_iter().find(is_unread)?).await.ok()?;
+        self.read(&tenant).await?;
+        self.world.lock().last_reads.insert((self.member, tenant.record.id));
+        Some(())
+    }
+}
+
+impl World {
+    /// Every member has served a read of every tenant, and knows all that were never deleted.
+    pub fn is_read_everywhere(&self) -> Result<(), String> {
+        let lasting = self.created.iter().filter(|(_, name)| !self.doomed.contains(*name)).map(|(id, _)| *id);
+        let served = self.hosts().flat_map(|(_, host)| host.records()).filter(|record| record.state == State::Serving);
+        for id in lasting.chain(served.map(|record| record.id)) {
+            if let Some((member, _)) = self.hosts().find(|(member, _)| !self.last_reads.contains(&(*member, id))) {
+                return Err(format!("member {member} does not serve the tenant {id:x}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Looks for an order of each tenant's requests that explains their results. False if the search was given up.
+    pub fn check(&self) -> Result<bool, (&'static str, String)> {
+        let read = |request: &Request| match &request.result {
+            Return::Done { output: RegisterOutput::Read(value), .. } => value.clone(),
+            Return::Done { .. } | Return::Unknown => None,
+        };
+        // A write that has no result, and that nobody has read, explains nothing.
+        let seen: BTreeSet<String> = self.history.iter().filter_map(read).collect();
+        let matters = |request: &&Request| {
+            !matches!(request.result, Return::Unknown)
+                || matches!(&request.input.call, RegisterCall::Write(value) if seen.contains(value))
+        };
+        let wrong = |what: String| ("linearizability", what);
+        let history = History::from_operations(self.history.iter().filter(matters).cloned().collect());
+        match Checker::new(Register::default())
+            .steps(STEPS_MAX)
+            .check(&history.map_err(|error| wrong(error.to_string()))?)
+        {
+            Verdict::Illegal(witness) => Err(wrong(witness.to_string())),
+            Verdict::Ok => Ok(true),
+            Verdict::Unknown(_) => Ok(false),
+        }
+    }
+}

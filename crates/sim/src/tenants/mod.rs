@@ -1,0 +1,160 @@
+//! The profile `tenants`: tenants are created, deleted, brought back and removed under faults, and become dormant between their
+//! requests. Meanwhile one member joins and one leaves. Each tenant must be linearizable, and show nothing of another one.
+//!
+//! The members run the real host of tenants. The default tenant, which only tells it the members, is left out.
+
+mod clients;
+mod subject;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use kontiki_raft::NodeId;
+use kontiki_store::tenants::Replica;
+
+use self::subject::{Tenants, World};
+
+use crate::cluster::Cluster;
+use crate::observation::Violation;
+use crate::order::Report;
+use crate::random::{purpose, stream};
+use crate::script::{Action, Target};
+use crate::subject::Subject as _;
+use crate::swarm::Plan;
+use crate::trace::Line;
+
+/// The name of the profile.
+pub const PROFILE: &str = "tenants";
+/// What it does.
+pub const ABOUT: &str = "tenants of the etcd store that come, sleep and go, under faults, while a member is replaced";
+
+const POLL: Duration = Duration::from_millis(100);
+/// When the faults have ended, everything must come to rest within this time.
+const RECOVERY: Duration = Duration::from_secs(180);
+
+/// Makes a run.
+pub(crate) fn run(plan: Plan, on_line: Option<&mut dyn FnMut(&Line)>) -> (Report, Result<(), Violation>) {
+    let mut report = Report { members: plan.founders, ..Report::default() };
+    let subject = Tenants::new(&plan);
+    let outcome = Cluster::new(plan, subject, Vec::new()).and_then(|mut cluster| {
+        let outcome = phases(&mut cluster);
+        on_line.into_iter().for_each(|on_line| cluster.take_lines().iter().for_each(on_line));
+        report.note(&cluster, cluster.subject().world().history.len() as u64);
+        cluster.drop_tasks();
+        report.search_given_up = !outcome?;
+        Ok(())
+    });
+    (report, outcome)
+}
+
+/// False if the search for an order of the requests was given up.
+fn phases(cluster: &mut Cluster<Tenants>) -> Result<bool, Violation> {
+    let (plan, victim) = (cluster.plan().clone(), cluster.subject().victim);
+    let mut random = stream(plan.seed, purpose::PLAN, 1);
+    let [joins, leaves] = [(); 2].map(|()| plan.duration.mul_f64(random.below(100) as f64 / 100.0));
+    let spare = Action::Start(Target::Member(plan.founders + 1));
+    let mut has_joined = false;
+    while cluster.now() < plan.duration {
+        if cluster.now() >= joins && !std::mem::replace(&mut has_joined, true) {
+            cluster.act(&spare)?;
+        }
+        if cluster.now() >= leaves.max(joins) {
+            cluster.subject().world().leaving = Some(victim);
+        }
+        step(cluster)?;
+    }
+    cluster.heal_all()?;
+    cluster.act(&spare)?;
+    // After an error of its disk, a replica stays stopped until its member is restarted.
+    let troubled =
+        cluster.subject().world().hosts().filter(|(_, host)| has_trouble(host)).map(|(id, _)| id).collect::<Vec<_>>();
+    for member in troubled.into_iter().map(|id| Target::Member(id.0)) {
+        cluster.act(&Action::Kill(member))?;
+        cluster.act(&Action::Start(member))?;
+    }
+    cluster.subject_mut().finish_work();
+    cluster.subject().world().leaving = Some(victim);
+    wait(cluster, |world| world.is_removed(victim).then_some(()).ok_or(format!("member {victim} cannot be removed")))?;
+    wait(cluster, |world| (world.working() == 0).then_some(()).ok_or("requests do not end".to_owned()))?;
+    cluster.subject().world().is_closing = true;
+    wait(cluster, World::is_read_everywhere)?;
+    wait(cluster, is_at_rest)?;
+    check_files(cluster)?;
+    let checked = cluster.subject().world().check();
+    checked.map_err(|(property, what)| Violation { property, at: cluster.now(), what })
+}
+
+fn has_trouble(host: &kontiki_store::tenants::Host) -> bool {
+    let mut replicas =
+        host.records().into_iter().map(|record| host.replica(record.id)).chain([host.directory_replica()]);
+    // Without its directory a member cannot list the others.
+    replicas.any(|replica| replica.trouble.is_some()) || *host.changes().borrow() == 0
+}
+
+fn step(cluster: &mut Cluster<Tenants>) -> Result<(), Violation> {
+    cluster.run_for(POLL)?;
+    let victim = cluster.subject().victim;
+    if cluster.subject().world().is_removed(victim) && cluster.engine(victim).is_some() {
+        cluster.act(&Action::Kill(Target::Member(victim.0)))?;
+    }
+    let crossed = cluster.subject().world().crossed.take();
+    crossed.map_or(Ok(()), |what| Err(Violation { property: "tenants are separate", at: cluster.now(), what }))
+}
+
+fn wait(cluster: &mut Cluster<Tenants>, is_true: impl Fn(&World) -> Result<(), String>) -> Result<(), Violation> {
+    let until = cluster.now() + RECOVERY;
+    loop {
+        step(cluster)?;
+        let Err(what) = is_true(&cluster.subject().world()) else { return Ok(()) };
+        if cluster.now() >= until {
+            let what = format!("{what}\n{}", describe(&cluster.subject().world()));
+            return Err(Violation { property: "liveness", at: cluster.now(), what });
+        }
+    }
+}
+
+fn describe(world: &World) -> String {
+    let lines = world.hosts().flat_map(|(member, host)| {
+        let tenants = host.records().into_iter().map(move |record| (record.id, record.name.clone()));
+        let all = tenants.chain([(subject::DIRECTORY.0, "the directory".to_owned())]);
+        all.map(move |(id, name)| {
+let Replica { leader, configuration, is_open, is_mending, trouble, .. } = host.replica(id);
+let (voters, learners) = (&configuration.voters, &configuration.learners);
+format!("    {member}: {name} ({id:x}) {leader:?} {voters:?} {learners:?}, open {is_open}, mending {is_mending}, {trouble:?}\n")
+})
+    });
+    lines.collect()
+}
+
+/// All tenants have all members, have ended their leases, and are dormant.
+fn is_at_rest(world: &World) -> Result<(), String> {
+    for (member, host) in world.hosts() {
+        let figures = host.figures();
+        if figures.open + figures.leaderless + figures.troubled + figures.moving > 0 {
+            return Err(format!("member {member} does not come to rest: {figures:?}"));
+        }
+    }
+    Ok(())
+}
+
+/// Removed tenants have left no file.
+fn check_files(cluster: &mut Cluster<Tenants>) -> Result<(), Violation> {
+    cluster.run_for(Duration::from_secs(20))?;
+    let world = cluster.subject().world();
+    for (member, host) in world.hosts() {
+        // A tenant that was deleted while a clock was far ahead is still kept.
+        let kept: BTreeSet<u64> =
+            host.records().into_iter().map(|record| record.id).chain([subject::DIRECTORY.0]).collect();
+        if let Some(path) = left_over(cluster, member, &kept) {
+            let what = format!("member {member} still has {}", path.display());
+            return Err(Violation { property: "a removed tenant leaves no file", at: cluster.now(), what });
+        }
+    }
+    Ok(())
+}
+
+fn left_over(cluster: &Cluster<Tenants>, member: NodeId, kept: &BTreeSet<u64>) -> Option<std::path::PathBuf> {
+    let owner = |path: &std::path::Path| u64::from_str_radix(path.parent()?.file_name()?.to_str()?, 16).ok();
+    let mut files = cluster.disk(member)?.files().into_iter().map(|(path, _)| path);
+    files.find(|path| owner(path).is_some_and(|id| !kept.contains(&id)))
+}
