@@ -17,6 +17,14 @@ pub fn append(mut file: &File, bytes: &[u8], dir: &Path) -> Result<(), Error> {
     Ok(file.write_all(bytes).map_err(FileError::io("write a temporary file in", dir))?)
 }
 
+/// Says if a snapshot leaves out tenants.
+pub fn with_notice<T>(response: tonic::Response<T>) -> tonic::Response<T> {
+    if response.metadata().contains_key(kontiki_server::TENANTS_HEADER) {
+        eprintln!("WARNING: this is only the default tenant. The cluster has others: save each with --tenant NAME");
+    }
+    response
+}
+
 /// Receives a snapshot from the first endpoint that can be reached.
 pub async fn download(context: &Context, file: &File, dir: &Path) -> Result<(), Failure> {
     let mut connection = context.connect(0).await;
@@ -27,7 +35,8 @@ pub async fn download(context: &Context, file: &File, dir: &Path) -> Result<(), 
     }
     let connection = connection?;
     let failed = |status: tonic::Status| connection.failure(&status);
-    let mut blobs = connection.maintenance().snapshot(SnapshotRequest {}).await.map_err(failed)?.into_inner();
+    let mut blobs =
+        with_notice(connection.maintenance().snapshot(SnapshotRequest {}).await.map_err(failed)?).into_inner();
     let (progress, mut bytes) = (Progress::of_bytes("receiving", 0), 0);
     while let Some(blob) = blobs.message().await.map_err(failed)? {
         append(file, &blob.blob, dir)?;

@@ -16,7 +16,7 @@ use kontiki_cli::{Failure, units};
 use kontiki_etcd_client::http::Method;
 use kontiki_etcd_client::settings::{Settings, tenant as name};
 use kontiki_etcd_client::{Context, Format};
-use kontiki_store::tenants::Change;
+use kontiki_store::tenants::{Change, Port};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
@@ -30,7 +30,7 @@ Examples:
   kontiki tenant create shop-events --port --admit shop
   kontiki ctl --tenant shop put greeting hello
   kontiki snapshot save --tenant shop shop.db
-  kontiki tenant restore shop --from /srv/backups --replace
+  kontiki tenant restore shop --from /srv/backups --replace --bump-revision 1000000000
   kontiki import --from http://etcd:2379 --to http://kontiki:2379 --tenant shop
 
 A tenant is a complete etcd of its own in the members of a cluster. With authentication, these commands need the role root.";
@@ -76,7 +76,7 @@ enum TenantCommand {
         /// Its name
         #[arg(value_parser = name)]
         name: String,
-        /// How long it can be brought back. With 0s its data is removed at once
+        /// How long it can be brought back. With 0s its data is removed within seconds
         #[arg(long, default_value = "7d", value_name = "TIME", value_parser = time::span_of)]
         keep: Duration,
     },
@@ -96,9 +96,9 @@ enum TenantCommand {
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Settings of the tenant (limits count at each member, and 0 means none)")]
 struct ChangeFlags {
-    /// Give it a port of its own from the members' --tenant-ports, or take that away with --port=false
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
-    port: Option<bool>,
+    /// Give it a port of its own from the members' --tenant-ports: the next one, or this one. `false` takes it away
+    #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "NUMBER", value_parser = port)]
+    port: Option<Port>,
     /// Other tenants whose certificates may use this one, separated by commas. An empty text means none
     #[arg(long, value_name = "TENANTS", value_parser = names)]
     admit: Option<BTreeSet<String>>,
@@ -147,6 +147,11 @@ struct RestoreArgs {
     bump_revision: u64,
     #[command(flatten)]
     place: PlaceArgs,
+}
+
+fn port(text: &str) -> Result<Port, String> {
+    let wrong = |_| "expected the number of a port, or false. The name of the tenant comes before --port".to_owned();
+    text.parse().map(Port::Any).or_else(|_| text.parse().map(Port::Number)).map_err(wrong)
 }
 
 fn names(text: &str) -> Result<BTreeSet<String>, String> {
@@ -200,6 +205,12 @@ fn carry_out(TenantArgs { mut settings, command }: TenantArgs) -> Result<(), Fai
             ask(Method::DELETE, format!("/{name}?keep_seconds={}", keep.as_secs()), Value::Null)?
         }
         TenantCommand::Undelete { name, new_name } => {
+            if runtime.block_on(admin.find(new_name.as_ref().unwrap_or(&name)))?.is_some() {
+                let advice = Some(
+                    "Give the deleted one another name with --as NAME, or delete the present one first".to_owned(),
+                );
+                return Err(Failure::error("a tenant with this name exists").advising(advice));
+            }
             ask(Method::POST, format!("/{name}/undelete"), json!({ "name": new_name }))?
         }
         TenantCommand::Restore(args) => restore(&runtime, &admin, &args)?,
@@ -224,10 +235,13 @@ fn restore(runtime: &Runtime, admin: &Admin, args: &RestoreArgs) -> Result<Value
         );
     };
     let of = args.of.as_ref().unwrap_or(name);
-    let served = runtime.block_on(admin.ask(Method::GET, &format!("/{of}"), &Value::Null)).ok();
-    let id = served.and_then(|tenant| u64::from_str_radix(tenant["id"].as_str()?, 16).ok());
+    let served = runtime.block_on(admin.find(of))?;
+    let ids = served
+        .iter()
+        .flat_map(|it| std::iter::once(&it["id"]).chain(it["predecessors"].as_array().into_iter().flatten()));
+    let own: Vec<u64> = ids.filter_map(|id| u64::from_str_radix(id.as_str()?, 16).ok()).collect();
     let place = kontiki_backups::flags::open("from", from, &args.place.options(&|_| String::new()))?;
-    let (shelf, backup) = backups::choose(&place, of, id, args.backup.as_deref()).map_err(Failure::error)?;
+    let (shelf, backup) = backups::choose(&place, of, &own, args.backup.as_deref()).map_err(Failure::error)?;
     eprintln!("Restoring the backup of {}, with revision {}", time::show(backup.name.time), backup.name.revision);
     backups::with_file(&shelf, &backup, send)
 }
@@ -241,8 +255,11 @@ fn text(answer: &Value, format: Format) -> String {
             let (name, until) =
                 (answer["name"].as_str().unwrap_or_default(), answer["until_ms"].as_u64().unwrap_or_default());
             format!(
-                "Deleted the tenant {name}. Until {}, `kontiki tenant undelete {name}` brings it back.\n",
-                time::show(until)
+                "Deleted the tenant {name}. {}.\n",
+                match until.saturating_sub(time::now()) > 1_000 {
+                    true => format!("Until {}, `kontiki tenant undelete {name}` brings it back", time::show(until)),
+                    false => "Its data is being removed".to_owned(),
+                }
             )
         }
         (_, None) => show::whole(answer),

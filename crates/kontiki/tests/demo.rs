@@ -58,6 +58,14 @@ fn the_suggested_commands_work_where_the_demo_was_started() {
     demo.has_ended(&data);
 }
 
+#[test]
+fn the_suggested_commands_show_the_tenants() {
+    let demo = Demo::start(&["--port=0", "--tenants=5"]);
+    let outputs = try_out(&demo.introduction, " tenant ", demo.directory.path());
+    assert!(outputs[0].lines().count() == 5 && outputs[1].contains("t5"), "{outputs:?}");
+    assert_eq!(try_out(&demo.introduction, " --tenant ", demo.directory.path()), ["name\nt5\n"]);
+}
+
 /// True if this process ignores SIGHUP, which is signal 1 and has the lowest bit.
 fn ignores_hangup() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();

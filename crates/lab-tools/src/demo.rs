@@ -212,10 +212,7 @@ async fn play(args: &DemoArgs, place: DemoDirectory<'_>, mut screen: Screen) -> 
     }
     let mut control = Control::start(Page::Members, cluster.endpoints(), plan.page_port(args.port)).await;
     control.show(cluster.rows());
-    screen.introduce(&cluster, temporary, directory, plan.taken, control.url());
-    if let Some(last) = names.last() {
-        screen.say(&screen::tenants(&cluster, last));
-    }
+    screen.introduce(&cluster, temporary, directory, plan.taken, control.url(), names.last());
     if screen.is_lively() && !args.no_open {
         control.open_in_browser();
     }

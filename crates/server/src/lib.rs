@@ -43,7 +43,7 @@ pub use methods::calls;
 pub use metrics::registry::{MetricFamily, MetricKind, metric_families};
 pub use options::{Console, Feature, ServerOptions, Versions};
 pub use serve::{ServeError, serve, serve_with_tenant_ports};
-pub use services::snapshot::{BACKUP_BRANCH_HEADER, HISTORY_HEADER};
+pub use services::snapshot::{BACKUP_BRANCH_HEADER, HISTORY_HEADER, TENANTS_HEADER};
 pub use traces::{Span, Traces};
 #[cfg(feature = "console")]
 pub use web::page::file as console_file;

@@ -91,7 +91,7 @@ impl Selection {
         let name = self.names.first().or(self.owner.as_ref().filter(|_| self.port.is_none()));
         match (&self.owner, name) {
             (Some(owner), name) if name != Some(owner) || self.port.is_some() => Status::permission_denied(format!(
-                "kontiki: the certificate of the tenant {owner:?} may not use this one; `kontiki tenant set --admit` allows that"
+                "kontiki: the certificate of the tenant {owner:?} may not use this one: check the port or the host name. Only if both tenants are of one owner, see --admit of `kontiki tenant set`"
             )),
             (_, Some(name)) => errors::tenant(TenantError::NotFound(name.clone())),
             (_, None) => Status::not_found("kontiki: the tenant of this port is deleted"),

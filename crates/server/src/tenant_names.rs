@@ -8,11 +8,18 @@ pub(crate) const CERTIFICATE_PREFIX: &str = "kontiki-tenant:";
 /// Follows the name of a tenant in a host name: `NAME.kontiki-tenant.example.org`.
 pub(crate) const HOST_LABEL: &str = "kontiki-tenant";
 
+/// How the letters of a misspelled prefix begin.
+const MISSPELLED: &str = "kontikiten";
+
 /// The tenant and the user in a common name.
 pub(crate) fn in_certificate(common_name: &str) -> Option<(&str, Option<&str>)> {
-    let (prefix, rest) = common_name.split_at_checked(CERTIFICATE_PREFIX.len())?;
-    let named = rest.split_once(':').map_or((rest, None), |(tenant, user)| (tenant, Some(user)));
-    prefix.eq_ignore_ascii_case(CERTIFICATE_PREFIX).then_some(named)
+    let (prefix, rest) = common_name.split_once(':')?;
+    if prefix.eq_ignore_ascii_case(HOST_LABEL) {
+        return Some(rest.split_once(':').map_or((rest, None), |(tenant, user)| (tenant, Some(user))));
+    }
+    // A slip of the pen must not make an administrator. No tenant has such a name.
+    let letters = prefix.bytes().filter(u8::is_ascii_alphabetic).map(|letter| letter.to_ascii_lowercase());
+    letters.take(MISSPELLED.len()).eq(MISSPELLED.bytes()).then_some((common_name, None))
 }
 
 /// The tenant in a host name, which may have a port. Everything before the label counts, so that a wrong name is refused.
@@ -61,6 +68,9 @@ mod tests {
         assert_eq!(in_host("shop.kontiki-tenant:2379"), Some("shop"));
         assert_eq!(in_host("a.shop.kontiki-tenant"), Some("a.shop"));
         assert_eq!(in_host(".kontiki-tenant.x"), Some(""));
+        for slip in ["kontiki-tenants:shop", "kontiki_tenant:shop", " kontiki-tenant:shop", "kontiki-tennant:shop"] {
+            assert_eq!(in_certificate(slip), Some((slip, None)));
+        }
         assert_eq!(in_certificate("kontiki-tenant:"), Some(("", None)));
         assert_eq!(in_certificate("Kontiki-Tenant:shop:a:b"), Some(("shop", Some("a:b"))));
         assert_eq!(in_path("/tenants/shop/etcd/metrics?x"), Some(("shop", "/metrics?x")));

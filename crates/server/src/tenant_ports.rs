@@ -68,8 +68,9 @@ impl Ports {
         loop {
             changes.borrow_and_update();
             let port = |position: u16| self.range.clone()?.nth(position.into());
-            let wanted: BTreeSet<(u16, u64)> =
-                host.ports().into_iter().filter_map(|(at, id)| Some((port(at)?, id))).collect();
+            let ports = host.ports();
+            let wanted: BTreeSet<(u16, u64)> = ports.iter().filter_map(|(at, id)| Some((port(*at)?, *id))).collect();
+            let outside = ports.len() - wanted.len();
             // A port that goes to another tenant must be closed before it is opened again.
             let gone: Vec<(u16, u64)> = listening.keys().filter(|key| !wanted.contains(key)).copied().collect();
             for serving in gone.iter().filter_map(|key| listening.remove(key)) {
@@ -93,7 +94,7 @@ impl Ports {
             }
             if tokio::time::Instant::now() >= next_look {
                 let began = tokio::time::Instant::now();
-                server.tenant_troubles.send_replace(troubles(&host, failed.len(), &mut leaderless));
+                server.tenant_troubles.send_replace(troubles(&host, failed.len() + outside, &mut leaderless));
                 // Many dormant tenants must not keep the member busy.
                 next_look = began + (1_000 * began.elapsed()).clamp(AGAIN, 5 * AGAIN);
             }
@@ -112,7 +113,7 @@ fn troubles(host: &Host, closed_ports: usize, leaderless: &mut u64) -> Vec<Strin
         (figures.troubled > 0).then(|| format!("cannot serve {} of the tenants", figures.troubled)),
         (leaderless > figures.troubled && has_quorum)
             .then(|| format!("knows no leader of {leaderless} of the tenants")),
-        (closed_ports > 0).then(|| format!("cannot open {closed_ports} of the ports of tenants")),
+        (closed_ports > 0).then(|| format!("cannot open {closed_ports} of the ports of tenants (see --tenant-ports)")),
     ];
     all.into_iter().flatten().map(|trouble| format!("{}{trouble}", kontiki_etcd_health::messages::TENANTS)).collect()
 }

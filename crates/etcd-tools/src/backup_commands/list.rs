@@ -29,6 +29,7 @@ pub struct ListArgs {
 pub fn run(args: &ListArgs) -> Result<(), Failure> {
     let location = args.source.location()?;
     let found = args.source.survey(&location)?;
+    args.source.mention_tenants(&location)?;
     print_text(&match args.write_out {
         Form::Json => format!("{}\n", json!({ "clusters": found.iter().map(cluster_json).collect::<Vec<_>>() })),
         Form::Simple if found.is_empty() => format!("There are no backups in {}\n", location.address),

@@ -63,7 +63,8 @@ pub fn run(args: NowArgs) -> Result<(), Failure> {
         let connection = Context::new(settings)?.connect(0).await?;
         let failed = |status: tonic::Status| connection.failure(&status);
         let (headers, mut blobs, _) =
-            connection.maintenance().snapshot(SnapshotRequest {}).await.map_err(failed)?.into_parts();
+            crate::download::with_notice(connection.maintenance().snapshot(SnapshotRequest {}).await.map_err(failed)?)
+                .into_parts();
         let first = blobs.message().await.map_err(failed)?;
         Ok::<_, Failure>((connection, headers, blobs, first))
     })?;

@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use clap::Args;
 use kontiki_backups::place::Place;
+use kontiki_backups::place::Subfolder;
 use kontiki_cli::Failure;
 use kontiki_etcd_member::backup::names::{BackupName, SegmentName, ShelfName};
 use kontiki_etcd_member::backup::plan::lines;
 use kontiki_etcd_member::backup::shelf::{Backup, Backups, Shelf};
+use kontiki_etcd_member::backup::tenants;
 
 use super::location::{Location, PlaceFlags};
 
@@ -83,6 +85,31 @@ impl Source {
         }
     }
 
+    /// The places of the tenants that have backups, unless a cluster was chosen.
+    pub fn tenants(&self, location: &Location) -> Result<Vec<Arc<dyn Place>>, Failure> {
+        let place = location.open(&location.address)?;
+        let names = if self.cluster.is_some() {
+            Vec::new()
+        } else {
+            place.list(&tenants::folder("")).map_err(Failure::error)?.folders
+        };
+        Ok(names
+            .iter()
+            .map(|name| Arc::new(Subfolder::new(&place, &tenants::folder(name))) as Arc<dyn Place>)
+            .collect())
+    }
+
+    /// Says that the place has more than a command has looked at.
+    pub fn mention_tenants(&self, location: &Location) -> Result<(), Failure> {
+        let (count, place) = (self.tenants(location)?.len(), location.address.trim_end_matches('/'));
+        if count > 0 {
+            eprintln!(
+                "This is only the default tenant. For the {count} others, use --from {place}/tenants/NAME, `kontiki backup verify --all` and `kontiki tenant restore`"
+            );
+        }
+        Ok(())
+    }
+
     /// The histories that have a good backup, or the named one. There is at least one.
     pub fn with_backups(&self, location: &Location, named: Option<&str>) -> Result<Vec<Found>, Failure> {
         let mut found = self.survey(location)?;
@@ -100,7 +127,7 @@ impl Source {
 }
 
 /// The histories that `chosen` can mean, or all.
-fn histories(place: &Arc<dyn Place>, chosen: Option<&str>) -> Result<Vec<Found>, String> {
+pub fn histories(place: &Arc<dyn Place>, chosen: Option<&str>) -> Result<Vec<Found>, String> {
     let is_meant = |name: &ShelfName| {
         let (cluster, history) =
             (format!("{:x}", name.cluster), name.branch.map(|branch| format!("{:x}", branch.history)));

@@ -17,15 +17,23 @@ pub struct VerifyArgs {
     /// The number or name of the backup to check, with the changes after it [default: what the latest state needs]
     #[arg(long, value_name = "BACKUP")]
     backup: Option<String>,
-    /// Check all backups and changes
+    /// Check all backups and changes, also those of tenants
     #[arg(long, conflicts_with = "backup")]
     all: bool,
 }
 
 /// Checks the files, and prints a line for each backup and each problem.
 pub fn run(args: &VerifyArgs) -> Result<(), Failure> {
-    let mut problems = 0;
-    for found in args.source.with_backups(&args.source.location()?, args.backup.as_deref())? {
+    let (mut problems, location) = (0, args.source.location()?);
+    let mut histories = args.source.with_backups(&location, args.backup.as_deref())?;
+    if args.all {
+        for place in args.source.tenants(&location)? {
+            histories.extend(super::source::histories(&place, None).map_err(Failure::error)?);
+        }
+    } else {
+        args.source.mention_tenants(&location)?;
+    }
+    for found in histories {
         let mut backups = found.named(args.backup.as_deref());
         if !args.all && args.backup.is_none() {
             // Changes follow only scheduled backups, so the newest of them is needed, too.

@@ -94,7 +94,9 @@ async fn save(context: &Context, path: &Path) -> Result<(), Failure> {
     let connection = context.connect(0).await?;
     let failed = |status: tonic::Status| connection.failure(&status);
     // As in etcdctl, there is no time limit for a snapshot. If the member fails, the connection notices it.
-    let mut blobs = connection.maintenance().snapshot(SnapshotRequest {}).await.map_err(failed)?.into_inner();
+    let mut blobs =
+        crate::download::with_notice(connection.maintenance().snapshot(SnapshotRequest {}).await.map_err(failed)?)
+            .into_inner();
     let mut saving = Saving::begin(path)?;
     let progress = Progress::of_bytes("saving", 0);
     let (mut version, mut bytes, mut header) = (String::new(), 0, None);

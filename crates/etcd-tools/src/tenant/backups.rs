@@ -10,20 +10,20 @@ use kontiki_cli::Failure;
 use kontiki_etcd_member::backup::shelf::{Backup, SNAPSHOT, Shelf};
 use kontiki_etcd_member::backup::{save, tenants};
 
-/// The backup that `chosen` names, or the newest. `id` is that of the tenant which has the name now.
+/// The backup that `chosen` names, or the newest. `own` has the IDs of the tenant that has the name now and of its predecessors.
 ///
-/// A name has a folder for each tenant that has had it. After a mistaken deletion, the newest may be that of an empty successor. So
-/// if there are several, the operator must name the backup.
+/// A name has a folder for each tenant that has had it, and these may have been different customers. So the backup of another
+/// tenant than the present one is taken only by its whole name, as is one of several.
 pub fn choose(
-    place: &Arc<dyn Place>,
+    whole: &Arc<dyn Place>,
     name: &str,
-    id: Option<u64>,
+    own: &[u64],
     chosen: Option<&str>,
 ) -> Result<(Shelf, Backup), String> {
-    let place: Arc<dyn Place> = Arc::new(Subfolder::new(place, &tenants::folder(name)));
+    let place: Arc<dyn Place> = Arc::new(Subfolder::new(whole, &tenants::folder(name)));
     let chosen = chosen.map(|text| text.trim().rsplit('/').next().unwrap_or_default().trim_end_matches(SNAPSHOT));
-    let is_meant =
-        |it: &Backup| chosen.is_none_or(|text| text.parse() == Ok(it.name.number) || text == it.name.to_string());
+    let is_named = |it: &Backup| chosen == Some(&it.name.to_string());
+    let is_meant = |it: &Backup| is_named(it) || chosen.is_none_or(|text| text.parse() == Ok(it.name.number));
     let mut found = Vec::new();
     for folder in Shelf::all(&place)? {
         let shelf = Shelf::open(&place, folder)?;
@@ -31,18 +31,25 @@ pub fn choose(
         found.extend(newest.map(|backup| (shelf, backup)));
     }
     found.sort_by_key(|(_, backup)| backup.name.time);
-    if found.len() > 1 {
+    let is_foreign =
+        |(shelf, backup): &(Shelf, Backup)| !own.is_empty() && !own.contains(&shelf.name.cluster) && !is_named(backup);
+    if found.len() > 1 || found.iter().any(is_foreign) {
         let line = |(shelf, Backup { name, .. }): &(Shelf, Backup)| {
-            let whose = if Some(shelf.name.cluster) == id { "the present tenant" } else { "an earlier tenant" };
+            let whose = match own.iter().position(|id| *id == shelf.name.cluster) {
+                Some(0) => "the present tenant",
+                Some(_) => "the present tenant before a restore",
+                None => "ANOTHER tenant with this name: a deleted one, or one of another cluster",
+            };
             format!("\n  --backup {name}\n      {}, revision {}, of {whose}", time::show(name.time), name.revision)
         };
         let lines: String = found.iter().map(line).collect();
-        return Err(format!(
-            "several tenants have had this name, as after a restore or a deletion. Choose a backup:{lines}"
-        ));
+        return Err(format!("several tenants have had this name. Choose a backup by its whole name:{lines}"));
     }
     let which = chosen.map(|text| format!(" {text:?}")).unwrap_or_default();
-    found.pop().ok_or_else(|| format!("there is no complete backup{which} in {}", place.show("")))
+    found.pop().ok_or_else(|| {
+        let place = place.show("");
+        format!("there is no complete backup{which} in {place}. --from is the members' --backup-to, and --of names another tenant in it")
+    })
 }
 
 /// Verifies a backup, and calls `read` with a plain file that has it.

@@ -46,11 +46,11 @@ impl Admin {
         self.send(method, path, body, timeout).await?.map_err(|(_, message)| Failure::error(message))
     }
 
-    /// True if a tenant of this name is served.
-    pub async fn has(&self, name: &str) -> Result<bool, Failure> {
+    /// The tenant that is served under this name.
+    pub async fn find(&self, name: &str) -> Result<Option<Value>, Failure> {
         match self.send(Method::GET, &format!("/{name}"), http::empty(), TIMEOUT_MIN).await? {
-            Ok(_) => Ok(true),
-            Err((NOT_FOUND, _)) => Ok(false),
+            Ok(tenant) => Ok(Some(tenant)),
+            Err((NOT_FOUND, _)) => Ok(None),
             Err((_, message)) => Err(Failure::error(message)),
         }
     }
@@ -85,6 +85,8 @@ impl Admin {
             200 => Ok(Ok(answer)),
             400..=403 if message.starts_with("etcdserver: ") => Err(Failure::error(message)
                 .advising(Some("Tenants are managed by users with the role root: log in as one".to_owned()))),
+            503 | 504 if message.starts_with("etcdserver: ") => Err(Failure::error(message)
+                .advising(Some("This needs a majority of the members: see `kontiki ctl status`".to_owned()))),
             status => Ok(Err((status, message))),
         }
     }

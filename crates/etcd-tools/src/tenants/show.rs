@@ -25,6 +25,9 @@ fn state(tenant: &Value) -> String {
     match (text(&tenant["state"]), tenant["trouble"].as_str()) {
         ("deleted", _) => format!("deleted, kept until {}", until()),
         ("serving", Some(trouble)) => format!("not served by this member: {trouble}"),
+        ("serving", None) if tenant["full"] == true => {
+            "full: takes no writes until a tenth of its --quota is free".to_owned()
+        }
         ("serving", None) if tenant["moving"] == true => "moving".to_owned(),
         ("serving", None) if tenant["open"] == true => "open".to_owned(),
         ("serving", None) => "dormant".to_owned(),

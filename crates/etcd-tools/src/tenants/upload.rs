@@ -34,7 +34,13 @@ pub struct Restore {
 impl Admin {
     /// Fails if the restore would be refused, before anything large is read.
     pub async fn check_restore(&self, name: &str, restore: &Restore) -> Result<(), Failure> {
-        if self.has(name).await? && restore.replace.is_none() {
+        let exists = self.find(name).await?.is_some();
+        if exists && restore.replace.is_some() && restore.bump_revision == 0 {
+            eprintln!(
+                "WARNING: without --bump-revision, clients that cache what they have read, such as Kubernetes, must be restarted afterwards"
+            );
+        }
+        if exists && restore.replace.is_none() {
             let advice = format!(
                 "Choose another name, or put the snapshot in its place with `kontiki tenant restore {name} --replace`"
             );

@@ -3,7 +3,7 @@
 use std::os::unix::fs::FileExt;
 
 use super::{Site, get, put};
-use crate::support::{run, told, until, wait_for};
+use crate::support::{refused, run, told, until, wait_for};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_becomes_a_tenant_with_its_history() {
@@ -58,7 +58,36 @@ async fn scheduled_backups_restore_one_tenant() {
     site.told("tenant delete shop --keep 0s");
     site.told(&format!("tenant restore shop --from {place}"));
     assert_eq!([site.get("shop", "key"), site.get("bank", "key")], ["shop", "bank"]);
-    site.refuses(&format!("tenant restore other --from {place}"), "other");
+    site.refuses(&format!("tenant restore other --from {place}"), "--of");
+
+    let verified = told(site.cluster.directory(), &["backup", "verify", "--all", &format!("--from={place}")]);
+    assert!(verified.contains("tenants/bank/"), "{verified}");
+    let saved =
+        run(site.cluster.directory(), &["snapshot", "save", "--endpoints", &site.cluster.client_url(0), "default.db"]);
+    assert!(saved.2.contains("only the default tenant"), "{saved:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_does_not_take_the_backup_of_a_former_owner_of_the_name() {
+    let site = Site::start(1, &[]).await;
+    site.told("tenant create shop");
+    site.told("ctl --tenant shop put owner first");
+    site.told("backup now --tenant shop --to place");
+    for _ in 0..2 {
+        site.told("tenant restore shop --from place --replace");
+    }
+    site.told("tenant delete shop");
+    site.told("tenant create shop");
+    for choice in ["", " --backup 1"] {
+        site.refuses(&format!("tenant restore shop --from place --replace{choice}"), "ANOTHER tenant");
+    }
+    assert_eq!(site.get("shop", "owner"), "");
+    let error = refused(site.cluster.directory(), &site.words("tenant restore shop --from place --replace"));
+    site.told(&format!(
+        "tenant restore shop --from place --replace {}",
+        error.lines().map(str::trim).find(|line| line.starts_with("--backup")).unwrap()
+    ));
+    assert_eq!(site.get("shop", "owner"), "first");
 }
 
 #[tokio::test(flavor = "multi_thread")]

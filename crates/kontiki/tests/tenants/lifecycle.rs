@@ -46,6 +46,13 @@ async fn a_tenant_is_created_deleted_brought_back_and_removed() {
     site.cluster.start_all().await;
     site.insists("tenant undelete shop --as old");
     assert_eq!(site.get("old", "key"), "first");
+    let port = site.json("tenant show shop")["port"].to_string();
+    site.refuses(&format!("tenant set old --port {port}"), "has this port");
+    site.refuses("tenant set old --port 9", "--tenant-ports");
+    let url = site.url("shop", 1);
+    site.told("tenant delete shop");
+    site.told(&format!("tenant set old --port {port}"));
+    assert_eq!(site.url("old", 1), url, "a port that is named is taken from a deleted tenant");
 
     // A member that is away removes the data when it returns.
     site.cluster.kill(0);
@@ -115,6 +122,7 @@ async fn limits_hold_for_their_tenant_alone() {
         refusal = refusal.or(put(&small, &format!("{number}"), vec![1; 100_000]).await.err());
     }
     assert_eq!(refusal.unwrap().code(), Code::ResourceExhausted);
+    until("the operator sees it", || site.told("tenant list").contains("full"));
     assert!(site.told("ctl --tenant small alarm list").contains("NOSPACE"));
     assert_eq!(site.told("ctl --tenant other alarm list") + &site.told("ctl alarm list"), "");
     put(&other, "key", "value").await.unwrap();
@@ -162,7 +170,8 @@ async fn a_member_that_is_removed_and_one_that_joins_change_all_tenants() {
 
     // Their last checkpoints have only members that are removed. That must not look as if this one was left alone.
     (0..2).for_each(|at| site.cluster.kill(at));
-    site.cluster.start_all().await;
+    (0..2).for_each(|at| site.cluster.spawn(at));
+    site.cluster.wait_ready(0).await;
     site.insists("ctl --tenant a put key new");
     site.cluster.kill(1);
     site.flags = vec![format!("--endpoints={}", site.cluster.client_url(0))];

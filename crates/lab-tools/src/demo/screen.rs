@@ -79,6 +79,7 @@ impl Screen {
         directory: &Path,
         taken: Option<u16>,
         console: Option<&str>,
+        last_tenant: Option<&String>,
     ) {
         let mut text = format!("\n{}\n", table(cluster));
         if let Some(port) = taken {
@@ -99,6 +100,7 @@ impl Screen {
             width: width(),
         };
         text.push_str(&steps.text());
+        text.extend(last_tenant.map(|last| tenants(cluster, last)));
         if self.reads_commands {
             text.push_str("\nType a command here, for example help. Ctrl-C ends the demo.\n");
         } else {
@@ -156,12 +158,12 @@ impl Screen {
 }
 
 /// What can be tried with tenants, of which `last` is the last.
-pub fn tenants(cluster: &Cluster, last: &str) -> String {
+fn tenants(cluster: &Cluster, last: &str) -> String {
     let (program, endpoints) = (program::command(), cluster.endpoints().join(","));
     let commands = ["tenant list", &format!("ctl --tenant {last} get name"), &format!("tenant show {last}")];
     let commands = commands.map(|command| format!("  {program} {command} --endpoints {endpoints}\n")).concat();
     format!(
-        "The tenants up to {last} each have their own keys. Those that nobody uses are dormant after 30 s. Try:\n{commands}"
+        "\nThe tenants up to {last} each have their own keys. Those that nobody uses are dormant after 30 s. Try:\n{commands}"
     )
 }
 

@@ -98,6 +98,7 @@ function tenants(samples) {
     led: value("_led"),
     leaderless: value("_leaderless"),
     troubled: value("_troubled"),
+    full: value("_full"),
     moving: value("_moving"),
     bytes: value("_size_bytes"),
     busiest: first("kontiki_tenant_recent_requests"),

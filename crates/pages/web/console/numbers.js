@@ -39,7 +39,7 @@ const ROWS = [
     member.figures?.started ? span(Date.now() / 1000 - member.figures.started, 1) : null],
 ];
 
-/** @param {"all" | "open" | "led" | "leaderless" | "troubled" | "moving"} name */
+/** @param {"all" | "open" | "led" | "leaderless" | "troubled" | "full" | "moving"} name */
 const counted = (name) => (/** @type {Cell} */ { member }) => (member.figures?.tenants ? whole(member.figures.tenants[name]) : null);
 
 /** @type {typeof ROWS} */
@@ -49,6 +49,7 @@ export const TENANT_ROWS = [
   ["Led", "Tenants whose leader this member is.", counted("led")],
   ["Without a leader", "Tenants for which this member knows no leader.", counted("leaderless")],
   ["Not served", "Tenants whose data at this member is damaged or stopped.", counted("troubled")],
+  ["Full", "Tenants that have reached their quota, and take no writes.", counted("full")],
   ["Moving", "Tenants that do not have all members of the cluster yet.", counted("moving")],
   ["Data", "Size of all tenants.", ({ member }) => (member.figures?.tenants ? size(member.figures.tenants.bytes) : null)],
   ["Busiest", "The tenant with the most calls at this member in the last seconds.", ({ member }) => member.figures?.tenants?.busiest ?? null],

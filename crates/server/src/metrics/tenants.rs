@@ -18,6 +18,7 @@ pub(super) fn write(text: &mut Text, host: &Host) {
         ("kontiki_tenants_led", figures.led),
         ("kontiki_tenants_leaderless", figures.leaderless),
         ("kontiki_tenants_troubled", figures.troubled),
+        ("kontiki_tenants_full", figures.full),
         ("kontiki_tenants_moving", figures.moving),
         ("kontiki_tenants_size_bytes", figures.bytes),
         ("kontiki_tenants_log_bytes", figures.log_bytes),

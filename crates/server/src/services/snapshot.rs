@@ -22,6 +22,8 @@ const WAITING_BLOBS: usize = 2;
 
 /// The header of the response to `Maintenance.Snapshot` with the ID of the cluster's history, in hexadecimal.
 pub const HISTORY_HEADER: &str = "kontiki-history";
+/// The header with the number of tenants that a snapshot of the default one does not contain, if there are any.
+pub const TENANTS_HEADER: &str = "kontiki-tenants";
 /// The header beside it with [`BackupFigures::branch`](kontiki_store::BackupFigures::branch), in hexadecimal.
 pub const BACKUP_BRANCH_HEADER: &str = "kontiki-backup-branch";
 
@@ -32,7 +34,13 @@ pub(crate) fn headers(server: &Server) -> HeaderMap {
     let header = |(name, number): (&'static str, u64)| {
         Some((HeaderName::from_static(name), HeaderValue::try_from(format!("{number:016x}")).ok()?))
     };
-    [(HISTORY_HEADER, history.get()), (BACKUP_BRANCH_HEADER, branch)].into_iter().filter_map(header).collect()
+    let host = server.store.tenants().and_then(|tenants| tenants.running());
+    let tenants = host.map(|host| (TENANTS_HEADER, host.figures().serving)).filter(|(_, count)| *count > 0);
+    [(HISTORY_HEADER, history.get()), (BACKUP_BRANCH_HEADER, branch)]
+        .into_iter()
+        .chain(tenants)
+        .filter_map(header)
+        .collect()
 }
 
 /// Sends the blobs to a gRPC client.

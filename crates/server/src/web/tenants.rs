@@ -170,7 +170,8 @@ fn show(host: &Host, record: &Record, members: &[Member]) -> Value {
         "state": state,
         "created_ms": record.created_ms,
         "until_ms": until_ms,
-        "port": record.port.is_some(),
+        "predecessors": record.predecessors.iter().map(|id| format!("{id:x}")).collect::<Vec<_>>(),
+        "port": record.port.and_then(|position| host.port_number(position)),
         "admits": record.admits,
         "limits": record.limits,
         "leader": members.iter().find(|member| Some(member.id) == replica.leader).map(|member| &member.name),
@@ -178,6 +179,7 @@ fn show(host: &Host, record: &Record, members: &[Member]) -> Value {
         "revision": replica.revision,
         "bytes": replica.bytes,
         "open": replica.is_open,
+        "full": replica.is_full,
         "recent_requests": replica.recent_requests,
         "trouble": replica.trouble.or_else(|| replica.is_mending.then(|| "its replica is being repaired".to_owned())),
     })

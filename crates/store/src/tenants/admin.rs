@@ -26,6 +26,7 @@ use crate::snapshot_file::{SnapshotError, SnapshotFile};
 const TENANTS_MAX: usize = 100_000;
 /// Most tenants that one admits.
 const ADMITS_MAX: usize = 100;
+const PREDECESSORS_MAX: usize = 20;
 /// An unfinished restore is removed after this time.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 /// A restore is served when all voters have it, or when a majority has had it for this long.
@@ -39,13 +40,23 @@ const PURGE_EVERY: Duration = Duration::from_secs(1);
 #[allow(missing_docs, reason = "the others are the fields of `Record` and `Limits`")]
 pub struct Change {
     /// Whether it has a port of its own.
-    pub port: Option<bool>,
+    pub port: Option<Port>,
     pub admits: Option<BTreeSet<String>>,
     pub quota_bytes: Option<u64>,
     pub requests_per_second: Option<u32>,
     pub bytes_per_second: Option<u64>,
     pub cpu_percent: Option<u32>,
     pub watches: Option<u32>,
+}
+
+/// The port that a tenant should have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged, expecting = "port must be true, false or the number of a port")]
+pub enum Port {
+    /// Any one, or none.
+    Any(bool),
+    /// This one in the range of some member, and that in the same position at the others.
+    Number(u16),
 }
 
 /// What a restore does if its name is taken.
@@ -96,6 +107,27 @@ impl Plan {
         self.expect(&Key::Name(record.name.clone()), 0);
         self.put(&Key::Name(record.name.clone()), &record.id);
         Ok(())
+    }
+}
+
+/// Removes a tenant that is still being restored when this is dropped, as after Ctrl-C. If that fails, it expires later.
+struct Unfinished(Arc<Host>, u64);
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        let (host, id) = (Arc::clone(&self.0), self.1);
+        (self.0.site.spawn)(Box::pin(async move {
+            let expire = |catalog: &Catalog, plan: &mut Plan| {
+                let (record, revision) = catalog
+                    .records
+                    .get(&id)
+                    .filter(|(record, _)| matches!(record.state, State::Restoring { .. }))
+                    .ok_or(TenantError::NotFound(String::new()))?;
+                plan.write(&Record { state: State::Restoring { until_ms: 0 }, ..Record::clone(record) }, *revision);
+                Ok(())
+            };
+            drop(host.transact(expire).await);
+        }));
     }
 }
 
@@ -150,6 +182,7 @@ impl Host {
             port: None,
             admits: BTreeSet::new(),
             limits: Limits::default(),
+            predecessors: Vec::new(),
             founders,
             is_restored: false,
         })
@@ -180,32 +213,50 @@ impl Host {
             }
             record.admits.clone_from(admits);
         }
-        match (change.port, record.port) {
-            (Some(true), None) => {
-                let port = self.free_port(catalog)?;
-                plan.expect(&Key::Port(port), 0);
-                plan.put(&Key::Port(port), &record.id);
-                plan.put(&Key::LastPort, &port);
-                record.port = Some(port);
+        let wanted = match change.port {
+            None => record.port,
+            Some(Port::Any(false)) => None,
+            Some(Port::Any(true)) => Some(record.port.map_or_else(|| self.free_port(catalog), Ok)?),
+            Some(Port::Number(number)) => Some(self.position_of(number, catalog)?),
+        };
+        if wanted == record.port {
+            return Ok(());
+        }
+        record.port.into_iter().for_each(|port| plan.delete(&Key::Port(port)));
+        record.port = wanted;
+        let Some(port) = wanted else { return Ok(()) };
+        match catalog.ports.get(&port).and_then(|id| catalog.records.get(id)) {
+            None => plan.expect(&Key::Port(port), 0),
+            Some((holder, _)) if holder.state == State::Serving => {
+                return Err(TenantError::Invalid(format!("the tenant {:?} has this port", holder.name)));
             }
-            (Some(false), Some(port)) => {
-                plan.delete(&Key::Port(port));
-                record.port = None;
-            }
-            (Some(true), Some(_)) | (Some(false), None) | (None, _) => {}
+            Some((deleted, revision)) => plan.write(&Record { port: None, ..Record::clone(deleted) }, *revision),
+        }
+        plan.put(&Key::Port(port), &record.id);
+        if catalog.last_port.is_none_or(|last| last < port) || change.port == Some(Port::Any(true)) {
+            plan.put(&Key::LastPort, &port);
         }
         Ok(())
     }
 
-    /// Ports are given out in turn, so that a forgotten client of a former tenant does not soon reach a new one.
-    fn free_port(&self, catalog: &Catalog) -> Result<u16, TenantError> {
+    /// Number of ports that every voter has.
+    fn port_count(&self, catalog: &Catalog) -> Result<usize, TenantError> {
         let voters = self.roster.borrow().configuration.voters.clone();
         let count = |id: &kontiki_raft::NodeId| catalog.port_ranges.get(&id.0).map_or(0, |ports| ports.len());
-        let count = voters.iter().map(count).min().unwrap_or(0);
-        if count == 0 {
-            let what = "a tenant can have a port only if every member has a range of them: start all with --tenant-ports FIRST-LAST";
-            return Err(TenantError::Invalid(what.to_owned()));
-        }
+        let what = "a tenant can have a port only if every member has a range of them: start all with --tenant-ports FIRST-LAST";
+        voters.iter().map(count).min().filter(|count| *count > 0).ok_or_else(|| TenantError::Invalid(what.to_owned()))
+    }
+
+    fn position_of(&self, number: u16, catalog: &Catalog) -> Result<u16, TenantError> {
+        let (count, own) = (self.port_count(catalog)?, catalog.port_ranges.get(&self.site.identity.member_id));
+        let range = own.into_iter().chain(catalog.port_ranges.values()).find(|range| range.contains(&number));
+        let position = range.map(|range| number - range.start()).filter(|position| usize::from(*position) < count);
+        position.ok_or_else(|| TenantError::Invalid(format!("the port {number} is not in the members' --tenant-ports")))
+    }
+
+    /// Ports are given out in turn, so that a forgotten client of a former tenant does not soon reach a new one.
+    fn free_port(&self, catalog: &Catalog) -> Result<u16, TenantError> {
+        let count = self.port_count(catalog)?;
         let first = catalog.last_port.map_or(0, |last| usize::from(last) + 1);
         let mut ports = (first..first + count).filter_map(|port| u16::try_from(port % count).ok());
         let full =
@@ -235,10 +286,10 @@ impl Host {
 
     /// Right after the founding, the members have not announced their ports yet.
     async fn await_ports(&self, change: &Change) -> Option<tokio::sync::MutexGuard<'_, ()>> {
-        change.port.filter(|wanted| *wanted)?;
+        change.port.filter(|wanted| *wanted != Port::Any(false))?;
         let turn = self.port_turn.lock().await;
         let deadline = self.site.now() + 2 * self.site.template.election_timeout;
-        while self.free_port(&self.catalog()).is_err() && self.site.now() < deadline {
+        while self.port_count(&self.catalog()).is_err() && self.site.now() < deadline {
             self.site.sleep(POLL).await;
         }
         Some(turn)
@@ -351,7 +402,7 @@ impl Host {
     /// # Errors
     /// If the snapshot is damaged, or as for [`Host::create`].
     pub async fn restore(
-        &self,
+        self: &Arc<Host>,
         name: &str,
         file: PathBuf,
         bump_revision: u64,
@@ -373,6 +424,7 @@ impl Host {
         }));
         let unpacked: Result<(), SnapshotError> = unpacked.await.map_err(|_| StoreError::Stopped)?;
         unpacked?;
+        let _unfinished = Unfinished(Arc::clone(self), new.id);
         self.transact(|_, plan| {
             plan.write(&new, 0);
             Ok(())
@@ -387,6 +439,8 @@ impl Host {
                 (Ok((former, revision)), Replace::Keeping(keep)) => {
                     (record.port, record.limits) = (former.port, former.limits);
                     record.admits.clone_from(&former.admits);
+                    let recent = &former.predecessors[former.predecessors.len().saturating_sub(PREDECESSORS_MAX - 1)..];
+                    record.predecessors = [recent, &[former.id]].concat();
                     plan.write(&Record { state: self.deleted(keep), port: None, ..former }, revision);
                     plan.put(&Key::Name(record.name.clone()), &record.id);
                     record.port.into_iter().for_each(|port| plan.put(&Key::Port(port), &record.id));

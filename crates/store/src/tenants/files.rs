@@ -31,19 +31,22 @@ pub(super) struct Note {
     pub bytes: u64,
     /// True if a leader must open it, because time changes it.
     pub has_duties: bool,
+    /// True if it has the alarm NOSPACE.
+    pub is_full: bool,
 }
 
 impl Note {
     /// The note of a replica without a state.
     pub fn empty() -> Note {
         let meta = SnapshotMeta { position: LogPosition::START, configuration: Arc::default() };
-        Note { meta, revision: 0, bytes: 0, has_duties: false }
+        Note { meta, revision: 0, bytes: 0, has_duties: false, is_full: false }
     }
 
     fn encode(&self) -> BytesMut {
         let mut out = BytesMut::from(&MAGIC[..]);
         let LogPosition { index, term } = self.meta.position;
-        for number in [index.0, term.0, self.revision.cast_unsigned(), self.bytes, self.has_duties.into()] {
+        let flags = u64::from(self.has_duties) | u64::from(self.is_full) << 1;
+        for number in [index.0, term.0, self.revision.cast_unsigned(), self.bytes, flags] {
             out.put_u64_le(number);
         }
         encode_configuration(&self.meta.configuration, &mut out);
@@ -56,9 +59,9 @@ impl Note {
         let mut rest = content.strip_prefix(MAGIC).filter(|_| crc32c::crc32c(content) == u32::from_le_bytes(*sum))?;
         let mut number = || rest.try_get_u64_le().ok();
         let position = LogPosition { index: Index(number()?), term: Term(number()?) };
-        let (revision, bytes, has_duties) = (number()?.cast_signed(), number()?, number()? != 0);
+        let (revision, bytes, flags) = (number()?.cast_signed(), number()?, number()?);
         let meta = SnapshotMeta { position, configuration: Arc::new(decode_configuration(rest)?) };
-        Some(Note { meta, revision, bytes, has_duties })
+        Some(Note { meta, revision, bytes, has_duties: flags & 1 != 0, is_full: flags & 2 != 0 })
     }
 }
 
@@ -156,7 +159,7 @@ impl Files {
         let checkpoint = kv.begin_checkpoint(encode_checkpoint(founders, None)).expect("an entry was applied");
         drop(kv.finish_checkpoint(checkpoint.run()?));
         let meta = SnapshotMeta { position: FIRST_STATE, configuration: Arc::clone(founders) };
-        let note = Note { meta, revision: kv.revision(), bytes: kv.size(), has_duties: false };
+        let note = Note { meta, revision: kv.revision(), bytes: kv.size(), has_duties: false, is_full: false };
         drop(kv);
         self.write_note(&note);
         Ok(note)
@@ -177,7 +180,7 @@ impl Files {
             kontiki_kv::rewind(self.state.open_existing().map_err(io)?, (FIRST_STATE.index.0, FIRST_STATE.term.0));
         rewound.map_err(|source| SnapshotError::Kv { path: self.state.current(), source })?;
         let meta = SnapshotMeta { position: FIRST_STATE, configuration: Arc::clone(founders) };
-        self.write_note(&Note { meta, revision, bytes: snapshot.bytes(), has_duties: true });
+        self.write_note(&Note { meta, revision, bytes: snapshot.bytes(), has_duties: true, is_full: false });
         Ok(())
     }
 

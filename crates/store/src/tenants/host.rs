@@ -113,6 +113,8 @@ pub struct Figures {
     pub leaderless: u64,
     /// whose replica here is missing, damaged or stopped,
     pub troubled: u64,
+    /// that have the alarm NOSPACE,
+    pub full: u64,
     /// and whose voters are not the cluster's yet.
     pub moving: u64,
     /// The size of all states.
@@ -373,6 +375,12 @@ impl Host {
         self.catalog().ports.clone()
     }
 
+    /// The port in this position at this member.
+    #[must_use]
+    pub fn port_number(&self, position: u16) -> Option<u16> {
+        self.port_range(self.site.identity.member_id)?.nth(position.into())
+    }
+
     /// The range of ports that a member has announced.
     #[must_use]
     pub fn port_range(&self, member: u64) -> Option<RangeInclusive<u16>> {
@@ -439,6 +447,7 @@ impl Host {
             if record.state == State::Serving {
                 let has_state = !replica.configuration.voters.is_empty();
                 figures.serving += 1;
+                figures.full += u64::from(replica.is_full);
                 figures.open += u64::from(replica.is_open);
                 figures.led += u64::from(replica.leader == Some(own));
                 figures.leaderless += u64::from(replica.leader.is_none());

@@ -411,6 +411,8 @@ impl StateMachine for TenantMachine {
     fn tick(&mut self, now: Duration, leading: bool) -> Vec<Bytes> {
         let own = self.open.as_mut().map(|open| {
             open.ticked = now;
+            let is_full = open.is_full();
+            self.slot.shared().replica.is_full = is_full;
             open.machine.tick(now, leading)
         });
         self.review();

@@ -32,7 +32,7 @@ mod site;
 mod slot;
 mod tenancy;
 
-pub use admin::{Change, Replace};
+pub use admin::{Change, Port, Replace};
 pub use error::TenantError;
 pub use host::{Figures, Host, HostOptions, HostParts, Tenant};
 pub use machine::TenantMachine;

@@ -32,6 +32,8 @@ pub struct Record {
     pub admits: BTreeSet<String>,
     /// What it may use.
     pub limits: Limits,
+    /// The IDs of the tenants that it has replaced by restores, the last one last. Their backups are its own.
+    pub predecessors: Vec<u64>,
     /// The first members of its group, with their disks.
     pub(super) founders: Vec<(u64, Option<u64>)>,
     /// True if its first state is a snapshot, which only its one founder has.

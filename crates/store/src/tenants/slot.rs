@@ -48,6 +48,8 @@ pub struct Replica {
     pub last_command: u64,
     /// The size of its state.
     pub bytes: u64,
+    /// True if it has the alarm NOSPACE.
+    pub is_full: bool,
     /// False while it is dormant.
     pub is_open: bool,
     /// Calls since the member's start.

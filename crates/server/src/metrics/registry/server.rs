@@ -262,6 +262,7 @@ pub(super) static OURS: &[MetricFamily] = &[
     same("kontiki_tenants_led", Gauge, &[], "Tenants that this member leads."),
     same("kontiki_tenants_leaderless", Gauge, &[], "Tenants for which this member knows no leader."),
     same("kontiki_tenants_troubled", Gauge, &[], "Tenants whose replica at this member is damaged or has stopped."),
+    same("kontiki_tenants_full", Gauge, &[], "Tenants that have the alarm NOSPACE."),
     same("kontiki_tenants_moving", Gauge, &[], "Tenants whose voters are not those of the cluster yet."),
     same("kontiki_tenants_size_bytes", Gauge, &[], "Size of the data of all tenants."),
     same("kontiki_tenants_log_bytes", Gauge, &[], "Size of the log that the tenants share."),

@@ -33,7 +33,8 @@ impl TenantMachine {
     /// A tenant that is dormant, with the state that this note describes.
     pub(in crate::tenants) fn dormant(slot: &Arc<Slot>, active: Weak<Active>, note: Note) -> TenantMachine {
         let mut shared = slot.shared();
-        (shared.replica.revision, shared.replica.bytes) = (note.revision, note.bytes);
+        (shared.replica.revision, shared.replica.bytes, shared.replica.is_full) =
+            (note.revision, note.bytes, note.is_full);
         shared.replica.configuration = Arc::clone(&note.meta.configuration);
         TenantMachine {
             slot: Arc::clone(slot),
@@ -260,8 +261,15 @@ impl TenantMachine {
         let (open, _) = self.take_store().expect("the caller has checked that the store is open");
         assert!(open.machine.is_saved(), "entries would be lost");
         let reader = open.link.reader();
-        self.note =
-            Note { meta: open.machine.checkpointed(), revision: reader.revision(), bytes: reader.size().0, has_duties };
+        let is_full = open.is_full();
+        self.slot.shared().replica.is_full = is_full;
+        self.note = Note {
+            meta: open.machine.checkpointed(),
+            revision: reader.revision(),
+            bytes: reader.size().0,
+            has_duties,
+            is_full,
+        };
         drop(reader);
         let (slot, generation, note) = (Arc::clone(&self.slot), self.generation, self.note.clone());
         // Until the store is dropped here, under the lock, no worker can open the state. So no note is written after that.
@@ -297,6 +305,13 @@ impl TenantMachine {
 }
 
 impl Open {
+    pub(super) fn is_full(&self) -> bool {
+        self.link
+            .reader()
+            .alarms()
+            .is_ok_and(|alarms| alarms.iter().any(|(_, alarm)| *alarm == kontiki_kv::Alarm::NoSpace))
+    }
+
     /// True if time changes this state, so that its leader must stay open.
     fn has_duties(&self, slot: &Slot) -> bool {
         let reader = self.link.reader();
