@@ -48,6 +48,10 @@ pub struct Context {
 impl Context {
     /// For commands that connect to a cluster. Reads the certificate files immediately, so that errors are found early.
     pub fn new(settings: Settings) -> Result<Context, Failure> {
+        // etcdctl would ignore such a variable, and use the default tenant.
+        if settings.tenant.is_none() && std::env::var_os("ETCDCTL_TENANT").is_some() {
+            return Err(Failure::arguments("there is no variable ETCDCTL_TENANT: unset it, and use --tenant"));
+        }
         let context = Context::offline(settings);
         context.tls.check()?;
         Ok(context)

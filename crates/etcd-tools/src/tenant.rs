@@ -112,7 +112,7 @@ struct ChangeFlags {
     #[arg(long, value_name = "SIZE", value_parser = size)]
     bytes_per_second: Option<u64>,
     /// The share of one core that its calls may take [default: 20]
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = |text: &str| text.trim_end_matches('%').trim().parse::<u32>())]
     cpu_percent: Option<u32>,
     /// Watches at the same time [default: 10000]
     #[arg(long, value_name = "N")]
@@ -228,11 +228,13 @@ fn restore(runtime: &Runtime, admin: &Admin, args: &RestoreArgs) -> Result<Value
     runtime.block_on(admin.check_restore(name, &restore))?;
     let send = |file: &Path| runtime.block_on(admin.restore(name, file, &restore));
     let Some(from) = &args.from else {
-        return with_plain_file(
-            args.snapshot.as_deref().expect("one of the two is required"),
-            &std::env::temp_dir(),
-            send,
-        );
+        let file = args.snapshot.as_deref().expect("one of the two is required");
+        if file.extension().is_some_and(|ending| ending == "age") {
+            return Err(Failure::arguments(
+                "an encrypted backup is read from its place: use --from PLACE, with --of TENANT and --backup NAME",
+            ));
+        }
+        return with_plain_file(file, &std::env::temp_dir(), send);
     };
     let of = args.of.as_ref().unwrap_or(name);
     let served = runtime.block_on(admin.find(of))?;

@@ -80,7 +80,11 @@ impl Selection {
             let record = self.record(&host).await?;
             let tenant = host.enter(record).await.map_err(errors::tenant)?;
             let server = default.for_tenant(host, tenant, self.way);
-            let share = &server.tenant.as_ref().expect("it is the server of a tenant").share;
+            let scope = server.tenant.as_ref().expect("it is the server of a tenant");
+            let share = &scope.share;
+            if !share.debt().is_zero() {
+                scope.tenant.count_delay();
+            }
             if share.admit().await { Ok(server) } else { Err(errors::store(StoreError::TooManyRequests)) }
         })
         .await

@@ -69,7 +69,8 @@ impl Share {
         self.spend(time.as_secs_f64(), |limits| f64::from(limits.cpu_percent) / 100.0);
     }
 
-    fn debt(&self) -> Duration {
+    /// How long a call would have to wait.
+    pub fn debt(&self) -> Duration {
         self.account().paid.saturating_duration_since(Instant::now() + BURST)
     }
 

@@ -114,6 +114,8 @@ pub struct Link {
     history_name: Mutex<Option<HistoryName>>,
     /// A client waits until everything up to this revision that was compacted is also gone from the file.
     pub sweep_wanted: AtomicI64,
+    /// If the pauses of a checkpoint are limited: how long they may be for each MiB that it saves.
+    pub rests_per_mib: OnceLock<Duration>,
     /// How many callers wait for a checkpoint.
     awaiting_checkpoint: AtomicUsize,
     /// Renewals of leases that will be sent to the leader together.
@@ -196,6 +198,7 @@ impl Link {
             files: OnceLock::new(),
             history_name: Mutex::default(),
             sweep_wanted: AtomicI64::new(0),
+            rests_per_mib: OnceLock::new(),
             awaiting_checkpoint: AtomicUsize::new(0),
             renewals: Renewals::default(),
             auth_enabled,
@@ -457,11 +460,6 @@ impl Link {
     pub fn awaits_tick(&self) -> bool {
         let has_snapshot_requests = lock(&self.snapshot_requests).as_ref().is_some_and(|all| !all.is_empty());
         has_snapshot_requests || self.wants_status()
-    }
-
-    /// From now on, checkpoints make no pauses.
-    pub fn hurry_checkpoints(&self) {
-        self.awaiting_checkpoint.fetch_add(1, Relaxed);
     }
 
     /// True if the engine has stopped.

@@ -277,6 +277,7 @@ impl StateMachine for StoreMachine {
             return shrinking::begin(&mut self.kv, &self.options.state, &self.generation, meta, opaque, salt);
         }
 
+        let rests_max = self.link.rests_per_mib.get().map(|time| *time * (self.kv.memory_bytes() >> 20) as u32);
         let sweeps = self.wants_sweep();
         self.sweep_due = false;
         let mut checkpoint = if sweeps { self.kv.begin_sweep(opaque) } else { self.kv.begin_checkpoint(opaque) }?;
@@ -286,7 +287,7 @@ impl StateMachine for StoreMachine {
         });
         let (clock, state, link) = (self.options.clock.clone(), self.options.state.clone(), self.link.clone());
         Some(Box::new(move || {
-            let mut rests = Rests::new(clock, state);
+            let mut rests = Rests::new(clock, state).at_most(rests_max);
             let mut rest = || {
                 if !link.is_checkpoint_awaited() {
                     rests.take()

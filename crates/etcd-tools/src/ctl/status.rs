@@ -16,6 +16,11 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let format = context.settings.format()?;
     let facts = facts::gather(context).await;
     let report = judge::judge(&facts);
+    if let Some(name) = context.settings.tenant.as_ref().filter(|_| !report.findings.is_empty()) {
+        eprintln!(
+            "This is the tenant {name}: add --tenant {name} to the commands below. `kontiki tenant set {name} --quota` sets its quota"
+        );
+    }
     let text = match format {
         Format::Simple => {
             let colours = stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();

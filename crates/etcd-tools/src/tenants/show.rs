@@ -67,6 +67,7 @@ pub fn whole(tenant: &Value) -> String {
         ("bytes a second", limit("bytes_per_second", units::shown)),
         ("processor", limit("cpu_percent", |most| format!("{most} % of a core"))),
         ("watches", limit("watches", |most| most.to_string())),
+        ("delayed by limits", format!("{} calls at this member since its start", number(&tenant["delayed_requests"]))),
         ("admits", admits.unwrap_or_else(|| "no other tenant".to_owned())),
     ];
     lines.map(|(title, value)| format!("{title:<18} {value}\n")).concat() + &access(tenant)

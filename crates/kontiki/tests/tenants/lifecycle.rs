@@ -127,13 +127,15 @@ async fn limits_hold_for_their_tenant_alone() {
     assert_eq!(site.told("ctl --tenant other alarm list") + &site.told("ctl alarm list"), "");
     put(&other, "key", "value").await.unwrap();
     site.told("tenant set small --quota 1GiB --requests-per-second 20");
-    site.told("ctl --tenant small alarm disarm");
+    until("the alarm ends by itself", || site.told("ctl --tenant small alarm list").is_empty());
 
     let began = Instant::now();
     let waiting = futures_util::future::try_join_all((0..100).map(|_| put(&small, "key", "value")));
     let (waiting, quick) = tokio::join!(waiting, async { put(&other, "key", "value").await.map(|_| began.elapsed()) });
     waiting.expect("calls above the limit wait, and do not fail");
     assert!(began.elapsed() > Duration::from_millis(4_500) && quick.unwrap() < began.elapsed() / 2);
+    let delayed = |name| site.json(&format!("tenant show {name}"))["delayed_requests"].as_u64().unwrap();
+    assert!(delayed("small") > 0 && delayed("other") == 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

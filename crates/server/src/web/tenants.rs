@@ -180,6 +180,7 @@ fn show(host: &Host, record: &Record, members: &[Member]) -> Value {
         "bytes": replica.bytes,
         "open": replica.is_open,
         "full": replica.is_full,
+        "delayed_requests": replica.delayed,
         "recent_requests": replica.recent_requests,
         "trouble": replica.trouble.or_else(|| replica.is_mending.then(|| "its replica is being repaired".to_owned())),
     })

@@ -39,6 +39,11 @@ impl Rests {
         Rests { next: clock.now() + WORK, queued: clock.queued(), left: ALL_MAX, clock, state }
     }
 
+    /// Allows only this much time for all pauses, because others wait for the thread.
+    pub(crate) fn at_most(self, time: Option<Duration>) -> Rests {
+        Rests { left: time.unwrap_or(self.left), ..self }
+    }
+
     /// Pauses if others need the processor.
     pub(crate) fn take(&mut self) {
         let rest = self.due();

@@ -145,6 +145,11 @@ impl Tenant {
         &self.session.store
     }
 
+    /// Counts a call that has to wait because of the limits.
+    pub fn count_delay(&self) {
+        self.slot.shared().replica.delayed += 1;
+    }
+
     /// The time that this member has spent applying its commands since the last call.
     #[must_use]
     pub fn take_apply_time(&self) -> Duration {

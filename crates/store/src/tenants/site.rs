@@ -71,7 +71,8 @@ impl Template {
             idle: Duration::from_secs(30),
             kv: KvOptions { cache_bytes: 2 << 20, ..options.tuning.kv },
             watch: WatchBounds { queued_bytes: watch.queued_bytes.min(1 << 20), ..watch },
-            upkeep: options.upkeep,
+            // The operator may have no login in a tenant, and so could not lower its alarm.
+            upkeep: Upkeep { clears_no_space: true, ..options.upkeep },
             auth: auth::AuthOptions { token: "simple".to_owned(), ..options.auth.clone() },
             quota: options.quota(),
             election_timeout: options.election_timeout,

@@ -32,6 +32,9 @@ use crate::watch::Hub;
 /// The directory keeps this many revisions, for members whose view of it is behind.
 const DIRECTORY_REVISIONS: i64 = 1_000;
 
+/// The pauses of a checkpoint let the requests of other tenants through, but hold up their checkpoints.
+const RESTS_PER_MIB: Duration = Duration::from_millis(50);
+
 /// The slots whose stores are open or are being opened. Only these need a timer.
 pub(super) type Active = Mutex<BTreeMap<u64, Arc<Slot>>>;
 
@@ -54,6 +57,8 @@ pub struct Replica {
     pub is_open: bool,
     /// Calls since the member's start.
     pub requests: u64,
+    /// Those of them that had to wait because of the limits.
+    pub delayed: u64,
     /// Calls in the last ten seconds or so.
     pub recent_requests: u64,
     /// True while it is damaged, and waits for the data of other members.
@@ -157,8 +162,16 @@ impl Slot {
     /// Takes a new record. Its limits hold at once.
     pub fn set_record(&self, record: Option<Arc<Record>>) {
         self.record.send_replace(record);
-        if let Some(session) = &self.shared().session {
+        let mut shared = self.shared();
+        if let Some(session) = &shared.session {
             self.apply_limits(&session.store);
+        }
+        // Only an open tenant lowers its alarm, and the quota may have grown.
+        if shared.replica.is_full {
+            (shared.is_wanted, shared.keep_until) =
+                (shared.session.is_none(), self.site.now() + self.site.template.idle);
+            drop(shared);
+            self.poke();
         }
     }
 
@@ -221,8 +234,7 @@ impl Slot {
         link.hear_history_name(HistoryId::new(self.id).map(|id| HistoryName { index: 0, id }));
         link.backups.branch.store(1, Relaxed);
         link.caught_up.send_replace(true); // clients get the store only after that
-        // Pauses of a checkpoint would hold up those of all other tenants.
-        link.hurry_checkpoints();
+        link.rests_per_mib.get_or_init(|| RESTS_PER_MIB);
         let aside = Arc::clone(&surroundings.aside);
         let options = MachineOptions {
             member_id: self.site.identity.member_id,

@@ -263,6 +263,12 @@ pub(super) static OURS: &[MetricFamily] = &[
     same("kontiki_tenants_leaderless", Gauge, &[], "Tenants for which this member knows no leader."),
     same("kontiki_tenants_troubled", Gauge, &[], "Tenants whose replica at this member is damaged or has stopped."),
     same("kontiki_tenants_full", Gauge, &[], "Tenants that have the alarm NOSPACE."),
+    same(
+        "kontiki_tenant_delayed_requests_total",
+        Counter,
+        &["tenant"],
+        "Calls that have waited because of their limits, for the ten tenants with the most.",
+    ),
     same("kontiki_tenants_moving", Gauge, &[], "Tenants whose voters are not those of the cluster yet."),
     same("kontiki_tenants_size_bytes", Gauge, &[], "Size of the data of all tenants."),
     same("kontiki_tenants_log_bytes", Gauge, &[], "Size of the log that the tenants share."),
