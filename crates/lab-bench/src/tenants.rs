@@ -6,6 +6,7 @@ mod dormant;
 mod live;
 mod members;
 mod neighbours;
+mod report;
 
 use std::time::Duration;
 
@@ -13,50 +14,13 @@ use kontiki_cli::Failure;
 use kontiki_cli::output::print;
 use kontiki_etcd_client::Context;
 use kontiki_etcd_client::session::asked_to_end;
-use serde::Serialize;
 
 use super::args::BenchArgs;
-use super::environment::Environment;
 use super::plan;
+use report::Report;
 
 const TENANTS_MAX: usize = 90_000;
 const LIVE_MAX: usize = 2_000;
-
-/// A result.
-#[derive(Debug, Serialize)]
-struct Figure {
-    name: String,
-    value: f64,
-    unit: &'static str,
-}
-
-/// The results so far. A run takes minutes, so text is printed as it comes.
-#[derive(Debug, Serialize)]
-struct Report {
-    environment: Environment,
-    figures: Vec<Figure>,
-    #[serde(skip)]
-    is_json: bool,
-}
-
-impl Report {
-    fn add(&mut self, name: impl Into<String>, value: f64, unit: &'static str) {
-        let name = name.into();
-        if !self.is_json {
-            drop(print(format!("{name:<66} {value:>10.2} {unit}\n").as_bytes())); // the run goes on without a reader
-        }
-        self.figures.push(Figure { name, value, unit });
-    }
-
-    /// Adds the median and the 99th percentile.
-    fn add_times(&mut self, name: &str, mut times: Vec<Duration>) {
-        times.sort_unstable();
-        for (label, percent) in [("median", 50), ("p99", 99)] {
-            let time = times.get(times.len() * percent / 100).copied().unwrap_or_default();
-            self.add(format!("{name}, {label}"), time.as_secs_f64() * 1e3, "ms");
-        }
-    }
-}
 
 /// Runs the benchmark and prints the report.
 pub async fn run(args: &BenchArgs) -> Result<(), Failure> {
@@ -67,7 +31,7 @@ pub async fn run(args: &BenchArgs) -> Result<(), Failure> {
         }
     }
     let is_json = plan::as_json(&Context::new(args.settings.clone())?)?;
-    let mut report = Report { environment: Environment::look(), figures: Vec::new(), is_json };
+    let mut report = Report::new(is_json);
     tokio::select! {
         measured = measure(args, &mut report) => measured.map_err(Failure::error)?,
         () = asked_to_end() => return Err(Failure::interrupted("interrupted")),
@@ -89,8 +53,4 @@ async fn measure(args: &BenchArgs, report: &mut Report) -> Result<(), String> {
         dormant::measure(args.tenants, time, report).await?;
     }
     Ok(())
-}
-
-fn names(prefix: &str, count: usize) -> Vec<String> {
-    (0..count).map(|number| format!("{prefix}{number}")).collect()
 }

@@ -7,8 +7,8 @@ use kontiki_etcd_client::http::Method;
 use kontiki_lab_processes::tenants::{ask, channel, create, populate, write};
 use serde_json::Value;
 
-use super::members::{Members, until, watch_use};
-use super::{Report, names};
+use super::members::{Members, names, until, watch_use};
+use super::report::Report;
 
 /// Calls whose times are measured.
 const SAMPLES: usize = 200;

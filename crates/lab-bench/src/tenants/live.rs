@@ -14,8 +14,8 @@ use tokio::task::JoinSet;
 use tonic::Status;
 use tonic::transport::{Channel, Uri};
 
-use super::members::{Members, watch_use};
-use super::{Report, names};
+use super::members::{Members, names, watch_use};
+use super::report::Report;
 
 const WATCHES: usize = 60;
 const WRITE_EVERY: Duration = Duration::from_millis(500);

@@ -128,3 +128,7 @@ pub async fn watch_use(pids: &[u32], time: Duration) -> Result<Use, String> {
         cores: used.iter().map(|used| used.user_seconds + used.system_seconds).sum::<f64>() / time.as_secs_f64(),
     })
 }
+
+pub fn names(prefix: &str, count: usize) -> Vec<String> {
+    (0..count).map(|number| format!("{prefix}{number}")).collect()
+}

@@ -7,9 +7,9 @@ use kontiki_api::rpc::kv_client::KvClient;
 use kontiki_lab_processes::tenants::{channel, origin, populate};
 use tonic::transport::Channel;
 
-use super::Report;
 use super::live::{Load, put};
 use super::members::Members;
+use super::report::Report;
 
 const KEYS: usize = 2_000;
 const PAUSE: Duration = Duration::from_millis(10);

@@ -1,0 +1,48 @@
+//! The results of `kontiki bench tenants`.
+
+use std::time::Duration;
+
+use kontiki_cli::output::print;
+use serde::Serialize;
+
+use crate::environment::Environment;
+
+/// A result.
+#[derive(Debug, Serialize)]
+struct Figure {
+    name: String,
+    value: f64,
+    unit: &'static str,
+}
+
+/// The results so far. A run takes minutes, so text is printed as it comes.
+#[derive(Debug, Serialize)]
+pub struct Report {
+    environment: Environment,
+    figures: Vec<Figure>,
+    #[serde(skip)]
+    is_json: bool,
+}
+
+impl Report {
+    pub fn new(is_json: bool) -> Report {
+        Report { environment: Environment::look(), figures: Vec::new(), is_json }
+    }
+
+    pub fn add(&mut self, name: impl Into<String>, value: f64, unit: &'static str) {
+        let name = name.into();
+        if !self.is_json {
+            drop(print(format!("{name:<66} {value:>10.2} {unit}\n").as_bytes())); // the run goes on without a reader
+        }
+        self.figures.push(Figure { name, value, unit });
+    }
+
+    /// Adds the median and the 99th percentile.
+    pub fn add_times(&mut self, name: &str, mut times: Vec<Duration>) {
+        times.sort_unstable();
+        for (label, percent) in [("median", 50), ("p99", 99)] {
+            let time = times.get(times.len() * percent / 100).copied().unwrap_or_default();
+            self.add(format!("{name}, {label}"), time.as_secs_f64() * 1e3, "ms");
+        }
+    }
+}
