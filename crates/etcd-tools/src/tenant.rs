@@ -207,11 +207,13 @@ fn carry_out(TenantArgs { mut settings, command }: TenantArgs) -> Result<(), Fai
         TenantCommand::Undelete { name, new_name } => {
             if runtime.block_on(admin.find(new_name.as_ref().unwrap_or(&name)))?.is_some() {
                 let advice = Some(
-                    "Give the deleted one another name with --as NAME, or delete the present one first".to_owned(),
+                    "Give the deleted one another name with --as NAME. docs/etcd/tenants.md shows how to undo a restore".to_owned(),
                 );
                 return Err(Failure::error("a tenant with this name exists").advising(advice));
             }
-            ask(Method::POST, format!("/{name}/undelete"), json!({ "name": new_name }))?
+            let tenant = ask(Method::POST, format!("/{name}/undelete"), json!({ "name": new_name }))?;
+            eprintln!("If other tenants had admitted it, give them --admit again");
+            tenant
         }
         TenantCommand::Restore(args) => restore(&runtime, &admin, &args)?,
     };

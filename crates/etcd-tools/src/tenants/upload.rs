@@ -42,7 +42,7 @@ impl Admin {
         }
         if exists && restore.replace.is_none() {
             let advice = format!(
-                "Choose another name, or put the snapshot in its place with `kontiki tenant restore {name} --replace`"
+                "Choose another name, delete the tenant, or put a snapshot in its place with `kontiki tenant restore {name} --replace --snapshot FILE`"
             );
             return Err(Failure::error(format!("the tenant {name:?} exists already")).advising(Some(advice)));
         }

@@ -31,7 +31,11 @@ async fn a_snapshot_becomes_a_tenant_with_its_history() {
     assert_eq!(site.json("tenant show copy")["limits"]["watches"], 7);
     let value = wait_for(async || get(&channel, "key").await.map_err(|error| error.to_string())).await;
     assert_eq!(value.unwrap(), "second", "it is served at the same port");
-    assert_eq!(put(&channel, "key", "fourth").await.unwrap(), 1_004);
+    assert_eq!(
+        put(&channel, "key", "fourth").await.unwrap(),
+        1_005,
+        "the bump counts from the revision that clients have seen"
+    );
     site.told("tenant undelete copy --as former");
     assert_eq!(site.get("former", "key"), "third");
 

@@ -56,6 +56,7 @@ async fn a_tenant_is_created_deleted_brought_back_and_removed() {
 
     // A member that is away removes the data when it returns.
     site.cluster.kill(0);
+    site.insists("tenant delete old");
     site.insists("tenant delete old --keep 0s");
     let at_member = |at| site.cluster.data_dir(at).join("member/tenants").join(first.file_name().unwrap());
     let [second, third] = [1, 2].map(at_member);

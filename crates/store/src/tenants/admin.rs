@@ -136,6 +136,15 @@ fn named(catalog: &Catalog, name: &str) -> Result<(Record, i64), TenantError> {
     Ok((Record::clone(record), *revision))
 }
 
+fn last_deleted(catalog: &Catalog, name: &str) -> Option<(Record, i64)> {
+    let deleted = catalog.records.values().filter_map(|(record, revision)| match record.state {
+        State::Deleted { since_ms, .. } if record.name == name => Some((since_ms, record, *revision)),
+        State::Deleted { .. } | State::Serving | State::Restoring { .. } => None,
+    });
+    let (_, record, revision) = deleted.max_by_key(|(since_ms, _, revision)| (*since_ms, *revision))?;
+    Some((Record::clone(record), revision))
+}
+
 impl Host {
     fn time_of_day_ms(&self, ahead: Duration) -> u64 {
         let ahead = u64::try_from(ahead.as_millis()).unwrap_or(u64::MAX);
@@ -228,7 +237,10 @@ impl Host {
         match catalog.ports.get(&port).and_then(|id| catalog.records.get(id)) {
             None => plan.expect(&Key::Port(port), 0),
             Some((holder, _)) if holder.state == State::Serving => {
-                return Err(TenantError::Invalid(format!("the tenant {:?} has this port", holder.name)));
+                return Err(TenantError::Invalid(format!(
+                    "the tenant {:?} has this port: delete it, or give it --port false",
+                    holder.name
+                )));
             }
             Some((deleted, revision)) => plan.write(&Record { port: None, ..Record::clone(deleted) }, *revision),
         }
@@ -339,14 +351,19 @@ impl Host {
         .await
     }
 
-    /// Stops serving a tenant. Its name is free at once, and its data is removed after `keep`.
+    /// Stops serving a tenant. Its name is free at once, and its data is removed after `keep`. If it is deleted
+    /// already, only that time changes.
     ///
     /// # Errors
     /// If there is none, or if the directory has no quorum.
     pub async fn delete(&self, name: &str, keep: Duration) -> Result<Arc<Record>, TenantError> {
         self.transact(|catalog, plan| {
-            let (record, revision) = named(catalog, name)?;
+            let (record, revision) = named(catalog, name).or_else(|error| last_deleted(catalog, name).ok_or(error))?;
             let record = Record { state: self.deleted(keep), ..record };
+            // It may have been created again meanwhile.
+            if !catalog.names.contains_key(name) {
+                plan.expect(&Key::Name(record.name.clone()), 0);
+            }
             plan.write(&record, revision);
             plan.delete(&Key::Name(record.name.clone()));
             // Whoever gets the name next must not inherit what it was allowed.
@@ -369,13 +386,9 @@ impl Host {
     pub async fn undelete(&self, name: &str, new_name: &str) -> Result<Arc<Record>, TenantError> {
         check_name(new_name)?;
         self.transact(|catalog, plan| {
-            let deleted = catalog.records.values().filter_map(|(record, revision)| match record.state {
-                State::Deleted { since_ms, .. } if record.name == name => Some((since_ms, record, *revision)),
-                State::Deleted { .. } | State::Serving | State::Restoring { .. } => None,
-            });
-            let last = deleted.max_by_key(|(since_ms, _, revision)| (*since_ms, *revision));
-            let (_, record, revision) = last.ok_or_else(|| TenantError::NotDeleted(name.to_owned()))?;
-            let record = Record { name: new_name.to_owned(), state: State::Serving, ..Record::clone(record) };
+            let (record, revision) =
+                last_deleted(catalog, name).ok_or_else(|| TenantError::NotDeleted(name.to_owned()))?;
+            let record = Record { name: new_name.to_owned(), state: State::Serving, ..record };
             plan.claim_name(catalog, &record)?;
             plan.write(&record, revision);
             Ok(Arc::new(record))
@@ -413,10 +426,15 @@ impl Host {
         let new = Record { state, is_restored: true, ..self.new_record(name, vec![own])? };
         let (mut files, founders, (sender, unpacked)) =
             (self.site.files(new.id), Arc::new(new.founders()), oneshot::channel());
+        // Clients must not meet revisions again that they have seen, as after a second restore of the same backup.
+        let former = self.catalog().named(name).map(|(former, _)| former.id).filter(|_| bump_revision > 0);
+        let seen = former.map_or(0, |id| self.replica(id).revision);
         // This may take minutes, so it does not take one of the workers.
         (self.site.surroundings.aside)(Box::new(move || {
-            let restored = SnapshotFile::open(&file, true, &mut |_| ())
-                .and_then(|file| files.restore(&file, &founders, bump_revision));
+            let restored = SnapshotFile::open(&file, true, &mut |_| ()).and_then(|file| {
+                let behind = u64::try_from(seen - file.header().revision).unwrap_or(0);
+                files.restore(&file, &founders, bump_revision + behind)
+            });
             let has_failed = restored.is_err();
             if sender.send(restored).is_err() || has_failed {
                 files.delete();
