@@ -10,6 +10,7 @@ use h2::server::SendResponse;
 use http::{Request, Response};
 use kontiki_net::grpc::Unsent;
 use kontiki_net::{Arrival, Body, Calls, Limits, Service, Settings, calls, open_files_limit};
+use kontiki_store::StoreError;
 use tonic::Status;
 
 use crate::arrival::{CommonName, ListenerKind};
@@ -18,7 +19,7 @@ use crate::options::ServerOptions;
 use crate::selection::{Selection, TenantConnections};
 use crate::shared::Server;
 use crate::tenant_names::in_certificate;
-use crate::{call, grpc, web};
+use crate::{call, errors, grpc, web};
 
 /// Files that the member itself needs; connections never use them. The same number as in etcd.
 const RESERVED_FILES: usize = 150;
@@ -112,10 +113,15 @@ fn call_tenant(
 ) -> BoxFuture<'_, ()> {
     Box::pin(async move {
         let server = selection.server(default, Metadata::read(request.headers()).ok().as_ref()).await;
-        match server {
-            Ok(server) => meter(&server, call::serve(&server, unsent, request, respond)).await,
-            Err(status) => grpc::refuse(respond, &status),
-        }
+        let server = match server {
+            Ok(server) => server,
+            Err(status) => return grpc::refuse(respond, &status),
+        };
+        let Some(_place) = server.tenant.as_ref().and_then(|scope| scope.share.open_call()) else {
+            return grpc::refuse(respond, &errors::store(StoreError::TooManyRequests));
+        };
+        // Each layer would have a copy of a future that is not boxed, in every call that waits.
+        meter(&server, Box::pin(call::serve(&server, unsent, request, respond))).await;
     })
 }
 

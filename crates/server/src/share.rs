@@ -17,6 +17,8 @@ const BURST: Duration = Duration::from_millis(100);
 const DEBT_MAX: Duration = Duration::from_secs(1);
 /// Most calls that wait to begin.
 const WAITING_MAX: usize = 5_000;
+/// Most calls and streams of gRPC that have begun, over all connections. Each takes memory, also if its client does not read.
+const OPEN_MAX: usize = 12_000;
 
 #[derive(Debug)]
 struct Account {
@@ -34,12 +36,19 @@ pub(crate) struct Share {
     /// Calls that have begun come first, so new ones join that line one at a time.
     entrance: tokio::sync::Mutex<()>,
     waiting: Semaphore,
+    open: Semaphore,
 }
 
 impl Share {
     pub fn new(limits: Limits) -> Share {
         let account = Mutex::new(Account { limits, paid: Instant::now() });
-        Share { account, line: Default::default(), entrance: Default::default(), waiting: Semaphore::new(WAITING_MAX) }
+        Share {
+            account,
+            line: Default::default(),
+            entrance: Default::default(),
+            waiting: Semaphore::new(WAITING_MAX),
+            open: Semaphore::new(OPEN_MAX),
+        }
     }
 
     fn account(&self) -> MutexGuard<'_, Account> {
@@ -89,6 +98,11 @@ impl Share {
 
     pub async fn until_paid(&self) {
         drop(self.turn().await);
+    }
+
+    /// Counts a call for as long as the result exists. None if there are too many.
+    pub fn open_call(&self) -> Option<tokio::sync::SemaphorePermit<'_>> {
+        self.open.try_acquire().ok()
     }
 
     /// Waits until a new call may begin. False if too many wait.
