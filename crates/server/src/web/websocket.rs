@@ -126,11 +126,11 @@ async fn run(
     let (mut sink, stream) = socket.split();
     // The call and the client can both end the connection: the client by leaving, the call with its last line.
     tokio::select! {
-            () = read(stream, messages, info.kind) => {}
-            () = write(&server, call, &mut sink) => {}
-    // A call that still waits for its request would keep a deleted tenant open.
-    _ = server.stopped(), if server.tenant.is_some() && info.kind == Kind::Unary => {}
-        }
+        () = read(stream, messages, info.kind) => {}
+        () = write(&server, call, &mut sink) => {}
+        // A call that still waits for its request would keep a deleted tenant open.
+        _ = server.stopped(), if server.tenant.is_some() && info.kind == Kind::Unary => {}
+    }
     drop(sink.close().await); // the client may have gone
     drop(permit);
 }
