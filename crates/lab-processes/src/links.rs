@@ -169,7 +169,7 @@ mod tests {
     #[tokio::test]
     async fn a_member_that_is_cut_off_hears_nothing_and_loses_nothing() {
         let inner = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let port = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();
+        let port = crate::plan::free_port().unwrap();
         let links = Links::new(3);
         links.know(77, 1);
         let _door = links.open(0, port, inner.local_addr().unwrap().port()).await.unwrap();

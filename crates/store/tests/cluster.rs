@@ -1,8 +1,8 @@
 //! Tests of a cluster with real files, threads and sockets in one process.
 
-use std::net::TcpListener;
 use std::time::Duration;
 
+use crate::ports::fresh_listener;
 use crate::support::{Cluster, TIMEOUT, all, one, options, put, read};
 use bytes::Bytes;
 use kontiki_kv::{Command, DeleteRangeRequest, PutRequest, RangeRequest, Reply, RequestOp, TxnRequest};
@@ -119,14 +119,13 @@ async fn a_lease_takes_its_keys_with_it_unless_it_is_kept_alive() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_cannot_start_says_why() {
     let mut cluster = Cluster::of(1).await;
-    let listener = || TcpListener::bind("127.0.0.1:0").unwrap();
-    let mut wrong = options(cluster.dir.path(), &cluster.members, 0, listener());
+    let mut wrong = options(cluster.dir.path(), &cluster.members, 0, fresh_listener());
     let locked = Store::start(wrong).await.unwrap_err();
     assert!(matches!(locked, StartError::Locked { .. }), "{locked}");
     assert!(locked.to_string().contains(&std::process::id().to_string()), "{locked}");
     cluster.stop(0).await;
 
-    wrong = options(cluster.dir.path(), &cluster.members, 0, listener());
+    wrong = options(cluster.dir.path(), &cluster.members, 0, fresh_listener());
     wrong.name = "stranger".into();
     wrong.data_dir = cluster.dir.path().join("elsewhere");
     let unnamed = Store::start(wrong).await.unwrap_err().to_string();
@@ -136,11 +135,11 @@ async fn what_cannot_start_says_why() {
     let text = std::fs::read_to_string(&identity).unwrap();
     std::fs::write(&identity, text.replacen("kontiki-identity 2", "kontiki-identity 9", 1)).unwrap();
     let newer =
-        Store::start(options(cluster.dir.path(), &cluster.members, 0, listener())).await.unwrap_err().to_string();
+        Store::start(options(cluster.dir.path(), &cluster.members, 0, fresh_listener())).await.unwrap_err().to_string();
     assert!(newer.contains("format 9"), "{newer}");
     std::fs::write(&identity, text.replacen("token test", "token best", 1)).unwrap();
     let damaged =
-        Store::start(options(cluster.dir.path(), &cluster.members, 0, listener())).await.unwrap_err().to_string();
+        Store::start(options(cluster.dir.path(), &cluster.members, 0, fresh_listener())).await.unwrap_err().to_string();
     assert!(damaged.contains("damaged"), "{damaged}");
 }
 
@@ -149,8 +148,7 @@ async fn bare_flags_start_a_member_that_has_data() {
     let mut cluster = Cluster::of(1).await;
     cluster.store(0).propose(put("a", "1")).await.unwrap();
     cluster.stop(0).await;
-    let listener = || TcpListener::bind("127.0.0.1:0").unwrap();
-    let mut bare = options(cluster.dir.path(), &cluster.members, 0, listener());
+    let mut bare = options(cluster.dir.path(), &cluster.members, 0, fresh_listener());
     (bare.name, bare.initial_cluster_token) = ("default".into(), "etcd-cluster".into());
     bare.initial_cluster = vec![InitialMember { name: "default".into(), peer_urls: vec!["http://h:1".into()] }];
     bare.given = Given::default();
@@ -159,7 +157,7 @@ async fn bare_flags_start_a_member_that_has_data() {
     assert_eq!(cluster.store(0).name(), "m0");
     cluster.stop(0).await;
     // The list does not contain the token, so the one in the data directory counts.
-    let mut listed = options(cluster.dir.path(), &cluster.members, 0, listener());
+    let mut listed = options(cluster.dir.path(), &cluster.members, 0, fresh_listener());
     listed.initial_cluster_token = "etcd-cluster".into();
     listed.given.initial_cluster_token = false;
     cluster.stores[0] = Some(Store::start(listed).await.unwrap());
@@ -169,7 +167,7 @@ async fn bare_flags_start_a_member_that_has_data() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_start_that_came_to_nothing_does_not_bind_the_next() {
     let dir = tempfile::tempdir().unwrap();
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let listener = fresh_listener();
     let own =
         InitialMember { name: "m0".into(), peer_urls: vec![format!("http://{}", listener.local_addr().unwrap())] };
     // Nobody runs as m1, so nothing is ever written.
@@ -179,7 +177,7 @@ async fn a_start_that_came_to_nothing_does_not_bind_the_next() {
     tokio::time::sleep(Duration::from_millis(2500)).await; // elections come to nothing
     store.stop().await;
     drop(store);
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let listener = fresh_listener();
     let store = Store::start(options(dir.path(), &[own], 0, listener)).await.unwrap();
     store.propose(put("a", "1")).await.unwrap();
     assert_eq!(store.members().len(), 1);
@@ -200,7 +198,7 @@ async fn a_member_does_not_come_back_without_its_log() {
     let (log, away) = (member.join("wal"), member.join("away"));
     std::fs::rename(&log, &away).unwrap();
     for _ in 0..2 {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let listener = fresh_listener();
         let error = Store::start(options(cluster.dir.path(), &cluster.members, 0, listener)).await.unwrap_err();
         assert!(matches!(error, StartError::LogMissing { .. }), "{error}");
         assert!(error.to_string().contains("--wal-dir"), "{error}");
@@ -213,7 +211,7 @@ async fn a_member_does_not_come_back_without_its_log() {
     assert_eq!(read(cluster.store(0), "a").await.as_deref(), Some("1"));
     cluster.stop(0).await;
     // Its data says who it is, so it asks none of the members in its flags.
-    let [own, other] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let [own, other] = [(); 2].map(|()| fresh_listener());
     other.set_nonblocking(true).unwrap();
     let listed =
         InitialMember { name: "other".into(), peer_urls: vec![format!("http://{}", other.local_addr().unwrap())] };
@@ -361,10 +359,9 @@ async fn leases_that_end_together_all_end_and_writes_go_on() {
 async fn the_alarm_of_a_used_up_quota_is_lowered_where_that_is_wanted() {
     let mut cluster = Cluster::of(1).await;
     cluster.stop(0).await;
-    let listener = || TcpListener::bind("127.0.0.1:0").unwrap();
     let wanted = Options {
         upkeep: Upkeep { clears_no_space: true, ..Upkeep::default() },
-        ..options(cluster.dir.path(), &cluster.members, 0, listener())
+        ..options(cluster.dir.path(), &cluster.members, 0, fresh_listener())
     };
     let store = Store::start(wanted).await.unwrap();
     let member = store.status().member_id;
@@ -389,7 +386,7 @@ async fn history_is_compacted_by_the_rule_that_was_given() {
     let auto_compaction = Some(kontiki_store::AutoCompaction::Periodic(Duration::from_millis(500)));
     let wanted = Options {
         upkeep: Upkeep { auto_compaction, ..Upkeep::default() },
-        ..options(cluster.dir.path(), &cluster.members, 0, TcpListener::bind("127.0.0.1:0").unwrap())
+        ..options(cluster.dir.path(), &cluster.members, 0, fresh_listener())
     };
     let store = Store::start(wanted).await.unwrap();
     for number in 0..10 {

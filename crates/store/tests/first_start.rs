@@ -6,13 +6,10 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::ports::fresh_listener;
 use crate::support::{Cluster, TIMEOUT, options, put, read};
 use kontiki_store::{Given, InitialMember, MembershipOptions, Options, StartError, StopReason, Store};
 use tokio::time::{Instant, sleep, timeout};
-
-fn listener() -> TcpListener {
-    TcpListener::bind("127.0.0.1:0").unwrap()
-}
 
 fn member(name: &str, url: &str) -> InitialMember {
     InitialMember { name: name.to_owned(), peer_urls: vec![url.to_owned()] }
@@ -24,7 +21,7 @@ fn url(listener: &TcpListener) -> String {
 
 /// Options for a new cluster with one member called `m0`, below this directory.
 fn alone(dir: &Path) -> Options {
-    let listener = listener();
+    let listener = fresh_listener();
     let own = member("m0", &url(&listener));
     options(dir, &[own], 0, listener)
 }
@@ -166,7 +163,7 @@ async fn flags_of_a_first_start_do_not_count_once_there_is_data() {
     let given = Given { name: true, initial_cluster: true, initial_cluster_token: true };
     let renamed = |new_cluster| {
         let all = [member("cp1", &own), member("cp2", "http://127.0.0.1:1"), member("cp3", "http://127.0.0.1:2")];
-        let options = options(cluster.dir.path(), &all, 0, listener());
+        let options = options(cluster.dir.path(), &all, 0, fresh_listener());
         Options {
             data_dir: cluster.dir.path().join("m0"),
             initial_cluster_token: "another".into(),
@@ -202,7 +199,7 @@ async fn the_data_of_another_member_of_the_cluster_is_refused() {
     }
     let dir_of_m1 = cluster.dir.path().join("m1");
     let mistaken =
-        Options { data_dir: dir_of_m1.clone(), ..options(cluster.dir.path(), &cluster.members, 2, listener()) };
+        Options { data_dir: dir_of_m1.clone(), ..options(cluster.dir.path(), &cluster.members, 2, fresh_listener()) };
     let error = Store::start(mistaken).await.unwrap_err();
     assert!(matches!(error, StartError::Foreign { .. }), "{error}");
     let text = error.to_string();
@@ -228,7 +225,7 @@ async fn a_member_with_a_new_name_and_address_is_reached_by_the_others() {
     cluster.leader().await;
     cluster.store(0).propose(put("a", "1")).await.unwrap();
     cluster.stop(1).await;
-    let listener = listener();
+    let listener = fresh_listener();
     let moved = Options {
         name: "other".into(),
         advertise_peer_urls: vec![url(&listener)],
@@ -268,7 +265,7 @@ async fn a_member_that_was_added_by_name_starts_by_address_and_the_other_way_rou
         [("http://LocalHost:PORT", "http://127.0.0.1:PORT"), ("http://127.0.0.1:PORT", "http://LOCALHOST:PORT/")]
     {
         let mut cluster = Cluster::of(1).await;
-        let listener = listener();
+        let listener = fresh_listener();
         let mut list = added(&cluster, &listener, registered).await;
         let port = listener.local_addr().unwrap().port().to_string();
         list[1].peer_urls = vec![started.replace("PORT", &port)];
@@ -283,7 +280,7 @@ async fn a_member_that_was_added_by_name_starts_by_address_and_the_other_way_rou
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_added_member_that_was_started_as_new_can_be_corrected() {
     let mut cluster = Cluster::of(1).await;
-    let first = listener();
+    let first = fresh_listener();
     let address = url(&first);
     let list = added(&cluster, &first, "http://127.0.0.1:PORT").await;
     let store = Store::start(lax(options(cluster.dir.path(), &list, 1, first))).await.unwrap();
@@ -303,7 +300,7 @@ async fn an_added_member_that_was_started_as_new_can_be_corrected() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_first_member_that_starts_late_may_call_the_cluster_existing() {
     let dir = tempfile::tempdir().unwrap();
-    let listeners: Vec<TcpListener> = (0..3).map(|_| listener()).collect();
+    let listeners: Vec<TcpListener> = (0..3).map(|_| fresh_listener()).collect();
     let list: Vec<InitialMember> =
         listeners.iter().enumerate().map(|(at, listener)| member(&format!("m{at}"), &url(listener))).collect();
     let mut stores = Vec::new();
@@ -343,7 +340,7 @@ fn etcd(listener: TcpListener) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_cluster_is_formed_beside_a_running_etcd() {
     let dir = tempfile::tempdir().unwrap();
-    let (own, other) = (listener(), listener());
+    let (own, other) = (fresh_listener(), fresh_listener());
     let address = url(&own);
     let list = [member("m0", &address), member("m1", &url(&other))];
     std::thread::spawn(move || etcd(other)); // ends with the process

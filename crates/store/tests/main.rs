@@ -5,4 +5,6 @@ mod cluster;
 mod files;
 mod first_start;
 mod membership;
+#[path = "../../transport/tests/common/ports.rs"]
+mod ports;
 mod support;

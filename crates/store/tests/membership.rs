@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use crate::ports::fresh_listener;
 use crate::support::{put, read};
 use kontiki_kv::OperationError;
 use kontiki_store::{InitialMember, MembershipOptions, Options, StartError, StopReason, Store, StoreError};
@@ -21,7 +22,7 @@ struct Cluster {
 }
 
 fn free() -> TcpListener {
-    TcpListener::bind("127.0.0.1:0").unwrap()
+    fresh_listener()
 }
 
 fn url(listener: &TcpListener) -> String {

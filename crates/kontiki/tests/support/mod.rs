@@ -5,10 +5,8 @@
 mod process;
 
 use std::fs::File;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use kontiki_api::rpc::kv_client::KvClient;
@@ -28,8 +26,9 @@ pub const PATIENCE: Duration = Duration::from_secs(60);
 pub const REQUEST_PATIENCE: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(20);
 
-/// Ports that are stored in the data of released versions. No other test uses them.
-pub const RELEASED_PORTS: [u16; 6] = [25_100, 25_101, 25_102, 25_103, 25_104, 25_105];
+#[path = "../../../transport/tests/common/ports.rs"]
+mod ports;
+pub use ports::RELEASED_PORTS;
 
 /// A key that `age-keygen` has made for these tests.
 pub const AGE_KEY: &str = "AGE-SECRET-KEY-168KRGY4C5FMSHCGU50RS5D63PCJ2LLPL8NF889XNWLE6KQHYNN0S9MMWAL\n";
@@ -342,23 +341,9 @@ pub fn try_out(introduction: &str, words: &str, place: &Path) -> Vec<String> {
     outputs.collect()
 }
 
-/// Free ports. This process never returns a port twice. They are below the range that systems use for outgoing
-/// connections, so that no such connection takes a port before a member does.
+/// Free ports, which this process never returns again.
 pub fn free_ports(count: usize) -> Vec<u16> {
-    const FIRST: u32 = 10_000;
-    const COUNT: u32 = 20_000;
-    static NEXT: AtomicU32 = AtomicU32::new(0);
-    let start = std::process::id().wrapping_mul(97); // test programs that run at the same time begin at different ports
-    let mut ports = Vec::new();
-    while ports.len() < count {
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        assert!(number < COUNT, "no ports are left");
-        let port = u16::try_from(FIRST + start.wrapping_add(number) % COUNT).unwrap();
-        if !RELEASED_PORTS.contains(&port) && TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            ports.push(port);
-        }
-    }
-    ports
+    (0..count).map(|_| ports::fresh_listener().local_addr().unwrap().port()).collect()
 }
 
 /// The complete response to a GET request, with headers and body.

@@ -4,6 +4,7 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 
+use crate::ports::fresh_listener;
 use bytes::Bytes;
 use kontiki_kv::{Command, KeyRange, PutRequest, RangeRequest};
 use kontiki_store::{Given, InitialMember, MembershipOptions, Options, Store, Tuning, Upkeep};
@@ -47,7 +48,7 @@ pub fn options(dir: &Path, members: &[InitialMember], at: usize, listener: TcpLi
 impl Cluster {
     pub async fn of(size: usize) -> Cluster {
         let dir = tempfile::tempdir().unwrap();
-        let listeners: Vec<TcpListener> = (0..size).map(|_| TcpListener::bind("127.0.0.1:0").unwrap()).collect();
+        let listeners: Vec<TcpListener> = (0..size).map(|_| fresh_listener()).collect();
         let members: Vec<InitialMember> = listeners
             .iter()
             .enumerate()

@@ -10,6 +10,8 @@ use kontiki_transport::{Frame, Identity, Listener, Options, PeerStatistics, Rece
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::{sleep, timeout};
 
+mod ports;
+
 /// Time limit for everything that a test waits for.
 pub const LIMIT: Duration = Duration::from_secs(20);
 
@@ -27,7 +29,7 @@ pub fn identity(id: u64, boot: u64) -> Identity {
 }
 
 pub fn listener() -> (TcpListener, SocketAddr) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let listener = ports::fresh_listener();
     let address = listener.local_addr().unwrap();
     (listener, address)
 }

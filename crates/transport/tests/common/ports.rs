@@ -1,0 +1,27 @@
+//! Ports for tests whose members stop and come back. The system would give the port of a member that has stopped to another test,
+//! and the survivors would then talk to that test's members.
+
+use std::net::TcpListener;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+/// The ports that are written into the data of the released versions.
+pub const RELEASED_PORTS: [u16; 6] = [25_100, 25_101, 25_102, 25_103, 25_104, 25_105];
+
+/// A listener on a port that this process has not had before. The port is below the range that systems use for outgoing
+/// connections and for port 0, so it stays free when the listener is closed.
+pub fn fresh_listener() -> TcpListener {
+    const FIRST: u32 = 10_000;
+    const COUNT: u32 = 20_000;
+    static NEXT: AtomicU32 = AtomicU32::new(0);
+    let start = std::process::id().wrapping_mul(97); // test programs that run at the same time begin at different ports
+    loop {
+        let number = NEXT.fetch_add(1, Ordering::Relaxed);
+        assert!(number < COUNT, "no ports are left");
+        let port = u16::try_from(FIRST + start.wrapping_add(number) % COUNT).unwrap();
+        if !RELEASED_PORTS.contains(&port)
+            && let Ok(listener) = TcpListener::bind(("127.0.0.1", port))
+        {
+            return listener;
+        }
+    }
+}
