@@ -15,7 +15,7 @@ mod groups;
 mod histories;
 mod holdings;
 mod leaving;
-mod lifecycle;
+pub(crate) mod lifecycle;
 mod repair;
 mod sleeping;
 pub(crate) mod start;

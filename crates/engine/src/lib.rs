@@ -149,6 +149,7 @@ mod table;
 mod transfer;
 
 pub use engine::Engine;
+pub use engine::lifecycle::is_tombstone;
 pub use engine::start::GroupStart;
 pub use entry::{
     COMMAND, LATER_COMMAND, Payload, PayloadError, decode as decode_payload, decode_configuration, encode_configuration,

@@ -52,6 +52,7 @@ pub(crate) enum Order<S> {
     HandOver(GroupId, NodeId),
     GoOnAlone(GroupId),
     Halt(GroupId),
+    EraseCompacted,
     Followers(GroupId, Answer<Vec<PeerStatus>>),
     /// One step of an orderly stop. The answer is the number of groups that are not ready for it.
     Leave(Answer<usize>),
@@ -119,6 +120,12 @@ impl<S> Orders<S> {
     /// the others see a member that is down. Its log and its checkpoint stay as they are, and other groups continue.
     pub fn halt(&self, group: GroupId) {
         self.lock().push(Order::Halt(group));
+    }
+
+    /// Removes the bytes of compacted entries, and so of removed groups, from the files of the log. See
+    /// [`Log::erase_compacted`](kontiki_log::Log::erase_compacted).
+    pub fn erase_compacted(&self) {
+        self.lock().push(Order::EraseCompacted);
     }
 
     /// Gives what the leader of a group knows about the other members to `answer`, within a turn; nothing if this replica does not

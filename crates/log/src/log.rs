@@ -1,5 +1,6 @@
 //! The log itself. The modules below add its operations, one group each.
 
+mod erase;
 mod mend;
 mod read;
 mod relocate;
@@ -60,6 +61,7 @@ pub struct Log {
     /// Files for new segments, with the reserve. The first one is used next.
     pub(crate) spares: VecDeque<SegmentNames>,
     pub(crate) reserve: Reserve,
+    erasure: erase::Erasure,
     pub(crate) scrub: Cursor,
     pub(crate) ahead: ReadAhead,
     pub(crate) recent: Recent,
@@ -94,6 +96,7 @@ impl Log {
             buffer: Vec::new(),
             spares: VecDeque::new(),
             reserve: Reserve::default(),
+            erasure: erase::Erasure::default(),
             scrub: Cursor::default(),
             ahead: ReadAhead::default(),
             recent: Recent::default(),

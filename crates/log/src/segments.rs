@@ -32,7 +32,7 @@ pub(crate) struct Segment {
     /// A part of its file is missing.
     pub(crate) short: bool,
     /// Number of extents in the segment. The oldest segment is removed when it has none.
-    live: u64,
+    pub(crate) live: u64,
 }
 
 impl Segment {

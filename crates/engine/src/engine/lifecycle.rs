@@ -22,6 +22,12 @@ use crate::transfer::PartJob;
 
 /// The term of a removed replica.
 const TOMBSTONE: Term = Term(u64::MAX);
+
+/// True if a log has this hard state for a group because its replica was removed.
+#[must_use]
+pub fn is_tombstone(hard_state: &kontiki_raft::HardState) -> bool {
+    hard_state.term == TOMBSTONE
+}
 /// The ticket of the record that creates or removes a replica. No core and no repair has it, and it is higher than theirs.
 const RECORDED: Ticket = Ticket(u64::MAX);
 /// Election timeouts after which a quorum should have a group that was split off.
@@ -71,7 +77,7 @@ impl<S: StateMachine> Engine<S> {
     /// True if the replica was removed. The log still lists its group, but it must not be added.
     #[must_use]
     pub fn was_removed(&self, group: GroupId) -> bool {
-        self.shared.log.recovered(group).is_some_and(|known| known.hard_state.term == TOMBSTONE)
+        self.shared.log.recovered(group).is_some_and(|known| is_tombstone(&known.hard_state))
     }
 
     pub(super) fn take_orders(&mut self) -> Result<(), EngineError> {
@@ -94,6 +100,7 @@ impl<S: StateMachine> Engine<S> {
                     self.with(group, |group, shared| group.input(shared, Input::ForceNewCluster))?;
                 }
                 Order::Halt(group) => self.halt(group)?,
+                Order::EraseCompacted => self.shared.log.erase_compacted(),
                 Order::Followers(group, answer) => answer(self.followers(group)),
                 Order::Leave(answer) => answer(self.leave()?),
                 Order::Holdings(answer) => answer(self.holdings()),

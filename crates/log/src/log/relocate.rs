@@ -13,12 +13,11 @@ use crate::log::Log;
 use crate::types::Entry;
 
 impl Log {
-    /// Stages entries again from all segments up to the last one with such a batch, but only as many as one write
-    /// should take. The write itself must go to a later segment.
+    /// Stages entries again from all segments up to the last one that has such a batch or is being erased, but only as many
+    /// as one write should take. The write itself must go to a later segment.
     pub(crate) fn relocate_entries(&mut self) {
-        let Some(last) = self.last_unknown() else { return };
-        let Some((segment, _)) = self.shared.segments.find(last) else { return };
-        let number = segment.number();
+        let unknown = self.last_unknown().and_then(|last| Some(self.shared.segments.find(last)?.0.number()));
+        let Some(number) = unknown.max(self.last_to_erase()) else { return };
         if self.shared.segments.current().is_some_and(|current| current.number() == number) {
             if self.is_full() {
                 return; // the rest of this segment is needed for votes

@@ -38,9 +38,10 @@ impl Log {
         if self.stalled.is_some() {
             return None;
         }
+        self.begin_erasure();
         self.relocate_entries();
         let fits = self.fits_current();
-        if self.staged.is_empty() || (!fits && is_full) {
+        if (self.staged.is_empty() && !self.erasure_needs_write()) || (!fits && is_full) {
             return None;
         }
         Some(self.write_staged(!fits))

@@ -256,6 +256,37 @@ fn a_segment_with_another_name_is_never_written_to_again() {
 }
 
 #[test]
+fn an_erasure_leaves_no_compacted_entry_in_any_file_and_keeps_all_others() {
+    let (disk, mut log) = fresh(small());
+    let secret = |index| Entry { index: Index(index), term: Term(1), payload: b"a secret ".repeat(10).into() };
+    for index in 1..=200 {
+        log.save(append(G1, entries(index, index, 1, 100)));
+        log.save(append(G2, vec![secret(index)]));
+        [G1, G2].into_iter().for_each(|group| log.compact(group, position(index.saturating_sub(60), 1)));
+        flush(&mut log);
+    }
+    log.compact(G2, position(200, 1));
+    flush(&mut log);
+    let with_secrets = || {
+        let has_secret = |(path, len): &(std::path::PathBuf, u64)| {
+            let mut bytes = vec![0; *len as usize];
+            file(&disk, path).read_exact_at(&mut bytes, 0).unwrap();
+            bytes.windows(6).any(|part| part == b"secret")
+        };
+        disk.files().into_iter().filter(has_secret).map(|(path, _)| path).collect::<Vec<_>>()
+    };
+    assert!(with_secrets().len() > 3);
+    log.erase_compacted();
+    for round in 0.. {
+        let Some(job) = log.start_write() else { break };
+        log.finish_write(job.run().unwrap());
+        assert!(round < 20, "it never ends");
+    }
+    assert_eq!(with_secrets(), [""; 0].map(std::path::PathBuf::from));
+    assert_eq!(all(&open(&disk, small()).unwrap().0, G1), entries(141, 200, 1, 100));
+}
+
+#[test]
 fn a_slow_group_pins_segments_and_is_named() {
     let (disk, mut log) = fresh(small());
     assert_eq!(log.pinned(), None);

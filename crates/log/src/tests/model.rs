@@ -33,6 +33,7 @@ enum Op {
     Finish,
     /// The process ends. Its writes remain in the memory of the operating system.
     Kill,
+    Erase,
     /// The power fails, during a job if there is one.
     Crash {
         changes: i64,
@@ -55,6 +56,7 @@ fn ops() -> impl Strategy<Value = Vec<Op>> {
         6 => Just(Op::Start),
         6 => Just(Op::Finish),
         1 => Just(Op::Kill),
+        1 => Just(Op::Erase),
         1 => (0..14i64).prop_map(|changes| Op::Crash { changes }),
         3 => (group, 0..20u64, 0..2000u64).prop_map(|(group, skip, bytes_max)| Op::Check { group, skip, bytes_max }),
     ];
@@ -126,6 +128,7 @@ impl Rig {
                 }
             }
             Op::Finish => self.finish(),
+            Op::Erase => self.log.erase_compacted(),
             Op::Kill => {
                 if let Some(job) = self.job.take() {
                     let _written = job.run();
