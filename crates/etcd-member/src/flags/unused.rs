@@ -29,7 +29,7 @@ const COMPACTED: &str = "compacted revisions are removed in the background, a sm
 /// Why checks of the data need no settings.
 pub const COMPARED: &str = "all data has checksums, and members compare their data every five seconds";
 /// Why checkpoints of leases need no settings.
-pub const LEASES: &str = "the remaining time of leases is always kept";
+pub const LEASES: &str = "leases always keep their remaining time, to within about half of their TTL or 5 minutes";
 const HEARTBEATS: &str = "a member that does not respond is noticed by its missing heartbeats";
 
 /// The groups of `--help-all` after those of `--help`.
