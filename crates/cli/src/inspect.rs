@@ -50,6 +50,9 @@ pub struct DumpArgs {
     /// Only log records of this Raft group
     #[arg(long, value_name = "GROUP")]
     pub group: Option<u64>,
+    /// Print this tenant instead of the default one: its name, or its ID
+    #[arg(long, value_name = "NAME", conflicts_with = "group")]
+    pub tenant: Option<String>,
     /// Only keys that begin with this text
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     pub prefix: String,

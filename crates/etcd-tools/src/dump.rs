@@ -10,7 +10,7 @@ use kontiki_cli::output::gotext;
 use kontiki_cli::output::json::{Json, Object};
 use kontiki_cli::output::{Form, finish};
 use kontiki_cli::progress::Progress;
-use kontiki_store::{DumpRecord, DumpValue, InspectError, KeyFilter, LogFilter, dump_keys, dump_log};
+use kontiki_store::{DumpRecord, DumpValue, InspectError, KeyFilter, LogFilter, dump_keys, dump_log, dump_tenant};
 
 /// Prints the log, the keys, or both.
 pub fn run(args: &DumpArgs) -> ExitCode {
@@ -47,6 +47,11 @@ fn dump(args: &DumpArgs, out: &mut impl Write) -> Result<(), String> {
     };
     let read = |args: &DumpArgs, each: &mut dyn FnMut(DumpRecord) -> bool| -> Result<(), InspectError> {
         let dir: &Path = &args.dir;
+        if let Some(tenant) = &args.tenant {
+            let (indexes, keys) =
+                ((both || args.log).then(|| log.indexes.clone()), (both || args.keys).then_some(&keys));
+            return dump_tenant(dir, tenant, indexes, keys, each);
+        }
         if both || args.log {
             dump_log(dir, args.wal_dir.as_deref(), &log, each)?;
         }

@@ -141,7 +141,7 @@ fn run(command: Command) -> ExitCode {
         Command::Doctor(args) => doctor::run(*args, ranges::SPECIALIST),
         Command::Check(args) if is_store_dir(&args.dir) => store::check_dir(&args),
         Command::Check(args) => check::run(&args),
-        Command::Dump(args) if is_store_dir(&args.dir) => store::dump_dir(&args),
+        Command::Dump(args) if is_store_dir(&args.dir) && args.tenant.is_none() => store::dump_dir(&args),
         Command::Dump(args) => dump::run(&args),
         Command::Sim(args) => sim::run(&args),
         #[cfg(feature = "playground")]

@@ -81,7 +81,7 @@ pub use entry::{GROUP, decode_entry};
 pub use error::{StartError, StopReason, StoreError};
 pub use inspect::{
     CheckReport, CheckStep, DumpRecord, DumpValue, Finding, InspectError, KeyFilter, LogFigures, LogFilter, Severity,
-    check, dump_keys, dump_log,
+    check, dump_keys, dump_log, dump_tenant,
 };
 pub use kontiki_kv::{FeatureLevel, StateReport};
 pub use kontiki_transport::Listener as PeerListener;

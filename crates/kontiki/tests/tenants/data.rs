@@ -108,8 +108,19 @@ async fn a_damaged_tenant_is_repaired_or_stops_alone() {
         site.told("tenant restore hurt --replace --snapshot hurt.db");
         let (dir, hurt, sound) = (site.dir("hurt", 0), site.channel("hurt", 0), site.channel("sound", 0));
         assert!(site.cluster.terminate(0).await.success());
+        let data_dir = site.cluster.data_dir(0).display().to_string();
+        let inspect = |words: &[&str]| run(site.cluster.directory(), &[words, &[&data_dir]].concat());
+        let (status, out, _) = inspect(&["check"]);
+        assert!(status.success() && out.contains("3 further tenants were checked"), "{out}");
+        let id = dir.file_name().unwrap().to_str().unwrap();
+        assert!(inspect(&["dump", "--keys", "--tenant", id]).1.starts_with(r#"key key="key" value="hurt""#));
+        let (_, out, error) = inspect(&["dump", "--tenant=sound"]);
+        assert!(out.contains(r#"value="sound""#) && !out.contains("hurt"), "{out}{error}");
+        assert!(inspect(&["dump", "--tenant=none"]).2.contains("has no tenant"));
         let file = std::fs::File::options().write(true).open(dir.join("state.redb")).unwrap();
         file.write_all_at(&[0x55; 16_384], 0).unwrap();
+        let (status, out, _) = inspect(&["check"]);
+        assert!(status.code() == Some(1) && out.contains("damaged: tenant hurt: "), "{out}");
         site.cluster.start_member(0).await;
 
         let read = async |channel| get(channel, "key").await.map_err(|error| error.to_string());

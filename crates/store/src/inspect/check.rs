@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use kontiki_engine::{Payload, decode_payload};
+use kontiki_engine::{Payload, decode_payload, is_tombstone};
 use kontiki_kv::{KvError, StateReport};
 use kontiki_log::{Finding as LogFinding, Inspection, LogError, Recovered, Seen, What, inspect};
 use kontiki_raft::{Configuration, GroupId, Index, Term};
@@ -14,6 +14,7 @@ use crate::data_dir::{FOREIGN_STATE, FOREIGN_STATE_ADVICE, Identity, is_foreign_
 use crate::entry::GROUP;
 use crate::error::StartError;
 use crate::founding;
+use crate::tenants::DIRECTORY;
 
 /// Most unreadable entries that are reported one by one.
 const UNREADABLE_MAX: u64 = 20;
@@ -111,6 +112,8 @@ const WATCH: &str = "nothing: the damaged data is no longer needed. Watch the di
 const FETCH: &str = "start the member while a majority of the others runs: it fetches what it lacks from them before \
                      it takes part again. If it is the only member, restore a backup (kontiki backup restore, kontiki \
                      snapshot restore)";
+const FETCH_TENANT: &str = "start the member while a majority of the others runs: it fetches this tenant from them. If it is the \
+                            only member, restore the tenant (kontiki tenant restore --replace)";
 const REPLACE: &str = "do not start this member. Restore its directory from a backup of the same member; or remove the \
                        member from the cluster, and add it as a new one with an empty directory (etcdctl member \
                        remove, etcdctl member add). If the others are no longer a majority, restore a snapshot on all \
@@ -140,6 +143,7 @@ pub fn check(
     let log = check_log(&member, identity.as_ref(), &mut logged, &mut report, progress)?;
     let state = check_state(&member, &mut report, progress)?;
     check_fit(&member, &mut report, log.as_ref(), state)?;
+    check_tenants(&member, identity.as_ref(), &mut report, progress)?;
     if let (Some(identity), Some((index, _)), Ok(Some(state))) = (identity, state, member.state())
         && let Some((configuration, _)) = founding::decode_checkpoint(state.opaque())
         && is_foreign_state(&identity, (Index(index), &configuration), || logged.into_iter().collect())
@@ -151,6 +155,39 @@ pub fn check(
         );
     }
     Ok(report)
+}
+
+/// Checks the log of the tenants, and the state of each. Only findings go into the report; its figures are the default tenant's.
+fn check_tenants(
+    member: &StoppedMember,
+    identity: Option<&Identity>,
+    report: &mut CheckReport,
+    progress: &mut dyn FnMut(CheckStep),
+) -> Result<(), InspectError> {
+    let (directory, names, mut part) = (member.tenant(DIRECTORY), member.tenant_names(), CheckReport::default());
+    let mut take = |part: &mut CheckReport, of: &str| {
+        let named = |finding: Finding| Finding { what: format!("{of}: {}", finding.what), ..finding };
+        report.findings.extend(part.findings.drain(..).map(named));
+    };
+    let log = check_log(&directory, identity, &mut Logged::new(), &mut part, progress)?;
+    let state = check_state(&directory, &mut part, progress)?;
+    check_fit(&directory, &mut part, log.as_ref(), state)?;
+    take(&mut part, "tenants");
+    // A folder whose group the log does not have, or has removed, is cleared at the next start.
+    let is_tenant = |(id, group): &(&GroupId, &Recovered)| id.0 != DIRECTORY && !is_tombstone(&group.hard_state);
+    let ids: Vec<u64> = log.iter().flatten().filter(is_tenant).map(|(id, _)| id.0).collect();
+    for id in &ids {
+        let tenant = member.tenant(*id);
+        let state = check_state(&tenant, &mut part, &mut |_| ())?;
+        check_fit(&tenant, &mut part, log.as_ref(), state)?;
+        part.findings.iter_mut().filter(|it| it.advice == FETCH).for_each(|it| it.advice = FETCH_TENANT);
+        take(&mut part, &names.get(id).map_or_else(|| format!("tenant {id:016x}"), |name| format!("tenant {name}")));
+    }
+    if !ids.is_empty() {
+        let what = format!("{} further tenants were checked too", ids.len());
+        report.find(Severity::Note, what, "the figures are those of the default tenant");
+    }
+    Ok(())
 }
 
 /// The configurations in a log.
@@ -308,7 +345,7 @@ fn check_fit(
     let path = &member.places.started;
     let io = |source| InspectError::Io { action: "look for", path: path.clone(), source };
     let lived = member.disk.exists(path).map_err(io)?;
-    let Some(group) = groups.get(&GROUP) else {
+    let Some(group) = groups.get(&member.group) else {
         if lived || state.is_some_and(|(index, _)| index > 0) {
             let what =
                 format!("log: {} is empty, but the member has taken part in its cluster", member.places.log.display());

@@ -42,7 +42,33 @@ pub fn dump_log(
     filter: &LogFilter,
     each: &mut dyn FnMut(DumpRecord) -> bool,
 ) -> Result<(), InspectError> {
-    let member = StoppedMember::open(dir, wal_dir)?;
+    list_log(&StoppedMember::open(dir, wal_dir)?, filter, each)
+}
+
+/// Lists the log and the keys of a tenant, each if it has a filter. `tenant` is a name, or an ID in hexadecimal.
+///
+/// # Errors
+/// As for [`dump_log`] and [`dump_keys`], and if there is no such tenant.
+pub fn dump_tenant(
+    dir: &Path,
+    tenant: &str,
+    indexes: Option<RangeInclusive<u64>>,
+    keys: Option<&KeyFilter>,
+    each: &mut dyn FnMut(DumpRecord) -> bool,
+) -> Result<(), InspectError> {
+    let member = StoppedMember::open(dir, None)?;
+    let tenant = member.find_tenant(tenant)?;
+    if let Some(indexes) = indexes {
+        list_log(&tenant, &LogFilter { indexes, group: Some(tenant.group.0) }, each)?;
+    }
+    keys.map_or(Ok(()), |filter| list_keys(&tenant, filter, each))
+}
+
+fn list_log(
+    member: &StoppedMember,
+    filter: &LogFilter,
+    each: &mut dyn FnMut(DumpRecord) -> bool,
+) -> Result<(), InspectError> {
     let mut wanted = true;
     inspect(member.disk.clone(), &member.places.log, &mut |seen| {
         if wanted && filter.group.is_none_or(|group| seen.group.0 == group) {
@@ -109,7 +135,14 @@ fn with_position(record: DumpRecord, position: &LogPosition) -> DumpRecord {
 /// # Errors
 /// If the directory contains no member or is in use, or if the rest of the state cannot be read.
 pub fn dump_keys(dir: &Path, filter: &KeyFilter, each: &mut dyn FnMut(DumpRecord) -> bool) -> Result<(), InspectError> {
-    let member = StoppedMember::open(dir, None)?;
+    list_keys(&StoppedMember::open(dir, None)?, filter, each)
+}
+
+fn list_keys(
+    member: &StoppedMember,
+    filter: &KeyFilter,
+    each: &mut dyn FnMut(DumpRecord) -> bool,
+) -> Result<(), InspectError> {
     let Some(state) = member.state()? else { return Ok(()) };
     let failed = |source| InspectError::State { path: member.state_path(), source };
     for pair in state.keys().map_err(failed)? {

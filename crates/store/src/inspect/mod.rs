@@ -5,6 +5,7 @@ mod check;
 mod describe;
 mod dump;
 mod record;
+mod tenants;
 #[cfg(test)]
 mod tests;
 
@@ -13,14 +14,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kontiki_kv::{Inspection, KeptSegments};
+use kontiki_raft::GroupId;
 use kontiki_world::data_dir::is_store_dir;
 use kontiki_world::{DirectoryLock, Disk, File, OpenMode, ReadOnlyDisk};
 
 use crate::data_dir::{Identity, KeptFiles, Places, etcds_file};
+use crate::entry::GROUP;
 use crate::error::StartError;
 
 pub use check::{CheckReport, CheckStep, Finding, LogFigures, Severity, check};
-pub use dump::{KeyFilter, LogFilter, dump_keys, dump_log};
+pub use dump::{KeyFilter, LogFilter, dump_keys, dump_log, dump_tenant};
 pub use record::{DumpRecord, DumpValue};
 
 /// What to do with a directory that holds no member.
@@ -81,6 +84,8 @@ pub enum InspectError {
 pub(crate) struct StoppedMember {
     pub disk: Arc<dyn Disk>,
     pub places: Places,
+    /// The group in the log to which the state belongs.
+    group: GroupId,
     /// Prevents a member from starting here. None if no member ever did.
     _lock: Option<DirectoryLock>,
 }
@@ -103,7 +108,7 @@ impl StoppedMember {
             let holder = DirectoryLock::holder(&places.member).map(|pid| format!(" by process {pid}"));
             InspectError::InUse { dir: dir.to_owned(), holder: holder.unwrap_or_default() }
         })?;
-        Ok(StoppedMember { disk: Arc::new(ReadOnlyDisk), places, _lock: lock })
+        Ok(StoppedMember { disk: Arc::new(ReadOnlyDisk), places, group: GROUP, _lock: lock })
     }
 
     /// The member's identity. None if the file is missing.

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use kontiki_engine::{Engine, Event, GroupStart, Inbox, Orders, Timings};
 use kontiki_log::Log;
+use kontiki_raft::planted::planted;
 use kontiki_raft::{Configuration, GroupId, Incarnation, Index, NodeId};
 use kontiki_world::{DirectoryLock, OpenMode, before};
 use tokio::sync::watch;
@@ -21,6 +22,7 @@ use super::record::{Catalog, DIRECTORY, Record, State};
 use super::site::{SharedEngine, Site, Spawn, Template};
 use super::slot::{Active, Replica, Session, Slot};
 use crate::auth;
+use crate::bug;
 use crate::data_dir::{Identity, StateDir, log_identity};
 use crate::error::{StartError, StoreError};
 use crate::link::lock;
@@ -30,7 +32,7 @@ use crate::surroundings::Surroundings;
 use crate::upkeep::Task;
 
 /// Beside the directory of the tenants. It exists once their log has something, which the member must then never forget.
-const STARTED: &str = "tenants-started";
+pub(crate) const STARTED: &str = "tenants-started";
 
 /// What the tenants of a member need.
 pub struct HostOptions {
@@ -245,6 +247,7 @@ impl Host {
             memory_bytes_max: options.memory_bytes_max,
             queued: Arc::default(),
             workers: Mutex::default(),
+            must_erase: false.into(),
             unsettled: Mutex::default(),
         });
 
@@ -252,6 +255,7 @@ impl Host {
         let members = Some(Arc::clone(&roster.borrow().configuration)).filter(|members| !members.voters.is_empty());
         for (group, log) in recovered {
             if engine.was_removed(group) {
+                site.must_erase.store(true, Relaxed); // the last process may have ended too soon for it
                 continue;
             }
             let slot = Slot::new(&site, group.0);
@@ -285,6 +289,7 @@ impl Host {
             Box::pin(Arc::clone(&host).follow_directory()),
             Box::pin(Arc::clone(&host).keep_house()),
             Box::pin(Arc::clone(&host).follow_members()),
+            Box::pin(Arc::clone(&host).spread_leaders()),
             Box::pin(Arc::clone(&host).purge()),
         ];
         tasks.extend((!has_started).then(|| Box::pin(Arc::clone(&host).mark_started(member_dir)) as Task));
@@ -417,7 +422,9 @@ impl Host {
             // It would not learn that a tenant is deleted or replaced, or admits another one no longer.
             return Err(TenantError::Unavailable("it cannot read the directory of tenants".to_owned()));
         }
-        let slot = self.slot(record.id).filter(|_| record.state == State::Serving);
+        let is_namesake = |other: &Arc<Record>| other.name == record.name;
+        let namesake = planted(bug::NAMESAKE_SERVED).then(|| self.records().into_iter().find(is_namesake)).flatten();
+        let slot = self.slot(namesake.map_or(record.id, |other| other.id)).filter(|_| record.state == State::Serving);
         let slot = slot.ok_or_else(|| TenantError::NotFound(record.name.clone()))?;
         Ok(Tenant { record, session: slot.session(keep).await?, slot })
     }

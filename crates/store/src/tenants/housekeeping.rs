@@ -4,26 +4,38 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use kontiki_raft::planted::planted;
+
 use super::host::Host;
 use super::slot::{Shared, Slot};
+use crate::bug;
 use crate::link::lock;
 
 /// A lease can end this much later than in the default tenant.
 const ROUND: Duration = Duration::from_millis(100);
 /// Rounds between two counts of recent requests.
 const ROUNDS_PER_COUNT: u64 = 100;
+/// The least time between two erasures of removed tenants from the log. Each copies the entries of all others.
+const ERASE_EVERY: Duration = Duration::from_secs(60);
 /// About what an open tenant takes without its data.
 const OPEN_BYTES: u64 = 200 << 10;
 
 impl Host {
     /// Runs for as long as the host does.
     pub(super) async fn keep_house(self: Arc<Host>) {
+        // A start has more urgent work.
+        let mut erase_at = self.site.now() + ERASE_EVERY * u32::from(self.site.must_erase.load(Relaxed));
         for round in 1_u64.. {
             self.site.sleep(ROUND).await;
             let now = self.site.now();
             let active: Vec<Arc<Slot>> = lock(&self.active).values().cloned().collect();
             let memory: u64 = active.iter().map(|slot| self.look_at(slot, now)).sum();
             self.free_memory(active, memory.saturating_sub(self.site.memory_bytes_max.load(Relaxed)));
+            if now >= erase_at && self.site.must_erase.swap(false, Relaxed) && !planted(bug::TENANT_STAYS_IN_LOG) {
+                erase_at = now + ERASE_EVERY;
+                self.orders.erase_compacted();
+                self.wake_engine();
+            }
             if round.is_multiple_of(ROUNDS_PER_COUNT) {
                 self.count_requests();
             }

@@ -4,6 +4,7 @@
 //! Damage is reported to the engine, which repairs the replica. Any other error would stop the engine, and all tenants with it. So
 //! it only halts this replica.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -12,12 +13,14 @@ use kontiki_engine::{
     ChangeOutcome, CheckpointJob, Committed, EngineError, HistoryConflict, HistoryGuard, InLog, MachineError, Mend,
     NotTaken, Progress, ReceiveJob, ScrubStateJob, ScrubbedState, SnapshotSource, StateMachine,
 };
+use kontiki_raft::planted::planted;
 use kontiki_raft::{Configuration, Exclusion, GroupId, Leadership, LogPosition, ReadId, RoleKind, SnapshotMeta};
 use tokio::sync::watch;
 
 use super::files::Note;
 use super::site::Urgency;
 use super::slot::{Active, Slot};
+use crate::bug;
 use crate::calls::Call;
 use crate::entry::Proposal;
 use crate::link::{Link, lock};
@@ -178,7 +181,10 @@ impl StateMachine for TenantMachine {
             self.slot.shared().replica.last_command = last.index.0;
         }
         if self.open.is_none() {
-            self.backlog.extend(entries);
+            let skips = planted(bug::DORMANT_TENANT_SKIPS_COMMANDS);
+            self.backlog.extend(
+                entries.into_iter().map(|entry| Committed { command: entry.command.filter(|_| !skips), ..entry }),
+            );
             return Ok(());
         }
         let applied = self.apply_to_store(entries);
@@ -444,6 +450,7 @@ impl StateMachine for TenantMachine {
 
     fn removed(&mut self) -> Option<CheckpointJob<Saved>> {
         self.condition = Condition::Halted;
+        self.slot.site.must_erase.store(true, Relaxed);
         let (store, slot) = (self.take_store(), Arc::clone(&self.slot));
         Some(Box::new(move || {
             drop(store);

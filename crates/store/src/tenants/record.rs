@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::error::TenantError;
 
 /// The group of the directory.
-pub(super) const DIRECTORY: u64 = 2;
+pub(crate) const DIRECTORY: u64 = 2;
 /// The longest name. With its prefix it still fits into the common name of a certificate.
 pub const NAME_BYTES_MAX: usize = 48;
 
@@ -130,7 +130,7 @@ pub fn check_name(name: &str) -> Result<(), TenantError> {
 
 /// A key of the directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Key {
+pub(crate) enum Key {
     /// The record of a tenant.
     Tenant(u64),
     /// The ID of the tenant that is served under a name.
@@ -175,7 +175,7 @@ impl Key {
 
 /// The content of the directory, in memory.
 #[derive(Debug, Default)]
-pub(super) struct Catalog {
+pub(crate) struct Catalog {
     /// With the revision of their last change.
     pub records: BTreeMap<u64, (Arc<Record>, i64)>,
     /// Tenants whose records a later version has written. Their replicas stay.

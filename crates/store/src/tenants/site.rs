@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -124,6 +124,8 @@ pub(super) struct Site {
     /// Bytes that wait for the watches of all tenants.
     pub queued: Arc<AtomicUsize>,
     pub workers: Mutex<Workers>,
+    /// The log may contain the bytes of a removed tenant.
+    pub must_erase: AtomicBool,
     /// Groups whose leader or members have changed, or that still need a change. Others need no look until the cluster changes.
     pub unsettled: Mutex<BTreeSet<u64>>,
 }

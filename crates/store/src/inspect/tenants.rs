@@ -1,0 +1,74 @@
+//! The tenants in the directory of a stopped member. Each is read like a member of its own, whose log has further groups.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kontiki_engine::{Payload, decode_payload};
+use kontiki_kv::{Command, RequestOp};
+use kontiki_log::{What, inspect};
+use kontiki_raft::GroupId;
+
+use super::{InspectError, StoppedMember};
+use crate::data_dir::Places;
+use crate::entry::Proposal;
+use crate::error::StartError;
+use crate::tenants::{Catalog, DIRECTORY, Key, STARTED};
+
+impl StoppedMember {
+    /// The files of a tenant. The result does not hold the lock of the member.
+    pub(super) fn tenant(&self, id: u64) -> StoppedMember {
+        let (all, started) = (self.places.member.join("tenants"), self.places.member.join(STARTED));
+        let places =
+            Places { state: all.join(format!("{id:016x}")), log: all.join("wal"), started, ..self.places.clone() };
+        StoppedMember { disk: Arc::clone(&self.disk), places, group: GroupId(id), _lock: None }
+    }
+
+    /// The directory of tenants, as far as it can be read. It is good only for names: transactions in the log count as if they
+    /// had succeeded, and what they delete stays.
+    fn catalog(&self) -> Catalog {
+        let (mut catalog, directory) = (Catalog::default(), self.tenant(DIRECTORY));
+        let mut put =
+            |key: &[u8], value: &[u8]| Key::read(key).into_iter().for_each(|key| catalog.set(key, Some(value), 0));
+        let state = directory.state().ok().flatten();
+        for row in state.iter().filter_map(|state| state.keys().ok()).flatten().map_while(Result::ok) {
+            put(&row.key, &row.value);
+        }
+        let mut entries = BTreeMap::new();
+        drop(inspect(Arc::clone(&self.disk), &directory.places.log, &mut |seen| {
+            if let What::Entries { entries: Some(found), .. } = seen.what
+                && seen.group == directory.group
+            {
+                entries.extend(found.into_iter().map(|entry| (entry.index.0, entry.payload)));
+            }
+        }));
+        for payload in entries.split_off(&state.map_or(0, |state| state.applied().0 + 1)).values() {
+            let Ok(Payload::Command(bytes)) = decode_payload(payload) else { continue };
+            let Ok(Proposal { command: Command::Txn(txn), .. }) = Proposal::read(bytes) else { continue };
+            for operation in &txn.success {
+                if let RequestOp::Put(request) = operation {
+                    put(&request.key, &request.value);
+                }
+            }
+        }
+        catalog
+    }
+
+    /// The names of the tenants, by their IDs.
+    pub(super) fn tenant_names(&self) -> BTreeMap<u64, String> {
+        self.catalog().records.into_iter().map(|(id, (record, _))| (id, record.name.clone())).collect()
+    }
+
+    /// The tenant with this name, or with this ID in hexadecimal.
+    pub(super) fn find_tenant(&self, name: &str) -> Result<StoppedMember, InspectError> {
+        let id = self.catalog().names.get(name).copied().or_else(|| u64::from_str_radix(name, 16).ok());
+        let found =
+            id.map(|id| self.tenant(id)).filter(|tenant| self.disk.exists(&tenant.places.state).unwrap_or(false));
+        found.ok_or_else(|| {
+            InspectError::Identity(StartError::Configuration(format!(
+                "this member has no tenant {name:?}. For a deleted one, give its ID: the name \
+                 of its folder in {}",
+                self.places.member.join("tenants").display()
+            )))
+        })
+    }
+}
