@@ -229,6 +229,25 @@ groups:
         annotations:
           summary: "Data of this member was damaged, and the other members repaired it."
           description: "Job {{ $labels.job }}, member {{ $labels.instance }}: the damage comes from the disk or the memory. Replace the disk if it happens again."
+      # Members without tenants do not have these metrics.
+      - alert: kontikiTenantsNotServed
+        expr: |
+          kontiki_tenants_troubled{job!=""} > 0 or kontiki_tenants_leaderless{job!=""} > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "This member cannot serve some tenants."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: `kontiki tenant list` at this member names them, and its log gives the reason."
+      - alert: kontikiTenantFull
+        expr: |
+          max by (job, tenant) (kontiki_tenant_full{job!=""}) > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A tenant has reached its quota, and takes no writes."
+          description: "Job {{ $labels.job }}: compact the tenant {{ $labels.tenant }}, or raise its quota with `kontiki tenant set`."
       # The interval is zero on members without --backup-to, so these rules are quiet there. Any member's backup counts for its job.
       - alert: kontikiBackupTooOld
         expr: |

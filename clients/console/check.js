@@ -8,7 +8,7 @@
 
 const assert = require('assert');
 const { chromium } = require('playwright-core');
-const { ctl, demo, inState, member, picture, three, until } = require('./programs.js');
+const { ctl, demo, inState, member, picture, tenant, three, until } = require('./programs.js');
 
 /** Opens a page. It must not have errors, except for members that do not respond. */
 async function open(browser, url) {
@@ -179,6 +179,26 @@ const parts = {
     await page.getByText('This key does not exist.').waitFor();
     await page.getByRole('button', { name: 'Look for earlier versions' }).click();
     await page.getByText('It has never existed.').waitFor();
+    await cluster.end();
+    return page;
+  },
+
+  async 'tenants are listed'(browser) {
+    const cluster = await demo('--tenants=60');
+    await tenant(cluster, 'create', 'small', '--quota=1MiB');
+    for (let number = 0; number < 15; number++) await ctl(cluster, '--tenant=small', 'put', 'key', 'x'.repeat(100000)).catch(() => {});
+    const page = await open(browser, cluster.url);
+    await page.getByRole('link', { name: 'Tenants' }).click();
+    await page.getByText('61 tenants').waitFor();
+    await page.locator('.tenants tbody tr:first-child', { hasText: /^smallFull/ }).waitFor();
+    await picture(page, 'etcd-tenants');
+    assert.strictEqual(await page.locator('.tenants tbody tr').count(), 50);
+    await page.getByRole('button', { name: 'Show more' }).click();
+    assert.strictEqual(await page.locator('.tenants tbody tr').count(), 61);
+    await page.getByLabel('Name contains').fill(' SMA');
+    await page.getByText('1 of 61 tenants').waitFor();
+    await tenant(cluster, 'delete', 'small');
+    await page.getByText('Deleted, kept until').waitFor();
     await cluster.end();
     return page;
   },

@@ -35,8 +35,8 @@ function start(args) {
 }
 
 /** `kontiki demo`, with the address of its console. */
-async function demo() {
-  const running = start(['demo', '--port=0', '--no-tty']);
+async function demo(...flags) {
+  const running = start(['demo', '--port=0', '--no-tty', ...flags]);
   const url = await until('the demo', () => /http:\S+#key=\w+/.exec(running.output)?.[0]);
   const endpoints = /--endpoints (\S+) put/.exec(running.output)[1];
   return { ...running, url, endpoints, end: running.end };
@@ -82,13 +82,15 @@ async function picture(page, name) {
   await page.screenshot({ path: path.join(process.env.PICTURES, `${name}.png`) });
 }
 
-/** Runs a command of `kontiki ctl` and returns what it prints, whatever its exit code is. */
-const ctl = ({ endpoints }, ...args) => new Promise((yes, no) => {
-  const child = execFile(program, ['ctl', '--endpoints', endpoints, ...args], (error, output, errors) => {
+/** Runs a command of `kontiki ctl` or `kontiki tenant`, and returns what it prints, whatever its exit code is. */
+const command = name => ({ endpoints }, ...args) => new Promise((yes, no) => {
+  const child = execFile(program, [name, '--endpoints', endpoints, ...args], (error, output, errors) => {
     if (error && !output) no(new Error(errors));
     else yes(output);
   });
   child.stdin.end();
 });
 
-module.exports = { ctl, demo, inState, member, picture, three, until };
+const [ctl, tenant] = ['ctl', 'tenant'].map(command);
+
+module.exports = { ctl, demo, inState, member, picture, tenant, three, until };

@@ -163,7 +163,7 @@ func ask(endpoints []string, job string, panels, rules []string, own *own) error
 			wrong = append(wrong, fmt.Sprintf("fires: %s: %v", expression, result))
 		case !isRule && len(result) == 0:
 			wrong = append(wrong, "no answer: "+expression)
-		case isRule:
+		case isRule && !strings.Contains(expression, "kontiki_tenant"): // this cluster has none
 			wrong = append(wrong, kept.missing(expression)...)
 		}
 	}

@@ -7,7 +7,7 @@ use kontiki_api::rpc::{WatchCreateRequest, WatchRequest, watch_request};
 use tonic::Code;
 
 use super::{Site, get, put};
-use crate::support::{until, wait_for};
+use crate::support::{run, until, wait_for};
 
 fn watch(key: &'static str) -> WatchRequest {
     let create = WatchCreateRequest { key: key.into(), ..WatchCreateRequest::default() };
@@ -105,6 +105,34 @@ async fn dormant_tenants_wake_with_their_data_and_their_leases_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_file_keeps_the_values_of_a_removed_tenant() {
+    let site = Site::start(3, &[]).await;
+    for name in ["leaves", "stays"] {
+        site.told(&format!("tenant create {name}"));
+        site.told(&format!("ctl --tenant {name} put key secret-of-{name}"));
+    }
+    let is_stored = |value| {
+        let mut grep = std::process::Command::new("grep");
+        grep.args(["-rqsF", value]).args((0..3).map(|at| site.cluster.data_dir(at))).status().unwrap().code()
+    };
+    assert_eq!(is_stored("secret-of-leaves"), Some(0));
+    site.told("tenant delete leaves --keep 0s");
+    until("its value is gone", || is_stored("secret-of-leaves") == Some(1));
+    assert_eq!(site.get("stays", "key"), "secret-of-stays");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_returns_gets_its_share_of_the_leaders() {
+    let mut site = Site::start(3, &[]).await;
+    (0..30).for_each(|number| drop(site.told(&format!("tenant create t{number}"))));
+    let led_by_last = |site: &Site| site.insists("tenant list -w json").matches(r#""leader":"m2""#).count();
+    site.cluster.kill(2);
+    until("the others lead", || led_by_last(&site) == 0);
+    site.cluster.start_member(2).await;
+    until("it leads again", || led_by_last(&site) >= 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn limits_hold_for_their_tenant_alone() {
     let site = Site::start(1, &[]).await;
     site.told("tenant create small --port --quota 1MiB --watches 1");
@@ -124,6 +152,8 @@ async fn limits_hold_for_their_tenant_alone() {
     }
     assert_eq!(refusal.unwrap().code(), Code::ResourceExhausted);
     until("the operator sees it", || site.told("tenant list").contains("full"));
+    let (_, findings, _) = run(site.cluster.directory(), &site.words("doctor --scan-time=0"));
+    assert!(findings.contains("take no writes: small"), "{findings}");
     assert!(site.told("ctl --tenant small alarm list").contains("NOSPACE"));
     assert_eq!(site.told("ctl --tenant other alarm list") + &site.told("ctl alarm list"), "");
     put(&other, "key", "value").await.unwrap();

@@ -112,8 +112,14 @@ function parsed(text) {
  * @param {number} [patience]
  * @returns {Promise<any>}
  */
-export async function call(address, path, body = {}, patience) {
-  const response = await request(address, path, { method: "POST", headers: headers(), body: JSON.stringify(body) }, patience);
+export const call = async (address, path, body = {}, patience) =>
+  answerIn(await request(address, path, { method: "POST", headers: headers(), body: JSON.stringify(body) }, patience));
+
+/** The same for what is asked with GET. @param {string} address @param {string} path @param {number} [patience] */
+export const get = async (address, path, patience) => answerIn(await request(address, path, { headers: headers() }, patience));
+
+/** @param {Awaited<ReturnType<typeof request>>} response */
+function answerIn(response) {
   const answer = parsed(response.text);
   if (response.ok && answer) return answer;
   throw failure(response.status, answer?.message ?? answer?.error?.message ?? `status ${response.status}`);

@@ -11,6 +11,7 @@ import { createLeases } from "./leases.js";
 import { createLogin } from "./login.js";
 import { createMember } from "./member.js";
 import { createOverview } from "./overview.js";
+import { createTenants } from "./tenants.js";
 import { createVerdict } from "./verdict.js";
 
 /**
@@ -32,8 +33,8 @@ import { createVerdict } from "./verdict.js";
  */
 
 /** @type {Record<string, (context: Context, argument: string) => View>} */
-const VIEWS = { "": createOverview, member: createMember, keys: createKeys, leases: createLeases };
-const LINKS = { "": "Overview", keys: "Keys", leases: "Leases" };
+const VIEWS = { "": createOverview, member: createMember, keys: createKeys, leases: createLeases, tenants: createTenants };
+const LINKS = { "": "Overview", keys: "Keys", leases: "Leases", tenants: "Tenants" };
 
 /** @param {string} id */
 const place = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
@@ -96,6 +97,9 @@ function build(parts) {
 
   const links = new Map(Object.entries(LINKS).map(([name, text]) => [name, el("a", { href: `#/${name}` }, text)]));
   place("views").replaceChildren(...links.values());
+  const offerTenants = () => set(/** @type {HTMLElement} */ (links.get("tenants")), "hidden",
+    address().name !== "tenants" && !context.cluster.members().some((member) => member.figures?.tenants));
+  offerTenants();
   const theme = themeButton();
 
   function tools() {
@@ -110,6 +114,7 @@ function build(parts) {
   context.cluster.follow(() => {
     if (locked) return;
     context.history.add();
+    offerTenants();
     view?.update?.();
     entitle();
   });

@@ -44,7 +44,7 @@ const counted = (name) => (/** @type {Cell} */ { member }) => (member.figures?.t
 
 /** @type {typeof ROWS} */
 export const TENANT_ROWS = [
-  ["Tenants", "Tenants that are served, without the default one. `kontiki tenant list` shows them.", counted("all")],
+  ["Tenants", "Tenants that are served, without the default one.", counted("all")],
   ["Open", "Tenants that are in use at this member. The others are dormant.", counted("open")],
   ["Led", "Tenants whose leader this member is.", counted("led")],
   ["Without a leader", "Tenants for which this member knows no leader.", counted("leaderless")],

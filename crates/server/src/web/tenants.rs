@@ -76,9 +76,9 @@ pub(super) async fn serve(server: &Arc<Server>, request: Request<Body>) -> Respo
 }
 
 async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, Status> {
-    // A browser sends its certificate with the requests of any page.
-    if request.headers().contains_key(header::ORIGIN) {
-        return Err(Status::permission_denied("web pages may not use /tenants"));
+    // A browser sends its certificate with the requests of any page. It lets no foreign page read the response to these.
+    if request.method() != Method::GET && request.headers().contains_key(header::ORIGIN) {
+        return Err(Status::permission_denied("web pages may not change tenants"));
     }
     server.until_caught_up().await?;
     server.store.check_agreement().map_err(errors::store)?;

@@ -32,6 +32,11 @@ async fn what_dashboard_and_alerts_ask_for_is_there() {
             if metric == "up" {
                 continue; // added by Prometheus
             }
+            if metric.starts_with("kontiki_tenant") {
+                // These members have no tenants.
+                assert!(metric_families().into_iter().any(|family| family.name == metric), "there is no {metric}");
+                continue;
+            }
             check(&shown, &metric, &labels, &expression);
             checked.insert(metric);
         }

@@ -8,6 +8,7 @@ mod machine;
 mod members;
 mod membership;
 mod space;
+mod tenants;
 
 pub use case::Audience;
 
@@ -35,6 +36,7 @@ pub fn all(seen: &Seen, settings: &Settings, options: &Options, audience: Audien
                 space::check(&case, &mut found);
                 load::check(&case, &mut found);
                 backups::check(&case, &mut found);
+                tenants::check(&case, &mut found);
             }
         }
         None => found.gap("the cluster", "--machine-only is set"),

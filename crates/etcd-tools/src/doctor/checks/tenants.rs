@@ -1,0 +1,34 @@
+//! Tenants that have reached their limits. Those that a member cannot serve are among its errors.
+
+use std::collections::BTreeSet;
+
+use kontiki_cli::doctor::finding::{Finding, Found};
+
+use super::case::Case;
+use crate::doctor::look::metrics::label;
+
+const DELAYED: &str = "kontiki_tenant_delayed_requests_total";
+
+/// Checks the metrics of tenants, which name only the ten worst of each member.
+pub fn check(case: &Case<'_>, found: &mut Found) {
+    let (mut full, mut limited) = (BTreeSet::new(), BTreeSet::new());
+    for visit in &case.cluster.visits {
+        let Ok(observed) = &visit.metrics else { continue };
+        let names =
+            |metric| observed.after.samples(metric).filter_map(|(labels, _)| Some((labels, label(labels, "tenant")?)));
+        full.extend(names("kontiki_tenant_full").map(|(_, name)| name));
+        limited.extend(names(DELAYED).filter(|(labels, _)| visit.rate(DELAYED, labels) > 0.0).map(|(_, name)| name));
+    }
+    let full_advice = "compact their history, delete keys, or give them more with `kontiki tenant set NAME --quota`. They take \
+                       writes again by themselves";
+    let limited_advice = "find out why their clients ask for so much, or raise the limits with `kontiki tenant set`";
+    for (id, names, what, advice) in [
+        ("tenant-full", full, "have reached their quota, and take no writes", full_advice),
+        ("tenant-limited", limited, "have to wait because of their limits", limited_advice),
+    ] {
+        if !names.is_empty() {
+            let what = format!("tenants {what}: {}", Vec::from_iter(names).join(", "));
+            found.add(Finding::new(id, what, advice).run([case.command("tenant list", "")]));
+        }
+    }
+}
