@@ -132,4 +132,7 @@ pub const PLANTED: &[Planted] = &[
     Planted { number: 142, profile: "shards", breaks: &[] },
     Planted { number: 143, profile: "shards", breaks: &[] },
     Planted { number: 144, profile: "shards", breaks: &[] },
+    Planted { number: 150, profile: "tenants", breaks: &["linearizability"] },
+    Planted { number: 151, profile: "tenants", breaks: &[] },
+    Planted { number: 152, profile: "tenants", breaks: &[] },
 ];

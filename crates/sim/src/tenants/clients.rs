@@ -1,17 +1,18 @@
-//! The clients and the administrator. All tenants have the same key and the same lease IDs, and every value names its tenant.
+//! The clients and the administrator. All tenants have the same key, lease IDs and user, and every value names its tenant.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_kv::{Command, KeyRange, PutRequest, RangeRequest};
+use kontiki_kv::{AuthCommand, AuthReply, Command, KeyRange, PutRequest, RangeRequest, Reply};
 use kontiki_lincheck::{
     Checker, History, Operation, Register, RegisterCall, RegisterInput, RegisterOutput, Return, Verdict,
 };
 use kontiki_raft::NodeId;
 use kontiki_store::tenants::{Change, Host, Record, State, Tenant};
-use kontiki_store::{WatchCreate, WatchKind};
+use kontiki_store::{Caller, TokenText, WatchCreate, WatchKind};
 use kontiki_world::Random;
+use sha2::{Digest as _, Sha256};
 
 use super::subject::{SharedWorld, World};
 use crate::etcd::front::answer;
@@ -20,6 +21,8 @@ use crate::executor::Spawner;
 use crate::random::{purpose, stream};
 
 const KEY: &str = "key";
+/// Precedes the ID of the tenant in a value.
+pub const MARK: &str = "value of ";
 /// Tenants with one of the first names are never deleted.
 const NAMES: u64 = 12;
 const LASTING: u64 = 4;
@@ -70,6 +73,11 @@ pub fn work(world: &SharedWorld, spawner: &Spawner, seed: u64) {
     });
 }
 
+/// What begins every value of a tenant.
+fn owner_mark(tenant: u64) -> String {
+    format!("{MARK}{tenant:016x} ")
+}
+
 fn range() -> KeyRange {
     KeyRange { key: KEY.into(), ..KeyRange::default() }
 }
@@ -111,7 +119,9 @@ impl Visit {
                 match kind {
                     12..16 => self.lease(&tenant).await?,
                     16..24 => self.watch(&tenant).await,
-                    24..60 => self.read(&tenant).await?,
+                    24..26 => self.log_in(&tenant).await?,
+                    26..30 => self.show_token(&tenant).await?,
+                    30..60 => self.read(&tenant).await?,
                     _ => self.write(&tenant).await?,
                 }
             }
@@ -132,7 +142,7 @@ impl Visit {
     }
 
     async fn write(&mut self, tenant: &Tenant) -> Option<()> {
-        let value = format!("{:x} {:x}", tenant.record.id, self.random.next_u64());
+        let value = format!("{}{:x}", owner_mark(tenant.record.id), self.random.next_u64());
         let number = self.begin(tenant, RegisterCall::Write(value.clone()));
         let put = PutRequest { key: KEY.into(), value: value.into(), ..PutRequest::default() };
         tenant.store().propose(Command::Put(put)).await.ok()?;
@@ -155,7 +165,7 @@ impl Visit {
 
     fn seen(&self, record: &Record, value: &[u8]) -> String {
         let value = String::from_utf8_lossy(value).into_owned();
-        if !value.starts_with(&format!("{:x} ", record.id)) {
+        if !value.starts_with(&owner_mark(record.id)) {
             self.world.lock().crossed =
                 Some(format!("a client of {:x} at {} has seen {value:?}", record.id, self.member));
         }
@@ -165,6 +175,35 @@ impl Visit {
     /// The tenant can become dormant for good only when this lease has ended.
     async fn lease(&mut self, tenant: &Tenant) -> Option<()> {
         tenant.store().lease_grant(1 + self.random.below(3).cast_signed(), 5).await.ok().map(drop)
+    }
+
+    /// Gets a token for the user `root`, which every tenant has. The password is left out, because it is checked on a thread.
+    async fn log_in(&mut self, tenant: &Tenant) -> Option<()> {
+        let (store, root) = (tenant.store(), || "root".to_owned());
+        if !store.auth_enabled() {
+            let (user, role) =
+                (AuthCommand::UserAdd { name: root(), password: None }, AuthCommand::RoleAdd { name: root() });
+            for command in [user, role, AuthCommand::UserGrantRole { user: root(), role: root() }, AuthCommand::Enable]
+            {
+                drop(store.propose(Command::Auth(command)).await); // another client may have been first
+            }
+        }
+        let (letters, since) = (format!("{:x}", self.random.next_u64()), store.reader().user("root")?.since);
+        let issue = AuthCommand::IssueToken { user: root(), since, digest: Sha256::digest(&letters).into() };
+        let Reply::Auth(AuthReply::Issued { index }) = store.propose(Command::Auth(issue)).await.ok()?.reply else {
+            unreachable!("a token is answered with its index");
+        };
+        self.world.lock().tokens.push((tenant.record.id, TokenText::new(format!("{letters}.{index}"))));
+        Some(())
+    }
+
+    /// Shows the newest token of another tenant.
+    async fn show_token(&self, tenant: &Tenant) -> Option<()> {
+        let (issuer, token) = self.world.lock().tokens.iter().rfind(|(issuer, _)| *issuer != tenant.record.id)?.clone();
+        tenant.store().recognize(&Caller { token: Some(token), ..Caller::default() }).await.ok()?;
+        self.world.lock().crossed =
+            Some(format!("{:x} at {} has accepted a token of {issuer:x}", tenant.record.id, self.member));
+        Some(())
     }
 
     /// Follows the key from its beginning. Nothing else makes revisions, so none may be missing.

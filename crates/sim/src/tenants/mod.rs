@@ -7,10 +7,12 @@ mod clients;
 mod subject;
 
 use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kontiki_raft::NodeId;
-use kontiki_store::tenants::Replica;
+use kontiki_store::tenants::{Host, Replica};
+use kontiki_world::data_dir::read_file;
 
 use self::subject::{Tenants, World};
 
@@ -84,7 +86,7 @@ fn phases(cluster: &mut Cluster<Tenants>) -> Result<bool, Violation> {
     checked.map_err(|(property, what)| Violation { property, at: cluster.now(), what })
 }
 
-fn has_trouble(host: &kontiki_store::tenants::Host) -> bool {
+fn has_trouble(host: &Host) -> bool {
     let mut replicas =
         host.records().into_iter().map(|record| host.replica(record.id)).chain([host.directory_replica()]);
     // Without its directory a member cannot list the others.
@@ -117,11 +119,7 @@ fn describe(world: &World) -> String {
     let lines = world.hosts().flat_map(|(member, host)| {
         let tenants = host.records().into_iter().map(move |record| (record.id, record.name.clone()));
         let all = tenants.chain([(subject::DIRECTORY.0, "the directory".to_owned())]);
-        all.map(move |(id, name)| {
-let Replica { leader, configuration, is_open, is_mending, trouble, .. } = host.replica(id);
-let (voters, learners) = (&configuration.voters, &configuration.learners);
-format!("    {member}: {name} ({id:x}) {leader:?} {voters:?} {learners:?}, open {is_open}, mending {is_mending}, {trouble:?}\n")
-})
+        all.map(move |(id, name)| format!("    {member}: {}\n", describe_replica(host, id, &name)))
     });
     lines.collect()
 }
@@ -137,24 +135,38 @@ fn is_at_rest(world: &World) -> Result<(), String> {
     Ok(())
 }
 
-/// Removed tenants have left no file.
+/// Removed tenants have left no file, and no value in the log.
 fn check_files(cluster: &mut Cluster<Tenants>) -> Result<(), Violation> {
-    cluster.run_for(Duration::from_secs(20))?;
+    cluster.run_for(Duration::from_secs(80))?; // the log is erased once a minute
     let world = cluster.subject().world();
     for (member, host) in world.hosts() {
         // A tenant that was deleted while a clock was far ahead is still kept.
         let kept: BTreeSet<u64> =
             host.records().into_iter().map(|record| record.id).chain([subject::DIRECTORY.0]).collect();
         if let Some(path) = left_over(cluster, member, &kept) {
-            let what = format!("member {member} still has {}", path.display());
-            return Err(Violation { property: "a removed tenant leaves no file", at: cluster.now(), what });
+            let what = format!("member {member} still has a part of one in {}", path.display());
+            return Err(Violation { property: "a removed tenant leaves nothing", at: cluster.now(), what });
         }
     }
     Ok(())
 }
 
-fn left_over(cluster: &Cluster<Tenants>, member: NodeId, kept: &BTreeSet<u64>) -> Option<std::path::PathBuf> {
-    let owner = |path: &std::path::Path| u64::from_str_radix(path.parent()?.file_name()?.to_str()?, 16).ok();
-    let mut files = cluster.disk(member)?.files().into_iter().map(|(path, _)| path);
-    files.find(|path| owner(path).is_some_and(|id| !kept.contains(&id)))
+/// A file that belongs to another tenant than these, or contains a value of one.
+fn left_over(cluster: &Cluster<Tenants>, member: NodeId, kept: &BTreeSet<u64>) -> Option<PathBuf> {
+    let is_removed = |id: &str| u64::from_str_radix(id, 16).is_ok_and(|id| !kept.contains(&id));
+    let disk = cluster.disk(member)?;
+    let has_remains = |path: &PathBuf| {
+        let bytes = read_file(disk, path, u64::MAX).unwrap_or_default();
+        let (text, dir) = (String::from_utf8_lossy(&bytes), path.parent().and_then(Path::file_name));
+        let mut owners = text.split(clients::MARK).skip(1).filter_map(|value| value.get(..16));
+        dir.and_then(|dir| dir.to_str()).is_some_and(is_removed) || owners.any(is_removed)
+    };
+    disk.files().into_iter().map(|(path, _)| path).find(has_remains)
+}
+
+/// One line about a replica.
+fn describe_replica(host: &Host, id: u64, name: &str) -> String {
+    let Replica { leader, configuration, is_open, is_mending, trouble, .. } = host.replica(id);
+    let (voters, learners) = (&configuration.voters, &configuration.learners);
+    format!("{name} ({id:x}) {leader:?} {voters:?} {learners:?}, open {is_open}, mending {is_mending}, {trouble:?}")
 }

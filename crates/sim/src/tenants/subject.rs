@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kontiki_raft::{Attributes, Configuration, GroupId, NodeId};
-use kontiki_store::WatchBounds;
 use kontiki_store::tenants::{Host, HostOptions, Roster, Template, TenantMachine};
+use kontiki_store::{TokenText, WatchBounds};
 use kontiki_world::DirectoryLock;
 use tokio::sync::watch;
 
@@ -23,6 +23,8 @@ use crate::swarm::Plan;
 /// The group of the directory of tenants.
 pub const DIRECTORY: GroupId = GroupId(2);
 const MEMBER_DIR: &str = "/kontiki";
+/// Short, because a tenant becomes dormant only when its tokens have expired.
+const TOKEN_TTL: Duration = Duration::from_secs(8);
 
 /// A running process.
 pub struct Resident {
@@ -47,6 +49,8 @@ pub struct World {
     pub created: BTreeMap<u64, String>,
     /// Names that somebody has tried to delete.
     pub doomed: BTreeSet<String>,
+    /// Tokens that were issued, with the ID of their tenant.
+    pub tokens: Vec<(u64, TokenText)>,
     /// What a client has seen of another tenant.
     pub crossed: Option<String>,
     /// No new work begins.
@@ -142,7 +146,9 @@ impl Subject for Tenants {
             roster.configuration = Arc::new(members);
         });
         let lock = Arc::new(DirectoryLock::unshared(Path::new(MEMBER_DIR)));
-        let mut template = Template::of(&options(&birth, WatchBounds::default()));
+        let mut flags = options(&birth, WatchBounds::default());
+        flags.auth.token_ttl = TOKEN_TTL;
+        let mut template = Template::of(&flags);
         template.idle = self.idle;
         let options = HostOptions {
             member_dir: MEMBER_DIR.into(),
