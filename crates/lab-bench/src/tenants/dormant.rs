@@ -6,6 +6,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use kontiki_etcd_client::http::Method;
 use kontiki_lab_processes::tenants::{ask, channel, create, populate, write};
 use serde_json::Value;
+use tonic::transport::Channel;
 
 use super::members::{Members, names, until, watch_use};
 use super::report::Report;
@@ -45,19 +46,47 @@ pub async fn measure(count: usize, time: Duration, report: &mut Report) -> Resul
     report.add("  all have a leader after", began.elapsed().as_secs_f64(), "s");
     tokio::time::sleep(time).await;
 
-    let list: Value =
-        serde_json::from_str(&ask(&url, Method::GET, "/tenants").await?).map_err(|error| error.to_string())?;
-    let led = list["tenants"].as_array().into_iter().flatten().filter(|tenant| tenant["leader"] == "m3");
-    let (led, began): (Vec<&str>, _) = (led.filter_map(|tenant| tenant["name"].as_str()).collect(), Instant::now());
+    let (led, began) = (led_by_last(&url).await?, Instant::now());
     members.processes.pop().expect("there are three").kill().await;
     members.until_sum("kontiki_tenants_led", count).await?;
-    let what = format!("the leader of {} tenants is killed", led.len());
+    let what = format!("the leader of {} dormant tenants is killed", led.len());
     report.add(format!("{what}: all have a leader after"), began.elapsed().as_secs_f64(), "s");
-    let connection = &connection;
-    let writes = stream::iter(led).map(|name| until(PATIENCE, async move || write(connection, name).await));
-    writes.buffer_unordered(256).try_collect::<()>().await?;
+    write_to_all(&connection, &led).await?;
     report.add("  all have woken and taken a write after", began.elapsed().as_secs_f64(), "s");
+
+    let began = Instant::now();
+    members.spawn()?;
+    let has_its_share = async || match led_by_last(&url).await?.len() {
+        led if 10 * (led + 3) >= 3 * count => Ok(()),
+        led => Err(format!("the member that has returned leads only {led} tenants")),
+    };
+    until(PATIENCE, has_its_share).await?;
+    report.add("  it returns, and leads three tenths of all after", began.elapsed().as_secs_f64(), "s");
+    members.until_sum("kontiki_tenants_open", 0).await?;
+
+    let led = led_by_last(&url).await?;
+    write_to_all(&connection, &led).await?;
+    let began = Instant::now();
+    write_to_all(&connection, &led).await?;
+    report.add(format!("a write to each of {} open tenants", led.len()), began.elapsed().as_secs_f64(), "s");
+    let began = Instant::now();
+    members.processes.pop().expect("there are three").kill().await;
+    write_to_all(&connection, &led).await?;
+    report.add("  their leader is killed: all have taken a write after", began.elapsed().as_secs_f64(), "s");
     Ok(())
+}
+
+/// The tenants that the third member leads.
+async fn led_by_last(url: &str) -> Result<Vec<String>, String> {
+    let list: Value =
+        serde_json::from_str(&ask(url, Method::GET, "/tenants").await?).map_err(|error| error.to_string())?;
+    let led = list["tenants"].as_array().into_iter().flatten().filter(|tenant| tenant["leader"] == "m3");
+    Ok(led.filter_map(|tenant| tenant["name"].as_str().map(str::to_owned)).collect())
+}
+
+async fn write_to_all(connection: &Channel, names: &[String]) -> Result<(), String> {
+    let writes = stream::iter(names).map(|name| until(PATIENCE, async move || write(connection, name).await));
+    writes.buffer_unordered(256).try_collect().await
 }
 
 /// Makes a call for one tenant after the other.

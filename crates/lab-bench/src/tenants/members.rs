@@ -68,10 +68,11 @@ impl Members {
         ]
     }
 
-    /// Starts all members of this program.
+    /// Starts the members of this program that do not run, which are the last ones.
     pub fn spawn(&mut self) -> Result<(), String> {
-        let started: Result<_, _> = self.plan.seats.iter().map(|seat| Process::start(&self.flags(seat))).collect();
-        self.processes = started.map_err(|error| format!("cannot start a member: {error}"))?;
+        let missing = self.plan.seats.iter().skip(self.processes.len());
+        let started: Result<Vec<_>, _> = missing.map(|seat| Process::start(&self.flags(seat))).collect();
+        self.processes.extend(started.map_err(|error| format!("cannot start a member: {error}"))?);
         Ok(())
     }
 
