@@ -107,7 +107,7 @@ fn packed_or_piped(path: &Path) -> io::Result<Option<Box<dyn Read>>> {
         } else if is_store_dir(path) {
             STORE_COMMANDS
         } else {
-            "Name a file in it, or use `kontiki backup restore --from` if it has regular backups"
+            "Name a file in it, or, if it has regular backups, use `kontiki backup restore --from` or `kontiki tenant restore --from`"
         };
         return Err(io::Error::other(format!("it is not a regular file, but a directory. {advice}")));
     }

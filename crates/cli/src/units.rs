@@ -34,7 +34,12 @@ pub fn size<const LEAST: u64, const MOST: u64>(text: &str) -> Result<u64, String
 
 /// A size in the largest unit in which it is a whole number.
 pub fn shown(bytes: u64) -> String {
-    let (names, unit) = UNITS.iter().find(|(_, unit)| bytes.is_multiple_of(*unit)).unwrap_or(&UNITS[4]);
+    let (names, unit) = UNITS
+        .iter()
+        .filter(|(_, unit)| bytes.is_multiple_of(*unit))
+        .max_by_key(|(_, unit)| *unit)
+        .filter(|_| bytes > 0)
+        .unwrap_or(&UNITS[4]);
     format!("{}{}", bytes / unit, names[0])
 }
 

@@ -31,6 +31,10 @@ pub fn choose(
         found.extend(newest.map(|backup| (shelf, backup)));
     }
     found.sort_by_key(|(_, backup)| backup.name.time);
+    // A restore changes the ID, but not the customer. A number is ambiguous even so, because each folder counts for itself.
+    if chosen.is_none() && found.iter().all(|(shelf, _)| own.contains(&shelf.name.cluster)) {
+        found.drain(..found.len().saturating_sub(1));
+    }
     let is_foreign =
         |(shelf, backup): &(Shelf, Backup)| !own.is_empty() && !own.contains(&shelf.name.cluster) && !is_named(backup);
     if found.len() > 1 || found.iter().any(is_foreign) {

@@ -119,9 +119,14 @@ impl WatchStream {
         } else if self.live.len() >= WATCHES_MAX {
             Some(format!("kontiki: a stream carries at most {WATCHES_MAX} watches; open another one"))
         } else if !self.hub.add_watch() {
-            Some(if self.hub.is_limited() {
-"kontiki: this tenant has as many watches at this member as it may; `kontiki tenant set --watches` changes that"
-} else { "kontiki: this member serves as many watches as it can; watch through another one" }.to_owned())
+            let (limit, advice) = match self.hub.is_limited() {
+                true => (
+                    "tenant has as many watches at this member as it may",
+                    "`kontiki tenant set --watches` changes that",
+                ),
+                false => ("member serves as many watches as it can", "watch through another one"),
+            };
+            Some(format!("kontiki: this {limit}; {advice}"))
         } else {
             None
         };
