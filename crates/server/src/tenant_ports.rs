@@ -61,6 +61,7 @@ impl Ports {
         let host = tenants.until_running().await;
         while let Err(error) = host.announce_ports(self.range.clone()).await {
             tracing::debug!(%error, "cannot announce the ports for tenants; trying again");
+            server.tenant_troubles.send_replace(troubles(&host, 0, &mut 0)); // the directory may be damaged
             tokio::time::sleep(AGAIN / 10).await;
         }
         let (mut changes, mut next_look, mut leaderless) = (host.changes(), tokio::time::Instant::now(), 0);

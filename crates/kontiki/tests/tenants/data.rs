@@ -1,5 +1,6 @@
 //! Snapshots, backups and damaged files of tenants.
 
+use std::io::Write;
 use std::os::unix::fs::FileExt;
 
 use super::{Site, get, put};
@@ -80,6 +81,10 @@ async fn a_restore_does_not_take_the_backup_of_a_former_owner_of_the_name() {
     for _ in 0..2 {
         site.told("tenant restore shop --from place --replace");
     }
+    site.told("ctl --tenant shop put since restore");
+    site.told("backup now --tenant shop --to place");
+    site.told("tenant restore shop --from place --replace");
+    assert_eq!(site.get("shop", "since"), "restore", "of its own backups, the newest one is meant");
     site.told("tenant delete shop");
     site.told("tenant create shop");
     for choice in ["", " --backup 1"] {
@@ -139,4 +144,45 @@ async fn a_damaged_tenant_is_repaired_or_stops_alone() {
         assert_eq!(wait_for(async || read(&sound).await).await.unwrap(), "sound");
         site.told("ctl put key default");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_that_is_interrupted_leaves_no_file() {
+    let mut site = Site::start(1, &[]).await;
+    site.told("tenant create other");
+    let (all, port) = (site.cluster.data_dir(0).join("member/tenants"), site.cluster.client_port(0));
+    let has_upload = || {
+        std::fs::read_dir(&all).unwrap().any(|file| file.unwrap().path().extension().is_some_and(|it| it == "upload"))
+    };
+    for is_member_killed in [false, true] {
+        let mut client = std::net::TcpStream::connect(("127.0.0.1", port)).unwrap();
+        client
+            .write_all(b"PUT /tenants/new/snapshot HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000\r\n\r\nhalf")
+            .unwrap();
+        until("the upload has begun", has_upload);
+        if is_member_killed {
+            site.cluster.kill(0);
+            site.cluster.start_member(0).await;
+        }
+        drop(client);
+        until("the upload is removed", || !has_upload());
+    }
+    site.insists("tenant create new");
+}
+
+/// It would not hear that a tenant is deleted, or admits another one no longer.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_without_the_directory_serves_no_tenant_but_the_default_one() {
+    let mut site = Site::start(1, &[]).await;
+    site.told("tenant create shop");
+    site.told("ctl --tenant shop put key value");
+    assert!(site.cluster.terminate(0).await.success());
+    let directory = site.cluster.data_dir(0).join("member/tenants/0000000000000002/state.redb");
+    std::fs::File::options().write(true).open(directory).unwrap().write_all_at(&[0x55; 16_384], 0).unwrap();
+    site.cluster.start_member(0).await;
+    site.insists("ctl put key value");
+    site.refuses("ctl --tenant shop get key", "");
+    until("the status says why", || {
+        run(site.cluster.directory(), &site.words("ctl status")).1.contains("directory of tenants")
+    });
 }

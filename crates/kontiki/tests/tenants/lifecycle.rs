@@ -1,5 +1,6 @@
 //! Tenants come and go, sleep and wake, and keep within their limits.
 
+use std::io::{Read, Write};
 use std::time::{Duration, Instant};
 
 use kontiki_api::rpc::watch_client::WatchClient;
@@ -167,6 +168,26 @@ async fn limits_hold_for_their_tenant_alone() {
     assert!(began.elapsed() > Duration::from_millis(4_500) && quick.unwrap() < began.elapsed() / 2);
     let delayed = |name| site.json(&format!("tenant show {name}"))["delayed_requests"].as_u64().unwrap();
     assert!(delayed("small") > 0 && delayed("other") == 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn websockets_are_counted_for_each_tenant_and_pages_change_no_tenant() {
+    let site = Site::start(1, &[]).await;
+    ["greedy", "other"].into_iter().for_each(|name| drop(site.told(&format!("tenant create {name}"))));
+    let send = |request: &str, headers: &str| {
+        let mut stream = std::net::TcpStream::connect(("127.0.0.1", site.cluster.client_port(0))).unwrap();
+        write!(stream, "{request} HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n").unwrap();
+        let mut line = [0; 12];
+        stream.read_exact(&mut line).unwrap();
+        (String::from_utf8_lossy(&line[9..]).into_owned(), stream)
+    };
+    let upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: MDEyMzQ1Njc4OWFiY2RlZg==\r\n";
+    let open = |tenant: &str| send(&format!("GET /tenants/{tenant}/etcd/v3/watch"), upgrade);
+    let sockets: Vec<_> = (0..513).map(|_| open("greedy")).collect();
+    assert_eq!(sockets.iter().position(|(status, _)| status != "101"), Some(512));
+    assert_eq!(open("other").0, "101");
+
+    assert_eq!(send("DELETE /tenants/other", "Origin: http://example.org\r\n").0, "403");
 }
 
 #[tokio::test(flavor = "multi_thread")]
