@@ -88,6 +88,11 @@ pub(crate) trait Tenancy: Any + Send + Sync + std::fmt::Debug {
 pub(crate) type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 impl Parts {
+    /// For the log. None in the default tenant.
+    pub(crate) fn tenant_id(&self) -> Option<String> {
+        self.engine.is_none().then(|| format!("{:x}", self.identity.cluster_id))
+    }
+
     /// The time since an arbitrary moment.
     pub fn now(&self) -> Duration {
         self.surroundings.clock.now()
@@ -182,8 +187,11 @@ impl Store {
         }
         let member = parts.identity.member_id;
         if !parts.link.reader().alarms()?.contains(&(member, Alarm::NoSpace)) {
-            let tenant_id = parts.engine.is_none().then(|| format!("{:x}", parts.identity.cluster_id));
-            tracing::warn!(quota, tenant_id, "the database has reached its quota; raising the alarm NOSPACE");
+            tracing::warn!(
+                quota,
+                tenant_id = parts.tenant_id(),
+                "the database has reached its quota; raising the alarm NOSPACE"
+            );
             let own = self.acting_for(Proposer::Member);
             Box::pin(own.propose(Command::Alarm { raise: true, member, alarm: Alarm::NoSpace })).await?;
         }

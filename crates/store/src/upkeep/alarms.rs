@@ -25,12 +25,16 @@ pub(super) fn lower_alarms(store: &Store) -> impl Future<Output = ()> + Send + '
             let reader = store.reader();
             let raised = reader.alarms().is_ok_and(|alarms| alarms.contains(&(member, Alarm::NoSpace)));
             let quota = store.0.quota.load(Relaxed);
-            let has_room = quota <= 0 || i64::try_from(reader.size().1).unwrap_or(i64::MAX) < quota - quota / 10;
+            // The size by which the alarm is raised. The bytes in use are up to a third fewer.
+            let has_room = quota <= 0 || i64::try_from(reader.size().0).unwrap_or(i64::MAX) < quota - quota / 10;
             if !(raised && has_room) {
                 continue;
             }
             match store.propose(Command::Alarm { raise: false, member, alarm: Alarm::NoSpace }).await {
-                Ok(_) => tracing::info!("lowered the alarm NOSPACE, because a tenth of the quota is free again"),
+                Ok(_) => tracing::info!(
+                    tenant_id = store.0.tenant_id(),
+                    "lowered the alarm NOSPACE, because a tenth of the quota is free again"
+                ),
                 Err(error) => tracing::debug!(%error, "could not lower the alarm NOSPACE; will try again"),
             }
         }
