@@ -142,7 +142,10 @@ impl Host {
                 let spawn = Arc::clone(&host.site.spawn);
                 spawn(Box::pin(async move {
                     host.site.sleep(AGAIN).await;
-                    if !slot.shared().is_removed {
+                    let is_removed = slot.shared().is_removed;
+                    if is_removed {
+                        host.site.work(Urgency::Later, move || lock(&slot.files).delete()); // what the attempt has left
+                    } else {
                         host.create_replica(slot, founders, is_restored, true);
                     }
                 }));
