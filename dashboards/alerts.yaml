@@ -248,6 +248,15 @@ groups:
         annotations:
           summary: "A tenant has reached its quota, and takes no writes."
           description: "Job {{ $labels.job }}: compact the tenant {{ $labels.tenant }}, or raise its quota with `kontiki tenant set`."
+      - alert: kontikiTenantBackupFailing
+        expr: |
+          max by (job, tenant) (kontiki_tenant_backup_failing{job!=""}) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The backups of a tenant cannot be saved."
+          description: "Job {{ $labels.job }}: `kontiki tenant show {{ $labels.tenant }}` at its leader gives the reason."
       # The interval is zero on members without --backup-to, so these rules are quiet there. Any member's backup counts for its job.
       - alert: kontikiBackupTooOld
         expr: |

@@ -169,6 +169,7 @@ func scenarios() []scenario {
 		{"a disk is full", one("kontiki_disk_full", late(1, always(0), always(1))), []string{"kontikiDiskFull critical"}},
 		{"a disk does not answer", one("kontiki_disk_stalled", late(1, always(0), always(1))), []string{"kontikiDiskStalled critical"}},
 		{"a tenant is damaged", one("kontiki_tenants_troubled", late(1, always(0), always(1))), []string{"kontikiTenantsNotServed critical"}},
+		{"a tenant is not saved", one(`kontiki_tenant_backup_failing{tenant="shop"}`, always(1)), []string{"kontikiTenantBackupFailing warning"}},
 		{"a tenant is full", one(`kontiki_tenant_full{tenant="shop"}`, late(1, always(0), always(1))), []string{"kontikiTenantFull warning"}},
 		{"a member was repaired", one("kontiki_mended_total", late(1, always(1), always(2))), []string{"kontikiMended warning"}},
 		{"backups are made, after failures long ago", backups(70, always(9), always(4)), nil},

@@ -6,10 +6,10 @@ use crate::goflags;
 
 /// The units of sizes. Single letters count in powers of two, as in most tools for disks and memory.
 const UNITS: [(&[&str], u64); 9] = [
-    (&["TiB", "T"], 1 << 40),
-    (&["GiB", "G"], 1 << 30),
-    (&["MiB", "M"], 1 << 20),
-    (&["KiB", "K"], 1 << 10),
+    (&["TiB", "Ti", "T"], 1 << 40),
+    (&["GiB", "Gi", "G"], 1 << 30),
+    (&["MiB", "Mi", "M"], 1 << 20),
+    (&["KiB", "Ki", "K"], 1 << 10),
     (&["B", ""], 1),
     (&["KB"], 1_000),
     (&["MB"], 1_000_000),

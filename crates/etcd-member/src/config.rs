@@ -233,6 +233,8 @@ impl ServerConfig {
             heartbeat_interval,
             election_timeout,
         };
+        let listened = [&config.listen_client, &config.listen_peer, &config.listen_client_http, &config.listen_metrics];
+        config.tenants.check_apart(listened.into_iter().flatten())?;
         if config.name == "default" {
             let warning = "--name is the default: members that have the same name cannot be told apart";
             config.warnings.push(warning.to_owned());

@@ -76,9 +76,12 @@ enum TenantCommand {
         /// Its name
         #[arg(value_parser = name)]
         name: String,
-        /// How long it can be brought back. With 0s its data is removed within seconds
-        #[arg(long, default_value = "7d", value_name = "TIME", value_parser = time::span_of)]
-        keep: Duration,
+        /// How long it can be brought back. With 0s its data is removed within seconds [default: 7d]
+        #[arg(long, value_name = "TIME", value_parser = time::span_of)]
+        keep: Option<Duration>,
+        /// Whom this means if deleted tenants have the same name, as after `restore --replace`
+        #[arg(long, value_parser = ["served", "deleted", "all"])]
+        which: Option<String>,
     },
     /// Bring back the tenant that was deleted last with this name
     Undelete {
@@ -201,8 +204,12 @@ fn carry_out(TenantArgs { mut settings, command }: TenantArgs) -> Result<(), Fai
             }
             change => ask(Method::PATCH, format!("/{name}"), json!(change))?,
         },
-        TenantCommand::Delete { name, keep } => {
-            ask(Method::DELETE, format!("/{name}?keep_seconds={}", keep.as_secs()), Value::Null)?
+        TenantCommand::Delete { name, keep, which } => {
+            let query = [
+                keep.map(|keep| format!("keep_seconds={}&", keep.as_secs())),
+                which.map(|which| format!("which={which}")),
+            ];
+            ask(Method::DELETE, format!("/{name}?{}", String::from_iter(query.into_iter().flatten())), Value::Null)?
         }
         TenantCommand::Undelete { name, new_name } => {
             if runtime.block_on(admin.find(new_name.as_ref().unwrap_or(&name)))?.is_some() {
@@ -213,6 +220,11 @@ fn carry_out(TenantArgs { mut settings, command }: TenantArgs) -> Result<(), Fai
             }
             let tenant = ask(Method::POST, format!("/{name}/undelete"), json!({ "name": new_name }))?;
             eprintln!("If other tenants had admitted it, give them --admit again");
+            if tenant["port"].is_null() {
+                eprintln!(
+                    "It has no port. If it had one, another tenant has taken that: see `kontiki tenant set --port`"
+                );
+            }
             tenant
         }
         TenantCommand::Restore(args) => restore(&runtime, &admin, &args)?,
@@ -240,12 +252,9 @@ fn restore(runtime: &Runtime, admin: &Admin, args: &RestoreArgs) -> Result<Value
     };
     let of = args.of.as_ref().unwrap_or(name);
     let served = runtime.block_on(admin.find(of))?;
-    let ids = served
-        .iter()
-        .flat_map(|it| std::iter::once(&it["id"]).chain(it["predecessors"].as_array().into_iter().flatten()));
-    let own: Vec<u64> = ids.filter_map(|id| u64::from_str_radix(id.as_str()?, 16).ok()).collect();
+    let own = served.and_then(|it| u64::from_str_radix(it["id"].as_str()?, 16).ok());
     let place = kontiki_backups::flags::open("from", from, &args.place.options(&|_| String::new()))?;
-    let (shelf, backup) = backups::choose(&place, of, &own, args.backup.as_deref()).map_err(Failure::error)?;
+    let (shelf, backup) = backups::choose(&place, of, own, args.backup.as_deref()).map_err(Failure::error)?;
     eprintln!("Restoring the backup of {}, with revision {}", time::show(backup.name.time), backup.name.revision);
     backups::with_file(&shelf, &backup, send)
 }
@@ -259,7 +268,8 @@ fn text(answer: &Value, format: Format) -> String {
             let (name, until) =
                 (answer["name"].as_str().unwrap_or_default(), answer["until_ms"].as_u64().unwrap_or_default());
             format!(
-                "Deleted the tenant {name}. {}.\n",
+                "Deleted the tenant {name} (ID {}). {}.\n",
+                answer["id"].as_str().unwrap_or_default(),
                 match until.saturating_sub(time::now()) > 1_000 {
                     true => format!("Until {}, `kontiki tenant undelete {name}` brings it back", time::show(until)),
                     false => "Its data is being removed".to_owned(),

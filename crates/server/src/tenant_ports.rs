@@ -61,41 +61,49 @@ impl Ports {
         let host = tenants.until_running().await;
         while let Err(error) = host.announce_ports(self.range.clone()).await {
             tracing::debug!(%error, "cannot announce the ports for tenants; trying again");
-            server.tenant_troubles.send_replace(troubles(&host, 0, &mut 0)); // the directory may be damaged
+            server.tenant_troubles.send_replace(troubles(&host, &mut 0)); // the directory may be damaged
             tokio::time::sleep(AGAIN / 10).await;
         }
         let (mut changes, mut next_look, mut leaderless) = (host.changes(), tokio::time::Instant::now(), 0);
-        let (mut listening, mut failed) = (BTreeMap::<(u16, u64), Serving>::new(), BTreeSet::new());
+        let (mut listening, mut failed) = (BTreeMap::<(u16, u64), Serving>::new(), BTreeMap::<u64, String>::new());
         loop {
             changes.borrow_and_update();
-            let port = |position: u16| self.range.clone()?.nth(position.into());
-            let ports = host.ports();
-            let wanted: BTreeSet<(u16, u64)> = ports.iter().filter_map(|(at, id)| Some((port(*at)?, *id))).collect();
-            let outside = ports.len() - wanted.len();
+            let (mut wanted, mut failing) = (BTreeSet::new(), BTreeMap::new());
+            for (position, id) in host.ports() {
+                match self.range.clone().and_then(|mut range| range.nth(position.into())) {
+                    Some(port) => _ = wanted.insert((port, id)),
+                    None => drop(failing.insert(id, "its port is beyond this member's --tenant-ports".to_owned())),
+                }
+            }
             // A port that goes to another tenant must be closed before it is opened again.
             let gone: Vec<(u16, u64)> = listening.keys().filter(|key| !wanted.contains(key)).copied().collect();
             for serving in gone.iter().filter_map(|key| listening.remove(key)) {
                 serving.end(Duration::ZERO).await;
             }
-            failed.retain(|key| wanted.contains(key));
             for key @ (port, id) in wanted {
                 if listening.contains_key(&key) {
                     continue;
                 }
                 match self.listen(&server, port, id) {
-                    Ok(serving) => {
-                        listening.insert(key, serving);
-                        failed.remove(&key);
+                    Ok(serving) => drop(listening.insert(key, serving)),
+                    Err(error) => {
+                        if !failed.contains_key(&id) {
+                            tracing::error!(port, %error, "cannot open the port of a tenant; trying again");
+                        }
+                        failing.insert(
+                            id,
+                            format!("its port {port} cannot be opened ({error}): free it, or set another --port"),
+                        );
                     }
-                    Err(error) if failed.insert(key) => {
-                        tracing::error!(port, %error, "cannot open the port of a tenant; trying again")
-                    }
-                    Err(_) => {}
                 }
             }
+            for id in failed.keys().chain(failing.keys()) {
+                host.note_port(*id, failing.get(id).cloned());
+            }
+            failed = failing;
             if tokio::time::Instant::now() >= next_look {
                 let began = tokio::time::Instant::now();
-                server.tenant_troubles.send_replace(troubles(&host, failed.len() + outside, &mut leaderless));
+                server.tenant_troubles.send_replace(troubles(&host, &mut leaderless));
                 // Many dormant tenants must not keep the member busy.
                 next_look = began + (1_000 * began.elapsed()).clamp(AGAIN, 5 * AGAIN);
             }
@@ -105,7 +113,7 @@ impl Ports {
 }
 
 /// `leaderless` has the number of tenants without a leader at the last look. A short election is no trouble.
-fn troubles(host: &Host, closed_ports: usize, leaderless: &mut u64) -> Vec<String> {
+fn troubles(host: &Host, leaderless: &mut u64) -> Vec<String> {
     let (figures, directory) = (host.figures(), host.directory_replica().trouble);
     let leaderless = std::mem::replace(leaderless, figures.leaderless).min(figures.leaderless);
     let has_quorum = host.directory_replica().leader.is_some();
@@ -114,7 +122,6 @@ fn troubles(host: &Host, closed_ports: usize, leaderless: &mut u64) -> Vec<Strin
         (figures.troubled > 0).then(|| format!("cannot serve {} of the tenants", figures.troubled)),
         (leaderless > figures.troubled && has_quorum)
             .then(|| format!("knows no leader of {leaderless} of the tenants")),
-        (closed_ports > 0).then(|| format!("cannot open {closed_ports} of the ports of tenants (see --tenant-ports)")),
     ];
     all.into_iter().flatten().map(|trouble| format!("{}{trouble}", kontiki_etcd_health::messages::TENANTS)).collect()
 }

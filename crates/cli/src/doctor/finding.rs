@@ -50,6 +50,7 @@ pub const KINDS: &[(&str, Severity)] = &[
     ("backup-old", Warning),
     ("backup-failing", Warning),
     ("backup-behind", Warning),
+    ("tenant-backup-failing", Warning),
     ("peer-link-down", Warning),
     ("slow-disk", Warning),
     ("slow-network", Warning),

@@ -39,6 +39,7 @@ pub(super) fn run(shared: &BackupState) {
         known.retain(|id, _| host.record(*id).is_some());
         for record in host.records().into_iter().filter(|record| record.state == State::Serving) {
             if shared.is_stopping() || !shared.settings.by_all && host.replica(record.id).leader != Some(own) {
+                host.note_backup(record.id, None); // it is another member's work now
                 continue;
             }
             let (known, interval) = (known.entry(record.id).or_default(), time::milliseconds(shared.settings.interval));
@@ -47,11 +48,15 @@ pub(super) fn run(shared: &BackupState) {
                 continue;
             }
             match step(shared, &host, &record, known, own) {
-                Ok(last_ms) => (known.next_ms, known.backoff) = (last_ms + interval, Backoff::default()),
+                Ok(last_ms) => {
+                    (known.next_ms, known.backoff) = (last_ms + interval, Backoff::default());
+                    host.note_backup(record.id, None);
+                }
                 Err(_) if host.record(record.id).is_none_or(|now| now.state != State::Serving) => {}
                 Err(problem) => {
                     shared
                         .failed("the backup of a tenant failed; trying again", &format!("{}: {problem}", record.name));
+                    host.note_backup(record.id, Some(problem));
                     known.backoff.fail(shared.settings.interval);
                 }
             }

@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 
+use kontiki_cli::url::Url;
 use kontiki_cli::{ConfigError, units, value_error};
 
 use crate::flags::Settings;
@@ -25,6 +26,15 @@ impl TenantSettings {
         Ok(TenantSettings {
             ports: (!text.is_empty()).then(|| range(text).ok_or_else(wrong)).transpose()?,
             memory_bytes,
+        })
+    }
+
+    /// Refuses a range that has one of the member's own ports.
+    pub fn check_apart<'a>(&self, mut own: impl Iterator<Item = &'a Url>) -> Result<(), ConfigError> {
+        let inside =
+            own.find(|url| !url.is_path() && self.ports.as_ref().is_some_and(|ports| ports.contains(&url.port)));
+        inside.map_or(Ok(()), |url| {
+            Err(value_error("tenant-ports", format!("the member itself listens at {url}: choose another range")))
         })
     }
 }

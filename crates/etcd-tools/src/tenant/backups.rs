@@ -7,17 +7,20 @@ use std::sync::Arc;
 use kontiki_backups::place::{Place, Subfolder};
 use kontiki_backups::time;
 use kontiki_cli::Failure;
+use kontiki_etcd_member::backup::names::BackupName;
 use kontiki_etcd_member::backup::shelf::{Backup, SNAPSHOT, Shelf};
 use kontiki_etcd_member::backup::{save, tenants};
+use kontiki_store::tenants::lineage;
 
-/// The backup that `chosen` names, or the newest. `own` has the IDs of the tenant that has the name now and of its predecessors.
+/// The backup that `chosen` names, or the newest. `own` is the ID of the tenant that has the name now.
 ///
 /// A name has a folder for each tenant that has had it, and these may have been different customers. So the backup of another
-/// tenant than the present one is taken only by its whole name, as is one of several.
+/// tenant than the present one is taken only by its whole name, as is one of several. A damaged backup is chosen
+/// like any other, and refused when it is read: only the operator may decide to lose more.
 pub fn choose(
     whole: &Arc<dyn Place>,
     name: &str,
-    own: &[u64],
+    own: Option<u64>,
     chosen: Option<&str>,
 ) -> Result<(Shelf, Backup), String> {
     let place: Arc<dyn Place> = Arc::new(Subfolder::new(whole, &tenants::folder(name)));
@@ -27,22 +30,28 @@ pub fn choose(
     let mut found = Vec::new();
     for folder in Shelf::all(&place)? {
         let shelf = Shelf::open(&place, folder)?;
-        let newest = shelf.backups()?.good.into_iter().rfind(|backup| is_meant(backup) && !backup.is_cut());
+        let backups = shelf.backups()?;
+        let newest = backups.good.into_iter().rfind(is_meant);
+        let is_later = |name: &BackupName| chosen.is_none() && newest.is_none_or(|newest| *name > newest.name);
+        if let Some((_, path)) = backups.unfinished.iter().rfind(|(name, _)| is_later(name)) {
+            eprintln!("WARNING: {} belongs to a later backup that is being written, or lacks a file", place.show(path));
+        }
         found.extend(newest.map(|backup| (shelf, backup)));
     }
     found.sort_by_key(|(_, backup)| backup.name.time);
-    // A restore changes the ID, but not the customer. A number is ambiguous even so, because each folder counts for itself.
-    if chosen.is_none() && found.iter().all(|(shelf, _)| own.contains(&shelf.name.cluster)) {
+    let customer = |(shelf, _): &(Shelf, Backup)| lineage(shelf.name.cluster);
+    // A number is ambiguous even for one customer, because each folder counts for itself.
+    if chosen.is_none() && found.windows(2).all(|pair| customer(&pair[0]) == customer(&pair[1])) {
         found.drain(..found.len().saturating_sub(1));
     }
-    let is_foreign =
-        |(shelf, backup): &(Shelf, Backup)| !own.is_empty() && !own.contains(&shelf.name.cluster) && !is_named(backup);
+    let is_foreign = |it: &(Shelf, Backup)| own.is_some_and(|own| lineage(own) != customer(it)) && !is_named(&it.1);
     if found.len() > 1 || found.iter().any(is_foreign) {
-        let line = |(shelf, Backup { name, .. }): &(Shelf, Backup)| {
-            let whose = match own.iter().position(|id| *id == shelf.name.cluster) {
-                Some(0) => "the present tenant",
-                Some(_) => "the present tenant before a restore",
-                None => "ANOTHER tenant with this name: a deleted one, or one of another cluster",
+        let line = |it @ (shelf, Backup { name, .. }): &(Shelf, Backup)| {
+            let whose = match own {
+                Some(own) if own == shelf.name.cluster => "the present tenant".to_owned(),
+                Some(own) if lineage(own) == customer(it) => "the present tenant before a restore".to_owned(),
+                Some(_) => "ANOTHER tenant with this name: a deleted one, or one of another cluster".to_owned(),
+                None => format!("the tenant whose IDs begin with {:x}", customer(it)),
             };
             format!("\n  --backup {name}\n      {}, revision {}, of {whose}", time::show(name.time), name.revision)
         };

@@ -28,6 +28,9 @@ fn state(tenant: &Value) -> String {
         ("serving", None) if tenant["full"] == true => {
             "full: takes no writes until a tenth of its --quota is free".to_owned()
         }
+        ("serving", None) if tenant["backup_trouble"].is_string() => {
+            format!("served, but its backup has failed: {}", text(&tenant["backup_trouble"]))
+        }
         ("serving", None) if tenant["moving"] == true => "moving".to_owned(),
         ("serving", None) if tenant["open"] == true => "open".to_owned(),
         ("serving", None) => "dormant".to_owned(),

@@ -40,6 +40,11 @@ impl Admin {
                 "WARNING: without --bump-revision, clients that cache what they have read, such as Kubernetes, must be restarted afterwards"
             );
         }
+        if !exists && restore.replace.is_some() {
+            eprintln!(
+                "WARNING: there is no tenant {name:?} to replace, so this creates one, with default limits and no port"
+            );
+        }
         if exists && restore.replace.is_none() {
             let advice = format!(
                 "Choose another name, delete the tenant, or put a snapshot in its place with `kontiki tenant restore {name} --replace --snapshot FILE`"

@@ -67,6 +67,10 @@ async fn scheduled_backups_restore_one_tenant() {
 
     let verified = told(site.cluster.directory(), &["backup", "verify", "--all", &format!("--from={place}")]);
     assert!(verified.contains("tenants/bank/"), "{verified}");
+    std::fs::write(format!("{place}/tenants/blocked"), "").unwrap();
+    site.told("tenant create blocked");
+    let findings = || run(site.cluster.directory(), &site.words("doctor --scan-time=0")).1;
+    until("the doctor names the tenant", || findings().contains("cannot be backed up: blocked"));
     let saved =
         run(site.cluster.directory(), &["snapshot", "save", "--endpoints", &site.cluster.client_url(0), "default.db"]);
     assert!(saved.2.contains("only the default tenant"), "{saved:?}");
@@ -85,6 +89,20 @@ async fn a_restore_does_not_take_the_backup_of_a_former_owner_of_the_name() {
     site.told("backup now --tenant shop --to place");
     site.told("tenant restore shop --from place --replace");
     assert_eq!(site.get("shop", "since"), "restore", "of its own backups, the newest one is meant");
+    let other = Site::start(1, &[]).await;
+    other.told(&format!("tenant restore shop --from {}", site.cluster.directory().join("place").display()));
+    assert_eq!(other.get("shop", "since"), "restore", "also in another cluster");
+
+    site.refuses("tenant delete shop --keep 0s", "--which");
+    site.told("tenant delete shop --which deleted --keep 0s");
+    until("the former ones are removed", || site.told("tenant list").lines().count() == 1);
+    assert_eq!(site.get("shop", "since"), "restore");
+
+    site.told("backup now --tenant shop --to cut");
+    let newest = site.json("backup now --tenant shop --to cut")["file"].as_str().unwrap().to_owned();
+    let file = std::fs::File::options().write(true).open(site.cluster.directory().join(newest)).unwrap();
+    file.set_len(file.metadata().unwrap().len() - 40).unwrap();
+    site.refuses("tenant restore shop --from cut --replace", "An earlier backup can be chosen");
     site.told("tenant delete shop");
     site.told("tenant create shop");
     for choice in ["", " --backup 1"] {

@@ -8,7 +8,7 @@ use kontiki_api::rpc::{WatchCreateRequest, WatchRequest, watch_request};
 use tonic::Code;
 
 use super::{Site, get, put};
-use crate::support::{run, until, wait_for};
+use crate::support::{refused, run, until, wait_for};
 
 fn watch(key: &'static str) -> WatchRequest {
     let create = WatchCreateRequest { key: key.into(), ..WatchCreateRequest::default() };
@@ -38,6 +38,7 @@ async fn a_tenant_is_created_deleted_brought_back_and_removed() {
     assert!(stream.get_mut().message().await.is_err(), "its streams end");
     assert!(get(&shop, "key").await.is_err());
     site.refuses("ctl --tenant shop get key", "shop");
+    site.refuses("tenant show shop", "undelete");
 
     site.told("tenant create shop --port");
     assert_eq!(site.get("shop", "key"), "", "a new tenant inherits nothing");
@@ -106,6 +107,23 @@ async fn dormant_tenants_wake_with_their_data_and_their_leases_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_port_that_another_program_has_is_reported_until_it_is_free() {
+    let site = Site::start(1, &[]).await;
+    let range = site.cluster.arguments(0).iter().find_map(|flag| flag.strip_prefix("--tenant-ports=")).unwrap();
+    let port = range.split('-').next().unwrap();
+    let held = std::net::TcpListener::bind(format!("127.0.0.1:{port}")).unwrap();
+    site.told("tenant create shop --port");
+    until("the list has it", || site.told("tenant list").contains(&format!("its port {port} cannot be opened")));
+    assert_eq!(site.metric(0, "kontiki_tenants_troubled").await, Some(1.0));
+    drop(held);
+    until("the port is open", || !site.told("tenant list").contains("not served"));
+    put(&site.channel("shop", 0), "key", "value").await.unwrap();
+
+    let error = refused(site.cluster.directory(), &["server", "--check-config", "--tenant-ports=2000-2379"]);
+    assert!(error.contains("the member itself listens at"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn no_file_keeps_the_values_of_a_removed_tenant() {
     let site = Site::start(3, &[]).await;
     for name in ["leaves", "stays"] {
@@ -158,7 +176,7 @@ async fn limits_hold_for_their_tenant_alone() {
     assert!(site.told("ctl --tenant small alarm list").contains("NOSPACE"));
     assert_eq!(site.told("ctl --tenant other alarm list") + &site.told("ctl alarm list"), "");
     put(&other, "key", "value").await.unwrap();
-    site.told("tenant set small --quota 1GiB --requests-per-second 20");
+    site.told("tenant set small --quota 1Gi --requests-per-second 20");
     until("the alarm ends by itself", || site.told("ctl --tenant small alarm list").is_empty());
 
     let began = Instant::now();

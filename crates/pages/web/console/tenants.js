@@ -13,6 +13,7 @@ import { size, whole } from "./format.js";
  * @property {number | null} until_ms
  * @property {string | null} leader
  * @property {string | null} trouble
+ * @property {string | null} backup_trouble
  * @property {boolean} full
  * @property {boolean} moving
  * @property {boolean} open
@@ -27,10 +28,11 @@ const PAGE = 50;
 const REFRESH = 5000;
 
 /** Why a tenant needs somebody, if it does. @param {Tenant} tenant */
-function problem({ state, trouble, leader, full }) {
+function problem({ state, trouble, backup_trouble, leader, full }) {
   if (state !== "serving") return null;
   if (trouble) return `Not served by this member: ${trouble}`;
-  return leader ? (full ? "Full: takes no writes" : null) : "No leader";
+  if (!leader) return "No leader";
+  return full ? "Full: takes no writes" : backup_trouble && `Its backup has failed: ${backup_trouble}`;
 }
 
 /** @param {Tenant} tenant */
@@ -57,14 +59,14 @@ const COLUMNS = [
 export function createTenants({ cluster }) {
   /** @type {Tenant[]} */
   let all = [];
-  let [limit, order, isLoading, source] = [PAGE, 1, false, ""];
+  let [limit, order, isReversed, isLoading, source] = [PAGE, 1, false, false, ""];
   /** @type {Map<string | number, Element>} */
   const known = new Map();
 
   const summary = el("p", { class: "muted", role: "status" }, "Asking …");
   const field = el("input", { class: "field", type: "search", spellcheck: "false", autocapitalize: "none", placeholder: "Name contains …", "aria-label": "Name contains", oninput: draw });
   const titles = COLUMNS.map(([title, , rank], place) => el("th", { scope: "col" },
-    rank || place === 0 ? el("button", { type: "button", onclick: () => { order = place; draw(); } }, title) : title));
+    rank || place === 0 ? el("button", { type: "button", onclick: () => { [order, isReversed] = [place, order === place && !isReversed]; draw(); } }, title) : title));
   const rows = el("tbody");
   const table = el("div", { class: "scrolls surface", tabindex: 0, role: "region", "aria-label": "Tenants", hidden: true },
     el("table", { class: "tenants" }, el("thead", {}, el("tr", {}, ...titles)), rows));
@@ -93,9 +95,12 @@ export function createTenants({ cluster }) {
     const [rank = () => 0, wanted] = [COLUMNS[order][2], field.value.trim().toLowerCase()];
     const found = all.filter((tenant) => tenant.name.includes(wanted))
       .sort((one, other) => rank(other) - rank(one) || one.name.localeCompare(other.name, "en", { numeric: true }));
-    const amount = wanted ? `${whole(found.length)} of ${count(all.length, "tenant")}` : count(all.length, "tenant");
+    if (isReversed) found.reverse();
+    const deleted = all.filter((tenant) => tenant.state === "deleted").length;
+    const total = count(all.length - deleted, "tenant") + (deleted ? ` and ${whole(deleted)} deleted` : "");
+    const amount = wanted ? `${whole(found.length)} of ${total}` : total;
     if (source) say(summary, all.length ? `${amount}, as ${source} sees them.` : "There are no tenants.");
-    titles.forEach((title, place) => set(title, "aria-sort", place === order && (place ? "descending" : "ascending")));
+    titles.forEach((title, place) => set(title, "aria-sort", place === order && (!!place !== isReversed ? "descending" : "ascending")));
     set(table, "hidden", !found.length);
     set(more, "hidden", found.length <= limit);
     follow(rows, known, found.slice(0, limit), (tenant) => tenant.id,

@@ -40,5 +40,6 @@ pub(super) fn write(text: &mut Text, host: &Host) {
     top("kontiki_tenant_recent_requests", |replica| replica.recent_requests);
     top("kontiki_tenant_delayed_requests_total", |replica| replica.delayed);
     top("kontiki_tenant_full", |replica| replica.is_full.into());
+    top("kontiki_tenant_backup_failing", |replica| replica.backup_trouble.is_some().into());
     top("kontiki_tenant_size_bytes", |replica| replica.bytes);
 }

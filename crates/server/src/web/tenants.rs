@@ -8,7 +8,7 @@ use std::time::Duration;
 use http::{Method, Request, Response, StatusCode, header};
 use kontiki_kv::Member;
 use kontiki_net::Body;
-use kontiki_store::tenants::{Change, Host, Record, Replace, State, TenantError, check_name};
+use kontiki_store::tenants::{Change, Host, Record, Replace, State, TenantError, Which, check_name};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -39,6 +39,7 @@ struct Query {
     keep_seconds: Option<u64>,
     bump_revision: u64,
     replace: bool,
+    which: Option<Which>,
 }
 
 impl Query {
@@ -48,7 +49,7 @@ impl Query {
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let wrong = || {
                 Status::invalid_argument(format!(
-                    "{pair:?} is none of keep_seconds=N, bump_revision=N and replace=true"
+                    "{pair:?} is none of keep_seconds=N, bump_revision=N, replace=true and which=served|deleted|all"
                 ))
             };
             match pair.split_once('=').ok_or_else(wrong)? {
@@ -57,10 +58,18 @@ impl Query {
                     read.bump_revision = by.parse().ok().filter(|by| *by < 1 << 60).ok_or_else(wrong)?
                 }
                 ("replace", switch) => read.replace = switch.parse().map_err(|_| wrong())?,
+                ("which", "served") => read.which = Some(Which::Served),
+                ("which", "deleted") => read.which = Some(Which::Deleted),
+                ("which", "all") => read.which = Some(Which::All),
                 _ => return Err(wrong()),
             }
         }
         Ok(read)
+    }
+
+    /// Whoever gives a time may want to end that of a deleted tenant, and must not destroy its successor instead.
+    fn which(&self) -> Which {
+        self.which.unwrap_or(if self.keep_seconds.is_some() { Which::Only } else { Which::Latest })
     }
 
     fn keep(&self) -> Duration {
@@ -103,14 +112,22 @@ async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, S
         (&Method::GET, [name]) => {
             let host = existing(name)?;
             host.catch_up().await.map_err(errors::tenant)?;
-            (Arc::clone(&host), host.find(name).await)
+            let found = host.find(name).await;
+            let is_deleted =
+                |record: &Arc<Record>| record.name == *name && matches!(record.state, State::Deleted { .. });
+            if matches!(found, Err(TenantError::NotFound(_))) && host.records().iter().any(is_deleted) {
+                return Err(Status::not_found(format!(
+                    "the tenant {name:?} is deleted: `kontiki tenant undelete {name}` brings it back"
+                )));
+            }
+            (host, found)
         }
         (&Method::PUT, [name]) => {
             let (change, host) = (read::<Change>(body).await?, founded(name).await?);
             (Arc::clone(&host), host.create(name, &change).await)
         }
         (&Method::PATCH, [name]) => (existing(name)?, existing(name)?.set(name, &read(body).await?).await),
-        (&Method::DELETE, [name]) => (existing(name)?, existing(name)?.delete(name, query.keep()).await),
+        (&Method::DELETE, [name]) => (existing(name)?, existing(name)?.delete(name, query.keep(), query.which()).await),
         (&Method::POST, [name, "undelete"]) => {
             let Undeletion { name: new_name } = read(body).await?;
             (existing(name)?, existing(name)?.undelete(name, new_name.as_deref().unwrap_or(name)).await)
@@ -170,7 +187,6 @@ fn show(host: &Host, record: &Record, members: &[Member]) -> Value {
         "state": state,
         "created_ms": record.created_ms,
         "until_ms": until_ms,
-        "predecessors": record.predecessors.iter().map(|id| format!("{id:x}")).collect::<Vec<_>>(),
         "port": record.port.and_then(|position| host.port_number(position)),
         "admits": record.admits,
         "limits": record.limits,
@@ -182,7 +198,8 @@ fn show(host: &Host, record: &Record, members: &[Member]) -> Value {
         "full": replica.is_full,
         "delayed_requests": replica.delayed,
         "recent_requests": replica.recent_requests,
-        "trouble": replica.trouble.or_else(|| replica.is_mending.then(|| "its replica is being repaired".to_owned())),
+        "backup_trouble": replica.backup_trouble,
+        "trouble": replica.trouble.or(replica.port_trouble).or_else(|| replica.is_mending.then(|| "its replica is being repaired".to_owned())),
     })
 }
 

@@ -9,7 +9,7 @@ use kontiki_lincheck::{
     Checker, History, Operation, Register, RegisterCall, RegisterInput, RegisterOutput, Return, Verdict,
 };
 use kontiki_raft::NodeId;
-use kontiki_store::tenants::{Change, Host, Record, State, Tenant};
+use kontiki_store::tenants::{Change, Host, Record, State, Tenant, Which};
 use kontiki_store::{Caller, TokenText, WatchCreate, WatchKind};
 use kontiki_world::Random;
 use sha2::{Digest as _, Sha256};
@@ -111,7 +111,7 @@ impl Visit {
             }
             8..10 if number >= LASTING => {
                 self.world.lock().doomed.insert(name.clone());
-                self.host.delete(&name, Duration::from_secs(self.random.below(3) * 5)).await.ok()?;
+                self.host.delete(&name, Duration::from_secs(self.random.below(3) * 5), Which::Latest).await.ok()?;
             }
             8..12 => drop(self.host.undelete(&name, &name).await.ok()?),
             _ => {

@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 use super::error::TenantError;
 use super::follower::UPLOAD;
 use super::host::Host;
-use super::record::{Catalog, Key, Limits, Record, State, check_name};
+use super::record::{Catalog, Key, Limits, Record, State, check_name, successor};
 use crate::error::StoreError;
 use crate::snapshot_file::{SnapshotError, SnapshotFile};
 
@@ -26,7 +26,6 @@ use crate::snapshot_file::{SnapshotError, SnapshotFile};
 const TENANTS_MAX: usize = 100_000;
 /// Most tenants that one admits.
 const ADMITS_MAX: usize = 100;
-const PREDECESSORS_MAX: usize = 20;
 /// An unfinished restore is removed after this time.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 /// A restore is served when all voters have it, or when a majority has had it for this long.
@@ -66,6 +65,21 @@ pub enum Replace {
     No,
     /// It takes over the name, the port and the settings. The former tenant is deleted, and kept for this long.
     Keeping(Duration),
+}
+
+/// Whom a deletion means, of the tenants with one name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Which {
+    /// The one that is served, or else the one that was deleted last.
+    Latest,
+    /// The same, but not if there are both.
+    Only,
+    /// The one that is served.
+    Served,
+    /// Those that are deleted.
+    Deleted,
+    /// Both.
+    All,
 }
 
 /// A transaction in the directory.
@@ -136,13 +150,15 @@ fn named(catalog: &Catalog, name: &str) -> Result<(Record, i64), TenantError> {
     Ok((Record::clone(record), *revision))
 }
 
-fn last_deleted(catalog: &Catalog, name: &str) -> Option<(Record, i64)> {
+/// The deleted tenants with this name, in the order of their deletion.
+fn deleted(catalog: &Catalog, name: &str) -> Vec<(Record, i64)> {
     let deleted = catalog.records.values().filter_map(|(record, revision)| match record.state {
-        State::Deleted { since_ms, .. } if record.name == name => Some((since_ms, record, *revision)),
+        State::Deleted { since_ms, .. } if record.name == name => Some((since_ms, *revision, record)),
         State::Deleted { .. } | State::Serving | State::Restoring { .. } => None,
     });
-    let (_, record, revision) = deleted.max_by_key(|(since_ms, _, revision)| (*since_ms, *revision))?;
-    Some((Record::clone(record), revision))
+    let mut deleted: Vec<_> = deleted.collect();
+    deleted.sort_by_key(|(since_ms, revision, _)| (*since_ms, *revision));
+    deleted.into_iter().map(|(_, revision, record)| (Record::clone(record), revision)).collect()
 }
 
 impl Host {
@@ -191,7 +207,6 @@ impl Host {
             port: None,
             admits: BTreeSet::new(),
             limits: Limits::default(),
-            predecessors: Vec::new(),
             founders,
             is_restored: false,
         })
@@ -355,15 +370,38 @@ impl Host {
     /// already, only that time changes.
     ///
     /// # Errors
-    /// If there is none, or if the directory has no quorum.
-    pub async fn delete(&self, name: &str, keep: Duration) -> Result<Arc<Record>, TenantError> {
+    /// If there is none, if it is not clear which one is meant, or if the directory has no quorum.
+    pub async fn delete(&self, name: &str, keep: Duration, which: Which) -> Result<Arc<Record>, TenantError> {
         self.transact(|catalog, plan| {
-            let (record, revision) = named(catalog, name).or_else(|error| last_deleted(catalog, name).ok_or(error))?;
-            let record = Record { state: self.deleted(keep), ..record };
-            // It may have been created again meanwhile.
-            if !catalog.names.contains_key(name) {
-                plan.expect(&Key::Name(record.name.clone()), 0);
+            let (served, mut former, now) = (named(catalog, name).ok(), deleted(catalog, name), self.time_of_day_ms(Duration::ZERO));
+            let is_kept = former.iter().any(|(record, _)| record.expiry_ms() > Some(now));
+            let (served, former) = match which {
+                Which::Only if served.is_some() && is_kept => {
+                    return Err(TenantError::Invalid(format!(
+                        "a tenant that is served and a deleted one have the name {name:?}. Say whom you mean: --which deleted, \
+                         --which served or --which all"
+                    )));
+                }
+                Which::Latest | Which::Only if served.is_none() => (None, Vec::from_iter(former.pop())),
+                Which::Latest | Which::Only | Which::Served => (served, Vec::new()),
+                Which::Deleted => (None, former),
+                Which::All => (served, former),
+            };
+            let mut last = None;
+            for (record, revision) in former {
+                let State::Deleted { since_ms, .. } = record.state else { unreachable!("it was found among the deleted ones") };
+                let state = State::Deleted { since_ms, until_ms: self.time_of_day_ms(keep) };
+                plan.write(last.insert(Record { state, ..record }), revision);
             }
+            let Some((record, revision)) = served else {
+                // It may have been created again meanwhile.
+                if !catalog.names.contains_key(name) {
+                    plan.expect(&Key::Name(name.to_owned()), 0);
+                }
+                let missing = if which == Which::Deleted { TenantError::NotDeleted } else { TenantError::NotFound };
+                return last.map(Arc::new).ok_or_else(|| missing(name.to_owned()));
+            };
+            let record = Record { state: self.deleted(keep), ..record };
             plan.write(&record, revision);
             plan.delete(&Key::Name(record.name.clone()));
             // Whoever gets the name next must not inherit what it was allowed.
@@ -387,7 +425,7 @@ impl Host {
         check_name(new_name)?;
         self.transact(|catalog, plan| {
             let (record, revision) =
-                last_deleted(catalog, name).ok_or_else(|| TenantError::NotDeleted(name.to_owned()))?;
+                deleted(catalog, name).pop().ok_or_else(|| TenantError::NotDeleted(name.to_owned()))?;
             let record = Record { name: new_name.to_owned(), state: State::Serving, ..record };
             plan.claim_name(catalog, &record)?;
             plan.write(&record, revision);
@@ -423,12 +461,13 @@ impl Host {
     ) -> Result<Arc<Record>, TenantError> {
         let own = (self.site.identity.member_id, Some(self.site.identity.incarnation.0));
         let state = State::Restoring { until_ms: self.time_of_day_ms(RESTORE_TIMEOUT) };
-        let new = Record { state, is_restored: true, ..self.new_record(name, vec![own])? };
+        let mut new = Record { state, is_restored: true, ..self.new_record(name, vec![own])? };
+        let former = self.catalog().named(name).map(|(former, _)| former.id);
+        new.id = former.map_or(new.id, |former| successor(former, new.id));
         let (mut files, founders, (sender, unpacked)) =
             (self.site.files(new.id), Arc::new(new.founders()), oneshot::channel());
         // Clients must not meet revisions again that they have seen, as after a second restore of the same backup.
-        let former = self.catalog().named(name).map(|(former, _)| former.id).filter(|_| bump_revision > 0);
-        let seen = former.map_or(0, |id| self.replica(id).revision);
+        let seen = former.filter(|_| bump_revision > 0).map_or(0, |id| self.replica(id).revision);
         // This may take minutes, so it does not take one of the workers.
         (self.site.surroundings.aside)(Box::new(move || {
             let restored = SnapshotFile::open(&file, true, &mut |_| ()).and_then(|file| {
@@ -457,8 +496,6 @@ impl Host {
                 (Ok((former, revision)), Replace::Keeping(keep)) => {
                     (record.port, record.limits) = (former.port, former.limits);
                     record.admits.clone_from(&former.admits);
-                    let recent = &former.predecessors[former.predecessors.len().saturating_sub(PREDECESSORS_MAX - 1)..];
-                    record.predecessors = [recent, &[former.id]].concat();
                     plan.write(&Record { state: self.deleted(keep), port: None, ..former }, revision);
                     plan.put(&Key::Name(record.name.clone()), &record.id);
                     record.port.into_iter().for_each(|port| plan.put(&Key::Port(port), &record.id));

@@ -113,7 +113,7 @@ pub struct Figures {
     pub led: u64,
     /// for which it knows no leader,
     pub leaderless: u64,
-    /// whose replica here is missing, damaged or stopped,
+    /// whose replica here is missing, damaged or stopped, or whose port is closed,
     pub troubled: u64,
     /// that have the alarm NOSPACE,
     pub full: u64,
@@ -435,6 +435,16 @@ impl Host {
         self.slot(id).map(|slot| slot.shared().replica.clone()).unwrap_or_default()
     }
 
+    /// Sets [`Replica::port_trouble`].
+    pub fn note_port(&self, id: u64, trouble: Option<String>) {
+        self.slot(id).into_iter().for_each(|slot| slot.shared().replica.port_trouble.clone_from(&trouble));
+    }
+
+    /// Sets [`Replica::backup_trouble`].
+    pub fn note_backup(&self, id: u64, trouble: Option<String>) {
+        self.slot(id).into_iter().for_each(|slot| slot.shared().replica.backup_trouble.clone_from(&trouble));
+    }
+
     /// What this member has of the directory of tenants.
     #[must_use]
     pub fn directory_replica(&self) -> Replica {
@@ -463,7 +473,8 @@ impl Host {
                 figures.open += u64::from(replica.is_open);
                 figures.led += u64::from(replica.leader == Some(own));
                 figures.leaderless += u64::from(replica.leader.is_none());
-                figures.troubled += u64::from(replica.is_mending || replica.trouble.is_some());
+                figures.troubled +=
+                    u64::from(replica.is_mending || replica.trouble.is_some() || replica.port_trouble.is_some());
                 figures.moving += u64::from(!has_state || replica.configuration.voters != members.voters);
             }
         }

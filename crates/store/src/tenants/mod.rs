@@ -33,14 +33,14 @@ mod site;
 mod slot;
 mod tenancy;
 
-pub use admin::{Change, Port, Replace};
+pub use admin::{Change, Port, Replace, Which};
 pub use error::TenantError;
 pub(crate) use host::STARTED;
 pub use host::{Figures, Host, HostOptions, HostParts, Tenant};
 pub use machine::TenantMachine;
 pub use membership::Roster;
 pub(crate) use record::{Catalog, DIRECTORY, Key};
-pub use record::{Limits, NAME_BYTES_MAX, Record, State, check_name};
+pub use record::{Limits, NAME_BYTES_MAX, Record, State, check_name, lineage};
 pub use site::{MEMORY_BYTES_DEFAULT, Spawn, Template};
 pub use slot::Replica;
 pub use tenancy::Tenants;

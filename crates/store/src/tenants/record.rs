@@ -32,8 +32,6 @@ pub struct Record {
     pub admits: BTreeSet<String>,
     /// What it may use.
     pub limits: Limits,
-    /// The IDs of the tenants that it has replaced by restores, the last one last. Their backups are its own.
-    pub predecessors: Vec<u64>,
     /// The first members of its group, with their disks.
     pub(super) founders: Vec<(u64, Option<u64>)>,
     /// True if its first state is a snapshot, which only its one founder has.
@@ -86,6 +84,18 @@ impl Default for Limits {
             watches: 10_000,
         }
     }
+}
+
+/// What the ID of a tenant has in common with those of the tenants that it has replaced by restores. So their backups can be told
+/// from those of another customer with the same name, also when the cluster is lost.
+#[must_use]
+pub fn lineage(id: u64) -> u64 {
+    id >> 32
+}
+
+/// An ID with the lineage of `former`.
+pub(super) fn successor(former: u64, random: u64) -> u64 {
+    lineage(former) << 32 | random & u64::from(u32::MAX)
 }
 
 impl Record {

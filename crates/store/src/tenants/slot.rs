@@ -65,6 +65,10 @@ pub struct Replica {
     pub is_mending: bool,
     /// Why it cannot be served here, if that needs an operator.
     pub trouble: Option<String>,
+    /// Why this member cannot open its port.
+    pub port_trouble: Option<String>,
+    /// Why this member's last attempt to back it up has failed.
+    pub backup_trouble: Option<String>,
 }
 
 /// A store that is open, for its clients.

@@ -1,4 +1,4 @@
-//! Tenants that have reached their limits. Those that a member cannot serve are among its errors.
+//! Tenants that have reached their limits, or whose backups fail. Those that a member cannot serve are among its errors.
 
 use std::collections::BTreeSet;
 
@@ -11,12 +11,13 @@ const DELAYED: &str = "kontiki_tenant_delayed_requests_total";
 
 /// Checks the metrics of tenants, which name only the ten worst of each member.
 pub fn check(case: &Case<'_>, found: &mut Found) {
-    let (mut full, mut limited) = (BTreeSet::new(), BTreeSet::new());
+    let [mut full, mut limited, mut unsaved] = [(); 3].map(|()| BTreeSet::new());
     for visit in &case.cluster.visits {
         let Ok(observed) = &visit.metrics else { continue };
         let names =
             |metric| observed.after.samples(metric).filter_map(|(labels, _)| Some((labels, label(labels, "tenant")?)));
         full.extend(names("kontiki_tenant_full").map(|(_, name)| name));
+        unsaved.extend(names("kontiki_tenant_backup_failing").map(|(_, name)| name));
         limited.extend(names(DELAYED).filter(|(labels, _)| visit.rate(DELAYED, labels) > 0.0).map(|(_, name)| name));
     }
     let full_advice = "compact their history, delete keys, or give them more with `kontiki tenant set NAME --quota`. They take \
@@ -24,6 +25,7 @@ pub fn check(case: &Case<'_>, found: &mut Found) {
     let limited_advice = "find out why their clients ask for so much, or raise the limits with `kontiki tenant set`";
     for (id, names, what, advice) in [
         ("tenant-full", full, "have reached their quota, and take no writes", full_advice),
+        ("tenant-backup-failing", unsaved, "cannot be backed up", "`kontiki tenant show NAME` at its leader says why"),
         ("tenant-limited", limited, "have to wait because of their limits", limited_advice),
     ] {
         if !names.is_empty() {

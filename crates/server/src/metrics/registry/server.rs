@@ -276,6 +276,7 @@ pub(super) static OURS: &[MetricFamily] = &[
     same("kontiki_tenants_memory_budget_bytes", Gauge, &[], "The value of --tenant-memory."),
     same("kontiki_tenants_requests_total", Counter, &[], "Calls to all tenants."),
     same("kontiki_tenant_recent_requests", Gauge, &["tenant"], "Calls in ten seconds, of the ten busiest tenants."),
+    same("kontiki_tenant_backup_failing", Gauge, &["tenant"], "1 for up to ten tenants whose last backup has failed."),
     same("kontiki_tenant_full", Gauge, &["tenant"], "1 for up to ten tenants that have reached their quota."),
     same("kontiki_tenant_size_bytes", Gauge, &["tenant"], "Size of the data of the ten largest tenants."),
     same("kontiki_log_bytes", Gauge, &[], "Size of the log on disk in bytes."),
