@@ -196,7 +196,7 @@ const parts = {
     await page.getByRole('button', { name: 'Show more' }).click();
     assert.strictEqual(await page.locator('.tenants tbody tr').count(), 61);
     await page.getByLabel('Name contains').fill(' SMA');
-    await page.getByText('1 of 61 tenants').waitFor();
+    await page.getByText('1 found among 61 tenants').waitFor();
     await tenant(cluster, 'delete', 'small');
     await page.getByText('Deleted, kept until').waitFor();
     await cluster.end();

@@ -60,6 +60,10 @@ impl Address {
                 Ok(Address { place, secure })
             };
         }
+        // Other paths are ignored, as etcdctl does. With this one, the request would reach the default tenant.
+        if rest.contains("/tenants/") {
+            return Err("an endpoint has no path: leave it out, and name the tenant with --tenant NAME".into());
+        }
         let (host, port) = host_and_port(rest.split(['/', '?', '#']).next().unwrap_or_default())?;
         Ok(Address { place: Socket::Tcp(host, port), secure })
     }

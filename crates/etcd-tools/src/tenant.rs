@@ -20,6 +20,7 @@ use kontiki_store::tenants::{Change, Port};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 
+use crate::ctl::user::Source;
 use crate::runtime::runtime;
 use crate::tenants::upload::Restore;
 use crate::tenants::{Admin, show};
@@ -92,6 +93,14 @@ enum TenantCommand {
         #[arg(long = "as", value_name = "NAME", value_parser = name)]
         new_name: Option<String>,
     },
+    /// Give the user root of a tenant a new password, without the old one
+    Passwd {
+        /// The name of the tenant
+        #[arg(value_parser = name)]
+        name: String,
+        #[command(flatten)]
+        source: Source,
+    },
     /// Make a tenant of a snapshot or a backup, while the others are served
     Restore(Box<RestoreArgs>),
 }
@@ -115,7 +124,7 @@ struct ChangeFlags {
     #[arg(long, value_name = "SIZE", value_parser = size)]
     bytes_per_second: Option<u64>,
     /// The share of one core that its calls may take [default: 20]
-    #[arg(long, value_name = "N", value_parser = |text: &str| text.trim_end_matches('%').trim().parse::<u32>())]
+    #[arg(long, value_name = "N", value_parser = |text: &str| text.trim_end_matches('%').trim().parse::<u32>().map_err(|_| "expected a whole number, such as 50 for half a core"))]
     cpu_percent: Option<u32>,
     /// Watches at the same time [default: 10000]
     #[arg(long, value_name = "N")]
@@ -150,6 +159,8 @@ struct RestoreArgs {
     bump_revision: u64,
     #[command(flatten)]
     place: PlaceArgs,
+    #[command(flatten)]
+    change: ChangeFlags,
 }
 
 fn port(text: &str) -> Result<Port, String> {
@@ -219,7 +230,6 @@ fn carry_out(TenantArgs { mut settings, command }: TenantArgs) -> Result<(), Fai
                 return Err(Failure::error("a tenant with this name exists").advising(advice));
             }
             let tenant = ask(Method::POST, format!("/{name}/undelete"), json!({ "name": new_name }))?;
-            eprintln!("If other tenants had admitted it, give them --admit again");
             if tenant["port"].is_null() {
                 eprintln!(
                     "It has no port. If it had one, another tenant has taken that: see `kontiki tenant set --port`"
@@ -227,8 +237,19 @@ fn carry_out(TenantArgs { mut settings, command }: TenantArgs) -> Result<(), Fai
             }
             tenant
         }
-        TenantCommand::Restore(args) => restore(&runtime, &admin, &args)?,
+        TenantCommand::Passwd { name, source } => {
+            ask(Method::PUT, format!("/{name}/root"), json!({ "password": source.password("root")? }))?;
+            return print_text("Password updated\n");
+        }
+        TenantCommand::Restore(args) => match (restore(&runtime, &admin, &args)?, args.change.change()) {
+            (tenant, change) if change == Change::default() => tenant,
+            (_, change) => ask(Method::PATCH, format!("/{}", args.name), json!(change)).map_err(|failure| {
+                failure
+                    .advising(Some("The data is restored. Give it its settings with `kontiki tenant set`".to_owned()))
+            })?,
+        },
     };
+    show::warn_of_quota(&answer);
     if let Some(warning) = show::warning(&answer).filter(|_| is_new) {
         eprintln!("{warning}");
     }

@@ -38,7 +38,7 @@ mod snapshot_save;
 mod snapshot_show;
 pub mod status;
 mod txn;
-mod user;
+pub(crate) mod user;
 mod version;
 mod watch;
 mod watch_lines;

@@ -88,7 +88,7 @@ pub struct Source {
 }
 
 impl Source {
-    fn password(&self, name: &str) -> Result<String, Failure> {
+    pub(crate) fn password(&self, name: &str) -> Result<String, Failure> {
         if self.interactive { password::choose(name) } else { password::word_of_stdin() }
     }
 }

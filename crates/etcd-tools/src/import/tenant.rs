@@ -20,6 +20,7 @@ pub async fn run(args: &ImportArgs, name: &str) -> Result<(), Failure> {
     let file = temporary_file(&dir)?;
     download(&source, &file, &dir).await?;
     let tenant = admin.restore(name, &path_of(&file), &Restore::default()).await?;
+    show::warn_of_quota(&tenant);
     print_text(&match args.write_out {
         Form::Simple => show::whole(&tenant),
         Form::Json => format!("{tenant}\n"),

@@ -29,7 +29,9 @@ impl Admin {
         // With --listen-client-http-urls, HTTP has other ports than gRPC.
         for endpoint in first.into_iter().chain(context.settings.endpoints.clone()) {
             let version = context.http(&endpoint, Request::get("/version", context.settings.command_timeout)).await;
-            if version.is_ok_and(|response| response.status == 200) {
+            // A refusal of the certificate is an answer too, which the next request shows.
+            let is_refusal = |body: &str| serde_json::from_str::<Value>(body).is_ok_and(|it| it["message"].is_string());
+            if version.is_ok_and(|response| response.status == 200 || is_refusal(&response.body)) {
                 return Ok(Admin { context, endpoint });
             }
         }

@@ -55,7 +55,7 @@ pub fn table(tenants: &[Value]) -> Table {
 pub fn whole(tenant: &Value) -> String {
     let (name, limits) = (text(&tenant["name"]), &tenant["limits"]);
     let limit = |key: &str, show: fn(u64) -> String| match limits[key].as_u64() {
-        None => "the members' --quota-backend-bytes".to_owned(),
+        None => format!("the members' --quota-backend-bytes ({})", units::shown(number(&tenant["quota_bytes"]))),
         Some(0) => "no limit".to_owned(),
         Some(most) => show(most),
     };
@@ -105,6 +105,17 @@ fn access(tenant: &Value) -> String {
         );
     }
     out
+}
+
+/// Says so if a tenant has no room, as after a restore with the default quota.
+pub fn warn_of_quota(tenant: &Value) {
+    let (bytes, quota) = (number(&tenant["bytes"]), number(&tenant["quota_bytes"]));
+    if tenant["state"] == "serving" && quota > 0 && bytes >= quota - quota / 10 {
+        let (name, size, quota) = (text(&tenant["name"]), gotext::size(bytes), gotext::size(quota));
+        eprintln!(
+            "WARNING: the tenant has {size}, and takes no writes above its quota of {quota}. Raise that with `kontiki tenant set {name} --quota SIZE`"
+        );
+    }
 }
 
 /// What an operator should know about a new tenant.

@@ -40,6 +40,27 @@ async fn a_snapshot_becomes_a_tenant_with_its_history() {
     site.told("tenant undelete copy --as former");
     assert_eq!(site.get("former", "key"), "third");
 
+    // Undoing the restore keeps what the tenant was allowed.
+    site.told("tenant create events --admit copy");
+    for command in ["delete copy", "delete former"] {
+        site.told(&format!("tenant {command}"));
+    }
+    let admitted = || site.json("tenant show events")["admits"].to_string();
+    assert_eq!(admitted(), "[]");
+    site.told("tenant undelete former --as copy");
+    assert_eq!(admitted(), r#"["copy"]"#);
+
+    site.told(&format!("ctl --tenant copy put large {}", "x".repeat(100_000)));
+    save(&["--tenant=copy", "large.db"]);
+    let (status, out, error) =
+        run(site.cluster.directory(), &site.words("tenant restore tight --snapshot large.db --quota 64KiB"));
+    assert!(
+        status.success() && out.contains("64KiB") && error.contains("takes no writes above its quota"),
+        "{out}{error}"
+    );
+    let with_path = format!("{endpoint}/tenants/copy/etcd");
+    assert!(refused(site.cluster.directory(), &["ctl", &with_path, "del", "key"]).contains("--tenant"));
+
     // A tenant can also become a cluster of its own.
     told(site.cluster.directory(), &["snapshot", "restore", "copy.db", "--data-dir=alone"]);
     assert!(told(site.cluster.directory(), &["dump", "alone"]).contains("key"));

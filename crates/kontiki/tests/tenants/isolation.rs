@@ -208,12 +208,20 @@ async fn a_token_and_a_root_count_only_in_their_tenant() {
     let (token, key) = (signed_in["token"].as_str().unwrap().to_owned(), json!({ "key": "a2V5" }));
     let shop = Caller { token: token.clone(), ..shop };
     assert_eq!(shop.post(dir, "kv/range", key.clone()).await.0, 200);
+    let shop_root = shop.clone();
     assert_eq!(Caller { prefix: "/tenants/bank/etcd", ..shop }.post(dir, "kv/range", key).await.0, 401);
     assert_eq!(Caller { token, ..root }.http(dir, "DELETE", "/tenants/bank", "", &json!({})).await.0, 401);
 
     site.told("ctl user add clerk:secret");
     site.refuses("tenant list --user clerk:secret", "permission");
     assert!(site.told("tenant list --user root:secret").contains("bank"));
+
+    let (admin, password) =
+        (Caller { certificate: "root", token: String::new(), ..shop_root.clone() }, json!({ "password": "new" }));
+    assert_ne!(shop_root.http(dir, "PUT", "/tenants/bank/root", "", &password).await.0, 200);
+    assert_eq!(admin.http(dir, "PUT", "/tenants/bank/root", "", &password).await.0, 200);
+    site.told("ctl --tenant bank --user root:new get key");
+    site.refuses("ctl --tenant shop --user root:new get key", "password");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -20,7 +20,8 @@ import { size, whole } from "./format.js";
  * @property {number} revision
  * @property {number} bytes
  * @property {number} recent_requests
- * @property {{ quota_bytes: number | null }} limits
+ * @property {number} quota_bytes
+ * @property {number | null} port
  */
 
 const PAGE = 50;
@@ -47,8 +48,9 @@ const COLUMNS = [
   ["Name", (tenant) => tenant.name],
   ["State", condition, (tenant) => (problem(tenant) ? 2 : Number(tenant.state === "serving"))],
   ["Leader", (tenant) => tenant.leader ?? "–"],
+  ["Port", (tenant) => `${tenant.port ?? "–"}`],
   ["Revision", (tenant) => whole(tenant.revision), (tenant) => tenant.revision],
-  ["Size", ({ bytes, limits }) => size(bytes) + (limits.quota_bytes ? ` of ${size(limits.quota_bytes)}` : ""), (tenant) => tenant.bytes],
+  ["Size", ({ bytes, quota_bytes: quota }) => size(bytes) + (quota ? ` of ${size(quota)}` : ""), (tenant) => tenant.bytes],
   ["Calls in 10 s", (tenant) => whole(tenant.recent_requests), (tenant) => tenant.recent_requests],
 ];
 
@@ -98,7 +100,7 @@ export function createTenants({ cluster }) {
     if (isReversed) found.reverse();
     const deleted = all.filter((tenant) => tenant.state === "deleted").length;
     const total = count(all.length - deleted, "tenant") + (deleted ? ` and ${whole(deleted)} deleted` : "");
-    const amount = wanted ? `${whole(found.length)} of ${total}` : total;
+    const amount = wanted ? `${whole(found.length)} found among ${total}` : total;
     if (source) say(summary, all.length ? `${amount}, as ${source} sees them.` : "There are no tenants.");
     titles.forEach((title, place) => set(title, "aria-sort", place === order && (!!place !== isReversed ? "descending" : "ascending")));
     set(table, "hidden", !found.length);

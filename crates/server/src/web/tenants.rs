@@ -8,6 +8,7 @@ use std::time::Duration;
 use http::{Method, Request, Response, StatusCode, header};
 use kontiki_kv::Member;
 use kontiki_net::Body;
+use kontiki_store::ChangeAuth;
 use kontiki_store::tenants::{Change, Host, Record, Replace, State, TenantError, Which, check_name};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -31,6 +32,12 @@ const BODY_BYTES_MAX: usize = 64 << 10;
 #[serde(default, deny_unknown_fields)]
 struct Undeletion {
     name: Option<String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Login {
+    password: String,
 }
 
 /// The parameters in a query.
@@ -132,6 +139,13 @@ async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, S
             let Undeletion { name: new_name } = read(body).await?;
             (existing(name)?, existing(name)?.undelete(name, new_name.as_deref().unwrap_or(name)).await)
         }
+        (&Method::PUT, [name, "root"]) => {
+            let (Login { password }, host) = (read(body).await?, existing(name)?);
+            let tenant = host.visit(host.find(name).await.map_err(errors::tenant)?).await.map_err(errors::tenant)?;
+            let change = ChangeAuth::ChangePassword { name: "root".to_owned(), password };
+            tenant.store().change_auth(change).await.map_err(errors::store)?;
+            (host, Ok(tenant.record))
+        }
         (&Method::PUT, [name, "snapshot"]) => {
             let host = founded(name).await?;
             let replace = if query.replace { Replace::Keeping(query.keep()) } else { Replace::No };
@@ -190,6 +204,7 @@ fn show(host: &Host, record: &Record, members: &[Member]) -> Value {
         "port": record.port.and_then(|position| host.port_number(position)),
         "admits": record.admits,
         "limits": record.limits,
+        "quota_bytes": host.quota(record),
         "leader": members.iter().find(|member| Some(member.id) == replica.leader).map(|member| &member.name),
         "moving": !voters.eq(replica.configuration.voters.iter().map(|id| id.0)),
         "revision": replica.revision,

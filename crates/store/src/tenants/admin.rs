@@ -18,7 +18,7 @@ use tokio::sync::oneshot;
 use super::error::TenantError;
 use super::follower::UPLOAD;
 use super::host::Host;
-use super::record::{Catalog, Key, Limits, Record, State, check_name, successor};
+use super::record::{Catalog, Key, Limits, Record, State, check_name, lineage, successor};
 use crate::error::StoreError;
 use crate::snapshot_file::{SnapshotError, SnapshotFile};
 
@@ -206,6 +206,7 @@ impl Host {
             state: State::Serving,
             port: None,
             admits: BTreeSet::new(),
+            admitted_by: Vec::new(),
             limits: Limits::default(),
             founders,
             is_restored: false,
@@ -401,17 +402,17 @@ impl Host {
                 let missing = if which == Which::Deleted { TenantError::NotDeleted } else { TenantError::NotFound };
                 return last.map(Arc::new).ok_or_else(|| missing(name.to_owned()));
             };
-            let record = Record { state: self.deleted(keep), ..record };
-            plan.write(&record, revision);
+            let mut record = Record { state: self.deleted(keep), ..record };
             plan.delete(&Key::Name(record.name.clone()));
             // Whoever gets the name next must not inherit what it was allowed.
-            for (other, revision) in
-                catalog.records.values().filter(|(other, _)| other.admits.contains(name) && other.id != record.id)
-            {
+            let admits = |other: &Record| other.admits.contains(name) && other.name != name;
+            for (other, revision) in catalog.records.values().filter(|(other, _)| admits(other)) {
                 let mut other = Record::clone(other);
                 other.admits.remove(name);
                 plan.write(&other, *revision);
+                record.admitted_by.push(other.id);
             }
+            plan.write(&record, revision);
             Ok(Arc::new(record))
         })
         .await
@@ -426,8 +427,20 @@ impl Host {
         self.transact(|catalog, plan| {
             let (record, revision) =
                 deleted(catalog, name).pop().ok_or_else(|| TenantError::NotDeleted(name.to_owned()))?;
-            let record = Record { name: new_name.to_owned(), state: State::Serving, ..record };
+            let record = Record { name: new_name.to_owned(), state: State::Serving, admitted_by: Vec::new(), ..record };
             plan.claim_name(catalog, &record)?;
+            // The same customer has the same name again, also if a restore is undone, and so gets back what it was allowed.
+            let same =
+                deleted(catalog, new_name).into_iter().rfind(|(other, _)| lineage(other.id) == lineage(record.id));
+            let admitting = same.into_iter().flat_map(|(same, _)| same.admitted_by);
+            let admitting: BTreeSet<u64> = admitting.collect();
+            for (other, revision) in
+                catalog.records.values().filter(|(other, _)| admitting.contains(&other.id) && other.id != record.id)
+            {
+                let mut other = Record::clone(other);
+                other.admits.insert(record.name.clone());
+                plan.write(&other, *revision);
+            }
             plan.write(&record, revision);
             Ok(Arc::new(record))
         })

@@ -435,6 +435,12 @@ impl Host {
         self.slot(id).map(|slot| slot.shared().replica.clone()).unwrap_or_default()
     }
 
+    /// The quota of a tenant at this member. Zero means none.
+    #[must_use]
+    pub fn quota(&self, record: &Record) -> u64 {
+        record.limits.quota_bytes.unwrap_or(self.site.template.quota.max(0).cast_unsigned())
+    }
+
     /// Sets [`Replica::port_trouble`].
     pub fn note_port(&self, id: u64, trouble: Option<String>) {
         self.slot(id).into_iter().for_each(|slot| slot.shared().replica.port_trouble.clone_from(&trouble));

@@ -30,6 +30,9 @@ pub struct Record {
     pub port: Option<u16>,
     /// Other tenants whose certificates may use it.
     pub admits: BTreeSet<String>,
+    /// While it is deleted: the IDs of the tenants that admitted it until then.
+    #[serde(default)]
+    pub(super) admitted_by: Vec<u64>,
     /// What it may use.
     pub limits: Limits,
     /// The first members of its group, with their disks.
