@@ -46,6 +46,7 @@ mod auth;
 mod backups;
 mod bug;
 mod calls;
+mod catalog;
 mod current_reader;
 mod data_dir;
 mod digests;

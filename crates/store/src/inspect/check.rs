@@ -10,11 +10,11 @@ use kontiki_log::{Finding as LogFinding, Inspection, LogError, Recovered, Seen, 
 use kontiki_raft::{Configuration, GroupId, Index, Term};
 
 use super::{InspectError, StoppedMember, describe};
+use crate::catalog::DIRECTORY;
 use crate::data_dir::{FOREIGN_STATE, FOREIGN_STATE_ADVICE, Identity, is_foreign_state, log_identity};
 use crate::entry::GROUP;
 use crate::error::StartError;
 use crate::founding;
-use crate::tenants::DIRECTORY;
 
 /// Most unreadable entries that are reported one by one.
 const UNREADABLE_MAX: u64 = 20;

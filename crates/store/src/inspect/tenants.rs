@@ -9,10 +9,10 @@ use kontiki_log::{What, inspect};
 use kontiki_raft::GroupId;
 
 use super::{InspectError, StoppedMember};
+use crate::catalog::{Catalog, DIRECTORY, Key, STARTED};
 use crate::data_dir::Places;
 use crate::entry::Proposal;
 use crate::error::StartError;
-use crate::tenants::{Catalog, DIRECTORY, Key, STARTED};
 
 impl StoppedMember {
     /// The files of a tenant. The result does not hold the lock of the member.

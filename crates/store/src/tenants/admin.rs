@@ -15,10 +15,10 @@ use kontiki_world::before;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use super::error::TenantError;
+use super::error::{TenantError, check_name};
 use super::follower::UPLOAD;
 use super::host::Host;
-use super::record::{Catalog, Key, Limits, Record, State, check_name, lineage, successor};
+use crate::catalog::{Catalog, Key, Limits, Record, State, lineage, successor};
 use crate::error::StoreError;
 use crate::snapshot_file::{SnapshotError, SnapshotFile};
 

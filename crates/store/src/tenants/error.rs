@@ -1,5 +1,6 @@
 //! Why a tenant cannot be used or changed.
 
+use crate::catalog::NAME_BYTES_MAX;
 use crate::error::StoreError;
 use crate::snapshot_file::SnapshotError;
 
@@ -33,4 +34,23 @@ impl From<kontiki_kv::Failure> for TenantError {
     fn from(failure: kontiki_kv::Failure) -> TenantError {
         TenantError::Store(failure.into())
     }
+}
+
+/// Checks the name of a tenant. It must be a label of a host name.
+///
+/// # Errors
+/// If it is not.
+pub fn check_name(name: &str) -> Result<(), TenantError> {
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    let is_label = name.bytes().all(is_allowed) && !name.starts_with('-') && !name.ends_with('-');
+    if name == "default" {
+        return Err(TenantError::Invalid("\"default\" is the cluster's own store: choose another name".to_owned()));
+    }
+    if is_label && (1..=NAME_BYTES_MAX).contains(&name.len()) {
+        return Ok(());
+    }
+    Err(TenantError::Invalid(format!(
+        "{name:?} cannot be the name of a tenant: use up to {NAME_BYTES_MAX} lower-case letters, digits and hyphens, with no \
+         hyphen at either end"
+    )))
 }

@@ -14,9 +14,9 @@ use super::files::{Note, OpenError};
 use super::host::Host;
 use super::machine::TenantMachine;
 use super::membership::is_from_before_force;
-use super::record::{Catalog, Key};
 use super::site::Urgency;
 use super::slot::{Session, Slot};
+use crate::catalog::{Catalog, Key};
 use crate::link::lock;
 use crate::watch::{WatchCreate, WatchKind};
 

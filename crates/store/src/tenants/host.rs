@@ -18,11 +18,12 @@ use tokio::sync::watch;
 use super::error::TenantError;
 use super::machine::TenantMachine;
 use super::membership::{Roster, is_from_before_force};
-use super::record::{Catalog, DIRECTORY, Record, State};
 use super::site::{SharedEngine, Site, Spawn, Template};
 use super::slot::{Active, Replica, Session, Slot};
 use crate::auth;
 use crate::bug;
+use crate::catalog::STARTED;
+use crate::catalog::{Catalog, DIRECTORY, Record, State};
 use crate::data_dir::{Identity, StateDir, log_identity};
 use crate::error::{StartError, StoreError};
 use crate::link::lock;
@@ -30,9 +31,6 @@ use crate::mailbox::Request;
 use crate::store::{SpaceWaits, Store};
 use crate::surroundings::Surroundings;
 use crate::upkeep::Task;
-
-/// Beside the directory of the tenants. It exists once their log has something, which the member must then never forget.
-pub(crate) const STARTED: &str = "tenants-started";
 
 /// What the tenants of a member need.
 pub struct HostOptions {

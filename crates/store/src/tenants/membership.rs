@@ -14,8 +14,8 @@ use kontiki_world::before;
 
 use super::error::TenantError;
 use super::host::Host;
-use super::record::Key;
 use super::slot::Slot;
+use crate::catalog::Key;
 use crate::data_dir::Identity;
 use crate::link::lock;
 use crate::mailbox::Request;

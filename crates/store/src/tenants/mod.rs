@@ -15,7 +15,7 @@
 //! | `slot` | what that state machine shares with its clients |
 //! | `site` | what all slots share |
 //! | `files` | the directory of one tenant |
-//! | `record` | what the directory says about a tenant |
+//! | `leaders` | spreads the leaderships over the members |
 //!
 //! This module is internal to the program `kontiki`: its items can change in any version.
 
@@ -28,19 +28,16 @@ mod housekeeping;
 mod leaders;
 mod machine;
 mod membership;
-mod record;
 mod site;
 mod slot;
 mod tenancy;
 
+pub use crate::catalog::{Limits, NAME_BYTES_MAX, Record, State, lineage};
 pub use admin::{Change, Port, Replace, Which};
-pub use error::TenantError;
-pub(crate) use host::STARTED;
+pub use error::{TenantError, check_name};
 pub use host::{Figures, Host, HostOptions, HostParts, Tenant};
 pub use machine::TenantMachine;
 pub use membership::Roster;
-pub(crate) use record::{Catalog, DIRECTORY, Key};
-pub use record::{Limits, NAME_BYTES_MAX, Record, State, check_name, lineage};
 pub use site::{MEMORY_BYTES_DEFAULT, Spawn, Template};
 pub use slot::Replica;
 pub use tenancy::Tenants;

@@ -16,8 +16,8 @@ use tokio::sync::{Notify, watch};
 
 use super::error::TenantError;
 use super::files::{Files, OpenError};
-use super::record::{DIRECTORY, Limits, Record};
 use super::site::Site;
+use crate::catalog::{DIRECTORY, Limits, Record};
 use crate::data_dir::{HistoryId, HistoryName, Identity};
 use crate::error::StoreError;
 use crate::link::{Link, lock};

@@ -11,12 +11,12 @@ use std::time::Duration;
 use kontiki_engine::{Committed, MachineError, Progress, StateMachine};
 
 use super::{Condition, Open, Opening, TenantMachine};
+use crate::catalog::DIRECTORY;
 use crate::link::lock;
 use crate::machine::receiving::Receiving;
 use crate::mailbox::Request;
 use crate::options::AutoCompaction;
 use crate::tenants::files::{Note, OpenError};
-use crate::tenants::record::DIRECTORY;
 use crate::tenants::site::Urgency;
 use crate::tenants::slot::{Active, Opened, Session, Slot};
 

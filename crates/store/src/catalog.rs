@@ -8,10 +8,10 @@ use bytes::Bytes;
 use kontiki_raft::{Attributes, Configuration, Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
 
-use super::error::TenantError;
-
 /// The group of the directory.
 pub(crate) const DIRECTORY: u64 = 2;
+/// Beside the directory of the tenants. It exists once their log has something, which the member must then never forget.
+pub(crate) const STARTED: &str = "tenants-started";
 /// The longest name. With its prefix it still fits into the common name of a certificate.
 pub const NAME_BYTES_MAX: usize = 48;
 
@@ -32,13 +32,13 @@ pub struct Record {
     pub admits: BTreeSet<String>,
     /// While it is deleted: the IDs of the tenants that admitted it until then.
     #[serde(default)]
-    pub(super) admitted_by: Vec<u64>,
+    pub(crate) admitted_by: Vec<u64>,
     /// What it may use.
     pub limits: Limits,
     /// The first members of its group, with their disks.
-    pub(super) founders: Vec<(u64, Option<u64>)>,
+    pub(crate) founders: Vec<(u64, Option<u64>)>,
     /// True if its first state is a snapshot, which only its one founder has.
-    pub(super) is_restored: bool,
+    pub(crate) is_restored: bool,
 }
 
 /// Whether a tenant is served. Times are in milliseconds since 1970.
@@ -97,12 +97,12 @@ pub fn lineage(id: u64) -> u64 {
 }
 
 /// An ID with the lineage of `former`.
-pub(super) fn successor(former: u64, random: u64) -> u64 {
+pub(crate) fn successor(former: u64, random: u64) -> u64 {
     lineage(former) << 32 | random & u64::from(u32::MAX)
 }
 
 impl Record {
-    pub(super) fn founders(&self) -> Configuration {
+    pub(crate) fn founders(&self) -> Configuration {
         let mut founders = Configuration::of(self.founders.iter().map(|(id, _)| NodeId(*id)));
         for (id, disk) in &self.founders {
             founders.set_attributes(
@@ -114,31 +114,12 @@ impl Record {
     }
 
     /// When its data is removed, unless it is served.
-    pub(super) fn expiry_ms(&self) -> Option<u64> {
+    pub(crate) fn expiry_ms(&self) -> Option<u64> {
         match self.state {
             State::Serving => None,
             State::Restoring { until_ms } | State::Deleted { until_ms, .. } => Some(until_ms),
         }
     }
-}
-
-/// Checks the name of a tenant. It must be a label of a host name.
-///
-/// # Errors
-/// If it is not.
-pub fn check_name(name: &str) -> Result<(), TenantError> {
-    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    let is_label = name.bytes().all(is_allowed) && !name.starts_with('-') && !name.ends_with('-');
-    if name == "default" {
-        return Err(TenantError::Invalid("\"default\" is the cluster's own store: choose another name".to_owned()));
-    }
-    if is_label && (1..=NAME_BYTES_MAX).contains(&name.len()) {
-        return Ok(());
-    }
-    Err(TenantError::Invalid(format!(
-        "{name:?} cannot be the name of a tenant: use up to {NAME_BYTES_MAX} lower-case letters, digits and hyphens, with no \
-         hyphen at either end"
-    )))
 }
 
 /// A key of the directory.
