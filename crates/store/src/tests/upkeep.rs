@@ -98,18 +98,18 @@ async fn the_alarm_stays_until_a_tenth_of_the_quota_is_free() {
         cluster.run(store.propose(put(&n.to_string(), &value))).await.unwrap();
     }
     cluster.pass(Duration::from_secs(2)).await;
-    let in_use = i64::try_from(store.reader().size().1).unwrap();
+    let taken = i64::try_from(store.reader().size().0).unwrap();
     drop(store);
     cluster.kill(1);
     for (percent, lowers) in [(93, false), (87, true)] {
-        let quota = in_use * 100 / percent;
+        let quota = taken * 100 / percent;
         let upkeep = Upkeep { clears_no_space: true, ..Upkeep::default() };
         cluster.start(1, Options { upkeep, quota_bytes: quota, ..options(1, 1) }).unwrap();
         let store = cluster.store(1);
         let raise = Command::Alarm { raise: true, member: 1, alarm: Alarm::NoSpace };
         cluster.run(store.propose(raise)).await.unwrap();
         cluster.pass(Duration::from_secs(6)).await;
-        let (size, alarms) = (store.reader().size().1, store.reader().alarms().unwrap());
+        let (size, alarms) = (store.reader().size().0, store.reader().alarms().unwrap());
         assert_eq!(alarms.is_empty(), lowers, "{size} of {quota}");
         drop(store);
         cluster.kill(1);
