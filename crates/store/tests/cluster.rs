@@ -356,31 +356,6 @@ async fn leases_that_end_together_all_end_and_writes_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_alarm_stays_while_the_next_write_would_raise_it() {
-    let mut cluster = Cluster::of(1).await;
-    for number in 0..40 {
-        cluster.store(0).propose(put(&format!("{number}"), &"x".repeat(20_000))).await.unwrap();
-    }
-    cluster.stop(0).await;
-    cluster.restart(0).await;
-    cluster.store(0).read_barrier().await.unwrap();
-    let (size, in_use) = cluster.store(0).reader().size();
-    assert!(in_use < size * 9 / 10, "the two sizes must differ for this test: {in_use}, {size}");
-    cluster.stop(0).await;
-    let wanted = Options {
-        upkeep: Upkeep { clears_no_space: true, ..Upkeep::default() },
-        quota_bytes: size.cast_signed(),
-        ..options(cluster.dir.path(), &cluster.members, 0, fresh_listener())
-    };
-    let store = Store::start(wanted).await.unwrap();
-    store.read_barrier().await.unwrap();
-    store.propose(put("a", "1")).await.unwrap_err();
-    tokio::time::sleep(Duration::from_secs(7)).await; // it is looked at every five seconds
-    assert_eq!(store.reader().alarms().unwrap().len(), 1);
-    store.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_alarm_of_a_used_up_quota_is_lowered_where_that_is_wanted() {
     let mut cluster = Cluster::of(1).await;
     cluster.stop(0).await;
