@@ -3,8 +3,9 @@
 
     .ci/instructions.py PROGRAM [--write]
 
-PROGRAM is the README's build, target/release/kontiki. The counts are valgrind's, so they hardly depend on how busy the machine is.
-They are compared with instructions.json beside this script, which --write replaces. Do that in the commit that changes them on
+PROGRAM is the README's build, target/release/kontiki. The counts are valgrind's. They include the timers that fire during an
+operation, which on a busy machine adds some percent to a put: run nothing else meanwhile.
+The counts are compared with instructions.json beside this script, which --write replaces. Do that in the commit that changes them on
 purpose, or that changes the compiler, and say why.
 """
 import argparse
@@ -25,6 +26,8 @@ RECORDED = Path(__file__).with_suffix(".json")
 GROWTH_MAX = 1.03
 # Timers, checkpoints and threads that wait only ever add instructions, so the least of some rounds is the operation's own count.
 ROUNDS = 12
+# A put that waits for a slow disk meets more timers, up to 4 % in its best round.
+MEMORY = "/dev/shm"
 OPERATIONS = 200
 LOADS = {"get": ["get"], "list": ["range", "--limit=100"], "put": ["put"]}
 ENVIRONMENT = {
@@ -107,7 +110,7 @@ def main() -> None:
     parser.add_argument("program", type=Path)
     parser.add_argument("--write", action="store_true", help="record the counts instead of comparing them")
     options = parser.parse_args()
-    with tempfile.TemporaryDirectory() as directory:
+    with tempfile.TemporaryDirectory(dir=MEMORY if os.access(MEMORY, os.W_OK) else None) as directory:
         counts = count(str(options.program.resolve()), Path(directory))
     build = f"{' '.join(run('rustc', '--version').split()[:2])} on {platform.machine()}"
     if options.write:
