@@ -19,6 +19,7 @@ use tonic::Status;
 use super::responses::json as json_response;
 use super::{gateway, gateway_error, health};
 use crate::access;
+use crate::arrival::CommonName;
 use crate::errors;
 use crate::shared::Server;
 use crate::shared::tenant::{name_urls, port_urls};
@@ -92,7 +93,8 @@ pub(super) async fn serve(server: &Arc<Server>, request: Request<Body>) -> Respo
 }
 
 async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, Status> {
-    // A browser sends its certificate with the requests of any page. It lets no foreign page read the response to these.
+    // A browser sends its certificate with the requests of any page. A foreign page cannot read a response that needed one, and
+    // the console must list the tenants of other members.
     if request.method() != Method::GET && request.headers().contains_key(header::ORIGIN) {
         return Err(Status::permission_denied("web pages may not change tenants"));
     }
@@ -116,19 +118,7 @@ async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, S
     };
     let (host, record) = match (&head.method, &path[..]) {
         (&Method::GET, []) => return list(server, host.as_deref()).await,
-        (&Method::GET, [name]) => {
-            let host = existing(name)?;
-            host.catch_up().await.map_err(errors::tenant)?;
-            let found = host.find(name).await;
-            let is_deleted =
-                |record: &Arc<Record>| record.name == *name && matches!(record.state, State::Deleted { .. });
-            if matches!(found, Err(TenantError::NotFound(_))) && host.records().iter().any(is_deleted) {
-                return Err(Status::not_found(format!(
-                    "the tenant {name:?} is deleted: `kontiki tenant undelete {name}` brings it back"
-                )));
-            }
-            (host, found)
-        }
+        (&Method::GET, [name]) => (existing(name)?, Ok(find(&*existing(name)?, name).await?)),
         (&Method::PUT, [name]) => {
             let (change, host) = (read::<Change>(body).await?, founded(name).await?);
             (Arc::clone(&host), host.create(name, &change).await)
@@ -139,13 +129,7 @@ async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, S
             let Undeletion { name: new_name } = read(body).await?;
             (existing(name)?, existing(name)?.undelete(name, new_name.as_deref().unwrap_or(name)).await)
         }
-        (&Method::PUT, [name, "root"]) => {
-            let (Login { password }, host) = (read(body).await?, existing(name)?);
-            let tenant = host.visit(host.find(name).await.map_err(errors::tenant)?).await.map_err(errors::tenant)?;
-            let change = ChangeAuth::ChangePassword { name: "root".to_owned(), password };
-            tenant.store().change_auth(change).await.map_err(errors::store)?;
-            (host, Ok(tenant.record))
-        }
+        (&Method::PUT, [name, "root"]) => (existing(name)?, Ok(set_root(&existing(name)?, name, body).await?)),
         (&Method::PUT, [name, "snapshot"]) => {
             let host = founded(name).await?;
             let replace = if query.replace { Replace::Keeping(query.keep()) } else { Replace::No };
@@ -155,20 +139,32 @@ async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, S
         }
         (method, _) => return Err(Status::not_found(format!("there is no request {method} {}", head.uri.path()))),
     };
-    let (record, members) = (record.map_err(errors::tenant)?, server.store.members());
+    let record = record.map_err(errors::tenant)?;
     if head.method != Method::GET {
-        tracing::info!(
-            tenant = record.name,
-            request = format!("{} {}", head.method, head.uri.path()),
-            "changed a tenant"
-        );
+        let request = format!("{} {}", head.method, head.uri.path());
+        tracing::info!(tenant = record.name, request, "changed a tenant");
     }
-    let mut shown = show(&host, &record, &members);
-    shown["endpoints"] = endpoints(&host, &record, &members);
-    shown["certificate"] = format!("{CERTIFICATE_PREFIX}{}", record.name).into();
-    shown["default_has_auth"] = server.store.auth_enabled().into();
-    shown["certificates_checked"] = head.extensions.get::<crate::arrival::CommonName>().is_some().into();
-    Ok(shown)
+    Ok(show_with_access(server, &host, &record, head.extensions.get::<CommonName>().is_some()))
+}
+
+async fn find(host: &Host, name: &str) -> Result<Arc<Record>, Status> {
+    host.catch_up().await.map_err(errors::tenant)?;
+    let is_deleted = |record: &Arc<Record>| record.name == name && matches!(record.state, State::Deleted { .. });
+    match host.find(name).await {
+        Err(TenantError::NotFound(_)) if host.records().iter().any(is_deleted) => Err(Status::not_found(format!(
+            "the tenant {name:?} is deleted: `kontiki tenant undelete {name}` brings it back"
+        ))),
+        found => found.map_err(errors::tenant),
+    }
+}
+
+/// Gives a tenant's root the password in the body.
+async fn set_root(host: &Arc<Host>, name: &str, body: Body) -> Result<Arc<Record>, Status> {
+    let Login { password } = read(body).await?;
+    let tenant = host.visit(host.find(name).await.map_err(errors::tenant)?).await.map_err(errors::tenant)?;
+    let change = ChangeAuth::ChangePassword { name: "root".to_owned(), password };
+    tenant.store().change_auth(change).await.map_err(errors::store)?;
+    Ok(tenant.record)
 }
 
 /// An empty body counts as an empty object.
@@ -216,6 +212,17 @@ fn show(host: &Host, record: &Record, members: &[Member]) -> Value {
         "backup_trouble": replica.backup_trouble,
         "trouble": replica.trouble.or(replica.port_trouble).or_else(|| replica.is_mending.then(|| "its replica is being repaired".to_owned())),
     })
+}
+
+/// A tenant, and how its clients reach it.
+fn show_with_access(server: &Server, host: &Host, record: &Record, certificates_checked: bool) -> Value {
+    let members = server.store.members();
+    let mut shown = show(host, record, &members);
+    shown["endpoints"] = endpoints(host, record, &members);
+    shown["certificate"] = format!("{CERTIFICATE_PREFIX}{}", record.name).into();
+    shown["default_has_auth"] = server.store.auth_enabled().into();
+    shown["certificates_checked"] = certificates_checked.into();
+    shown
 }
 
 fn endpoints(host: &Host, record: &Record, members: &[Member]) -> Value {

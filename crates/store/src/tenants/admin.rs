@@ -82,6 +82,27 @@ pub enum Which {
     All,
 }
 
+/// A record, with the revision of its last change.
+type Found = (Record, i64);
+
+impl Which {
+    /// The served tenant and the deleted ones that are meant.
+    fn choose(self, catalog: &Catalog, name: &str, now_ms: u64) -> Result<(Option<Found>, Vec<Found>), TenantError> {
+        let (served, mut former) = (named(catalog, name).ok(), deleted(catalog, name));
+        let is_kept = former.iter().any(|(record, _)| record.expiry_ms() > Some(now_ms));
+        match self {
+            Which::Only if served.is_some() && is_kept => Err(TenantError::Invalid(format!(
+                "a tenant that is served and a deleted one have the name {name:?}. Say whom you mean: --which deleted, \
+                 --which served or --which all"
+            ))),
+            Which::Latest | Which::Only if served.is_none() => Ok((None, Vec::from_iter(former.pop()))),
+            Which::Latest | Which::Only | Which::Served => Ok((served, Vec::new())),
+            Which::Deleted => Ok((None, former)),
+            Which::All => Ok((served, former)),
+        }
+    }
+}
+
 /// A transaction in the directory.
 #[derive(Default)]
 struct Plan(TxnRequest);
@@ -122,6 +143,19 @@ impl Plan {
         self.put(&Key::Name(record.name.clone()), &record.id);
         Ok(())
     }
+
+    /// Whoever gets a name next must not inherit what it was allowed. Returns the tenants that admitted it.
+    fn end_admissions(&mut self, catalog: &Catalog, name: &str) -> Vec<u64> {
+        let admitting = catalog.records.values().filter(|(other, _)| other.admits.contains(name) && other.name != name);
+        let mut ids = Vec::new();
+        for (other, revision) in admitting {
+            let mut other = Record::clone(other);
+            other.admits.remove(name);
+            self.write(&other, *revision);
+            ids.push(other.id);
+        }
+        ids
+    }
 }
 
 /// Removes a tenant that is still being restored when this is dropped, as after Ctrl-C. If that fails, it expires later.
@@ -145,13 +179,13 @@ impl Drop for Unfinished {
     }
 }
 
-fn named(catalog: &Catalog, name: &str) -> Result<(Record, i64), TenantError> {
+fn named(catalog: &Catalog, name: &str) -> Result<Found, TenantError> {
     let (record, revision) = catalog.named(name).ok_or_else(|| TenantError::NotFound(name.to_owned()))?;
     Ok((Record::clone(record), *revision))
 }
 
 /// The deleted tenants with this name, in the order of their deletion.
-fn deleted(catalog: &Catalog, name: &str) -> Vec<(Record, i64)> {
+fn deleted(catalog: &Catalog, name: &str) -> Vec<Found> {
     let deleted = catalog.records.values().filter_map(|(record, revision)| match record.state {
         State::Deleted { since_ms, .. } if record.name == name => Some((since_ms, *revision, record)),
         State::Deleted { .. } | State::Serving | State::Restoring { .. } => None,
@@ -374,23 +408,12 @@ impl Host {
     /// If there is none, if it is not clear which one is meant, or if the directory has no quorum.
     pub async fn delete(&self, name: &str, keep: Duration, which: Which) -> Result<Arc<Record>, TenantError> {
         self.transact(|catalog, plan| {
-            let (served, mut former, now) = (named(catalog, name).ok(), deleted(catalog, name), self.time_of_day_ms(Duration::ZERO));
-            let is_kept = former.iter().any(|(record, _)| record.expiry_ms() > Some(now));
-            let (served, former) = match which {
-                Which::Only if served.is_some() && is_kept => {
-                    return Err(TenantError::Invalid(format!(
-                        "a tenant that is served and a deleted one have the name {name:?}. Say whom you mean: --which deleted, \
-                         --which served or --which all"
-                    )));
-                }
-                Which::Latest | Which::Only if served.is_none() => (None, Vec::from_iter(former.pop())),
-                Which::Latest | Which::Only | Which::Served => (served, Vec::new()),
-                Which::Deleted => (None, former),
-                Which::All => (served, former),
-            };
+            let (served, former) = which.choose(catalog, name, self.time_of_day_ms(Duration::ZERO))?;
             let mut last = None;
             for (record, revision) in former {
-                let State::Deleted { since_ms, .. } = record.state else { unreachable!("it was found among the deleted ones") };
+                let State::Deleted { since_ms, .. } = record.state else {
+                    unreachable!("it was found among the deleted ones")
+                };
                 let state = State::Deleted { since_ms, until_ms: self.time_of_day_ms(keep) };
                 plan.write(last.insert(Record { state, ..record }), revision);
             }
@@ -404,14 +427,7 @@ impl Host {
             };
             let mut record = Record { state: self.deleted(keep), ..record };
             plan.delete(&Key::Name(record.name.clone()));
-            // Whoever gets the name next must not inherit what it was allowed.
-            let admits = |other: &Record| other.admits.contains(name) && other.name != name;
-            for (other, revision) in catalog.records.values().filter(|(other, _)| admits(other)) {
-                let mut other = Record::clone(other);
-                other.admits.remove(name);
-                plan.write(&other, *revision);
-                record.admitted_by.push(other.id);
-            }
+            record.admitted_by.extend(plan.end_admissions(catalog, name));
             plan.write(&record, revision);
             Ok(Arc::new(record))
         })
