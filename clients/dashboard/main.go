@@ -11,6 +11,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -57,7 +58,14 @@ func check(mixin, directory string) error {
 	if err := ask(endpoints, "etcd", panels, rules, nil); err != nil {
 		return fmt.Errorf("etcd's own: %w", err)
 	}
-	if err := ask(endpoints, ownJob, own.panelsOfAnyCluster(), own.expressions(), own); err != nil {
+	ownPanels, tenantPanels := split(own.panelsOfAnyCluster())
+	ownRules, tenantRules := split(own.expressions())
+	if err = ask(endpoints, ownJob, ownPanels, ownRules, own); err == nil {
+		err = askWithTenant(endpoints, tenantPanels, tenantRules, own)
+	}
+	if errors.Is(err, errNotKontiki) {
+		fmt.Println("dashboard:", err)
+	} else if err != nil {
 		return fmt.Errorf("%s: %w", directory, err)
 	}
 	fmt.Printf("dashboard: %d expressions of panels have answers, %d rules find their series and are silent\n",
@@ -133,6 +141,8 @@ func collect(value any) []string {
 	return sorted
 }
 
+var errNotKontiki = errors.New("these are not members of Kontiki, so that its own dashboard is not evaluated")
+
 // ask evaluates expressions over a cluster's metrics, and over what the recording rules of own make of them, if there are any.
 func ask(endpoints []string, job string, panels, rules []string, own *own) error {
 	now := time.Now()
@@ -146,8 +156,7 @@ func ask(endpoints []string, job string, panels, rules []string, own *own) error
 	}
 	if own != nil {
 		if len(kept.find([]*labels.Matcher{labels.MustNewMatcher(labels.MatchEqual, labels.MetricName, "kontiki_disk_full")})) == 0 {
-			fmt.Println("dashboard: these are not members of Kontiki, so that its own dashboard is not evaluated")
-			return nil
+			return errNotKontiki
 		}
 		if err := own.record(&kept, now, now); err != nil {
 			return err
@@ -163,7 +172,7 @@ func ask(endpoints []string, job string, panels, rules []string, own *own) error
 			wrong = append(wrong, fmt.Sprintf("fires: %s: %v", expression, result))
 		case !isRule && len(result) == 0:
 			wrong = append(wrong, "no answer: "+expression)
-		case isRule && !strings.Contains(expression, "kontiki_tenant"): // this cluster has none
+		case isRule:
 			wrong = append(wrong, kept.missing(expression)...)
 		}
 	}
@@ -228,10 +237,12 @@ func (h *history) missing(expression string) []string {
 	return found
 }
 
-// unseen are metrics that etcd itself shows only once something has happened, or if asked for.
+// unseen are metrics that are shown only once something has happened, or if asked for.
 var unseen = map[string]bool{
 	"etcd_network_peer_sent_failures_total": true, // a message to a member could not be sent
 	"grpc_server_handling_seconds_bucket":   true, // --metrics=extensive
+	"kontiki_tenant_full":                   true,
+	"kontiki_tenant_backup_failing":         true,
 }
 
 func metric(from model.Metric, instance, job string) labels.Labels {

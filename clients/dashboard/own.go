@@ -60,13 +60,13 @@ func read(directory string) (*own, error) {
 	return found, nil
 }
 
-// panelsOfAnyCluster leaves out what a healthy cluster may not have: a growth over hours, backups, tenants, and metrics that must be asked for.
+// panelsOfAnyCluster leaves out what a healthy cluster may not have: a growth over hours, backups, and metrics that must be asked for.
 func (o *own) panelsOfAnyCluster() []string {
 	var found []string
 	for _, expressions := range o.panels {
 		for _, expression := range expressions {
 			if !strings.Contains(expression, "deriv(") && !strings.Contains(expression, "grpc_server_handling_seconds") &&
-				!strings.Contains(expression, "kontiki_backup_") && !strings.Contains(expression, "kontiki_tenant") {
+				!strings.Contains(expression, "kontiki_backup_") {
 				found = append(found, expression)
 			}
 		}

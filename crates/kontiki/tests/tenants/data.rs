@@ -92,6 +92,8 @@ async fn scheduled_backups_restore_one_tenant() {
     site.told("tenant create blocked");
     let findings = || run(site.cluster.directory(), &site.words("doctor --scan-time=0")).1;
     until("the doctor names the tenant", || findings().contains("cannot be backed up: blocked"));
+    let failing = (0..3).map(|at| site.metric(at, r#"kontiki_tenant_backup_failing{tenant="blocked"}"#));
+    assert!(futures_util::future::join_all(failing).await.contains(&Some(1.0)));
     let saved =
         run(site.cluster.directory(), &["snapshot", "save", "--endpoints", &site.cluster.client_url(0), "default.db"]);
     assert!(saved.2.contains("only the default tenant"), "{saved:?}");

@@ -173,6 +173,7 @@ async fn limits_hold_for_their_tenant_alone() {
     until("the operator sees it", || site.told("tenant list").contains("full"));
     let (_, findings, _) = run(site.cluster.directory(), &site.words("doctor --scan-time=0"));
     assert!(findings.contains("take no writes: small"), "{findings}");
+    assert_eq!(site.metric(0, r#"kontiki_tenant_full{tenant="small"}"#).await, Some(1.0));
     assert!(site.told("ctl --tenant small alarm list").contains("NOSPACE"));
     assert_eq!(site.told("ctl --tenant other alarm list") + &site.told("ctl alarm list"), "");
     put(&other, "key", "value").await.unwrap();
