@@ -169,6 +169,10 @@ impl Settings {
         if values.is_empty() && resembles_backup_key(name) {
             return Err(format!("{origin}: {EMPTY_BACKUP_KEY}"));
         }
+        // A template whose variable has no value must not turn a protection off.
+        if values.is_empty() && name != FILE && (name.ends_with("-file") || name.ends_with("-allowed-cn")) {
+            return Err(format!("{origin}: it is empty: give its value, or leave the setting out to do without it"));
+        }
         if values.len() > 1 && !is_list {
             return Err(format!("{origin}: expected a single value"));
         }
@@ -227,6 +231,7 @@ mod tests {
             flag("data-dir"),
             flag("zone"),
             flag("backup-age-key-file"),
+            flag("trusted-ca-file"),
             flag("join").value_delimiter(',').action(ArgAction::Append),
             flag("count").value_parser(clap::value_parser!(u8)),
             flag("quiet").action(ArgAction::SetTrue),
@@ -285,6 +290,7 @@ mod tests {
             (b"zone: [a, b]", "f, line 1: zone: expected a single value"),
             (b"zone:a", "--config-file f: must be a map"),
             (b"backup-age-key-file:", "f, line 1: backup-age-key-file: it is empty"),
+            (b"trusted-ca-file: ''", "f, line 1: trusted-ca-file: it is empty"),
             (b"backup-age-identity: a", "f, line 1: backup-age-identity: it is unknown"),
             (b"zone: K\xf6ln", "f, line 1: zone is neither UTF-8 nor UTF-16"),
             (
