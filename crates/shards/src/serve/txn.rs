@@ -70,7 +70,9 @@ impl Core {
         match read {
             Read::Get { keys, .. } => self.check_keys(context, keys)?,
             Read::History(key) => self.check_keys(context, [key])?,
-            Read::Scan { .. } | Read::Locks { .. } => self.check_keys(context, [])?,
+            Read::Scan { .. } => self.check_keys(context, [])?,
+            // Garbage collection asks every range for these. As load, they would keep all from being merged.
+            Read::Locks { .. } => {}
         }
         match read_keys(read) {
             // The latest value is not promised to stay the same, so later commits need not come after this read.

@@ -22,7 +22,7 @@ const RANGES_MAX: usize = 4;
 const BOUNDS_MAX: usize = 256;
 /// A range counts as idle after so many rounds without a request.
 const IDLE_ROUNDS: u32 = 3;
-/// A range is searched for expired values at most once in so many rounds.
+/// A range is searched for expired values, a bound or freed space at most once in so many rounds.
 const EXPIRY_ROUNDS: u32 = 30;
 
 /// What a range needs, the most urgent first.
@@ -90,10 +90,17 @@ fn need(core: &Core, replica: &Replica, period: Duration, searched: &mut BTreeMa
         searched.insert(replica.id, now);
     }
     // Until it is measured, a value that replaces another one counts in addition. That must not fill a keyspace.
-    let is_tight = core.quota_of(span).is_some_and(|(bytes, quota)| {
+    let quota = core.quota_of(span);
+    let is_tight = quota.is_some_and(|(bytes, quota)| {
         bytes > quota / 4 * 3 && usage.changed() > usage.measured / if bytes > quota { 1_024 } else { 16 }
     });
     if has_expired || is_large || is_tight || is_uncertain(usage, settings.range_bytes, is_idle) {
+        return Some(Need::Measurement);
+    }
+    // A deletion counts only with its key. So the least change may be the one that ends the refusals.
+    let is_full = quota.is_some_and(|(bytes, quota)| bytes > quota);
+    if is_full && usage.changed() > 0 && !searched.contains_key(&replica.id) {
+        searched.insert(replica.id, now);
         return Some(Need::Measurement);
     }
     let is_settled = table.globals.balancing && now >= used.max(state.reshaped) + settings.merge_after;

@@ -55,3 +55,27 @@ async fn a_keyspace_over_its_quota_takes_only_deletions_and_stops_no_other() {
     raw.delete_span(kontiki_shards::Span::default()).await.unwrap();
     wait_for(async || raw.put("k", "v").await.map_err(|error| error.to_string())).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_deletion_of_one_large_value_makes_room_in_a_keyspace() {
+    let cluster = Operated::start(1, &[]).await;
+    let raw = keyspace(&cluster, "full").await.raw(Space::Encoded);
+    for key in ["a", "b"] {
+        raw.put(key, vec![7; 1 << 20]).await.unwrap();
+    }
+    cluster.terminal.text("keyspace set full --quota 1536KiB").await;
+    wait_for(async || raw.put("c", "").await.err().ok_or("it still takes data".to_owned())).await;
+    raw.delete("a").await.unwrap();
+    wait_for(async || raw.put("c", "").await.map_err(|error| error.to_string())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ranges_are_merged_although_garbage_collection_and_backups_look_at_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let to = format!("--backup-to={}", dir.path().display());
+    let flags = ["--gc-keep=1s", "--merge-after=5s", &to, "--backup-interval=2s", "--backup-changes-interval=0"];
+    let cluster = Operated::start(1, &flags).await;
+    commit(&cluster.client, &[("k", "v")]).await;
+    cluster.terminal.text("split m --txn").await;
+    cluster.terminal.until("", |status| status["ranges"].as_array().unwrap().len() == 1).await;
+}
