@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::inherited::{self, Inherited};
 use super::names::{Branch, SegmentName, ShelfName, Timeline};
-use super::plan::{Chain, lines};
+use super::plan::{Chain, lines, ranges};
 use super::save;
 use super::segment::{self, Record};
 use super::shared::BackupState;
@@ -34,6 +34,8 @@ pub struct Past {
     pub fit: Fit,
     /// The newest scheduled backup and its changes, if more can be added to them.
     pub chain: Option<Chain>,
+    /// The chain before that one, if its writer has ended before it reached that backup, and the member has what is missing.
+    pub unfinished: Option<Chain>,
     /// True unless a segment ends the chain that may lack changes of users, roles or leases.
     pub has_all_notes: bool,
     /// The highest revision in them.
@@ -63,7 +65,7 @@ impl Past {
         let last = ends.iter().map(|(revision, _)| *revision).max().unwrap_or(0);
         let times = ends.iter().map(|(_, time)| *time);
         let times = (times.clone().min().unwrap_or(u64::MAX), times.max().unwrap_or(0));
-        let mut past = Past { fit: Fit::Diverged, chain: None, has_all_notes: true, last, times };
+        let mut past = Past { fit: Fit::Diverged, chain: None, unfinished: None, has_all_notes: true, last, times };
         if last > revision {
             return Ok(past);
         }
@@ -85,6 +87,17 @@ impl Past {
             past.fit = if saved == own { Fit::Same } else { Fit::Diverged };
         }
         past.chain = Some(chain).filter(|chain| past.fit != Fit::Diverged && chain.beyond.is_none());
+        if past.chain.as_ref().is_some_and(|chain| chain.segments.is_empty() && chain.notes.is_none()) {
+            let is_before = |chain: &Chain| {
+                chain.base.name.timeline == base.name.timeline
+                    && chain.beyond.is_none()
+                    && chain.last() < base.name.revision
+            };
+            // There can be several backups since the last segment.
+            if let Some(before) = ranges(backups, segments).into_iter().find(is_before) {
+                past.unfinished = shared.fingerprint(before.last() + 1)?.map(|_| before);
+            }
+        }
         Ok(past)
     }
 }

@@ -33,7 +33,9 @@ struct Recorder<'s> {
     shared: &'s BackupState,
     /// The last revision that needs no saving.
     saved: i64,
-    /// The notes on the revision after it that are saved.
+    /// The revision and the time of the newest backup at the takeover, which can be ahead of that.
+    backed_up: (i64, u64),
+    /// The notes on the revision after `saved` that are saved.
     notes: Vec<Note>,
     /// Notes up to this index need no saving.
     noted: u64,
@@ -53,6 +55,7 @@ pub fn run(shared: &BackupState) {
     let mut recorder = Recorder {
         shared,
         saved: 0,
+        backed_up: (0, 0),
         notes: Vec::new(),
         noted: 0,
         note_files: VecDeque::new(),
@@ -129,17 +132,25 @@ impl Recorder<'_> {
 
     /// Writes a segment if it is due or full. Returns true if more is waiting.
     fn save(&mut self, chosen: &Chosen, is_due: bool) -> Result<bool, String> {
+        // What is made up for ends a segment, so that a restore from that backup gets no note that was not known in time.
+        let (end, end_time) = Some(self.backed_up).filter(|(end, _)| self.saved < *end).unwrap_or((i64::MAX, u64::MAX));
         let (records, is_full) = match self.shared.tail.after(self.saved) {
-            Next::Records(records, is_full) => (records, is_full),
-            Next::Missing(last, time) => match self.shared.past_records(self.saved + 1, last, time)? {
-                Some(records) => (records.iter().map(Record::encoded).collect::<Vec<Encoded>>(), true),
-                None => {
-                    let problem =
-                        format!("the changes after revision {} were compacted before they were saved", self.saved);
-                    self.shared.failed("there is a gap in the saved changes; a new backup follows", &problem);
-                    return self.begin(chosen.duty, chosen.shelf.clone(), chosen.claim).map(|()| false);
+            Next::Records(mut records, is_full) => {
+                let has_end = records.last().is_some_and(|last| last.revision >= end);
+                records.retain(|record| record.revision <= end);
+                (records, is_full || has_end)
+            }
+            Next::Missing(last, time) => {
+                match self.shared.past_records(self.saved + 1, last.min(end), time.min(end_time))? {
+                    Some(records) => (records.iter().map(Record::encoded).collect::<Vec<Encoded>>(), true),
+                    None => {
+                        let problem =
+                            format!("the changes after revision {} were compacted before they were saved", self.saved);
+                        self.shared.failed("there is a gap in the saved changes; a new backup follows", &problem);
+                        return self.begin(chosen.duty, chosen.shelf.clone(), chosen.claim).map(|()| false);
+                    }
                 }
-            },
+            }
         };
         let (Some(first), Some(last)) = (records.first(), records.last()) else {
             return self.save_notes(chosen, is_due).map(|()| false);
@@ -250,10 +261,12 @@ impl Recorder<'_> {
 
     fn go_on(&mut self, duty: Duty, shelf: Shelf, claim: Option<Claim>, past: Option<Past>) -> Result<(), String> {
         let has_all_notes = past.as_ref().is_some_and(|past| past.has_all_notes);
-        let chain = past.and_then(|past| past.chain);
+        let (chain, unfinished) = past.map_or((None, None), |past| (past.chain, past.unfinished));
         let Some((timeline, chain)) = chain.and_then(|chain| Some((chain.base.name.timeline?, chain))) else {
             return self.begin(duty, shelf, claim);
         };
+        self.backed_up = (chain.base.name.revision, chain.base.name.time);
+        let chain = unfinished.unwrap_or(chain);
         self.notes = match chain.notes.map(|name| segment::read(&shelf, &name)) {
             Some(Ok(records)) => records.into_iter().flat_map(|record| record.notes).collect(),
             Some(Err(error)) => {

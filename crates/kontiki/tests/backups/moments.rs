@@ -209,3 +209,28 @@ async fn users_and_an_alarm_in_the_backup_do_not_keep_its_changes_out() {
     assert_eq!(ctl(&new, "--user=root:pw get k"), "k\nv\n");
     assert_eq!(ctl(&new, "--user=root:pw user list"), "late\nroot\n");
 }
+
+#[tokio::test]
+async fn a_crash_between_a_backup_and_the_next_file_of_changes_leaves_no_gap() {
+    let folder = Folder::new();
+    let mut cluster =
+        Cluster::start(1, &[&folder.flag(), "--backup-interval=1s", "--backup-changes-interval=1h"]).await;
+    folder.reaches(1).await;
+    for value in 2..=4 {
+        ctl(&cluster, &format!("put key {value}")).unwrap();
+    }
+    folder.reaches(4).await;
+    cluster.kill(0);
+    cluster.add_flag(0, OFTEN.to_owned());
+    cluster.add_flag(0, "--backup-interval=1h".to_owned());
+    cluster.spawn(0);
+    until("it takes a write", async || ctl(&cluster, "put key 5").ok()).await;
+    folder.reaches(5).await;
+    let list = folder.command("list", &[]).unwrap();
+    assert!(list.contains("revisions 1 to ") && !list.contains("Gap"), "{list}");
+    folder.command("verify", &["--all"]).unwrap();
+    for revision in 2..=5 {
+        let flags = [&format!("--revision={revision}")[..], &format!("--data-dir=at{revision}")];
+        has(&folder.command("restore", &flags).unwrap(), &format!("revision {revision}"));
+    }
+}

@@ -70,8 +70,7 @@ async fn examine(referral: Referral) -> Result<Found, String> {
     let ports = match health {
         Some(Ok(health)) => of_cluster(&health, &mut found),
         Some(Err(failure)) => {
-            let advice =
-                "start the stores, or check --endpoints and the certificates. `kontiki ranges` takes the same flags";
+            let advice = "start the stores, or check --endpoints, the certificates and their rights. `kontiki ranges` takes the same flags";
             found.add(Finding::new("unreachable", failure.in_one_line(), advice));
             flags.addresses() // an expired certificate may be the reason
         }

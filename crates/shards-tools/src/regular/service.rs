@@ -309,7 +309,12 @@ impl Service {
         let restored = self.client.policy().await.map_err(|error| error.to_string())?.restored;
         let newest = backups.iter().rfind(|backup| backup.is_scheduled && backup.at > restored).filter(|_| !*has_gap);
         let (since, saved) = match newest {
-            Some(newest) => (newest.at, reach(&segments, newest)),
+            Some(newest) => {
+                // The last recorder may have ended before it got as far as this backup. What it has not saved is still held.
+                let end = segments.iter().map(|segment| segment.until).max();
+                let behind = end.filter(|end| held.max(restored) <= *end && *end < newest.at);
+                (newest.at, behind.unwrap_or_else(|| reach(&segments, newest)))
+            }
             None => self.client.timestamp().await.map(|now| (now, now)).map_err(|error| error.to_string())?,
         };
         let mut recorder = Recorder::new(&self.client, saved, restored);

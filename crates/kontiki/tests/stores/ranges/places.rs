@@ -261,3 +261,37 @@ async fn a_store_that_has_lost_its_key_writes_nothing_in_the_clear_and_is_named(
     terminal.until("", |status| status.to_string().contains("have different keys")).await;
     assert_eq!(files(&place).into_iter().find(|file| !file.to_string_lossy().contains(".age")), None);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_leaves_no_gap_and_a_restore_leads_around_damaged_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let (to, from) = (format!("--backup-to={}", dir.path().display()), format!("--from {}", dir.path().display()));
+    let newest = |end: &str| files(dir.path()).into_iter().filter(|file| file.to_string_lossy().ends_with(end)).max();
+    let mut source = Operated::start(1, &[&to, "--backup-interval=1s", "--backup-changes-interval=1h"]).await;
+    until_saved(&source.terminal, &from, Timestamp::ZERO).await;
+    // The store ends when a backup has this commit, and no file of changes.
+    until_saved(&source.terminal, &from, commit(&source.client, &[("k", "1")]).await).await;
+    source.kill(1);
+    source.stores[0].start(&[&to, "--backup-changes-interval=1s"]);
+    source.terminal.until("get k --txn", |_| true).await;
+    let second = commit(&source.client, &[("k", "2")]).await;
+    until_saved(&source.terminal, &from, second).await;
+    source.terminal.text("backups now --full").await;
+    until_saved(&source.terminal, &from, commit(&source.client, &[("k", "3")]).await).await;
+    until_saved(&source.terminal, &from, commit(&source.client, &[("k", "4")]).await).await;
+    source.kill(1);
+    let list = source.terminal.json(&format!("backups list {from}")).await;
+    assert_eq!(list["clusters"][0]["restorable"].as_array().unwrap().len(), 1, "{list}");
+
+    let (target, mut line) = (Operated::start(1, &[]).await, format!("backups restore {from}"));
+    for ending in [".changes", ".rows"] {
+        let file = std::fs::File::options().write(true).open(newest(ending).unwrap()).unwrap();
+        file.set_len(file.metadata().unwrap().len() - 1).unwrap();
+        let error = String::from_utf8(target.terminal.run("simple", &line).await.stderr).unwrap();
+        let flags: Vec<_> = error.split_whitespace().skip_while(|word| *word != "--backup").take(4).collect();
+        assert!(error.contains(ending) && flags.len() == 4, "{error}");
+        line = format!("backups restore {from} {}", flags.join(" "));
+    }
+    target.terminal.text(&line).await;
+    assert_eq!(state(&target.client, None).await.unwrap(), "k=3");
+}

@@ -52,17 +52,22 @@ pub async fn list(all: Vec<Found>) -> Result<Answer, Failure> {
 pub async fn verify(all: Vec<Found>, reads_all: bool) -> Result<Answer, Failure> {
     let (mut text, mut clusters, mut is_intact) = (String::new(), Vec::new(), true);
     for found in all {
-        let cluster = found.shelf.cluster;
+        let (cluster, times) = (found.shelf.cluster, found.times());
         let (files, problems) = blocking(move || Ok(read(&found, reads_all))).await.map_err(unreadable)?;
         problems.iter().for_each(|problem| _ = writeln!(text, "PROBLEM {}", printable(problem)));
         let verdict =
             if problems.is_empty() { "all intact".to_owned() } else { count(problems.len() as u64, "problem") };
         let _ = writeln!(text, "Cluster {cluster}: {} read, {verdict}.", count(files, "file"));
+        if problems.is_empty() {
+            // No file shows that later ones are gone, but whoever reads the time can see it.
+            let _ = writeln!(text, "It can be restored {times}.");
+        }
         is_intact &= problems.is_empty();
         clusters.push(json!({ "cluster": cluster.to_string(), "files": files, "problems": problems }));
     }
     let advice = "The lines above say why. If a key is missing, give it. If a file is damaged or gone, run `kontiki ranges backups now --full`, \
- because later backups share the files of earlier ones.";
+ because later backups share the files of earlier ones. That protects the times after it: the problem is shown with --all \
+ until the backups before it expire. If the cluster is lost, `kontiki ranges backups restore` says what can still be restored.";
     let failure =
         (!is_intact).then(|| Failure::error("not everything can be restored").advising(Some(advice.to_owned())));
     Ok(Answer::new(text, json!({ "intact": is_intact, "clusters": clusters })).failing(failure))

@@ -53,22 +53,22 @@ pub async fn restore(
     };
     let target = u32::try_from(target).map_err(|_| unexpected())?;
     let (client, shown) = (cluster.client.clone().with_keyspace(target).map_err(failed)?, quote(into.as_bytes()));
-    if !is_empty(&client).await? {
-        if !args.replace {
-            let advice = "Restore beside it with --into NAME. Or stop its clients, and delete what it has now with --replace, as you must \
-                 after a restore that was interrupted.";
-            return Err(Failure::error(format!("the keyspace {shown} has keys")).advising(Some(advice.to_owned())));
-        }
-        // Nothing is deleted for a backup that then turns out to be damaged, or too large.
+    let has_keys = !is_empty(&client).await?;
+    if has_keys && !args.replace {
+        let advice = "Restore beside it with --into NAME. Or stop its clients, and delete what it has now with --replace, as you must \
+             after a restore that was interrupted.";
+        return Err(Failure::error(format!("the keyspace {shown} has keys")).advising(Some(advice.to_owned())));
+    }
+    // Nothing is deleted for a backup that then turns out to be damaged, or too large.
+    chosen.check(Scope::spans(source).to_vec()).await?;
+    if has_keys {
         let from = chosen.clone();
         let needed = blocking(move || bytes_of(&from, source)).await.map_err(unreadable)?;
         check_quota(cluster, target, needed).await?;
-        eprintln!("Replacing the keyspace {shown}. If this is interrupted, repeat it with --time {}.", chosen.at);
     }
-    let again = format!(
-        "The keyspace {shown} is incomplete. Run the command again, with --replace and --time {}. If a file is damaged, choose an earlier --backup.",
-        chosen.at
-    );
+    let flags = format!("--replace --backup {} --time {}", chosen.backup.at, chosen.at);
+    eprintln!("Filling the keyspace {shown}. If this is interrupted, repeat it with {flags}.");
+    let again = format!("The keyspace {shown} is incomplete. Run the command again, with {flags}.");
     let work = async {
         if args.replace {
             clear(&client).await?;

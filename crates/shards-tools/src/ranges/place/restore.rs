@@ -17,6 +17,7 @@ pub async fn run(cluster: &Cluster, chosen: Chosen) -> Result<Answer, Failure> {
         let advice = "To fill a new cluster, choose the old one with --cluster. To restore into a cluster that is in use, give --keyspace.";
         return Err(Failure::error("this is a backup of this very cluster").advising(Some(advice.to_owned())));
     }
+    chosen.check(vec![Span::default()]).await?;
     // A time such as "10m ago" is another one in the next attempt, and the user is then told what to repeat.
     let mark = format!("--cluster {} --backup {} --time {at}", head.cluster, chosen.backup.at);
     let restore = Restore::begin(cluster, head, &mark).await?;

@@ -7,6 +7,7 @@ use futures_util::Stream;
 use kontiki_backups::flags;
 use kontiki_backups::time::show;
 use kontiki_cli::Failure;
+use kontiki_cli::progress::Progress;
 use kontiki_shards::backup::{Block, Contents, Manifest, Piece};
 use kontiki_shards::{Policy, Span};
 use kontiki_txn::{KeyChange, Timestamp};
@@ -99,6 +100,8 @@ pub struct Chosen {
     pub manifest: Manifest,
     segments: Vec<Segment>,
     pub at: Timestamp,
+    /// The backup before this one, and how near to the moment its changes lead.
+    earlier: Option<(Backup, Timestamp)>,
 }
 
 /// Reads the manifest, and checks that all files are there.
@@ -143,15 +146,21 @@ pub async fn choose(args: &SourceArgs, moment: &MomentArgs, connection: &Connect
     }
     let (at, mut segments) = (at.min(end), chain(&found.segments, backup.at));
     segments.truncate(if at > backup.at { 1 + segments.partition_point(|segment| segment.until < at) } else { 0 });
+    let earlier = found.backups.iter().rfind(|it| **it < backup).map(|it| (*it, reach(&found.segments, it).min(at)));
     let read = move |shelf: &Shelf| {
-        let mut manifest = shelf.manifest(&backup)?;
-        if let Some(missing) = shelf.missing(manifest.layers(), &shelf.layers()?) {
-            return Err(format!("{} is missing, which backup {} needs", shelf.place.show(&missing), backup.at));
+        let unusable = |problem| unusable_backup(problem, earlier);
+        let mut manifest = shelf.manifest(&backup).map_err(unusable)?;
+        if let Some(missing) = shelf.missing(manifest.layers(), &shelf.layers().map_err(unreadable)?) {
+            return Err(unusable(format!(
+                "{} is missing, which backup {} needs",
+                shelf.place.show(&missing),
+                backup.at
+            )));
         }
         // A keyspace that is created later does no harm. Rights and limits from later could be the very mistake.
         let (head, ended) = (&mut manifest.head, segments.iter().rfind(|segment| segment.until <= at));
         for segment in segments.last().into_iter().chain(ended).collect::<BTreeSet<_>>() {
-            shelf.read_segment(segment, |block| {
+            let take = |block| {
                 match block {
                     Block::Keyspaces(mut keyspaces) => {
                         keyspaces.retain(|keyspace| !head.keyspaces.contains(keyspace));
@@ -164,15 +173,58 @@ pub async fn choose(args: &SourceArgs, moment: &MomentArgs, connection: &Connect
                     _ => {}
                 }
                 true
-            })?;
+            };
+            shelf.read_segment(segment, take).map_err(|problem| unusable_segment(problem, &backup, segment))?;
         }
         manifest.head.timestamp = manifest.head.timestamp.max(at);
-        Ok(Chosen { shelf: shelf.clone(), backup, manifest, segments, at })
+        Ok(Chosen { shelf: shelf.clone(), backup, manifest, segments, at, earlier })
     };
-    found.shelf.with(read).await.map_err(unreadable)
+    found.shelf.with(move |shelf| Ok(read(shelf))).await.map_err(unreadable)?
+}
+
+fn unusable_backup(problem: String, earlier: Option<(Backup, Timestamp)>) -> Failure {
+    let other_way = earlier.map_or("There is no earlier backup.".to_owned(), |(backup, at)| {
+        format!(
+            "Or begin with the backup before: --backup {} --time {at} restores the transactional \
+             keys of {}, and the raw keys of {}.",
+            backup.at,
+            show(at.physical()),
+            show(backup.at.physical())
+        )
+    });
+    unreadable(problem).advising(Some(format!("Put back a good copy of the file. {other_way}")))
+}
+
+fn unusable_segment(problem: String, backup: &Backup, segment: &Segment) -> Failure {
+    let at = segment.after.max(backup.at);
+    unreadable(problem).advising(Some(format!(
+        "Put back a good copy of the file. Or restore what was saved up to {1}, with --backup {0} --time {at} instead.",
+        backup.at,
+        show(at.physical())
+    )))
 }
 
 impl Chosen {
+    /// Reads all files that these spans need, so that damage is found while nothing has been changed.
+    pub async fn check(&self, spans: Vec<Span>) -> Result<(), Failure> {
+        let Chosen { backup, manifest, segments, earlier, .. } = self.clone();
+        let read = move |shelf: &Shelf| {
+            let is_needed = |piece: &&Piece| spans.iter().any(|span| piece.span.intersect(span).is_some());
+            let layers = manifest.pieces.iter().filter(is_needed).flat_map(|piece| &piece.layers);
+            let (progress, mut seen) = (Progress::of_steps("Files checked:"), BTreeSet::new());
+            for layer in layers.filter(|layer| seen.insert((layer.backup, layer.range))) {
+                shelf.read_layer(layer, Contents::check).map_err(|problem| unusable_backup(problem, earlier))?;
+                progress.advance(1);
+            }
+            for segment in &segments {
+                shelf.read_segment(segment, |_| true).map_err(|problem| unusable_segment(problem, &backup, segment))?;
+                progress.advance(1);
+            }
+            Ok(())
+        };
+        self.shelf.with(move |shelf| Ok(read(shelf))).await.map_err(unreadable)?
+    }
+
     /// About how many bytes the pieces have.
     pub fn bytes(&self) -> u64 {
         let files: std::collections::BTreeMap<_, _> =
