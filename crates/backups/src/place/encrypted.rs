@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -28,7 +28,8 @@ const TEXT_BYTES_MAX: u64 = 1 << 20;
 /// A place whose new files are encrypted if there are keys.
 pub struct Encrypted {
     inner: Arc<dyn Place>,
-    /// The text of the file of keys.
+    key_file: String,
+    /// Its text.
     keys: Option<String>,
     recipients: String,
     /// What the names of the flags begin with.
@@ -82,7 +83,21 @@ impl Encrypted {
     pub fn new(inner: Arc<dyn Place>, key_file: &str, prefix: &'static str) -> Result<Encrypted, String> {
         let (keys, recipients) = (!key_file.is_empty()).then(|| read_keys(key_file)).transpose()?.unzip();
         let (is_mixed, lengths) = Default::default();
-        Ok(Encrypted { inner, keys, recipients: recipients.unwrap_or_default(), prefix, is_mixed, lengths })
+        let (key_file, recipients) = (key_file.to_owned(), recipients.unwrap_or_default());
+        Ok(Encrypted { inner, key_file, keys, recipients, prefix, is_mixed, lengths })
+    }
+
+    /// Whoever has replaced all keys in the file may not keep the former ones, and could then open nothing that is written with them.
+    fn check_key_file(&self) -> Result<(), String> {
+        // A pipe can be read only once, and a file may be removed on purpose.
+        let now = Path::new(&self.key_file).is_file().then(|| read_keys(&self.key_file).ok()).flatten();
+        if now.is_some_and(|(_, now)| !now.lines().any(|key| self.recipients.lines().any(|own| own == key))) {
+            return Err(format!(
+                "{} has none of the keys that it had at the start: put a former one beside the new one, and restart",
+                self.key_file
+            ));
+        }
+        Ok(())
     }
 
     /// The two paths that a file can have, each with true if it is encrypted. That of a new file is first.
@@ -125,6 +140,7 @@ impl Place for Encrypted {
 
     fn write_stream(&self, path: &str, from: &mut dyn Read, estimate: u64) -> Result<(), String> {
         let Some(keys) = &self.keys else { return self.inner.write_stream(path, from, estimate) };
+        self.check_key_file()?;
         let [(path, _), _] = self.forms(path);
         let mut encrypting = Encrypting::new(keys, from)
             .map_err(|error| format!("cannot encrypt {}: {error}", self.inner.show(&path)))?;
@@ -222,7 +238,7 @@ impl Place for Encrypted {
                 "the backups in {place} are encrypted: give their key with {flag}. To do without encryption, choose another place"
             )),
             (true, Some(_)) => Err(format!(
-                "the backups in {place} are encrypted for another key: add that one to {flag}. If it is lost, or the only backup is \
+                "the backups in {place} are encrypted for another key: add that one to {flag}, which is read at the start. If it is lost, or the only backup is \
                  damaged, choose another place"
             )),
         }
@@ -321,6 +337,11 @@ mod tests {
             place(Some("both")).recipients().to_owned()
         };
         assert_eq!(both(["own", "other"]), both(["other", "own"]));
+        let running = place(Some("both"));
+        std::fs::copy(dir.path().join("other"), dir.path().join("both")).unwrap();
+        std::fs::copy(dir.path().join("other"), dir.path().join("own")).unwrap();
+        running.write("c/1", b"").unwrap();
+        assert!(own.write("c/2", b"").unwrap_err().contains("none of the keys that it had at the start"));
         own.remove("a/before").and_then(|()| plain.remove("a/1")).unwrap();
         assert_eq!(own.list("a/").unwrap().files.len(), 5);
     }
