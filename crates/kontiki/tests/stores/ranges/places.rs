@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use futures_util::future::join_all;
-use kontiki_shards::{Space, Span};
+use kontiki_shards::{Placement, RESTORE_MARK, Request, Space, Span};
 use kontiki_txn::Timestamp;
 use serde_json::Value;
 
@@ -294,4 +294,21 @@ async fn a_restart_leaves_no_gap_and_a_restore_leads_around_damaged_files() {
     }
     target.terminal.text(&line).await;
     assert_eq!(state(&target.client, None).await.unwrap(), "k=3");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_interrupted_restore_goes_on_with_its_moment_although_later_ones_are_saved() {
+    let (source, target) = tokio::join!(Operated::start(1, &[]), Operated::start(1, &[]));
+    let place = source.terminal.path("place").display().to_string();
+    commit(&source.client, &[("k", "1")]).await;
+    let first = source.terminal.json("backups now --to place").await["backup"].as_str().unwrap().to_owned();
+    commit(&source.client, &[("k", "2")]).await;
+    source.terminal.text("backups now --to place").await;
+    let list = source.terminal.json("backups list --from place").await;
+    let mark =
+        format!("--cluster {} --backup {first} --time {first}", list["clusters"][0]["cluster"].as_str().unwrap());
+    let begun = Placement::PutSetting(RESTORE_MARK.into(), mark.into());
+    target.client.call(Request::Placement(begun)).await.unwrap();
+    target.terminal.text(&format!("backups restore --from {place}")).await;
+    assert_eq!(state(&target.client, None).await.unwrap(), "k=1");
 }

@@ -136,7 +136,9 @@ async fn begin(cluster: &Cluster, head: &Head, mark: &[u8]) -> Result<(), Failur
             (Some(found), _) if found == mark => return Ok(()),
             (Some(found), _) => {
                 let text = format!("the restore of another backup has not finished ({})", keys::escape(&found));
-                return Err(Failure::error(text).advising(Some("Repeat that one, or start a new cluster.".to_owned())));
+                return Err(Failure::error(text).advising(Some(
+                    "Repeat that one, without a --time of your own, or start a new cluster.".to_owned(),
+                )));
             }
             (None, _) if !has_claim => {
                 return Err(Failure::error("another restore has taken over, so this one did nothing"));

@@ -36,7 +36,14 @@ pub async fn run(command: &Command, connection: &Connection) -> Result<Answer, F
             let cluster = Cluster::open(connection).await?;
             match &keyspace.keyspace {
                 Some(name) => keyspace::restore(&cluster, chosen, name, keyspace).await,
-                None => restore::run(&cluster, chosen).await,
+                None => {
+                    let is_latest = moment.time.is_none() && moment.backup.is_none();
+                    let chosen = match restore::unfinished(&cluster, chosen.shelf.cluster).await? {
+                        Some(begun) if is_latest => source::choose(source, &begun, connection).await?,
+                        Some(_) | None => chosen,
+                    };
+                    restore::run(&cluster, chosen).await
+                }
             }
         }
     }

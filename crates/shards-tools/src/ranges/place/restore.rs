@@ -3,13 +3,25 @@
 use kontiki_cli::Failure;
 use kontiki_shards::backup::Contents;
 use kontiki_shards::{Row, Span};
-use kontiki_txn::KeyChange;
+use kontiki_txn::{KeyChange, Timestamp};
 use serde_json::json;
 
 use super::source::{Chosen, in_portions};
 use crate::ranges::answer::{Answer, time};
+use crate::ranges::args::MomentArgs;
 use crate::ranges::backup::Restore;
 use crate::ranges::cluster::Cluster;
+
+/// The moment of an interrupted restore of this cluster's backups. The latest one is another by now if that cluster still runs.
+pub async fn unfinished(cluster: &Cluster, source: u64) -> Result<Option<MomentArgs>, Failure> {
+    let mark = cluster.unfinished_restore().await?.unwrap_or_default();
+    let mark = String::from_utf8_lossy(&mark);
+    let ["--cluster", of, "--backup", backup, "--time", time] = mark.split(' ').collect::<Vec<_>>()[..] else {
+        return Ok(None);
+    };
+    let moment = MomentArgs { backup: backup.parse().ok(), time: time.parse().ok().map(Timestamp) };
+    Ok((of.parse() == Ok(source)).then_some(moment))
+}
 
 pub async fn run(cluster: &Cluster, chosen: Chosen) -> Result<Answer, Failure> {
     let (head, at) = (&chosen.manifest.head, chosen.at);

@@ -149,7 +149,11 @@ pub async fn choose(args: &SourceArgs, moment: &MomentArgs, connection: &Connect
     let earlier = found.backups.iter().rfind(|it| **it < backup).map(|it| (*it, reach(&found.segments, it).min(at)));
     let read = move |shelf: &Shelf| {
         let unusable = |problem| unusable_backup(problem, earlier);
-        let mut manifest = shelf.manifest(&backup).map_err(unusable)?;
+        let mut manifest = shelf.manifest(&backup).map_err(|problem| {
+            let mut paths = [backup].into_iter().chain(earlier.map(|(it, _)| it)).map(|it| shelf.manifest_path(&it));
+            let has_key = shelf.place.check_key(&mut paths).is_ok();
+            if has_key { unusable(problem) } else { unreadable(problem) }
+        })?;
         if let Some(missing) = shelf.missing(manifest.layers(), &shelf.layers().map_err(unreadable)?) {
             return Err(unusable(format!(
                 "{} is missing, which backup {} needs",
