@@ -108,6 +108,11 @@ impl Store {
         self.0.cluster
     }
 
+    /// The time after which the replicas of a silent store are replaced.
+    pub fn dead_after(&self) -> std::time::Duration {
+        self.0.settings.dead_after
+    }
+
     /// Carries out a request. This ends after about [`Settings::request_timeout`] at the latest. The future may be dropped at any
     /// time, but a write may then still take effect.
     ///

@@ -78,12 +78,12 @@ async fn route(server: &Server, request: &Request<Bytes>) -> Result<Response<Byt
         // Older releases of PD have these two without the version.
         "/pd/health" | "/pd/ping" => {
             get()?;
-            pd::answer(server, &path["/pd/".len()..]).await
+            pd::answer(server, &path["/pd/".len()..], "").await
         }
         _ => {
             let rest = path.strip_prefix("/pd/api/v1/").ok_or_else(Refusal::not_found)?;
             get()?;
-            pd::answer(server, rest).await
+            pd::answer(server, rest, request.uri().query().unwrap_or_default()).await
         }
     }
 }

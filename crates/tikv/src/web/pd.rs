@@ -21,7 +21,7 @@ pub(super) fn config() -> Response<Bytes> {
 }
 
 /// Answers a path after `/pd/api/v1/`. Every store is also a member of PD.
-pub(super) async fn answer(server: &Server, path: &str) -> Result<Response<Bytes>, Refusal> {
+pub(super) async fn answer(server: &Server, path: &str, query: &str) -> Result<Response<Bytes>, Refusal> {
     let cluster = async || responses::cluster(&server.store).await;
     let number = |text: &str| text.parse::<u64>().map_err(|_| Refusal::invalid("the path must end with a number"));
     let missing = |what: String| Refusal::new(StatusCode::NOT_FOUND, format!("{what} not found"));
@@ -44,9 +44,10 @@ pub(super) async fn answer(server: &Server, path: &str) -> Result<Response<Bytes
             let (members, leader): (Value, _) = (present(&cluster).map(member).collect(), leader(&cluster)?);
             json!({ "header": { "cluster_id": cluster.cluster }, "members": members, "leader": leader, "etcd_leader": leader })
         }
-        // As in PD, removed stores are left out.
         ("stores", "") => {
-            let stores: Vec<Value> = present(&cluster().await?).map(|status| store(server, status)).collect();
+            let (states, cluster) = (wanted_states(query)?, cluster().await?);
+            let wanted = cluster.stores.iter().filter(|status| states.contains(&status.info.state));
+            let stores: Vec<Value> = wanted.map(|status| store(server, status)).collect();
             json!({ "count": stores.len(), "stores": stores })
         }
         ("store", id) => {
@@ -70,6 +71,19 @@ pub(super) async fn answer(server: &Server, path: &str) -> Result<Response<Bytes
         _ => return Err(Refusal::not_found()),
     };
     Ok(responses::json(StatusCode::OK, &body))
+}
+
+/// Reads `state=0&state=2`. As in PD, removed stores are left out unless they are asked for.
+fn wanted_states(query: &str) -> Result<Vec<StoreState>, Refusal> {
+    let state = |number| match number {
+        "0" => Ok(StoreState::Serving),
+        "1" => Ok(StoreState::Draining),
+        "2" => Ok(StoreState::Removed),
+        _ => Err(Refusal::invalid("state must be 0 for Up, 1 for Offline or 2 for Tombstone")),
+    };
+    let states: Vec<_> =
+        query.split('&').filter_map(|pair| pair.strip_prefix("state=")).map(state).collect::<Result<_, _>>()?;
+    Ok(if states.is_empty() { vec![StoreState::Serving, StoreState::Draining] } else { states })
 }
 
 fn with(mut object: Value, name: &str, value: impl Into<Value>) -> Value {
@@ -123,7 +137,9 @@ fn region(range: &RangeInfo) -> Value {
 
 fn store(server: &Server, store: &StoreStatus) -> Value {
     let (state, name) = match store.info.state {
-        StoreState::Serving => (0, if store.is_up { "Up" } else { "Disconnected" }),
+        StoreState::Serving if store.is_up => (0, "Up"),
+        StoreState::Serving if u128::from(store.silent_ms) >= server.store.dead_after().as_millis() => (0, "Down"),
+        StoreState::Serving => (0, "Disconnected"),
         StoreState::Draining => (1, "Offline"),
         StoreState::Removed => (2, "Tombstone"),
     };

@@ -8,7 +8,7 @@ use super::Operated;
 
 /// The status and the body. With a body, the request is a POST of JSON.
 async fn ask(cluster: &Operated, path: &str, headers: &str, body: Option<Value>) -> (u16, String) {
-    let address = &cluster.terminal.endpoints;
+    let address = &cluster.stores[0].address;
     let (method, body) = body.map_or(("GET", String::new()), |body| ("POST", body.to_string()));
     let request = format!(
         "{method} {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nContent-Type: application/json\r\n\
@@ -36,6 +36,10 @@ async fn probes_prometheus_and_clients_of_tikv_get_their_answers() {
     let regions = get(&cluster, "/pd/api/v1/regions").await;
     assert_eq!((&regions["count"], &regions["regions"][1]["start_key"]), (&json!(2), &json!("6D00000000000000F8")));
     assert_eq!(get(&cluster, "/pd/api/v1/stores").await["stores"][0]["store"]["address"], cluster.terminal.endpoints);
+    for (query, count) in [("state=2", 0), ("state=0&state=1", 1)] {
+        assert_eq!(get(&cluster, &format!("/pd/api/v1/stores?{query}")).await["count"], count);
+    }
+    assert_eq!(ask(&cluster, "/pd/api/v1/stores?state=Down", "", None).await.0, 400);
     assert_eq!(ask(&cluster, "/pd/api/v2/keyspaces", "", Some(json!({ "name": "shop" }))).await.0, 200);
     assert!(cluster.terminal.text("keyspace list").await.contains("shop"));
 
@@ -78,4 +82,15 @@ async fn the_console_pages_searches_and_changes_ranges() {
     assert_eq!(cluster.terminal.json("locate k150a").await["id"], found["id"]);
     assert_eq!(ask(&cluster, "/ui/change", "", Some(json!({ "action": "merge", "range": found["id"] }))).await.0, 200);
     cluster.terminal.until("locate k150a", |range| range["start"]["text"] == r#""k149""#).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_that_stays_away_is_down_for_scripts() {
+    let mut cluster = Operated::start(3, &["--dead-after=10s"]).await;
+    cluster.kill(3);
+    crate::support::wait_for(async || {
+        let (_, store) = ask(&cluster, "/pd/api/v1/store/3", "", None).await;
+        store.contains("\"Down\"").then_some(()).ok_or(store)
+    })
+    .await;
 }
