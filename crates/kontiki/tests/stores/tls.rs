@@ -58,6 +58,12 @@ async fn only_stores_with_the_right_certificates_join() {
 }
 
 #[test]
+fn a_list_of_names_without_the_own_one_gets_a_warning() {
+    let [_, peers] = certificate("member");
+    Store::ready(&words(&[&peers, &["--peer-cert-allowed-cn=membre".to_owned()]])).until_logged("-allowed-cn lacks");
+}
+
+#[test]
 fn a_store_that_gets_its_certificates_first_is_told_of_the_way() {
     let first = Store::ready(&[]);
     let mut second = Store::ready(&[&first.join()]);

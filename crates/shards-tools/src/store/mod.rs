@@ -74,6 +74,7 @@ fn start(line: &StoreLine) -> Result<(), Problem> {
     let (args, mut warnings) = line.settle()?;
     let (args, log) = (&args, args.log.settle(&mut warnings)?);
     let schedule = args.backups.schedule(&args.data_dir, &mut warnings)?;
+    warnings.extend(args.tls.warning());
     if args.check_config {
         warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
         let verdict = if warnings.is_empty() {

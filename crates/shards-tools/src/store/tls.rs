@@ -113,6 +113,15 @@ impl TlsArgs {
         kontiki_tls::common_name_in(file.filter(|_| self.trusted_ca_file.is_some() && !self.allow_plaintext)?)
     }
 
+    /// Stores mostly have the same settings, so a list without the own name is mostly misspelled.
+    pub fn warning(&self) -> Option<String> {
+        let own = kontiki_tls::common_name_in(self.peer_cert_file.as_ref()?)?;
+        let allowed = &self.peer_cert_allowed_cn;
+        (!allowed.is_empty() && !allowed.contains(&own)).then(|| {
+            format!("--peer-cert-allowed-cn lacks {own:?}, the name in --peer-cert-file: stores with the same settings refuse this one")
+        })
+    }
+
     fn client_connector(&self) -> Result<Connector, String> {
         let authorities = [&self.cacert, &self.trusted_ca_file, &self.peer_trusted_ca_file];
         let files = ConnectorFiles {
