@@ -173,6 +173,9 @@ impl Settings {
         if values.is_empty() && name != FILE && (name.ends_with("-file") || name.ends_with("-allowed-cn")) {
             return Err(format!("{origin}: it is empty: give its value, or leave the setting out to do without it"));
         }
+        if values.is_empty() && ["backup-to", "gc-keep"].contains(&name) {
+            self.warnings.push(format!("{origin}: it is empty, which counts as not set"));
+        }
         if values.len() > 1 && !is_list {
             return Err(format!("{origin}: expected a single value"));
         }
