@@ -107,6 +107,20 @@ async fn dormant_tenants_wake_with_their_data_and_their_leases_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn many_tenants_do_not_become_dormant_at_once() {
+    use kontiki_lab_processes::tenants::{channel, populate, write};
+    let site = Site::start(1, &[]).await;
+    let (url, names) = (site.cluster.client_url(0), (0..200).map(|number| format!("t{number}")).collect::<Vec<_>>());
+    populate(&url, &names).await.unwrap();
+    let (connection, began) = (channel(&url), Instant::now());
+    futures_util::future::try_join_all(names.iter().map(|name| write(&connection, name))).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    let are_dormant = async || (site.metric(0, "kontiki_tenants_open").await == Some(0.0)).then_some(());
+    crate::support::wait_for(async || are_dormant().await.ok_or("some are open".to_owned())).await;
+    assert!(began.elapsed() > Duration::from_millis(34_500), "{:?}", began.elapsed());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_port_that_another_program_has_is_reported_until_it_is_free() {
     let site = Site::start(1, &[]).await;
     let range = site.cluster.arguments(0).iter().find_map(|flag| flag.strip_prefix("--tenant-ports=")).unwrap();

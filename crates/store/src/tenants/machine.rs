@@ -63,6 +63,8 @@ struct Open {
     /// When it applied its last command, and got its last tick.
     changed: Option<Duration>,
     ticked: Duration,
+    /// When it may close, unless it is used until later.
+    turn_to_close: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

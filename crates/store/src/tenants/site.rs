@@ -25,6 +25,8 @@ use crate::watch::WatchBounds;
 pub const MEMORY_BYTES_DEFAULT: u64 = 1 << 30;
 /// Most threads that open and close files. They mostly wait for the disk.
 const WORKERS_MAX: usize = 8;
+/// The least time between two tenants that become dormant. Each needs some syncs, and thousands at once would hold up the log.
+const CLOSE_EVERY: Duration = Duration::from_millis(25);
 
 /// Runs a task beside the others.
 pub type Spawn = Arc<dyn Fn(Task) + Send + Sync>;
@@ -103,6 +105,8 @@ pub(super) struct Workers {
     now: VecDeque<Work>,
     later: VecDeque<Work>,
     running: usize,
+    /// The last [turn to close](Site::turn_to_close) that was given out.
+    last_turn: Duration,
 }
 
 /// What the tenants of a member share.
@@ -173,6 +177,13 @@ impl Site {
                 }
             }
         }));
+    }
+
+    /// Reserves a time at which an idle tenant may save and close its state.
+    pub fn turn_to_close(&self, now: Duration) -> Duration {
+        let mut workers = lock(&self.workers);
+        workers.last_turn = now.max(workers.last_turn + CLOSE_EVERY);
+        workers.last_turn
     }
 
     fn next_work(&self) -> Option<Work> {

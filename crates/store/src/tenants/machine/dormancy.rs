@@ -203,7 +203,16 @@ impl TenantMachine {
         }
         self.leadership.into_iter().try_for_each(|leadership| machine.leadership(now, leadership))?;
         let link = Arc::clone(&session.store.0.link);
-        let open = Open { machine, link, close, wants_save: false, is_saving: false, changed: None, ticked: now };
+        let open = Open {
+            machine,
+            link,
+            close,
+            wants_save: false,
+            is_saving: false,
+            changed: None,
+            ticked: now,
+            turn_to_close: Duration::ZERO,
+        };
         self.open = Some(Box::new(open));
         let backlog = std::mem::take(&mut self.backlog);
         if !backlog.is_empty() {
@@ -235,6 +244,10 @@ impl TenantMachine {
             let has_duties = open.has_duties(&self.slot);
             if is_in_use || is_needed || leads && has_duties || open.machine.has_to_sweep() {
                 shared.keep_until = now + OPEN_MIN;
+            } else if shared.keep_until > open.turn_to_close {
+                // If memory is short, that time is zero, and needs no turn.
+                open.turn_to_close = self.slot.site.turn_to_close(now);
+                shared.keep_until = open.turn_to_close;
             } else if open.machine.is_saved() && !open.is_saving {
                 let session = shared.session.take();
                 drop(shared);
