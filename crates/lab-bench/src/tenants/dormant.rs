@@ -18,7 +18,8 @@ const PATIENCE: Duration = Duration::from_secs(120);
 pub async fn measure(count: usize, time: Duration, report: &mut Report) -> Result<(), String> {
     let (mut members, names) = (Members::start(None).await?, names("t", count));
     let (url, (first, last)) = (members.urls().swap_remove(0), names.split_at(count - SAMPLES.min(count / 2)));
-    let empty = watch_use(&members.pids(), Duration::from_millis(100)).await?;
+    let empty = watch_use(&members.pids(), time).await?;
+    report.add("no tenants: processor time of a member", empty.cores / 3.0 * 100.0, "% of a core");
     populate(&url, first).await?;
     members.until_sum("kontiki_tenants_open", 0).await?;
     report.add_times("creating a tenant", times(last, async |name| create(&url, name).await).await?);
@@ -81,7 +82,8 @@ async fn led_by_last(url: &str) -> Result<Vec<String>, String> {
     let list: Value =
         serde_json::from_str(&ask(url, Method::GET, "/tenants").await?).map_err(|error| error.to_string())?;
     let led = list["tenants"].as_array().into_iter().flatten().filter(|tenant| tenant["leader"] == "m3");
-    Ok(led.filter_map(|tenant| tenant["name"].as_str().map(str::to_owned)).collect())
+    let led: Vec<String> = led.filter_map(|tenant| tenant["name"].as_str().map(str::to_owned)).collect();
+    if led.is_empty() { Err("the third member leads no tenant".to_owned()) } else { Ok(led) }
 }
 
 async fn write_to_all(connection: &Channel, names: &[String]) -> Result<(), String> {
