@@ -1,11 +1,15 @@
 //! The flags `--tenant-…`.
 
 use std::ops::RangeInclusive;
+use std::time::Duration;
 
 use kontiki_cli::url::Url;
 use kontiki_cli::{ConfigError, units, value_error};
 
 use crate::flags::Settings;
+
+/// The lower bound keeps a tenant open between the requests of one client operation.
+const IDLE_TIMEOUTS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(365 * 24 * 60 * 60);
 
 /// What a member gives to its tenants.
 #[derive(Clone, Debug)]
@@ -14,18 +18,26 @@ pub struct TenantSettings {
     pub ports: Option<RangeInclusive<u16>>,
     /// Their budget of memory.
     pub memory_bytes: u64,
+    /// How long an unused tenant stays open.
+    pub idle_timeout: Duration,
 }
 
 impl TenantSettings {
     pub fn settle(settings: &Settings) -> Result<TenantSettings, ConfigError> {
         let memory = units::size::<{ 16 << 20 }, { 1 << 44 }>(settings.text("tenant-memory"));
         let memory_bytes = memory.map_err(|problem| value_error("tenant-memory", problem))?;
+        let idle_timeout = settings.duration("tenant-idle-timeout");
+        if !IDLE_TIMEOUTS.contains(&idle_timeout) {
+            let problem = format!("{idle_timeout:?} is out of range: choose a time between 1s and 8760h (one year)");
+            return Err(value_error("tenant-idle-timeout", problem));
+        }
         let text = settings.text("tenant-ports").trim();
         let wrong =
             || value_error("tenant-ports", format!("{text:?} is not a range of ports: write it like 24000-24999"));
         Ok(TenantSettings {
             ports: (!text.is_empty()).then(|| range(text).ok_or_else(wrong)).transpose()?,
             memory_bytes,
+            idle_timeout,
         })
     }
 

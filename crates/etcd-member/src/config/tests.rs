@@ -189,6 +189,16 @@ fn the_interval_of_progress_reports_has_etcds_bounds() {
 }
 
 #[test]
+fn the_idle_timeout_of_tenants_has_a_default_and_bounds() {
+    assert_eq!(settle(&[]).unwrap().tenants.idle_timeout, Duration::from_secs(30));
+    assert_eq!(settle(&["--tenant-idle-timeout=5m"]).unwrap().tenants.idle_timeout, Duration::from_secs(300));
+    for flag in ["--tenant-idle-timeout=0", "--tenant-idle-timeout=999ms", "--tenant-idle-timeout=8761h"] {
+        let message = message(&[flag]);
+        assert!(message.contains("--tenant-idle-timeout") && message.contains("between 1s and 8760h"), "{message}");
+    }
+}
+
+#[test]
 fn an_address_that_is_there_twice_is_listened_on_once() {
     for (given, listened) in [
         ("http://127.0.0.1:1,http://127.0.0.1:1", "http://127.0.0.1:1"),

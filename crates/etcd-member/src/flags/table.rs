@@ -389,6 +389,12 @@ const WEB: &[Flag] = &[
         "Memory for the data of all open tenants. Above it, idle ones become dormant early",
     ),
     own(
+        "tenant-idle-timeout",
+        Duration,
+        "30s",
+        "Time without a request or an open stream after which a tenant becomes dormant",
+    ),
+    own(
         "console",
         Text,
         "read",

@@ -54,7 +54,10 @@ impl Member {
             tracing::warn!(%error, "this member runs alone, without its socket for other members: correct that before you add one");
         }
         store.slow_applies().set_limit(config.slow_apply);
-        store.tenants().inspect(|tenants| tenants.set_memory(config.tenants.memory_bytes));
+        if let Some(tenants) = store.tenants() {
+            tenants.set_memory(config.tenants.memory_bytes);
+            tenants.set_idle_timeout(config.tenants.idle_timeout);
+        }
         let backups = config.backups.as_ref().map(|settings| BackupService::start(settings, &store)).transpose();
         let backups = backups.map_err(|error| value_error("backup-to", format!("cannot start a thread: {error}")))?;
         let (close_door, closing) = oneshot::channel();

@@ -73,7 +73,7 @@ async fn a_tenant_is_created_deleted_brought_back_and_removed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dormant_tenants_wake_with_their_data_and_their_leases_end() {
-    let mut site = Site::start(3, &["--tenant-memory=16MiB"]).await;
+    let mut site = Site::start(3, &["--tenant-memory=16MiB", "--tenant-idle-timeout=2s"]).await;
     let names: Vec<String> = (0..12).map(|number| format!("t{number}")).collect();
     for name in &names {
         site.told(&format!("tenant create {name}"));
@@ -83,7 +83,7 @@ async fn dormant_tenants_wake_with_their_data_and_their_leases_end() {
     let leaders = leaders["tenants"].as_array().unwrap().iter().map(|tenant| tenant["leader"].to_string());
     assert!(leaders.collect::<std::collections::BTreeSet<_>>().len() > 1, "the leaders are spread");
 
-    let lease = site.told("ctl --tenant t0 lease grant 45").split(' ').nth(1).unwrap().to_owned();
+    let lease = site.told("ctl --tenant t0 lease grant 12").split(' ').nth(1).unwrap().to_owned();
     site.told(&format!("ctl --tenant t0 put short life --lease {lease}"));
     let is_dormant = async |site: &Site, at, most: f64| {
         let open = site.metric(at, "kontiki_tenants_open").await;
@@ -109,15 +109,15 @@ async fn dormant_tenants_wake_with_their_data_and_their_leases_end() {
 #[tokio::test(flavor = "multi_thread")]
 async fn many_tenants_do_not_become_dormant_at_once() {
     use kontiki_lab_processes::tenants::{channel, populate, write};
-    let site = Site::start(1, &[]).await;
+    let site = Site::start(1, &["--tenant-idle-timeout=1s"]).await;
     let (url, names) = (site.cluster.client_url(0), (0..200).map(|number| format!("t{number}")).collect::<Vec<_>>());
     populate(&url, &names).await.unwrap();
     let (connection, began) = (channel(&url), Instant::now());
     futures_util::future::try_join_all(names.iter().map(|name| write(&connection, name))).await.unwrap();
-    tokio::time::sleep(Duration::from_secs(30)).await;
     let are_dormant = async || (site.metric(0, "kontiki_tenants_open").await == Some(0.0)).then_some(());
     crate::support::wait_for(async || are_dormant().await.ok_or("some are open".to_owned())).await;
-    assert!(began.elapsed() > Duration::from_millis(34_500), "{:?}", began.elapsed());
+    // After the idle timeout, 200 tenants close at 40 per second.
+    assert!(began.elapsed() > Duration::from_millis(5_500), "{:?}", began.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -148,8 +148,7 @@ impl Subject for Tenants {
         let lock = Arc::new(DirectoryLock::unshared(Path::new(MEMBER_DIR)));
         let mut flags = options(&birth, WatchBounds::default());
         flags.auth.token_ttl = TOKEN_TTL;
-        let mut template = Template::of(&flags);
-        template.idle = self.idle;
+        let template = Template::of(&flags);
         let options = HostOptions {
             member_dir: MEMBER_DIR.into(),
             lock: Arc::clone(&lock),
@@ -160,6 +159,7 @@ impl Subject for Tenants {
             roster: roster.subscribe(),
             template,
             memory_bytes_max: Arc::new(AtomicU64::new(self.memory_bytes)),
+            idle_timeout_ms: Arc::new(AtomicU64::new(self.idle.as_millis() as u64)),
             surroundings: surroundings(&birth),
             spawn: Arc::new(move |task| spawner.spawn_in(scope, task)),
         };

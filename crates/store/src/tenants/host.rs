@@ -52,6 +52,8 @@ pub struct HostOptions {
     pub template: Template,
     /// The memory that open tenants should take together.
     pub memory_bytes_max: Arc<AtomicU64>,
+    /// A tenant that has not been used for this many milliseconds becomes dormant.
+    pub idle_timeout_ms: Arc<AtomicU64>,
     /// Disk, time and chance.
     pub surroundings: Surroundings,
     /// Runs the tasks of open tenants.
@@ -243,6 +245,7 @@ impl Host {
             engine: Box::new(EngineHandle { inbox: Arc::clone(&inbox), orders: orders.clone() }),
             timings: Arc::new(Timings::default()),
             memory_bytes_max: options.memory_bytes_max,
+            idle_timeout_ms: options.idle_timeout_ms,
             queued: Arc::default(),
             workers: Mutex::default(),
             must_erase: false.into(),
@@ -400,7 +403,7 @@ impl Host {
     /// # Errors
     /// If it is not served, or if this member does not have its data.
     pub async fn enter(&self, record: Arc<Record>) -> Result<Tenant, TenantError> {
-        let tenant = self.open_for(record, self.site.template.idle).await?;
+        let tenant = self.open_for(record, self.site.idle_timeout()).await?;
         self.requests.fetch_add(1, Relaxed);
         tenant.slot.shared().replica.requests += 1;
         Ok(tenant)

@@ -375,7 +375,7 @@ impl StateMachine for TenantMachine {
             return store.call(now, body);
         }
         if !matches!(Call::decode(body), Some(Call::Report(_))) {
-            self.keep_open(now + self.slot.site.template.idle);
+            self.keep_open(now + self.slot.site.idle_timeout());
             self.begin_opening(Urgency::Now);
         }
         Bytes::new()

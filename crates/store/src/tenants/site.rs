@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -23,6 +23,8 @@ use crate::watch::WatchBounds;
 
 /// The default for the memory that the open tenants of a member should take together.
 pub const MEMORY_BYTES_DEFAULT: u64 = 1 << 30;
+/// How long an unused tenant stays open, unless the operator chooses another time.
+pub(super) const IDLE_TIMEOUT_MS_DEFAULT: u64 = 30_000;
 /// Most threads that open and close files. They mostly wait for the disk.
 const WORKERS_MAX: usize = 8;
 /// The least time between two tenants that become dormant. Each needs some syncs, and thousands at once would hold up the log.
@@ -38,8 +40,6 @@ pub struct Template {
     pub engine: Settings,
     /// Of their log.
     pub log: kontiki_log::Options,
-    /// A tenant that was not used for this long becomes dormant.
-    pub idle: Duration,
     pub(super) kv: KvOptions,
     pub(super) watch: WatchBounds,
     pub(super) upkeep: Upkeep,
@@ -70,7 +70,6 @@ impl Template {
                 ..engine
             },
             log: options.tuning.log,
-            idle: Duration::from_secs(30),
             kv: KvOptions { cache_bytes: 2 << 20, ..options.tuning.kv },
             watch: WatchBounds { queued_bytes: watch.queued_bytes.min(1 << 20), ..watch },
             // The operator may have no login in a tenant, and so could not lower its alarm.
@@ -125,6 +124,7 @@ pub(super) struct Site {
     pub engine: Box<dyn SharedEngine>,
     pub timings: Arc<Timings>,
     pub memory_bytes_max: Arc<AtomicU64>,
+    pub idle_timeout_ms: Arc<AtomicU64>,
     /// Bytes that wait for the watches of all tenants.
     pub queued: Arc<AtomicUsize>,
     pub workers: Mutex<Workers>,
@@ -143,6 +143,11 @@ impl std::fmt::Debug for Site {
 impl Site {
     pub fn now(&self) -> Duration {
         self.surroundings.clock.now()
+    }
+
+    /// A tenant that has not been used for this long becomes dormant.
+    pub fn idle_timeout(&self) -> Duration {
+        Duration::from_millis(self.idle_timeout_ms.load(Ordering::Relaxed))
     }
 
     pub async fn sleep(&self, time: Duration) {

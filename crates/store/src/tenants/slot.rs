@@ -173,7 +173,7 @@ impl Slot {
         // Only an open tenant lowers its alarm, and the quota may have grown.
         if shared.replica.is_full {
             (shared.is_wanted, shared.keep_until) =
-                (shared.session.is_none(), self.site.now() + self.site.template.idle);
+                (shared.session.is_none(), self.site.now() + self.site.idle_timeout());
             drop(shared);
             self.poke();
         }

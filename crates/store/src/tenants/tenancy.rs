@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
 
 use kontiki_engine::{Event, Inbox, Runtime};
 use kontiki_raft::{Configuration, GroupId, NodeId};
@@ -15,7 +16,7 @@ use super::error::TenantError;
 use super::host::{Host, HostOptions, HostParts};
 use super::machine::TenantMachine;
 use super::membership::Roster;
-use super::site::{MEMORY_BYTES_DEFAULT, Template};
+use super::site::{IDLE_TIMEOUT_MS_DEFAULT, MEMORY_BYTES_DEFAULT, Template};
 use crate::entry::GROUP;
 use crate::error::{StartError, StopReason, StoreError};
 use crate::founding;
@@ -84,6 +85,7 @@ struct Member {
     transport: Arc<Transport>,
     member_id: u64,
     memory_bytes_max: Arc<AtomicU64>,
+    idle_timeout_ms: Arc<AtomicU64>,
 }
 
 /// The tenants of a member, which may have none yet.
@@ -107,6 +109,12 @@ impl Tenants {
     /// Sets the memory that the open tenants should take together.
     pub fn set_memory(&self, bytes: u64) {
         self.member.memory_bytes_max.store(bytes, Relaxed);
+    }
+
+    /// Sets how long an unused tenant stays open before it becomes dormant.
+    pub fn set_idle_timeout(&self, timeout: Duration) {
+        let millis = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
+        self.member.idle_timeout_ms.store(millis, Relaxed);
     }
 
     /// The tenants, if they run now.
@@ -174,6 +182,7 @@ pub(crate) fn attach(
         transport,
         member_id: store.0.identity.member_id,
         memory_bytes_max: Arc::new(AtomicU64::new(MEMORY_BYTES_DEFAULT)),
+        idle_timeout_ms: Arc::new(AtomicU64::new(IDLE_TIMEOUT_MS_DEFAULT)),
     });
     store.0.tenancy.get_or_init(|| member.clone());
     let store = store.clone();
@@ -195,6 +204,7 @@ pub(crate) fn attach(
             roster: roster.subscribe(),
             template,
             memory_bytes_max: Arc::clone(&member.memory_bytes_max),
+            idle_timeout_ms: Arc::clone(&member.idle_timeout_ms),
             surroundings: store.0.surroundings.clone(),
             spawn: Arc::new(move |task| drop(runtime.spawn(task))),
         };

@@ -102,7 +102,7 @@ impl TenantMachine {
         let now = self.slot.site.now();
         let has_commands = entries.iter().any(|entry| entry.command.is_some());
         if has_commands {
-            self.keep_open(now + self.slot.site.template.idle);
+            self.keep_open(now + self.slot.site.idle_timeout());
         }
         let open = self.open.as_mut().expect("the caller has checked that the store is open");
         open.changed = has_commands.then_some(now).or(open.changed);
