@@ -69,3 +69,19 @@ fn idle_ranges_sleep_while_a_feed_follows_them() {
     let (awake, behind) = shards::awake_under_a_feed().unwrap();
     assert!(awake <= 1 && behind < Duration::from_secs(1), "{awake} groups with placement, and {behind:?} behind");
 }
+
+#[test]
+fn a_commit_wakes_one_of_many_transactions_on_a_key_and_none_starves() {
+    const CLIENTS: u64 = 32;
+    const COMMITS: u64 = 5;
+    let contention = shards::contend_for_one_key(CLIENTS, COMMITS).unwrap();
+    let mut turns = contention.turns.concat();
+    turns.sort_unstable();
+    assert_eq!(turns, Vec::from_iter(0..CLIENTS * COMMITS), "each transaction reads the result of the one before it");
+    for turns in &contention.turns {
+        let longest_wait = turns.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap();
+        assert!(longest_wait <= 2 * CLIENTS + 2, "other clients went first too often: {turns:?}");
+    }
+    // If each commit woke all waiters, every transaction would wait about as many times as there are clients.
+    assert!((CLIENTS..6 * CLIENTS * COMMITS).contains(&contention.lock_waits), "{} waits", contention.lock_waits);
+}

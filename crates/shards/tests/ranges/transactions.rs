@@ -86,32 +86,3 @@ async fn a_stray_transaction_does_not_keep_a_cluster_of_plain_keys_from_splittin
     }
     until("they are split", async || cluster.ranges().await.len() > 2).await;
 }
-
-#[tokio::test]
-async fn a_commit_wakes_one_of_many_transactions_on_a_key_and_none_starves() {
-    const CLIENTS: u64 = 32;
-    const COMMITS: u64 = 5;
-    let cluster = Cluster::start(1, settings()).await;
-    let count = async |_| {
-        let mut seen = Vec::new();
-        for _ in 0..COMMITS {
-            let mut txn =
-                cluster.client.begin(TxnOptions { pessimistic: true, ..TxnOptions::default() }).await.unwrap();
-            let old = txn.get_for_update("hot").await.unwrap().map_or(0, |old| old.len());
-            txn.put("hot", vec![0; old + 1]).await.unwrap();
-            txn.commit().await.unwrap();
-            seen.push(old as u64);
-        }
-        seen
-    };
-    for seen in futures_util::future::join_all((0..CLIENTS).map(count)).await {
-        assert!(
-            seen.windows(2).all(|pair| pair[1] - pair[0] <= 2 * CLIENTS + 2),
-            "others came first too often: {seen:?}"
-        );
-    }
-    assert_eq!(cluster.client.latest("hot").await.unwrap().unwrap().len() as u64, CLIENTS * COMMITS);
-    let Ok(Response::Counters(counters)) = cluster.client.call(Request::Counters).await else { panic!() };
-    // If each commit woke all, every transaction would wait about as often as there are clients.
-    assert!(counters.lock_waits < 6 * CLIENTS * COMMITS, "{counters:?}");
-}

@@ -11,6 +11,7 @@ mod copies;
 mod driver;
 mod ending;
 mod habits;
+mod hot_key;
 mod idle;
 mod machines;
 pub(crate) mod mistakes;
@@ -39,6 +40,7 @@ use crate::order::Report;
 use crate::script::{Action, RotPlace, Target};
 use crate::swarm::Plan;
 
+pub use hot_key::{Contention, contend_for_one_key};
 pub use idle::awake_under_a_feed;
 pub use scaling::{Throughput, throughput};
 pub use zones::spread_over_zones;
