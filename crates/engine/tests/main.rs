@@ -5,6 +5,8 @@
 mod background;
 mod checkpoints;
 mod disks;
+#[path = "../../../testing/effort.rs"]
+mod effort;
 mod full_disks;
 mod lockstep;
 mod many_groups;

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use crate::effort;
 use crate::support::Cluster;
 use kontiki_engine::Settings;
 use kontiki_raft::{GroupId, NodeId};
@@ -191,7 +192,9 @@ fn flipped_bits_at_rest_and_in_use_are_made_good() {
 fn a_crash_at_any_moment_of_mending_is_survived() {
     for (who, name) in ["the damaged one", "a helper", "all"].into_iter().enumerate() {
         let mut crashes = 0;
-        for moment in 0..40 {
+        // A step of five still damages each member, both with and without its state.
+        let step = effort::size(5, 1);
+        for moment in (0..40).step_by(step) {
             let mut harm = Harm::new(77, 1);
             let cluster = &mut harm.cluster;
             for _ in 0..60 {
@@ -226,6 +229,6 @@ fn a_crash_at_any_moment_of_mending_is_survived() {
             }
         }
         println!("{name}: {crashes} crashes while mending");
-        assert!(crashes > 10, "{name}: only {crashes} crashes came while mending");
+        assert!(crashes as usize * step > 10, "{name}: only {crashes} crashes came while mending");
     }
 }

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use crate::effort;
 use crate::support::Cluster;
 use kontiki_engine::Settings;
 use kontiki_raft::{GroupId, NodeId};
@@ -43,10 +44,10 @@ pub fn fault(cluster: &mut Cluster) {
     }
 }
 
-fn hour(seed: u64) -> (u64, u64) {
+fn run_with_faults(seed: u64, minutes: u64) -> (u64, u64) {
     let mut cluster = Cluster::new(seed, 3, 1, small());
     let mut proposed = 0;
-    for _ in 0..60 {
+    for _ in 0..minutes {
         for _ in 0..12 {
             fault(&mut cluster);
             for _ in 0..5 {
@@ -63,7 +64,7 @@ fn hour(seed: u64) -> (u64, u64) {
         // Once a minute all faults end. Everything that was ever applied must then be on all members.
         cluster.converge();
     }
-    assert!(cluster.now >= Duration::from_secs(3_600));
+    assert!(cluster.now >= Duration::from_secs(60 * minutes));
     let applied = cluster.applied_commands(GROUP);
     for id in cluster.ids() {
         let ledger = cluster.engine(id).unwrap().machine(GROUP).unwrap();
@@ -76,8 +77,9 @@ fn hour(seed: u64) -> (u64, u64) {
 #[test]
 fn an_hour_of_crashes_and_cuts_loses_nothing() {
     let seed = std::env::var("SEED").map_or(42, |seed| seed.parse().unwrap());
-    let (applied, snapshots) = hour(seed);
-    assert!(applied > 1_000, "only {applied} commands");
+    let minutes = effort::size(12, 60);
+    let (applied, snapshots) = run_with_faults(seed, minutes);
+    assert!(applied > 17 * minutes, "only {applied} commands");
     assert!(snapshots > 0, "no straggler needed a snapshot");
 }
 

@@ -69,10 +69,16 @@ fn flip(path: &Path, at: u64) {
     file.write_all_at(&[byte[0] ^ 0x40], at).unwrap();
 }
 
+/// All positions of some bytes in a file. The state file can also have outdated copies, from earlier checkpoints.
+fn find_all(path: &Path, wanted: &[u8]) -> Vec<u64> {
+    let bytes = fs::read(path).unwrap();
+    let found = bytes.windows(wanted.len()).enumerate().filter(|(_, window)| *window == wanted);
+    found.map(|(at, _)| at as u64).collect()
+}
+
 /// The last position of some bytes in a file.
 fn find(path: &Path, wanted: &[u8]) -> u64 {
-    let bytes = fs::read(path).unwrap();
-    bytes.windows(wanted.len()).rposition(|window| window == wanted).expect("the bytes are there") as u64
+    find_all(path, wanted).pop().expect("the bytes are there")
 }
 
 fn first_segment(dir: &Path) -> PathBuf {
@@ -143,12 +149,12 @@ async fn damage_is_told_with_its_place_and_what_to_do() {
     let dir = cluster.data_dir(0);
     let state = dir.join("member/state/state.redb");
     let segment = first_segment(&dir);
-    for (path, at, advice) in [
-        (&segment, find(&segment, b"behind/7"), "fetches what it lacks"),
-        (&state, find(&state, b"before/7"), "fetches what it lacks"),
-        (&dir.join("member/identity"), 60, "restore a snapshot"),
+    for (path, positions, advice) in [
+        (&segment, vec![find(&segment, b"behind/7")], "fetches what it lacks"),
+        (&state, find_all(&state, b"before/7"), "fetches what it lacks"),
+        (&dir.join("member/identity"), vec![60], "restore a snapshot"),
     ] {
-        flip(path, at);
+        positions.iter().for_each(|at| flip(path, *at));
         let (code, report) = check(&dir);
         assert_eq!((code, &report["whole"]), (1, &false.into()), "{}: {report}", path.display());
         let told = report["findings"].as_array().unwrap();
@@ -160,7 +166,7 @@ async fn damage_is_told_with_its_place_and_what_to_do() {
         let scratch = TempDir::new().unwrap();
         let (_, out, _) = run(scratch.path(), &["check", dir.to_str().unwrap()]);
         assert!(out.contains(path.to_str().unwrap()) && out.contains("is damaged in"), "{out}");
-        flip(path, at);
+        positions.iter().for_each(|at| flip(path, *at));
         assert_eq!(check(&dir).0, 0, "{} is as before", path.display());
     }
 }

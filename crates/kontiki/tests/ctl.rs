@@ -7,6 +7,7 @@ use kontiki_api::rpc::LeaseKeepAliveResponse;
 use prost::Message as _;
 use rustix::process::Signal;
 
+use crate::effort;
 use crate::support::{Cluster, Process, kontiki, run, until};
 
 /// Runs `kontiki ctl` against all members of a cluster.
@@ -169,7 +170,7 @@ async fn an_endpoint_of_no_use_is_explained_at_once() {
         let start = Instant::now();
         let (code, _, err) = with_variables(&[("ETCDCTL_ENDPOINTS", &endpoint)], &["get", "a"]);
         assert!(code == 2 && err.to_lowercase().contains(&reason.to_lowercase()), "{endpoint}: {err}");
-        assert!(start.elapsed() < Duration::from_secs(4), "{endpoint}: {:?}", start.elapsed());
+        assert!(start.elapsed() < effort::time_limit(Duration::from_secs(4)), "{endpoint}: {:?}", start.elapsed());
         let (code, out, _) = with_variables(&[("ETCDCTL_ENDPOINTS", &endpoint)], &["status"]);
         assert!(code == 1 && out.to_lowercase().contains(&reason.to_lowercase()), "{endpoint}: {out}");
         assert!(out.contains("is not known") && !out.contains("writes"), "nobody could be asked: {out}");

@@ -7,6 +7,7 @@ use std::time::Duration;
 use kontiki_api::rpc::PutRequest;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::effort;
 use crate::ledger::{self, Load};
 use crate::support::{self, Cluster};
 use crate::whole::{FOUND, REPAIRED, agree, bodies, files, flip, places, progress, says, tell, whole};
@@ -15,7 +16,7 @@ use crate::whole::{FOUND, REPAIRED, agree, bodies, files, flip, places, progress
 const WRITES: u64 = 500;
 /// Length of the values.
 const WIDTH: usize = 300;
-/// Longest time until a damaged member is healthy again, on a busy machine with a debug build.
+/// Longest time until a damaged member is healthy again, with a debug build.
 const REPAIR: Duration = Duration::from_secs(10);
 
 /// Damage to the files of a stopped member.
@@ -97,7 +98,7 @@ async fn repaired(hurts: &[(usize, Hurt, Tells)]) {
     }
     let took = begin.elapsed();
     println!("healthy again after {took:?}");
-    assert!(took < REPAIR, "the repair took {took:?}");
+    assert!(took < effort::time_limit(REPAIR), "the repair took {took:?}");
     progress(&cluster, &load, 50, "the repair").await;
     let ledger = load.stop().await;
     whole(&cluster, &ledger).await;

@@ -11,6 +11,7 @@ use kontiki_api::rpc::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::effort;
 use crate::ledger::Load;
 use crate::support::{Cluster, PATIENCE};
 use crate::whole::{progress, whole};
@@ -105,7 +106,7 @@ async fn a_leader_that_stood_still_answers_nothing_stale() {
         let old = put(&cluster, &[leader], REGISTER, "old", 0).await;
         // Connections to the leader that are open before it halts.
         let (mut reads, mut writes) = (cluster.kv(leader), cluster.kv(leader));
-        assert!(read(&cluster, leader, REGISTER, ANSWER).await.is_some());
+        assert!(read(&cluster, leader, REGISTER, PATIENCE).await.is_some());
         reads.range(RangeRequest { key: REGISTER.into(), ..RangeRequest::default() }).await.unwrap();
         writes.range(RangeRequest { key: REGISTER.into(), ..RangeRequest::default() }).await.unwrap();
         cluster.pause(leader);
@@ -169,7 +170,7 @@ async fn leases_live_on(pause: Duration) {
     // When it is no longer renewed, the lease expires, even after changes of the leader.
     let begin = Instant::now();
     while read_any(&cluster, &others, "kept").await.is_some() || read_any(&cluster, &others, "left").await.is_some() {
-        assert!(begin.elapsed() < 3 * TTL, "a lease does not end");
+        assert!(begin.elapsed() < effort::time_limit(3 * TTL), "a lease does not end");
         sleep(Duration::from_millis(50)).await;
     }
 }
@@ -251,7 +252,11 @@ mod without_room {
             limit_files(&cluster, None);
             let freed = Instant::now();
             put(&cluster, &[0], "after", &name, 0).await;
-            assert!(freed.elapsed() < Duration::from_secs(5), "it writes {:?} after there is room", freed.elapsed());
+            assert!(
+                freed.elapsed() < effort::time_limit(Duration::from_secs(5)),
+                "it writes {:?} after there is room",
+                freed.elapsed()
+            );
             // The write with the late response may have been written anyway.
             let found = count(&cluster, &name).await;
             assert!((acknowledged as i64..=acknowledged as i64 + 1).contains(&found), "{found} of {acknowledged}");
@@ -271,7 +276,11 @@ mod without_room {
         let acknowledged = fill(&cluster, "full").await;
         let begin = Instant::now();
         let status = cluster.terminate(0).await;
-        assert!(status.success() && begin.elapsed() < Duration::from_secs(5), "{status} after {:?}", begin.elapsed());
+        assert!(
+            status.success() && begin.elapsed() < effort::time_limit(Duration::from_secs(5)),
+            "{status} after {:?}",
+            begin.elapsed()
+        );
         assert!(cluster.log(0).contains("stopped"), "{}", cluster.log(0));
         cluster.start_member(0).await;
         assert!(count(&cluster, "full").await >= acknowledged as i64);

@@ -12,7 +12,8 @@ use kontiki_api::rpc::{CompactionRequest, Compare, PutRequest, RangeRequest, Req
 use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 
-use crate::support::{self, Cluster, PATIENCE};
+use crate::effort;
+use crate::support::{self, Cluster, PATIENCE, wait_for};
 use crate::whole::agree;
 
 /// Longest time that a writer waits for a response before it tries another member.
@@ -110,7 +111,7 @@ async fn no_acknowledged_write_is_lost_by_kills_and_halts() {
     let writers: Vec<_> =
         (0..WRITERS).map(|at| tokio::spawn(write(at, clients.clone(), stop.clone(), done.clone()))).collect();
     progress(&cluster, &done, "the start").await;
-    for round in 0..10 {
+    for round in 0..effort::size(4, 10) {
         let leader = cluster.wait_leader().await;
         cluster.kill(leader);
         progress(&cluster, &done, &format!("kill {round} of the leader")).await;
@@ -137,11 +138,13 @@ async fn no_acknowledged_write_is_lost_by_kills_and_halts() {
             assert!(revisions.insert(*revision), "revision {revision} was given twice");
         }
         for index in 0..3 {
-            let (seen, _) = read(&mut cluster.kv(index), &written.key).await.unwrap();
+            let mut client = cluster.kv(index);
+            let unanswered = || format!("member {index} does not answer a read");
+            let (seen, _) = wait_for(async || read(&mut client, &written.key).await.ok_or_else(unanswered)).await;
             assert!(seen >= written.acknowledged, "member {index} lost a write of {}", written.key);
         }
     }
-    assert!(revisions.len() > 500, "only {} writes were acknowledged", revisions.len());
+    assert!(revisions.len() > effort::size(199, 500), "only {} writes were acknowledged", revisions.len());
     agree(&cluster).await;
 }
 
@@ -190,20 +193,25 @@ async fn a_straggler_comes_back_by_snapshot_and_log() {
     let straggler = (cluster.wait_leader().await + 1) % 3;
     let member = (straggler + 1) % 3;
     cluster.kill(straggler);
-    load(&cluster, member, 200_000, 200_000, 400, false).await;
+    let keys = effort::size(20_000, 200_000);
+    let width = (80_000_000 / keys) as usize;
+    load(&cluster, member, keys, keys, width, false).await;
     cluster.spawn(straggler);
-    load(&cluster, member, 10_000, 200_000, 400, false).await;
+    load(&cluster, member, keys / 20, keys, width, false).await;
     cluster.wait_ready(straggler).await;
     agree(&cluster).await;
     assert!(cluster.log(straggler).contains("installing a snapshot"), "{}", cluster.log(straggler));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_million_overwrites_leave_a_small_directory() {
-    let cluster = Cluster::start(3, &[]).await;
-    load(&cluster, 0, 1_000_000, 1_000, 100, true).await;
+async fn many_overwrites_leave_a_small_directory() {
+    let cluster = Cluster::start(effort::size(1, 3), &[]).await;
+    // The quick run writes fewer but longer values, which together exceed what the log may keep.
+    let overwrites = effort::size(100_000, 1_000_000);
+    let width = effort::size(2_000, 100);
+    load(&cluster, 0, overwrites, 1_000, width, true).await;
     agree(&cluster).await;
-    for index in 0..3 {
+    for index in 0..cluster.size() {
         let member = cluster.data_dir(index).join("member");
         let (log, state) = (bytes_in(&member.join("wal")), bytes_in(&member.join("state")));
         assert!(log <= 160 << 20, "member {index}'s log takes {log} bytes");

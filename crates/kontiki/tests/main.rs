@@ -16,6 +16,8 @@ mod data_directory;
 mod demo;
 mod disk_faults;
 mod doctor;
+#[path = "../../../testing/effort.rs"]
+mod effort;
 mod etcd_files;
 mod faults;
 mod first_answers;

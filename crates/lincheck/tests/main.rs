@@ -2,6 +2,8 @@
 #![allow(clippy::unwrap_used)]
 
 mod corpus;
+#[path = "../../../testing/effort.rs"]
+mod effort;
 mod naive;
 mod simulated;
 mod support;

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
+use crate::effort;
 use crate::support::{Random, is_linearizable};
 use kontiki_lincheck::ordered::{self, Kind};
 use kontiki_lincheck::{
@@ -82,7 +83,7 @@ fn run(random: &mut Random, shape: Shape) -> History<KvInput<u64, u64>, KvOutput
 #[test]
 fn what_a_right_store_did_is_linearizable() {
     let mut random = Random::new(1);
-    for round in 0..300 {
+    for round in 0..effort::size(75, 300) {
         let shape = Shape {
             clients: 1 + random.below(12),
             keys: 1 + random.below(4),
@@ -117,7 +118,8 @@ fn with_lies(random: &mut Random, operations: &[KvOperation], one_in: u64) -> Ve
 fn lies_are_found_as_often_as_by_trying_all_orders() {
     let mut random = Random::new(2);
     let (mut caught, mut harmless) = (0, 0);
-    for round in 0..20_000 {
+    let rounds = effort::size(5_000, 20_000);
+    for round in 0..rounds {
         let shape = Shape {
             clients: 2 + random.below(3),
             keys: 1,
@@ -134,14 +136,14 @@ fn lies_are_found_as_often_as_by_trying_all_orders() {
         assert_eq!(verdict.is_ok(), expected, "round {round}: {lied:#?}\n{verdict}");
         if expected { harmless += 1 } else { caught += 1 }
     }
-    assert!(caught > 3_000 && harmless > 3_000, "{caught} were caught, {harmless} were none");
+    assert!(caught.min(harmless) > rounds * 15 / 100, "{caught} were caught, {harmless} were none");
 }
 
 #[test]
 fn one_lie_in_a_long_history_is_found() {
     let mut random = Random::new(3);
     let shape = Shape { clients: 5, keys: 3, values: 1_000_000, operations: 3_000, lost: 20, revisions: true };
-    for _ in 0..50 {
+    for _ in 0..effort::size(8, 50) {
         let history = run(&mut random, shape);
         let mut operations = history.operations().to_vec();
         let reads: Vec<usize> = (0..operations.len())
@@ -222,7 +224,8 @@ fn a_search_can_be_interrupted() {
 fn small_limits_never_make_a_wrong_verdict() {
     let mut random = Random::new(4);
     let (mut decided, mut unknown) = (0, 0);
-    for round in 0..3_000 {
+    let rounds = effort::size(750, 3_000);
+    for round in 0..rounds {
         let shape = Shape { clients: 6, keys: 1, values: 3, operations: 40, lost: 6, revisions: false };
         let history = run(&mut random, shape);
         let lied = History::from_operations(with_lies(&mut random, history.operations(), 20)).unwrap();
@@ -238,7 +241,7 @@ fn small_limits_never_make_a_wrong_verdict() {
             }
         }
     }
-    assert!(decided > 300 && unknown > 300, "{decided} were decided, {unknown} were not");
+    assert!(decided.min(unknown) > rounds / 10, "{decided} were decided, {unknown} were not");
 }
 
 #[test]

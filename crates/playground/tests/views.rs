@@ -1,5 +1,8 @@
 //! What the page is told about a run is so: about disks, messages, promises, rules and ranges.
 
+#[path = "../../../testing/effort.rs"]
+mod effort;
+
 use kontiki_playground::Playground;
 use kontiki_world::Random;
 use serde_json::{Value, json};
@@ -48,7 +51,8 @@ fn all(list: &Value) -> impl Iterator<Item = &Value> {
 #[test]
 fn a_member_starts_with_the_log_that_was_shown_while_it_was_down() {
     let mut with_entries = 0;
-    for seed in 0..20 {
+    let seeds = effort::size(6, 20);
+    for seed in 0..seeds {
         let (mut page, mut random) = (Page::start(&format!("seed {seed}; 2 clients on")), Random::new(seed));
         for _ in 0..6 {
             page.go(1_000 + random.below(2_000));
@@ -76,13 +80,17 @@ fn a_member_starts_with_the_log_that_was_shown_while_it_was_down() {
         unseen.seek(std::time::Duration::from_micros(page.view["now"].as_u64().expect("a time")), None).expect("a run");
         assert_eq!(page.view["hash"], unseen.hash(), "seed {seed}");
     }
-    assert!(with_entries > 60, "{with_entries}");
+    assert!(with_entries as u64 > 3 * seeds, "{with_entries}");
 }
 
 #[test]
 fn the_verdict_on_a_request_is_the_one_in_its_reply() {
+    const REASONS: [&str; 5] = ["leader", "log", "previous", "term", "vote"];
     let mut failures = std::collections::BTreeSet::new();
     for seed in 0..30 {
+        if failures.len() == REASONS.len() && !effort::is_thorough() {
+            break;
+        }
         let (mut page, mut random) =
             (Page::start(&format!("seed {seed}; pre-vote off; 2 clients on")), Random::new(seed));
         for _ in 0..150 {
@@ -116,7 +124,7 @@ fn the_verdict_on_a_request_is_the_one_in_its_reply() {
             failures.extend(sent.iter().filter_map(|one| one["verdict"]["failed"].as_str().map(str::to_owned)));
         }
     }
-    assert_eq!(Vec::from_iter(failures), ["leader", "log", "previous", "term", "vote"]);
+    assert_eq!(Vec::from_iter(failures), REASONS);
 }
 
 #[test]

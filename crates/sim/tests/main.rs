@@ -5,6 +5,8 @@
 #[allow(dead_code, missing_docs, reason = "the example uses the rest")]
 mod bank;
 mod cluster;
+#[path = "../../../testing/effort.rs"]
+mod effort;
 mod etcd;
 mod idle;
 mod lessons;

@@ -41,7 +41,7 @@ fn a_seed_is_the_same_run_every_time_in_every_thread_and_whoever_looks() {
 fn another_seed_and_another_profile_are_other_runs() {
     let (profile, seed) = SHORT;
     let hashes =
-        [(profile, seed), (profile, seed - 2), ("calm", seed)].map(|(profile, seed)| report(profile, seed).hash);
+        [(profile, seed), ("calm", seed), ("calm", seed + 1)].map(|(profile, seed)| report(profile, seed).hash);
     assert!(hashes[0] != hashes[1] && hashes[1] != hashes[2] && hashes[0] != hashes[2], "{hashes:?}");
 }
 

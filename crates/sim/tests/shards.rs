@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use kontiki_sim::{Order, Report, Summary, run, shards};
 
+use crate::effort;
+
 fn order(seed: u64, script: Option<&str>) -> Order {
     Order { seed, profile: shards::PROFILE.to_owned(), script: script.map(str::to_owned), planted: 0 }
 }
@@ -59,8 +61,9 @@ fn a_wrong_clock_a_second_cluster_and_an_old_directory_do_no_harm() {
 }
 
 #[test]
-fn a_hundred_stores_spread_their_ranges_over_three_zones_and_come_to_rest() {
-    let (fewest, most) = shards::spread_over_zones(100, 200).unwrap();
+fn many_stores_spread_their_ranges_over_three_zones_and_come_to_rest() {
+    let stores = effort::size(15, 100);
+    let (fewest, most) = shards::spread_over_zones(stores, 2 * stores).unwrap();
     assert!(fewest >= 4 && most <= 8, "stores have {fewest} to {most} replicas, and 6 on average");
 }
 

@@ -2,6 +2,8 @@
 
 use kontiki_sim::{Violation, try_etcd_verdict, try_sharded_verdict};
 
+use crate::effort;
+
 fn holds(usual: u64, trial: fn(u64) -> Result<usize, Violation>) {
     let seeds = std::env::var("SEEDS").map_or(usual, |seeds| seeds.parse().unwrap());
     let mut failures = Vec::new();
@@ -16,10 +18,10 @@ fn holds(usual: u64, trial: fn(u64) -> Result<usize, Violation>) {
 
 #[test]
 fn etcd() {
-    holds(20, try_etcd_verdict);
+    holds(effort::size(5, 20), try_etcd_verdict);
 }
 
 #[test]
 fn sharded() {
-    holds(6, try_sharded_verdict);
+    holds(effort::size(2, 6), try_sharded_verdict);
 }

@@ -340,39 +340,49 @@ async fn a_member_moves_to_another_port() {
     cluster.end().await;
 }
 
+/// Starts m1, and returns why it may not join. For most reasons it keeps trying for ten seconds first.
+async fn refusal_to_join(cluster: &Cluster, listener: TcpListener, list: Vec<InitialMember>) -> String {
+    match Store::start(options(cluster.dir.path(), "m1", listener, list, cluster.membership)).await {
+        Ok(_) => panic!("m1 started"),
+        Err(StartError::Configuration(why)) => why,
+        Err(error) => panic!("{error}"),
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_cannot_join_is_told_why() {
-    let mut cluster = Cluster::lax().await;
-    let start =
-        async |cluster: &Cluster, name: &str, listener: TcpListener, list: Vec<InitialMember>| match Store::start(
-            options(cluster.dir.path(), name, listener, list, cluster.membership),
-        )
-        .await
-        {
-            Ok(_) => panic!("{name} started"),
-            Err(StartError::Configuration(why)) => why,
-            Err(error) => panic!("{error}"),
-        };
+async fn a_member_that_was_not_added_is_told_to_add_itself() {
+    let cluster = Cluster::lax().await;
     let listener = free();
     let own = url(&listener);
-    let list = cluster.list("m1", &own);
-    let why = start(&cluster, "m1", listener, list).await;
+    let why = refusal_to_join(&cluster, listener, cluster.list("m1", &own)).await;
     assert!(why.contains(&format!("etcdctl member add m1 --peer-urls={own}")), "{why}");
+}
 
-    let (registered, other) = (free(), free());
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_was_added_at_another_address_is_told_to_update_it() {
+    let cluster = Cluster::lax().await;
+    let registered = free();
     cluster.store(0).member_add(vec![url(&registered)], false).await.unwrap();
+    let other = free();
     let members = cluster.list("m1", &url(&other));
     let list = members.into_iter().filter(|member| !member.name.is_empty()).collect();
-    let why = start(&cluster, "m1", other, list).await;
+    let why = refusal_to_join(&cluster, other, list).await;
     assert!(why.contains("waiting to be started") && why.contains("member update"), "{why}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_with_a_wrong_list_or_a_lost_disk_is_told_why_it_cannot_join() {
+    let mut cluster = Cluster::lax().await;
+    let registered = free();
+    cluster.store(0).member_add(vec![url(&registered)], false).await.unwrap();
 
     let alone = vec![initial("m1", &url(&registered))];
-    let why = start(&cluster, "m1", free(), alone).await;
+    let why = refusal_to_join(&cluster, free(), alone).await;
     assert!(why.contains("names no other member"), "{why}");
 
     let mut list = cluster.list("m1", &url(&registered));
     list.push(initial("m7", "http://127.0.0.1:1"));
-    let why = start(&cluster, "m1", free(), list).await;
+    let why = refusal_to_join(&cluster, free(), list).await;
     assert!(why.contains("names m7") && why.contains("no member of cluster"), "{why}");
 
     let list = cluster.list("m1", &url(&registered));
@@ -382,6 +392,6 @@ async fn who_cannot_join_is_told_why() {
     read(cluster.store(1), "a").await;
     cluster.stop(1).await;
     std::fs::remove_dir_all(cluster.dir.path().join("m1")).unwrap();
-    let why = start(&cluster, "m1", free(), list).await;
+    let why = refusal_to_join(&cluster, free(), list).await;
     assert!(why.contains("has already been bootstrapped") && why.contains("member remove"), "{why}");
 }

@@ -4,6 +4,8 @@
 #[path = "../../tls/tests/support/authority.rs"]
 mod authority;
 mod common;
+#[path = "../../../testing/effort.rs"]
+mod effort;
 mod members;
 mod secure;
 mod strangers;

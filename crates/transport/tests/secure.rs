@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::authority::Authority;
 use crate::common::{LIMIT, Member, call, identity, listener, until};
+use crate::effort;
 use kontiki_raft::NodeId;
 use kontiki_tls::{Acceptor, Connector, Role, TlsFiles};
 use kontiki_transport::{Listener, Options, Received, Transport};
@@ -64,7 +65,7 @@ async fn members_talk_in_tls() {
     let began = Instant::now();
     drop(one);
     two.suspects(1).await;
-    assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
+    assert!(began.elapsed() < effort::time_limit(Duration::from_secs(2)), "{:?}", began.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

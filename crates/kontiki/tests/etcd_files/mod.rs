@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use flate2::read::GzDecoder;
 use serde_json::Value;
 
+use crate::effort;
 use crate::support::{Cluster, refused, run, told};
 
 /// A member that is not started, and the files of etcd in its directory.
@@ -219,7 +220,8 @@ fn seeded_damage_of_the_database_gives_an_error_or_a_sound_member() {
     let whole = fs::read(&path).unwrap();
     let used: Vec<usize> = (2 * 4096..whole.len()).filter(|at| whole[*at] != 0).collect();
     let mut errors = 0;
-    for seed in 0..30 {
+    let seeds = effort::size(12, 30);
+    for seed in 0..seeds {
         let mut bytes = whole.clone();
         (0..3).for_each(|n| bytes[used[(seed * 7_919 + n * 104_729) % used.len()]] ^= 1 << (seed % 8));
         fs::write(&path, bytes).unwrap();
@@ -233,5 +235,5 @@ fn seeded_damage_of_the_database_gives_an_error_or_a_sound_member() {
         }
         let _ = fs::remove_dir_all(dir.join(into));
     }
-    assert!(errors > 5, "{errors}");
+    assert!(errors > seeds / 6, "{errors}");
 }

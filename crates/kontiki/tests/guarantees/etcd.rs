@@ -152,7 +152,8 @@ impl Driver for Etcd {
                 self.0.map(|name| format!("/tenants/{name}/etcd")).unwrap_or_default()
             ),
             vec![request],
-            20_000,
+            // Even the smaller number of responses would take more memory than the member may use.
+            crate::effort::size(8_000, 20_000),
         )
     }
 

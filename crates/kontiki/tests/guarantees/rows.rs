@@ -9,12 +9,15 @@ use std::time::{Duration, Instant};
 
 use super::authority::{Authority, replace};
 use super::cluster::{CALL_TIMEOUT, Cluster, Driver, PREFIXES, Tls};
+use crate::effort;
 use crate::support::{eventually, until};
 
 type Product = &'static dyn Driver;
 
 /// A request that is lost waits for its timeout, which is longer than this in all products.
 const NO_WAIT: Duration = Duration::from_secs(4);
+/// A writer pauses this long between two writes, except in the release checks. Without it, the writers take all cores.
+const WRITE_PAUSE: Duration = Duration::from_millis(15);
 const OUTAGE_MAX: Duration = Duration::from_secs(5);
 
 /// Clients that write all the time, and must never fail or wait.
@@ -35,14 +38,15 @@ impl Load {
         let writer = |at: usize, prefix: &str| {
             let (mut client, has_ended, name) = (cluster.client(at), Arc::clone(&has_ended), format!("{prefix}-{at}"));
             spawn(move || {
+                let limit = effort::time_limit(NO_WAIT);
                 let mut keys = Vec::new();
                 while keys.is_empty() || !has_ended.load(Relaxed) {
                     let key = format!("{name}-{spared}-{}", keys.len());
-                    let first = client.put(&key, &key, NO_WAIT);
-                    let last =
-                        (1..attempts).fold(first, |result, _| result.or_else(|_| client.put(&key, &key, NO_WAIT)));
+                    let first = client.put(&key, &key, limit);
+                    let last = (1..attempts).fold(first, |result, _| result.or_else(|_| client.put(&key, &key, limit)));
                     last.map_err(|error| format!("{key}: {error}"))?;
                     keys.push(key);
+                    sleep(effort::size(WRITE_PAUSE, Duration::ZERO));
                 }
                 Ok(keys)
             })
@@ -88,7 +92,7 @@ fn assert_counts(cluster: &mut Cluster, at: usize, name: &str) {
 
 pub fn orderly_stop(product: Product) {
     let mut cluster = Cluster::of_three(product);
-    for _ in 0..4 {
+    for _ in 0..effort::size(3, 4) {
         let leader = cluster.leader();
         let load = Load::beside(&cluster, leader);
         cluster.restart(leader);
@@ -196,7 +200,8 @@ pub fn slow_disks(product: Product) {
     let mut cluster = Cluster::of_three(product);
     let leader = cluster.leader();
     cluster.trouble("throttled", true);
-    for at in cluster.all() {
+    // Each write takes several seconds, so the quick run tries only the leader and one follower.
+    for at in (leader..).map(|at| at % 3).take(effort::size(2, 3)) {
         let key = format!("{}-slow", PREFIXES[at]);
         cluster.client(at).put(&key, &key, CALL_TIMEOUT).unwrap();
         assert_eq!(cluster.client((at + 1) % 3).get(&key).unwrap(), Some(key));
@@ -204,7 +209,10 @@ pub fn slow_disks(product: Product) {
     assert_eq!(cluster.leader(), leader, "no other member can do better");
     // An election needs two syncs in a row, which take longer than its timeout.
     cluster.kill(leader);
-    cluster.until_serves((leader + 1) % 3);
+    let survivor = (leader + 1) % 3;
+    for prefix in &PREFIXES[..effort::size(1, 3)] {
+        eventually(|| cluster.client(survivor).put(&format!("{prefix}-probe"), "", CALL_TIMEOUT));
+    }
 }
 
 /// Text that cannot be compressed much.
@@ -287,12 +295,16 @@ fn assert_survives(cluster: &Cluster, name: &str, blocked: &[(usize, usize)], ma
         })
     };
     let outage = PREFIXES.map(writer).map(|writer| writer.join().unwrap()).into_iter().max().unwrap();
-    assert!(outage < OUTAGE_MAX, "{name}: the outage has lasted {outage:?}");
+    assert!(outage < effort::time_limit(OUTAGE_MAX), "{name}: the outage has lasted {outage:?}");
     // Whatever notices the partition later must not begin another one.
-    sleep(OUTAGE_MAX);
+    sleep(effort::size(Duration::from_secs(2), OUTAGE_MAX));
     let again = Instant::now();
     PREFIXES.map(writer).into_iter().for_each(|writer| _ = writer.join().unwrap());
-    assert!(again.elapsed() < OUTAGE_MAX, "{name}: a later outage has lasted {:?}", again.elapsed());
+    assert!(
+        again.elapsed() < effort::time_limit(OUTAGE_MAX),
+        "{name}: a later outage has lasted {:?}",
+        again.elapsed()
+    );
     blocked.iter().for_each(|(from, to)| cluster.links.block(*from, *to, false));
     cluster.until_whole();
 }
@@ -333,7 +345,12 @@ pub fn greedy_client(product: Product) {
         (calm, peaks) = (if now == peaks { calm + 1 } else { 0 }, now);
     }
     for at in cluster.all() {
-        put_large(&cluster, 1).unwrap();
+        if effort::is_thorough() {
+            put_large(&cluster, 1).unwrap();
+        } else {
+            // On a busy machine, the write can time out behind the requests of the greedy clients.
+            eventually(|| put_large(&cluster, 1));
+        }
         assert!(cluster.client(at).get("a-large-1").unwrap() == Some(noise(200_000, 1)));
         cluster.assert_runs(at);
     }

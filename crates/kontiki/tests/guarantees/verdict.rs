@@ -8,9 +8,10 @@ use serde_json::Value;
 use super::authority::{Authority, replace};
 use super::cluster::{Cluster, Driver, Tls};
 use super::{etcd::ETCD, sharded::Sharded};
+use crate::effort;
 use crate::support::eventually;
 
-/// The verdict must be right if it is asked for so long after a fault.
+/// On an idle machine, the health status must be right this long after a fault.
 const DELAY: Duration = Duration::from_secs(2);
 
 struct Case {
@@ -24,28 +25,37 @@ impl Case {
     /// Checks the state and the action, in which `{N}` is the name of a member, and tries a write at member `at`.
     #[track_caller]
     fn expect(&self, state: &str, action: &str, at: usize) {
-        sleep(DELAY);
+        if effort::is_thorough() {
+            sleep(DELAY);
+            self.compare(state, action).unwrap();
+        } else {
+            eventually(|| self.compare(state, action));
+        }
+        if state == "down" {
+            assert!(self.cluster.client(at).put("a-truth", "", DELAY).is_err());
+        } else {
+            self.cluster.until_serves(at);
+        }
+    }
+
+    /// Asks for the health status once, and fails unless it has this state and this action.
+    fn compare(&self, state: &str, action: &str) -> Result<(), String> {
         let (tool, words, pointer) = self.tool;
         let output = self.cluster.tool(tool, &[words, &["-w", "json", "--command-timeout=3s"]].concat());
-        assert_eq!(output.is_ok(), state == "healthy", "{output:?}");
+        let has_succeeded = output.is_ok();
         let text = output.unwrap_or_else(|text| text);
-        let json = serde_json::Deserializer::from_str(&text[text.find('{').unwrap()..]).into_iter::<Value>().next();
+        let Some(start) = text.find('{') else { return Err(text) };
+        let json = serde_json::Deserializer::from_str(&text[start..]).into_iter::<Value>().next();
         let verdict = json.unwrap().unwrap().pointer(pointer).unwrap().clone();
+        assert_eq!(has_succeeded, verdict["state"] == "healthy", "{text}");
         // The sharded store numbers its stores in the order in which they have joined.
         let mut named: Vec<_> =
             (0..3).filter(|at| action.contains(&format!("{{{at}}}"))).map(|at| &self.names[at]).collect();
         named.sort();
         let parts = action.split(['{', '}']).step_by(2).zip(named.into_iter().map(String::as_str).chain([""]));
         let action: String = parts.flat_map(|(text, name)| [text, name]).collect();
-        assert!(
-            verdict["state"] == state && verdict["action"].as_str().unwrap().starts_with(&action),
-            "{action}: {text}"
-        );
-        if state == "down" {
-            assert!(self.cluster.client(at).put("a-truth", "", DELAY).is_err());
-        } else {
-            self.cluster.until_serves(at);
-        }
+        let is_right = verdict["state"] == state && verdict["action"].as_str().unwrap().starts_with(&action);
+        if is_right { Ok(()) } else { Err(format!("expected {state} and {action:?}: {text}")) }
     }
 }
 

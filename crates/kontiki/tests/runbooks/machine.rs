@@ -123,7 +123,7 @@ fn sign(request: &str, days: u32, certificate: &str) -> String {
 }
 
 #[test]
-#[ignore = "the runbook needs OpenSSL 3; .ci/run runs this test"]
+#[ignore = "the runbook needs OpenSSL 3; `.ci/release runbooks` runs this test"]
 fn expired_certificates() {
     let mut page = Section::named("Expired certificates");
     let settings = format!("client-transport-security:\n{TLS}\npeer-transport-security:\n{TLS}");

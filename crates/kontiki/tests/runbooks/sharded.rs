@@ -183,7 +183,7 @@ async fn a_transaction_is_stuck() {
     assert!(stuck.commit().await.is_err());
 }
 
-/// `.ci/run` runs it.
+/// `.ci/release runbooks` runs it.
 #[test]
 #[ignore = "needs openssl, age, and the addresses of Linux's loopback"]
 fn a_new_operator_gets_from_the_package_to_production() {

@@ -7,6 +7,7 @@ mod process;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use kontiki_api::rpc::kv_client::KvClient;
@@ -343,7 +344,7 @@ pub fn try_out(introduction: &str, words: &str, place: &Path) -> Vec<String> {
 
 /// Free ports, which this process never returns again.
 pub fn free_ports(count: usize) -> Vec<u16> {
-    (0..count).map(|_| ports::fresh_listener().local_addr().unwrap().port()).collect()
+    (0..count).map(|_| ports::fresh_port()).collect()
 }
 
 /// The complete response to a GET request, with headers and body.
@@ -356,11 +357,16 @@ pub async fn http_get(port: u16, path: &str) -> std::io::Result<String> {
     Ok(String::from_utf8_lossy(&answer).into_owned())
 }
 
-/// Compiles `trouble.c`.
+/// Writes the compiled `trouble.c` to this path. The first call compiles it.
 pub fn build_trouble(library: &Path) {
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/support/trouble.c");
-    let built = Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(library).output().unwrap();
-    assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
+    static COMPILED: OnceLock<Vec<u8>> = OnceLock::new();
+    let compiled = COMPILED.get_or_init(|| {
+        let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/support/trouble.c");
+        let built = Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(library).output().unwrap();
+        assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
+        std::fs::read(library).unwrap()
+    });
+    std::fs::write(library, compiled).unwrap();
 }
 
 /// The path of a key or certificate that openssl has made.

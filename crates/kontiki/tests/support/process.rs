@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, channel};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -92,26 +92,31 @@ impl Drop for Process {
 /// Repeats an attempt until it succeeds. After [`PATIENCE`], the test fails with its last error.
 #[track_caller]
 pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let began = Instant::now();
     loop {
         match attempt() {
             Ok(result) => return result,
-            Err(why) => assert!(Instant::now() < deadline, "{why}"),
+            Err(why) => assert!(began.elapsed() < PATIENCE, "{why}"),
         }
-        std::thread::sleep(POLL);
+        std::thread::sleep(pause_after(began.elapsed()));
     }
 }
 
 /// The same for an attempt that is asynchronous.
 pub async fn wait_for<T>(mut attempt: impl AsyncFnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let began = Instant::now();
     loop {
         match attempt().await {
             Ok(result) => return result,
-            Err(why) => assert!(Instant::now() < deadline, "{why}"),
+            Err(why) => assert!(began.elapsed() < PATIENCE, "{why}"),
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(pause_after(began.elapsed())).await;
     }
+}
+
+/// The pause between two attempts grows with the wait. Many attempts start a process, and take CPU time from the members.
+fn pause_after(waited: Duration) -> Duration {
+    (waited / 8).clamp(POLL, Duration::from_millis(400))
 }
 
 /// Waits until a condition holds.

@@ -281,7 +281,7 @@ fn run(steps: Vec<Step>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 192, max_shrink_iters: 4000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: super::effort::size(64, 192), max_shrink_iters: 4000, ..ProptestConfig::default() })]
 
     #[test]
     fn few_keys_with_long_histories(steps in vec(step(false), 1..120)) {

@@ -13,6 +13,8 @@ mod disagreements;
 mod large_values;
 
 mod digests;
+#[path = "../../../../testing/effort.rs"]
+mod effort;
 mod equivalence;
 mod history;
 mod inspecting;

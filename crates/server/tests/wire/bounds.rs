@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::effort;
 use crate::harness::{Member, http, soon};
 use crate::raw::{
     CONTINUATION, END_HEADERS, END_STREAM, GOAWAY, HEADERS, PING, RST_STREAM, Raw, field, frame, grpc_call,
@@ -110,7 +111,7 @@ async fn five_thousand_idle_connections_are_closed_in_time() {
         let ended = soon(stream.read(&mut [0; 8])).await;
         assert!(matches!(ended, Ok(0) | Err(_)));
     }
-    assert!(began.elapsed() < Duration::from_secs(15), "{:?}", began.elapsed());
+    assert!(began.elapsed() < effort::time_limit(Duration::from_secs(15)), "{:?}", began.elapsed());
     let silent = member.get("/metrics").await.body;
     let silent = silent.lines().find(|line| line.contains("outcome=\"silent\"")).map(str::to_owned).unwrap();
     assert!(silent.ends_with(" 5000"), "{silent}");

@@ -13,6 +13,8 @@ mod connections;
 mod console;
 mod dashboards;
 mod doors;
+#[path = "../../../../testing/effort.rs"]
+mod effort;
 mod gateway;
 mod harness;
 mod kv;

@@ -21,6 +21,7 @@ use tonic::codegen::{BoxFuture, Service};
 use tonic::transport::{Channel, Endpoint};
 
 use crate::authority::Authority;
+use crate::effort;
 use crate::harness::{Member, TIMEOUT, get, put, range, soon};
 
 /// A member with TLS ports and plain ones.
@@ -259,7 +260,7 @@ async fn cve_2026_73500_handshakes_have_a_deadline() {
             stream.write_all(beginning).await.unwrap();
             let ended = soon(stream.read(&mut [0; 64])).await;
             assert!(matches!(ended, Ok(0) | Err(_)), "{ended:?}");
-            assert!(began.elapsed() < Duration::from_secs(4), "{:?}", began.elapsed());
+            assert!(began.elapsed() < effort::time_limit(Duration::from_secs(4)), "{:?}", began.elapsed());
         }
     }
     secure.member.stop().await;

@@ -7,9 +7,19 @@ use std::sync::atomic::{AtomicU32, Ordering};
 /// The ports that are written into the data of the released versions.
 pub const RELEASED_PORTS: [u16; 6] = [25_100, 25_101, 25_102, 25_103, 25_104, 25_105];
 
-/// A listener on a port that this process has not had before. The port is below the range that systems use for outgoing
-/// connections and for port 0, so it stays free when the listener is closed.
+/// A listener on a [`fresh_port`].
+#[allow(dead_code, reason = "the tests that start processes need only the port")]
 pub fn fresh_listener() -> TcpListener {
+    loop {
+        if let Ok(listener) = TcpListener::bind(("127.0.0.1", fresh_port())) {
+            return listener;
+        }
+    }
+}
+
+/// A free port that this process has not had before. The port is below the range that systems use for outgoing
+/// connections and for port 0, so it stays free while nobody listens on it.
+pub fn fresh_port() -> u16 {
     const FIRST: u32 = 10_000;
     const COUNT: u32 = 20_000;
     static NEXT: AtomicU32 = AtomicU32::new(0);
@@ -18,10 +28,16 @@ pub fn fresh_listener() -> TcpListener {
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         assert!(number < COUNT, "no ports are left");
         let port = u16::try_from(FIRST + start.wrapping_add(number) % COUNT).unwrap();
-        if !RELEASED_PORTS.contains(&port)
-            && let Ok(listener) = TcpListener::bind(("127.0.0.1", port))
-        {
-            return listener;
+        if !RELEASED_PORTS.contains(&port) && is_free(port) {
+            return port;
         }
     }
+}
+
+/// Binds the port without listening. A process that another test is starting holds a copy of every socket until it calls
+/// `exec`. A copy of a listening socket would keep the port busy after this function has returned.
+fn is_free(port: u16) -> bool {
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind(([127, 0, 0, 1], port).into()).is_ok()
 }

@@ -14,7 +14,6 @@ mod zones;
 
 use std::path::PathBuf;
 use std::process::{Output, Stdio};
-use std::time::{Duration, Instant};
 
 use kontiki_shards::{Client, Span, TxnError, TxnOptions};
 use kontiki_txn::Timestamp;
@@ -22,7 +21,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 use super::cluster::{Store, client};
-use crate::support::{PATIENCE, kontiki};
+use crate::support::{PATIENCE, kontiki, wait_for};
 
 /// Runs `kontiki ranges` in a directory of its own. The words of a line are separated by spaces.
 struct Terminal {
@@ -71,15 +70,12 @@ impl Terminal {
 
     /// Repeats a command until its output is as expected, whatever its exit status is.
     async fn until(&self, line: &str, is_expected: impl Fn(&Value) -> bool) -> Value {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
+        wait_for(async || {
             let output = self.run("json", line).await;
-            if let Some(found) = serde_json::from_slice(&output.stdout).ok().filter(&is_expected) {
-                return found;
-            }
-            assert!(Instant::now() < deadline, "`{line}`: {output:?}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+            let found = serde_json::from_slice(&output.stdout).ok().filter(&is_expected);
+            found.ok_or_else(|| format!("`{line}`: {output:?}"))
+        })
+        .await
     }
 }
 

@@ -9,6 +9,7 @@ use kontiki_shards::Space;
 use serde_json::{Value, json};
 
 use super::Operated;
+use crate::effort;
 use crate::support::{http_get, wait_for};
 
 /// One key in each range.
@@ -74,7 +75,7 @@ async fn the_loss_of_the_zone_with_all_leaders_loses_no_write_and_stops_no_range
         println!("{key}: {count} writes, the longest in {longest:?}");
         let found = raw.scan(kontiki_shards::Span::with_prefix(key.as_bytes()), 100_000).await.unwrap();
         assert!(
-            found.len() == count && longest < Duration::from_secs(5),
+            found.len() == count && longest < effort::time_limit(Duration::from_secs(5)),
             "{key}: {} of {count}, {longest:?}",
             found.len()
         );
