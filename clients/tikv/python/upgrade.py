@@ -1,6 +1,8 @@
 """Changes three stores from one program to another under load. clients/upgrade-stores runs it.
 
-    python upgrade.py OLD NEW
+    python upgrade.py OLD NEW works|refused
+
+The last argument says what must happen when OLD is started on a directory that NEW has used.
 
 A transaction may fail while a store stops. But none that was acknowledged may be lost, and there must be progress in every mixture.
 """
@@ -133,7 +135,7 @@ async def check_mixture(cluster: Cluster, load: Load, programs: list[str], step:
     assert abs(ahead) < 20, f"the timestamps are {ahead:.0f} s ahead"
 
 
-async def upgrade(cluster: Cluster, old: str, new: str) -> None:
+async def upgrade(cluster: Cluster, old: str, new: str, can_downgrade: bool) -> None:
     for store in range(3):
         await cluster.start(store, old)
 
@@ -146,26 +148,30 @@ async def upgrade(cluster: Cluster, old: str, new: str) -> None:
     running = asyncio.create_task(load.run())
     # The release first writes something to convert, and also has to catch up from stores that are converted.
     steps = [(0, old), (0, new), (1, old), (1, new), (2, old), (2, new)]
+    if can_downgrade:
+        steps += [(0, old), (1, old), (2, old)]
     for step, (store, program) in enumerate(steps):
         await cluster.start(store, program)
         await check_mixture(cluster, load, [old, new], step)
         leader = (await cluster.ranges(new, store) or {}).get("placement", {}).get("leader")
         name = "today's build" if program == new else "the release"
         print(f"store {store + 1} runs {name}, store {leader} leads placement, {len(load.receipts)} transactions")
-    await cluster.refuses(0, old)
-    await cluster.start(0, new)
-    await check_mixture(cluster, load, [old, new], len(steps))
+    if not can_downgrade:
+        await cluster.refuses(0, old)
+        await cluster.start(0, new)
+        await check_mixture(cluster, load, [old, new], len(steps))
     load.goes_on = False
     await running
     await load.check()
     print(f"ok: all {len(load.receipts)} acknowledged transactions are there; {load.failures} have failed")
 
 
-async def main(old: str, new: str) -> None:
+async def main(old: str, new: str, downgrade: str) -> None:
+    can_downgrade = {"works": True, "refused": False}[downgrade]
     cluster = Cluster(Path(tempfile.mkdtemp(prefix="kontiki-upgrade-")))
     print(f"the data and the logs are in {cluster.directory}, and stay there after a failure")
     try:
-        await upgrade(cluster, old, new)
+        await upgrade(cluster, old, new, can_downgrade)
     finally:
         for process in cluster.processes.values():
             if process.returncode is None:
