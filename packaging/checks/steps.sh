@@ -47,6 +47,12 @@ eventually() {
     done
 }
 
+# check_sbom PREFIX PROGRAM: the SBOM that a package installs below PREFIX is valid, and describes this program.
+check_sbom() {
+    step 'the SBOM is valid and describes the program'
+    "${sbom_python:?}" "$here/sbom.py" "$1/share/doc/kontiki/sbom.cdx.json" "$2"
+}
+
 # child_of PID NAME: waits until the process has a child of this name, and prints its ID.
 child_of() {
     eventually pgrep -P "$1" "$2"
