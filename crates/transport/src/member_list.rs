@@ -121,7 +121,7 @@ pub(crate) async fn ask_on(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> R
     read(&mut stream).await
 }
 
-/// Sends the request on an open connection to this member, and returns its status. `None` if it sends none, as version 0.1.0 does.
+/// Sends the request on an open connection to this member, and returns its status. `None` if it sends none, as before 0.1.2.
 pub(crate) async fn ask_status_on(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     expected: (u64, NodeId),
