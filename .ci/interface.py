@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """Compares the public interface of the released crates with that of a release, signatures included.
 
-    .ci/interface.py FILE                 fails if a line of FILE is no longer true
-    .ci/interface.py --print [CHECKOUT]   prints the lines of a checkout, for the file of a new release
+    .ci/interface.py [FILE]               fails if a line of FILE is no longer true; the default is the latest release's baseline
+    .ci/interface.py --record             makes this source the baseline of the latest release, keeping all earlier promises
+    .ci/interface.py --print [CHECKOUT]   prints the lines of a checkout
 
 Each line is one fact on which a program can rely. What must not grow, such as the variants of an exhaustive enum, is one line.
 The facts come from rustdoc's JSON, which is not stable: a new toolchain may need changes here.
@@ -19,6 +20,9 @@ from pathlib import Path
 from typing import Any
 
 Json = Any
+
+ROOT = Path(__file__).resolve().parent.parent
+BASELINES = ROOT / "crates/kontiki/tests/released"
 
 # rustdoc also reports unstable traits, which no program can name.
 UNSTABLE = {"Freeze", "UnsafeUnpin", "StructuralPartialEq", "TrivialClone"}
@@ -245,24 +249,63 @@ def interface(checkout: Path) -> set[str]:
     return facts
 
 
+def latest_baseline() -> Path:
+    commit = subprocess.check_output([ROOT / ".ci/releases", "last"], text=True).strip()
+    return BASELINES / f"{commit}-interface.txt"
+
+
+def promises(file: Path) -> set[str]:
+    return {line for line in file.read_text().splitlines() if not line.startswith("#")}
+
+
+def all_hold(promised: set[str], facts: set[str]) -> bool:
+    """Reports every promise that does not follow from the facts."""
+    # Every StateMachine of kontiki-embed is a BatchMachine, so what takes the one takes the other.
+    implied = facts | {fact.replace("M: BatchMachine", "M: StateMachine") for fact in facts if "embed::" in fact}
+    # `use PATH` promises only that the path exists.
+    implied |= {f"use {path}" for fact in implied for path in re.findall(r"^(?:async )?\w+ ([\w:]*\w)", fact)}
+    lost = sorted(promised - implied)
+    for line in lost:
+        print(f"no longer true: {line}", file=sys.stderr)
+    print(f"{len(promised) - len(lost)} of {len(promised)} released facts hold")
+    return not lost
+
+
+def check(file: Path) -> int:
+    if not file.is_file():
+        print(f"there is no baseline {file}; RELEASING.md explains how to record one", file=sys.stderr)
+        return 2
+    return 0 if all_hold(promises(file), interface(ROOT)) else 1
+
+
+def record() -> int:
+    """Replaces the previous baseline with one that has its lines and those of this source."""
+    previous = list(BASELINES.glob("*-interface.txt"))
+    promised = {line for file in previous for line in promises(file)}
+    facts = interface(ROOT)
+    if not all_hold(promised, facts):
+        return 1
+    baseline = latest_baseline()
+    header = "# The public Rust interface of this release and all earlier ones, from `.ci/interface.py --record`. Every line must stay true."
+    baseline.write_text("\n".join([header, *sorted(promised | facts)]) + "\n")
+    for file in previous:
+        if file != baseline:
+            file.unlink()
+    print(f"recorded {len(promised | facts)} facts in {baseline}")
+    return 0
+
+
 def main(words: list[str]) -> int:
-    root = Path(__file__).resolve().parent.parent
     match words:
-        case ["--print", *checkout] if len(checkout) <= 1:
-            print(*sorted(interface(Path(*checkout) if checkout else root)), sep="\n")
-            return 0
+        case []:
+            return check(latest_baseline())
         case [file] if not file.startswith("-"):
-            promised = [line for line in Path(file).read_text().splitlines() if not line.startswith("#")]
-            facts = interface(root)
-            # Every StateMachine of kontiki-embed is a BatchMachine, so what takes the one takes the other.
-            facts |= {fact.replace("M: BatchMachine", "M: StateMachine") for fact in facts if "embed::" in fact}
-            # `use PATH` promises only that the path exists.
-            facts |= {f"use {path}" for fact in facts for path in re.findall(r"^(?:async )?\w+ ([\w:]*\w)", fact)}
-            lost = sorted(set(promised) - facts)
-            for line in lost:
-                print(f"no longer true: {line}", file=sys.stderr)
-            print(f"{len(promised) - len(lost)} of {len(promised)} facts of {file} hold")
-            return 1 if lost else 0
+            return check(Path(file))
+        case ["--record"]:
+            return record()
+        case ["--print", *checkout] if len(checkout) <= 1:
+            print(*sorted(interface(Path(*checkout) if checkout else ROOT)), sep="\n")
+            return 0
     print(__doc__, file=sys.stderr)
     return 2
 
