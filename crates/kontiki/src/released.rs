@@ -4,7 +4,8 @@
 use clap::{Command, CommandFactory as _};
 use kontiki_etcd_member::flags;
 
-const SURFACE: &str = include_str!("../tests/released/6782a7c-surface.txt");
+/// Has a file `COMMIT-surface.txt` for 0.1.0, and for every release since 0.1.2.
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released");
 
 /// Why a line of the list is no longer true.
 fn lost(line: &str, program: &Command) -> Option<&'static str> {
@@ -46,12 +47,22 @@ fn is_called(arg: &clap::Arg, flag: &str) -> bool {
 }
 
 #[test]
-fn commands_flags_and_metrics_of_the_first_release_are_there() {
+fn released_commands_flags_and_metrics_are_there() {
     let program = crate::Arguments::command();
-    let lines: Vec<&str> = SURFACE.lines().filter(|line| !line.starts_with('#')).collect();
-    assert!(lines.len() > 500, "the list is complete");
-    let lost: Vec<String> =
-        lines.iter().filter_map(|line| Some(format!("{line}: {}", lost(line, &program)?))).collect();
-    assert!(lost.is_empty(), "{}", lost.join("\n"));
+    let mut releases = 0;
+    for entry in std::fs::read_dir(FIXTURES).unwrap() {
+        let path = entry.unwrap().path();
+        if !path.to_string_lossy().ends_with("-surface.txt") {
+            continue;
+        }
+        let surface = std::fs::read_to_string(&path).unwrap();
+        let lines: Vec<&str> = surface.lines().filter(|line| !line.starts_with('#')).collect();
+        assert!(lines.len() > 500, "{} is incomplete", path.display());
+        let lost: Vec<String> =
+            lines.iter().filter_map(|line| Some(format!("{line}: {}", lost(line, &program)?))).collect();
+        assert!(lost.is_empty(), "{}:\n{}", path.display(), lost.join("\n"));
+        releases += 1;
+    }
+    assert!(releases >= 2, "{FIXTURES} lacks the surface of a release");
     assert!(lost_command(&["ctl", "--no-such-flag"], &program).is_some());
 }

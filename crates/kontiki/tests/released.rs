@@ -1,6 +1,10 @@
-//! Checks that data of released versions can be opened completely. For each version, there are the data directories of
-//! three members after `kill -9`, with keys, history, large values, leases and users. Some of them are in the state
-//! file, and some only in the log.
+//! Checks that the current build reads everything that releases have stored. The fixtures are data directories after
+//! `kill -9`, with some data in the state files and some only in the log, and backups. This file tests those of 0.1.0. The
+//! modules test those that `released/record.py` records for every release since 0.1.2.
+
+mod etcd;
+mod fixture;
+mod sharded;
 
 use std::io::Read as _;
 use std::path::Path;
@@ -10,6 +14,34 @@ use kontiki_api::rpc::RangeRequest;
 use serde_json::Value;
 
 use crate::support::{Cluster, RELEASED_PORTS, run, wait_for};
+
+/// A line of `releases.txt`.
+pub struct Release {
+    pub version: &'static str,
+    pub commit: &'static str,
+}
+
+/// The release with this version and all later ones, oldest first.
+pub fn releases_since(first: &str) -> Vec<Release> {
+    let lines = include_str!("../../../releases.txt").lines().filter(|line| !line.starts_with('#'));
+    let all = lines.map(|line| {
+        let (version, commit) = line.split_once(' ').unwrap_or_else(|| panic!("releases.txt: {line:?} has no commit"));
+        Release { version, commit }
+    });
+    let releases: Vec<Release> = all.skip_while(|release| release.version != first).collect();
+    assert!(!releases.is_empty(), "releases.txt has no release {first}");
+    releases
+}
+
+#[test]
+fn the_changelog_describes_every_release_and_the_current_version() {
+    let changelog = include_str!("../../../CHANGELOG.md");
+    for Release { version, commit } in releases_since("0.1.0") {
+        assert!(changelog.contains(&format!("\n## {version}\n\nCommit `{commit}`.")), "{version} is missing");
+        assert_ne!(version, env!("CARGO_PKG_VERSION"), "this version is released: raise it, as RELEASING.md says");
+    }
+    assert!(changelog.contains(concat!("\n## ", env!("CARGO_PKG_VERSION"))));
+}
 
 /// The revision at which the members were killed, and etcd's hash of everything up to it.
 const REVISION: i64 = 196;

@@ -1,0 +1,68 @@
+//! The etcd store's data directories, snapshots and encrypted backups, as releases since 0.1.2 wrote them.
+
+use super::fixture::{FROM_BACKUPS, Fixture};
+use crate::support::Cluster;
+
+const ROOT: &str = "--user=root:rootpw";
+
+/// Runs a restore command for a single new member, and starts that member.
+async fn restored(fixture: &Fixture, command: &str) -> Cluster {
+    let mut cluster = Cluster::prepare(1, &[]);
+    let shared = ["--name", "--data-dir", "--initial-cluster", "--initial-advertise-peer-urls"];
+    let mut flags = cluster.flags(0);
+    flags.retain(|flag| shared.iter().any(|name| flag.starts_with(name)));
+    fixture.run(&format!("{command} {}", flags.join(" ")));
+    cluster.start_all().await;
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_members_keep_their_keys_users_leases_and_tenants() {
+    for fixture in Fixture::all("etcd") {
+        let mut cluster = Cluster::prepare(3, &[]);
+        for index in 0..cluster.size() {
+            std::fs::rename(fixture.data_dir(index), cluster.data_dir(index)).unwrap();
+        }
+        cluster.start_all().await;
+        // Each member answers from its own state.
+        for endpoint in cluster.endpoints() {
+            for queries in ["default tenant", "shop", "other tenants"] {
+                fixture.assert_matches(queries, &endpoint);
+            }
+        }
+        let endpoint = cluster.client_url(0);
+        fixture.retry(&format!("tenant undelete gone {ROOT} --endpoints={endpoint}"));
+        fixture.assert_matches("undeleted", &endpoint);
+
+        // New data is stored beside the old, and survives a crash with it. The recorded queries begin after this key.
+        fixture.retry(&format!("ctl --tenant=shop put 0 new --endpoints={endpoint}"));
+        (0..cluster.size()).for_each(|index| cluster.kill(index));
+        cluster.start_all().await;
+        fixture.assert_matches("shop", &endpoint);
+        assert_eq!(fixture.retry(&format!("ctl --tenant=shop get 0 --endpoints={endpoint}")), "0\nnew\n");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_snapshots_are_restored() {
+    for fixture in Fixture::all("etcd") {
+        let cluster = restored(&fixture, "snapshot restore snapshot.db").await;
+        fixture.assert_matches("default tenant", &cluster.client_url(0));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_encrypted_backups_restore_a_point_in_time_and_a_tenant() {
+    for fixture in Fixture::all("etcd") {
+        fixture.run(&format!("backup verify --all {FROM_BACKUPS}"));
+        let revision = fixture.recorded("earlier revision");
+        let earlier = restored(&fixture, &format!("backup restore {FROM_BACKUPS} --revision={revision}")).await;
+        fixture.assert_matches("earlier", &earlier.client_url(0));
+
+        let latest = restored(&fixture, &format!("backup restore {FROM_BACKUPS}")).await;
+        let endpoint = latest.client_url(0);
+        fixture.assert_matches("default tenant", &endpoint);
+        fixture.run(&format!("tenant restore shop {FROM_BACKUPS} {ROOT} --endpoints={endpoint}"));
+        fixture.assert_matches("shop", &endpoint);
+    }
+}
