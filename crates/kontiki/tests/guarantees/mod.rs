@@ -54,23 +54,29 @@ for_all_products!(
 /// The releases are built from the history of the repository, which a copy of the sources lacks. `.ci/run` runs these tests.
 mod upgrade {
     use super::{embed::Embed, etcd::ETCD, rows::upgrade, sharded::Sharded};
+    use crate::released::releases_since;
 
     #[test]
     #[ignore = "needs the builds of clients/upgrade"]
     fn etcd() {
-        upgrade(&ETCD, "6782a7c");
-        upgrade(&ETCD, "e36a1c2");
+        for release in releases_since("0.1.0") {
+            upgrade(&ETCD, release.commit);
+        }
     }
 
     #[test]
     #[ignore = "needs the builds of clients/upgrade"]
     fn sharded() {
-        upgrade(&Sharded, "e36a1c2");
+        for release in releases_since("0.1.1") {
+            upgrade(&Sharded, release.commit);
+        }
     }
 
     #[test]
     #[ignore = "needs the builds of clients/upgrade"]
     fn embed() {
-        upgrade(&Embed, "e36a1c2");
+        for release in releases_since("0.1.1") {
+            upgrade(&Embed, release.commit);
+        }
     }
 }
