@@ -21,6 +21,7 @@ tasks:
                       write docs/etcd/compatibility.md from the code's tables and crates/kontiki/src/compatibility/;
                       --check only compares
   evidence            check that docs/internals/raft-bugs.md and docs/internals/raft-rules.md point at what exists
+  excerpts [--check]  copy the lines of the Raft core that the playground shows; --check only compares
   modules [--check]   build the playground's WebAssembly modules; --check only compares
   mutants [flags]     change the source in small ways and list the changes that no test notices (docs/internals/testing.md)
   faults [flags]      break the disks under real members and report what was lost (docs/internals/disk-faults.md); needs root
@@ -37,6 +38,8 @@ fn main() -> ExitCode {
         ["codegen", "--check"] => codegen(true),
         ["compatibility"] => compatibility(false),
         ["compatibility", "--check"] => compatibility(true),
+        ["excerpts"] => modules::excerpts(&workspace(), false),
+        ["excerpts", "--check"] => modules::excerpts(&workspace(), true),
         ["modules"] => modules::run(&workspace(), false),
         ["modules", "--check"] => modules::run(&workspace(), true),
         ["mutants", flags @ ..] => mutants(flags),

@@ -1,5 +1,6 @@
 //! Builds the WebAssembly modules of the playground. They are checked in, so that the program can be built without the
-//! WebAssembly target.
+//! WebAssembly target. To keep the repository small, they are rebuilt only for releases and when `.ci/playground` finds
+//! that their behaviour differs from the source.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -47,7 +48,7 @@ pub fn run(workspace: &Path, check: bool) -> Result<(), String> {
 }
 
 /// Writes the lines of the core that the page shows, or compares them.
-fn excerpts(workspace: &Path, check: bool) -> Result<(), String> {
+pub fn excerpts(workspace: &Path, check: bool) -> Result<(), String> {
     let (path, text) = (workspace.join(FOLDER).join("source.json"), crate::excerpts::json(workspace)?);
     if !check {
         return std::fs::write(&path, text).map_err(|error| format!("{}: {error}", path.display()));
@@ -55,7 +56,7 @@ fn excerpts(workspace: &Path, check: bool) -> Result<(), String> {
     if std::fs::read_to_string(&path).is_ok_and(|known| known == text) {
         return Ok(());
     }
-    Err(format!("source.json in {FOLDER} is not what this source gives; run\n  cargo xtask modules"))
+    Err(format!("source.json in {FOLDER} is not what this source gives; run\n  cargo xtask excerpts"))
 }
 
 fn version() -> Result<String, String> {

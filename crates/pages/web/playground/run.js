@@ -29,7 +29,7 @@ function core(broken) {
 }
 
 /** True if a recipe switches off a rule that the usual module cannot. @param {string} recipe */
-const needsBroken = (recipe) => /^\s*rule\s+(?!none|compaction|consensus)\S/m.test(recipe);
+export const needsBroken = (recipe) => /^\s*rule\s+(?!none|compaction|consensus)\S/m.test(recipe);
 
 /** One simulated run, and what is seen of it at its present time. */
 export class Run {

@@ -3,7 +3,7 @@ import { icon } from "./common/icons.js";
 import { complain } from "./act.js";
 
 /**
- * Shows a rule, and the lines of the core that carry it out. `cargo xtask modules` copies them into `source.json`.
+ * Shows a rule, and the lines of the core that carry it out. `cargo xtask excerpts` copies them into `source.json`.
  *
  * @typedef {NonNullable<import("./core.js").Why["rule"]>} Rule
  * @typedef {{ file: string, first: number, marked: number, lines: string[] }} Excerpt
