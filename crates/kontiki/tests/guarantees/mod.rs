@@ -51,7 +51,7 @@ for_all_products!(
     greedy_client,
 );
 
-/// The releases are built from the history of the repository, which a copy of the sources lacks. `.ci/run` runs these tests.
+/// The releases are built from the history of the repository, which a copy of the sources lacks. `.ci/release upgrades` runs these tests.
 mod upgrade {
     use super::{embed::Embed, etcd::ETCD, rows::upgrade, sharded::Sharded};
     use crate::released::releases_since;

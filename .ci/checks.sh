@@ -1,0 +1,194 @@
+# shellcheck shell=bash
+# Every check, as a function check_NAME. `.ci/check NAME` runs one; .ci/run and .ci/release choose among them.
+# Each check installs and builds what it needs, so that it also works alone.
+
+# shellcheck source=.ci/common.sh
+. "$(dirname "${BASH_SOURCE[0]}")/common.sh"
+# shellcheck source=.ci/simulations.sh
+. .ci/simulations.sh
+
+# --- Lints ---
+
+check_format() { cargo fmt --all --check; }
+
+check_lints() {
+    cargo clippy --locked --quiet --workspace --all-targets --features kontiki-embed/simulator,post-quantum -- -D warnings
+}
+
+# Covers the scripts that are newer than these linters.
+check_script_lints() {
+    local venv=$target/lint-venv scripts
+    local benches=(backups.py cluster.py figures.py growth.py large.py lists.py streams.py ycsb.py)
+    local typed=(.ci/*.py .ci/quick packaging/sbom.py crates/kontiki/tests/released/record.py)
+    if [ ! -x "$venv/bin/mypy" ]; then
+        python3 -m venv "$venv"
+        "$venv/bin/pip" install --quiet --disable-pip-version-check ruff==0.17.8 mypy==2.5.0
+    fi
+    (cd benches && "$venv/bin/ruff" check --no-cache "${benches[@]}")
+    (cd benches && "$venv/bin/mypy" --follow-imports=silent --cache-dir "$venv/cache" "${benches[@]}")
+    "$venv/bin/ruff" check --no-cache "${typed[@]}" packaging/checks/sbom.py
+    "$venv/bin/mypy" --strict --cache-dir "$venv/cache" "${typed[@]}"
+
+    need shellcheck shellcheck
+    mapfile -t scripts < <(git grep --untracked -lE '^#!/.*sh$|^# shellcheck shell=' -- .ci crates/tls/tests/openssl fuzz packaging \
+        clients/tikv clients/{upgrade,upgrade-stores,backups.sh,tenants-kubernetes.sh,etcd-files.sh})
+    shellcheck --external-sources --severity warning "${scripts[@]}"
+}
+
+# The types and style of the web pages' scripts, and the playground's lessons without a browser.
+check_pages() {
+    (cd crates/pages/web && npm ci --no-audit --no-fund --silent && npm run --silent check)
+    node --test crates/pages/web/tests/*.test.js
+}
+
+check_dependencies() { .ci/deny; }
+
+# .ci/quick tests one crate at a time. That reuses the workspace's build only if the binary's package enables the same features.
+check_features() {
+    local tree=(cargo tree --locked --edges 'normal,build,dev' --prefix none --format '{p} [{f}]') differing
+    differing=$(comm -13 <("${tree[@]}" --workspace | sed 's/ (\*)//' | sort -u) <("${tree[@]}" --package kontiki | sed 's/ (\*)//' | sort -u))
+    [ -n "$differing" ] || return 0
+    printf 'These crates have more features in the workspace. Enable them in the dev-dependencies of crates/kontiki:\n%s\n' "$differing" >&2
+    return 1
+}
+
+check_documentation() { RUSTDOCFLAGS='-D warnings' cargo doc --locked --workspace --no-deps --quiet; }
+
+check_generated_code() { cargo run --locked --quiet --package xtask --no-default-features --features codegen -- codegen --check; }
+
+# --- Tests ---
+
+# The README's command. It includes the data, commands and flags of all releases.
+check_tests() { cargo test --workspace --no-fail-fast; }
+
+# The layering of the crates, the links in the manual, and the other rules for the source tree.
+check_source_tree() { passes cargo test --locked --quiet --package kontiki --test floor_plan --test feature_matrix; }
+
+# The same tests at full size and with their wall-clock limits. They need an idle machine.
+check_thorough_tests() {
+    KONTIKI_TESTS=thorough RUST_TEST_THREADS=$(nproc) cargo test --locked --workspace --no-fail-fast
+}
+
+# The runbooks that need OpenSSL 3 and age.
+check_runbooks() {
+    need age age
+    need openssl openssl
+    passes cargo test --locked --package kontiki --test kontiki -- --ignored expired_certificates
+    passes cargo test --locked --package kontiki --test kontiki -- --ignored from_the_package
+}
+
+# The tasks that the workspace's own build leaves out, because they have many dependencies.
+check_tasks() {
+    cargo clippy --locked --quiet --package xtask --features faults,mutants --all-targets -- -D warnings
+    cargo test --locked --quiet --package xtask --features faults,mutants
+}
+
+check_post_quantum() { passes cargo test --locked --quiet --package kontiki-tls --features post-quantum; }
+
+check_fuzz_lints() { fuzz/run --lint; }
+
+check_fuzz() { fuzz/run --seconds 60; }
+
+# --- The README's build ---
+
+check_build() { cargo build --locked --quiet --release; }
+
+check_demo() {
+    check_build
+    .ci/demo "$program"
+}
+
+# Needs an idle machine.
+check_instructions() {
+    need valgrind valgrind
+    check_build
+    .ci/instructions.py "$program"
+}
+
+# --- Platforms ---
+
+check_macos() { .ci/portability macos; }
+
+check_minimum_rust() { .ci/portability msrv; }
+
+check_windows() { .ci/portability windows; }
+
+check_portable_fallback() { .ci/portability fallback; }
+
+# --- Earlier releases ---
+
+check_interface() { .ci/interface.py; }
+
+check_upgrades() {
+    local release
+    check_build
+    for release in $(.ci/releases); do RELEASE=$release clients/upgrade "$program" --only-build; done
+    passes env KONTIKI_TESTS=thorough RUST_TEST_THREADS=2 cargo test --locked --package kontiki --test kontiki -- --ignored guarantees::upgrade
+    # The first release has no sharded store, and the etcd store's way back to it is the same as to the second.
+    for release in $(.ci/releases | tail -n +2); do
+        RELEASE=$release clients/upgrade "$program"
+        RELEASE=$release clients/upgrade-stores "$program"
+    done
+}
+
+# --- Software that we did not write ---
+
+# One client for each protocol. Both come prebuilt.
+check_one_client_each() {
+    check_build
+    clients/all "$program server" etcdctl-3.5
+    KONTIKI=$program clients/tikv/run python
+}
+
+# Includes the consoles and the playground in a browser.
+check_etcd_clients() {
+    need protoc protobuf-compiler
+    need chromium chromium
+    cargo test --locked --quiet --workspace --no-run # builds the debug binary and the playground's example
+    clients/all
+}
+
+check_tikv_clients() {
+    pkg-config --exists openssl 2>/dev/null || debian_packages pkg-config libssl-dev
+    need protoc protobuf-compiler
+    check_build
+    KONTIKI=$program clients/tikv/run rust go python java juicefs
+}
+
+check_s3() {
+    conda_packages seaweedfs
+    check_build
+    clients/backups.sh "$program" "$(command -v weed)"
+}
+
+check_kubernetes() {
+    conda_packages kubernetes-server kubernetes-client
+    check_build
+    clients/tenants-kubernetes.sh "$program"
+}
+
+# --- What we ship ---
+
+check_playground() { .ci/playground; }
+
+# The checked-in WebAssembly modules are, byte for byte, what the source compiles to.
+check_wasm_modules() {
+    rustup target add wasm32-unknown-unknown
+    cargo run --locked --quiet --package xtask --no-default-features -- modules --check
+}
+
+check_library_packages() { .ci/packages; }
+
+# Needs root.
+check_packages() {
+    local kind
+    need man man-db
+    need lintian lintian
+    need systemd-nspawn systemd-container
+    need debootstrap debootstrap
+    need buildah buildah
+    need umoci umoci
+    need jq jq
+    conda_packages kubernetes-helm kubernetes-server kubernetes-client
+    for kind in manual values sbom static deb image chart store-chart; do packaging/check "$kind"; done
+}
