@@ -8,6 +8,9 @@
 //! This crate does not know what requests do: it returns the entries that the database lacks, and the caller applies
 //! them.
 
+// On Windows, `kontiki-world` reports the one error that explains what to do.
+#![cfg(unix)]
+
 mod bolt;
 mod directory;
 mod error;

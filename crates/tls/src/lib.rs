@@ -9,6 +9,9 @@
 //!
 //! Without the default feature `rustls`, which needs a C compiler, there are only connections without TLS.
 
+// On Windows, `kontiki-world` reports the one error that explains what to do.
+#![cfg(unix)]
+
 #[cfg(not(feature = "rustls"))]
 mod absent;
 #[cfg(feature = "rustls")]

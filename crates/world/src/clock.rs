@@ -67,7 +67,7 @@ impl Clock for RealClock {
     }
 
     fn queued(&self) -> Duration {
-        crate::real::thread_queued().unwrap_or_default()
+        crate::platform::current().thread_queued().unwrap_or_default()
     }
 
     fn time_of_day_ms(&self) -> u64 {

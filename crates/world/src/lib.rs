@@ -6,7 +6,7 @@
 //! | [`Clock`] | [`RealClock`] | in `kontiki-sim` |
 //! | [`Entropy`] | [`RealEntropy`] | [`SeededEntropy`] |
 //!
-//! On systems other than Unix, such as WebAssembly in a browser, only the simulated ones exist.
+//! The real ones need Unix. In WebAssembly only the simulated ones exist, and on Windows the build fails with a pointer to WSL.
 //!
 //! [`FaultyDisk`] adds errors, delays and silent damage to any disk.
 //!
@@ -43,13 +43,18 @@
 //! # Ok::<(), io::Error>(())
 //! ```
 
+// Every crate that needs a real disk or socket depends on this one, so this is the only error that a build on Windows reports.
+#[cfg(windows)]
+compile_error!(
+    "Kontiki does not support Windows. Build and run it in WSL 2, the Windows Subsystem for Linux: \
+     https://learn.microsoft.com/windows/wsl/install"
+);
+
 mod clock;
 #[cfg(unix)]
 mod content;
 #[doc(hidden)]
 pub mod data_dir;
-#[cfg(unix)]
-mod direct;
 mod disk;
 #[cfg(unix)]
 mod displacement;
@@ -58,6 +63,9 @@ mod entropy;
 mod faulty;
 mod hashing;
 mod lock;
+#[cfg(unix)]
+#[doc(hidden)]
+pub mod platform;
 #[cfg(unix)]
 mod private;
 #[cfg(unix)]

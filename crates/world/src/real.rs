@@ -5,15 +5,14 @@ use std::io::{self, Read};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::Duration;
 
-use rustix::fs::{FallocateFlags, FlockOperation, OFlags, fallocate, flock, fstatvfs, statvfs};
+use rustix::fs::{FlockOperation, OFlags, flock, statvfs};
 use rustix::io::Errno;
 
 use crate::data_dir::directory_of;
-use crate::direct::Direct;
 use crate::disk::{Disk, DiskSpace, File, OpenMode, is_full};
 use crate::lock::{DirectoryLock, LOCK_NAME};
+use crate::platform::{self, Advice, Direct};
 
 /// The file system of the operating system.
 #[derive(Clone, Copy, Debug, Default)]
@@ -132,16 +131,12 @@ impl File for RealFile {
         self.file.read_exact_at(buffer, offset)
     }
 
-    #[cfg(target_os = "linux")]
     fn expect_random_reads(&self) {
-        let _ = rustix::fs::fadvise(&self.file, 0, None, rustix::fs::Advice::Random);
+        platform::current().advise(&self.file, Advice::Random);
     }
 
-    #[cfg(target_os = "linux")]
     fn read_ahead(&self, offset: u64, len: u64) {
-        if let Some(len) = std::num::NonZeroU64::new(len) {
-            let _ = rustix::fs::fadvise(&self.file, offset, Some(len), rustix::fs::Advice::WillNeed);
-        }
+        platform::current().advise(&self.file, Advice::WillNeed { offset, len });
     }
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
@@ -152,7 +147,7 @@ impl File for RealFile {
     }
 
     fn append(&self, bytes: &[u8], offset: u64) -> io::Result<bool> {
-        let direct = self.direct.get_or_init(|| Direct::open(&self.file).map(Mutex::new));
+        let direct = self.direct.get_or_init(|| platform::current().open_direct(&self.file).map(Mutex::new));
         let Some(direct) = direct else { return Ok(false) };
         direct.lock().unwrap_or_else(PoisonError::into_inner).append(&self.file, bytes, offset)
     }
@@ -162,19 +157,7 @@ impl File for RealFile {
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        match fallocate(&self.file, FallocateFlags::empty(), 0, len) {
-            Ok(()) => Ok(()),
-            // Some file systems cannot reserve space. Then only the length is set, and a disk that fills up later
-            // causes an error at the write.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) => {
-                let before = self.len()?;
-                if len > before && !has_room(&self.file, len - before) {
-                    return Err(Errno::NOSPC.into());
-                }
-                self.file.set_len(len.max(before))
-            }
-            Err(errno) => Err(errno.into()),
-        }
+        platform::current().allocate(&self.file, len)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -183,14 +166,6 @@ impl File for RealFile {
 
     fn len(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len())
-    }
-}
-
-/// True if the file system reports at least this much free space, or reports nothing.
-fn has_room(file: &fs::File, bytes: u64) -> bool {
-    match fstatvfs(file) {
-        Ok(space) if space.f_blocks > 0 => space.f_bavail.saturating_mul(space.f_frsize) >= bytes,
-        _ => true,
     }
 }
 
@@ -283,14 +258,8 @@ pub fn time_of_day_ms() -> u64 {
     since.map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// How long the calling thread has waited for a processor. Linux reports it for each thread (`proc_pid_schedstat`).
-pub(crate) fn thread_queued() -> Option<Duration> {
-    let figures = fs::read_to_string("/proc/thread-self/schedstat").ok()?;
-    figures.split(' ').nth(1)?.parse().ok().map(Duration::from_nanos)
-}
-
 /// Gives other threads priority over the calling one, for work that is not urgent. If the system does not allow it,
-/// nothing changes.
+/// or is not Linux, nothing changes.
 ///
 /// The priority is only a little lower, because the allocator and the cache of the state file have locks that this
 /// thread shares with the others. If it loses the processor while it holds such a lock, the others wait until it runs
@@ -298,7 +267,7 @@ pub(crate) fn thread_queued() -> Option<Duration> {
 /// their leadership. At 3 the thread still gets half as much time as the others.
 pub fn lower_thread_priority() {
     const NICE: i32 = 3;
-    let _ = rustix::process::nice(NICE);
+    platform::current().lower_thread_priority(NICE);
 }
 
 #[cfg(test)]
@@ -307,12 +276,6 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
-
-    #[test]
-    fn a_thread_knows_how_long_it_queued() {
-        let known = Path::new("/proc/thread-self/schedstat").exists();
-        assert_eq!(thread_queued().is_some(), known);
-    }
 
     #[test]
     fn files_are_written_read_and_sized() {

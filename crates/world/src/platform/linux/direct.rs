@@ -25,7 +25,7 @@ const SMALL_IN_A_ROW: u32 = 16;
 
 /// A second descriptor of an open file, used only for appending.
 #[derive(Debug)]
-pub(crate) struct Direct {
+pub struct Direct {
     /// Opened with `O_DIRECT`: accepts only whole blocks from aligned memory.
     blocks: File,
     /// Length of the file. Nothing is written beyond it.
