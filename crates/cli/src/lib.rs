@@ -28,6 +28,7 @@ pub mod probe;
 pub mod process;
 pub mod progress;
 pub mod settings;
+pub mod spool;
 pub mod units;
 pub mod url;
 pub mod version;

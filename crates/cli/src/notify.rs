@@ -1,8 +1,8 @@
 //! Notifies systemd that the member is ready, for units with `Type=notify` such as etcd's.
 
-#[cfg(target_os = "linux")]
-use std::os::linux::net::SocketAddrExt as _;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::os::unix::net::UnixDatagram;
+
+use kontiki_world::platform;
 
 /// Sends `READY=1` to the socket that systemd named, if this process was started by it.
 pub fn ready() {
@@ -14,10 +14,6 @@ pub fn ready() {
 }
 
 fn send(path: &std::ffi::OsStr, message: &[u8]) -> std::io::Result<()> {
-    let address = match path.as_encoded_bytes().strip_prefix(b"@") {
-        #[cfg(target_os = "linux")]
-        Some(name) => SocketAddr::from_abstract_name(name)?, // a leading @ names a socket without a file
-        _ => SocketAddr::from_pathname(path)?,
-    };
+    let address = platform::current().socket_address(path)?;
     UnixDatagram::unbound()?.send_to_addr(message, &address).map(|_| ())
 }

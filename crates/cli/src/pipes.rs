@@ -3,15 +3,17 @@
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Cursor, IsTerminal as _, Read};
-use std::os::fd::{AsFd as _, AsRawFd as _};
+use std::os::fd::AsFd as _;
 use std::os::unix::fs::FileTypeExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use flate2::read::MultiGzDecoder;
+use kontiki_world::platform::{self, is_descriptor_path};
 use ruzstd::decoding::{FrameDecoder, StreamingDecoder};
 
 use crate::Failure;
 use crate::file_kinds::{STORE_COMMANDS, is_store_dir};
+use crate::spool::SpoolFile;
 
 /// So many bytes show how a file is packed.
 const HEAD_BYTES: usize = 512;
@@ -56,7 +58,7 @@ fn is_tar(head: &[u8]) -> bool {
 }
 
 /// Calls `read` with a plain file that has the content of `path`; `-` is standard input. A pipe or a compressed file is
-/// first copied to a temporary file near `near`, which disappears however the process ends.
+/// first copied to a temporary file near `near`.
 pub fn with_plain_file<T>(
     path: &Path,
     near: &Path,
@@ -70,9 +72,9 @@ pub fn with_plain_file<T>(
     };
     let source = source.map_err(|error| Failure::error(format!("cannot read {name}: {error}")))?;
     let dir = existing_dir(near);
-    let copy = tempfile::tempfile_in(dir)
+    let copy = SpoolFile::create_in(dir)
         .map_err(|error| Failure::error(format!("cannot make a temporary file in {}: {error}", dir.display())))?;
-    io::copy(&mut BufReader::with_capacity(1 << 20, source), &mut &copy).map_err(|error| {
+    io::copy(&mut BufReader::with_capacity(1 << 20, source), &mut copy.file()).map_err(|error| {
         let advice = if kontiki_world::is_full(&error) {
             format!("Make room in {}.", near.display())
         } else {
@@ -80,19 +82,14 @@ pub fn with_plain_file<T>(
         };
         Failure::error(format!("cannot unpack {name} to a temporary file: {error}")).advising(Some(advice))
     })?;
-    let plain = path_of(&copy);
-    read(&plain).map_err(|failure| failure.naming(&plain.to_string_lossy(), &name))
+    let plain = copy.path();
+    read(plain).map_err(|failure| failure.naming(&plain.to_string_lossy(), &name))
 }
 
 /// The directory `near`, or the closest one above it that exists. Temporary files go there, because the disk for a result
 /// is known to be large and `/tmp` is not.
 pub fn existing_dir(near: &Path) -> &Path {
     near.ancestors().find(|dir| dir.is_dir()).unwrap_or(Path::new("."))
-}
-
-/// A path that leads to a file without a name.
-pub fn path_of(file: &File) -> PathBuf {
-    PathBuf::from(format!("/dev/fd/{}", file.as_raw_fd()))
 }
 
 /// Opens a path, unless it is a plain file. If it cannot be opened, its reader says why.
@@ -114,8 +111,10 @@ fn packed_or_piped(path: &Path) -> io::Result<Option<Box<dyn Read>>> {
     if kind.is_char_device() {
         return Err(io::Error::other("it is not a regular file or a pipe, but a terminal or another device"));
     }
+    // Where `/dev/fd/N` only duplicates a descriptor, a second reader would start after the bytes that are read here.
+    let shares_offset = is_descriptor_path(path) && platform::current().reopen_path(&file).is_none();
     let (packing, whole) = peek(Box::new(file))?;
-    Ok((is_stdin || !kind.is_file() || packing.is_some()).then_some(whole))
+    Ok((is_stdin || shares_offset || !kind.is_file() || packing.is_some()).then_some(whole))
 }
 
 /// How the bytes are packed, and all of them.
@@ -174,7 +173,7 @@ impl Read for Zstd {
 
 /// True if a path is a pipe, a device or an open file of this process. No other file may be renamed to it.
 pub fn is_stream(path: &Path) -> bool {
-    let is_open = path == Path::new("/dev/stdout") || path.starts_with("/dev/fd") || path.starts_with("/proc/self/fd");
+    let is_open = path == Path::new("/dev/stdout") || is_descriptor_path(path);
     is_open || path.metadata().is_ok_and(|found| !found.is_file() && !found.is_dir())
 }
 

@@ -11,7 +11,7 @@ use clap::Args;
 use kontiki_cli::Failure;
 use kontiki_cli::file_kinds::refuse_ranges_backup;
 use kontiki_cli::output::{gotext, print};
-use kontiki_cli::pipes::{is_stream, path_of, with_plain_file};
+use kontiki_cli::pipes::{is_stream, with_plain_file};
 use kontiki_cli::progress::Progress;
 use kontiki_etcd_client::Context;
 use kontiki_etcd_client::settings::Settings;
@@ -21,7 +21,7 @@ use kontiki_store::{SnapshotError, SnapshotFile, SnapshotOrigin, offline_snapsho
 use kontiki_world::data_dir::directory_of;
 
 use crate::download::{append, download};
-use crate::etcd::{Error, backend, save, temporary_file};
+use crate::etcd::{Error, backend, save, spool_file, temporary_file};
 use crate::runtime::runtime;
 
 const EXAMPLES: &str = "\
@@ -65,11 +65,11 @@ fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -
             path.display()
         )));
     }
-    let received = temporary_file(dir)?;
+    let received = spool_file(dir)?;
     let source = match (snapshot, data_dir) {
         (Some(snapshot), _) => snapshot,
-        (None, Some(data_dir)) => read_stopped(&data_dir, &received, dir).map(|()| path_of(&received))?,
-        (None, None) => fetch(settings, &received, dir).map(|()| path_of(&received))?,
+        (None, Some(data_dir)) => read_stopped(&data_dir, received.file(), dir).map(|()| received.path().to_owned())?,
+        (None, None) => fetch(settings, received.file(), dir).map(|()| received.path().to_owned())?,
     };
     let (state, origin) = with_plain_file(&source, dir, |plain| {
         refuse_ranges_backup(plain)?;

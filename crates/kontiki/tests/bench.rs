@@ -135,10 +135,12 @@ async fn what_cannot_be_run_is_refused_before_anything_is_written() {
     let disk = format!("put --disk {}", gone.display());
     let hgrm = format!("put --hgrm {}", gone.join("file").display());
     let before = revision(&cluster).await;
+    let is_linux = kontiki_world::platform::current().is_linux();
+    let unknown_process = if is_linux { "no process 4294967295" } else { "only on Linux" };
     for (line, code, text) in [
         ("put --clients 0", 128, "--clients is 0"),
         ("put -w table", 128, "simple or json"),
-        ("put --pids 4294967295", 128, "no process 4294967295"),
+        ("put --pids 4294967295", 128, unknown_process),
         ("put --endpoints http://127.0.0.1:1 --dial-timeout 1s", 2, "http://127.0.0.1:1 cannot be used"),
         (&disk, 128, "name a directory that can be written to"),
         (&hgrm, 128, "name a file that can be written"),

@@ -66,17 +66,10 @@ fn the_suggested_commands_show_the_tenants() {
     assert_eq!(try_out(&demo.introduction, " --tenant ", demo.directory.path()), ["name\nt5\n"]);
 }
 
-/// True if this process ignores SIGHUP, which is signal 1 and has the lowest bit.
-fn ignores_hangup() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    mask.is_some_and(|mask| u64::from_str_radix(mask.trim(), 16).unwrap() & 1 == 1)
-}
-
 #[test]
 fn a_demo_ends_with_its_terminal_its_reader_or_a_signal() {
     // Under `nohup`, a demo continues without its terminal. It inherits that from this test.
-    let hangup = (!ignores_hangup()).then_some(Some(Signal::HUP));
+    let hangup = (!kontiki_world::platform::current().ignores_hangup()).then_some(Some(Signal::HUP));
     for signal in [Some(Signal::TERM), None].into_iter().chain(hangup) {
         let mut demo = Demo::start(&["--port=0", "--no-tty"]);
         let data = demo.data();
@@ -89,6 +82,7 @@ fn a_demo_ends_with_its_terminal_its_reader_or_a_signal() {
 }
 
 /// The processes that this one has started.
+#[cfg(target_os = "linux")]
 fn children(parent: u32) -> Vec<u32> {
     let parent_of = |pid: u32| -> Option<u32> {
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
@@ -99,6 +93,7 @@ fn children(parent: u32) -> Vec<u32> {
     all.filter(|pid| parent_of(*pid) == Some(parent)).collect()
 }
 
+#[cfg(target_os = "linux")]
 #[test]
 fn members_end_with_a_demo_that_is_killed_and_a_new_one_continues() {
     let data = tempfile::tempdir().unwrap();

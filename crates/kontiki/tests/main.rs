@@ -23,6 +23,12 @@ mod faults;
 mod first_answers;
 #[cfg(target_os = "linux")]
 mod guarantees;
+/// The guarantees need `LD_PRELOAD` and several loopback addresses, but other tests use their certificate authority.
+#[cfg(not(target_os = "linux"))]
+mod guarantees {
+    #[allow(dead_code, reason = "only the guarantees use all of it")]
+    pub mod authority;
+}
 mod import;
 mod ledger;
 mod lost_disks;
@@ -38,6 +44,5 @@ mod sim;
 mod snapshots;
 mod stores;
 mod support;
-#[cfg(target_os = "linux")]
 mod tenants;
 mod whole;

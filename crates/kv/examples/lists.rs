@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kontiki_kv::{Command, KeptSegments, KeyRange, Kv, LogPart, Options, PutRequest, RangeRequest, Reader, ValueLog};
+use kontiki_world::platform::thread_cpu_time;
 use redb::backends::FileBackend;
 
 /// The same allocator as in a member.
@@ -146,13 +147,6 @@ fn list(key: u64, limit: i64) -> RangeRequest {
     RangeRequest { range: KeyRange { key: key_of(key), range_end: "load0".into() }, limit, ..RangeRequest::default() }
 }
 
-/// Processor time of this thread if the system reports it, otherwise the time of the clock.
-fn spent(begun: Instant) -> Duration {
-    let nanoseconds = fs::read_to_string("/proc/thread-self/schedstat").ok();
-    let nanoseconds = nanoseconds.and_then(|text| text.split(' ').next()?.parse().ok());
-    nanoseconds.map_or_else(|| begun.elapsed(), Duration::from_nanos)
-}
-
 /// Reads and copies lists for a while. Returns the number of lists.
 fn read(reader: &Reader, keys: u64, limit: i64, random: &mut u64) -> Outcome<u64> {
     let (begun, mut lists, mut answer) = (Instant::now(), 0, Vec::new());
@@ -187,9 +181,9 @@ fn measure(directory: &Path, keys: u64, in_order: bool, value: usize, limits: &[
     let mut best = vec![f64::MAX; limits.len()];
     for _ in 0..TURNS {
         for (best, &limit) in best.iter_mut().zip(limits) {
-            let (begun, before) = (Instant::now(), spent(Instant::now()));
+            let before = thread_cpu_time();
             let lists = read(&reader, keys, limit, &mut random)?;
-            let spent = spent(begun) - before;
+            let spent = thread_cpu_time() - before;
             *best = best.min(spent.as_nanos() as f64 / 1e3 / lists as f64);
         }
     }

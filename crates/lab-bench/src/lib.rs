@@ -58,6 +58,8 @@ use stamp::Stamps;
 
 /// Runs the benchmark, and reports an error on standard error.
 pub fn run(args: &BenchArgs) -> ExitCode {
+    // Each client connection needs a file. If the limit stays too low, the failed connection reports it.
+    let _ = kontiki_world::platform::current().raise_open_files_limit();
     let outcome = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()

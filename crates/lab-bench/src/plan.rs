@@ -59,7 +59,9 @@ pub enum BadInput {
     NoWatchers,
     #[error("--write-out: the report can only be printed as simple or json")]
     Form,
-    #[error("--pids reads /proc, which only Linux has; leave it out here")]
+    #[error(
+        "the CPU time and memory of other processes can be measured only on Linux; --pids and `bench tenants` need them"
+    )]
     PidsNeedLinux,
     #[error(
         "--pids: there is no process {0} on this machine, or this user may not read its figures; give process IDs of \
@@ -238,7 +240,7 @@ fn check_operation(args: &BenchArgs) -> Result<(), BadInput> {
         Operation::Mixed if args.reads > 100 => Err(BadInput::Reads(args.reads)),
         Operation::Watch if args.watchers == 0 => Err(BadInput::NoWatchers),
         Operation::Watch if args.value_size < STAMP => Err(BadInput::NoRoomForStamp(args.value_size)),
-        _ if !args.pids.is_empty() && cfg!(not(target_os = "linux")) => Err(BadInput::PidsNeedLinux),
+        _ if !args.pids.is_empty() && !kontiki_world::platform::current().is_linux() => Err(BadInput::PidsNeedLinux),
         _ => Ok(()),
     }
 }

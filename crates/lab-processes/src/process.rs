@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use kontiki_etcd_member::server;
 use kontiki_shards_tools::store;
+use kontiki_world::platform;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::{Child, Command};
@@ -25,9 +26,7 @@ pub struct Process {
 impl Process {
     /// Starts a member with these flags. It ends together with this process.
     pub fn start(flags: &[String]) -> io::Result<Process> {
-        // On Linux this is the running program, even if its file was replaced.
-        let program = if cfg!(target_os = "linux") { "/proc/self/exe".into() } else { std::env::current_exe()? };
-        let mut command = Command::new(program);
+        let mut command = Command::new(platform::current().own_executable()?);
         command.arg0("kontiki").args(["demo", &format!("--child-of={}", std::process::id()), "--"]).args(flags);
         let for_others = |name: &str| name.starts_with("ETCD_") || name == "NOTIFY_SOCKET";
         std::env::vars_os().filter(|(name, _)| for_others(&name.to_string_lossy())).for_each(|(name, _)| {
@@ -108,31 +107,8 @@ fn describe(status: ExitStatus) -> String {
 /// Runs a member in this process, which is a child of the demo with the process number `parent`. If the first flag is the
 /// word `store`, it is a store of a sharded cluster.
 pub fn run(parent: u32, flags: &[String]) -> ExitCode {
-    if !end_with(parent) {
+    if !platform::current().exit_with_parent(parent) {
         return ExitCode::FAILURE;
     }
     if flags.first().is_some_and(|word| word == "store") { store::run_words(flags) } else { server::run(flags) }
-}
-
-/// Makes sure that this process ends when its parent does, however that ends. False if it has ended already.
-#[cfg(target_os = "linux")]
-fn end_with(parent: u32) -> bool {
-    let asked = rustix::process::set_parent_process_death_signal(Some(Signal::KILL));
-    asked.is_ok() && is_child_of(parent)
-}
-
-/// The same for systems that do not signal the end of a parent.
-#[cfg(not(target_os = "linux"))]
-fn end_with(parent: u32) -> bool {
-    std::thread::spawn(move || {
-        while is_child_of(parent) {
-            std::thread::sleep(Duration::from_millis(100));
-        }
-        std::process::exit(1);
-    });
-    is_child_of(parent)
-}
-
-fn is_child_of(parent: u32) -> bool {
-    rustix::process::getppid().is_some_and(|found| found.as_raw_nonzero().get().cast_unsigned() == parent)
 }

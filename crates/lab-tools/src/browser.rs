@@ -3,6 +3,8 @@
 use std::ffi::OsString;
 use std::process::{Command, Stdio};
 
+use kontiki_world::platform::browser_opener;
+
 /// Opens the page. Nothing happens without a desktop, over SSH, or in continuous integration.
 pub fn open(url: &str) {
     let Some(program) = opener(|name| std::env::var_os(name)) else { return };
@@ -13,14 +15,8 @@ pub fn open(url: &str) {
 
 /// The program that opens a page, or none if nobody would see it.
 fn opener(variable: impl Fn(&str) -> Option<OsString>) -> Option<&'static str> {
-    let is_set = |name: &&str| variable(name).is_some_and(|value| !value.is_empty());
-    if ["CI", "SSH_CONNECTION", "SSH_TTY"].iter().any(is_set) {
-        None
-    } else if cfg!(target_os = "macos") {
-        Some("open")
-    } else {
-        ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(is_set).then_some("xdg-open")
-    }
+    let is_set = |name: &str| variable(name).is_some_and(|value| !value.is_empty());
+    if ["CI", "SSH_CONNECTION", "SSH_TTY"].into_iter().any(is_set) { None } else { browser_opener(is_set) }
 }
 
 #[cfg(test)]
@@ -28,11 +24,10 @@ mod tests {
     use super::*;
 
     #[test]
-    #[cfg(target_os = "linux")]
     fn only_a_desktop_with_a_person_gets_a_page() {
         let opened = |set: &[&str]| opener(|name| set.contains(&name).then(|| "1".into()));
-        assert_eq!(opened(&["DISPLAY"]), Some("xdg-open"));
-        assert_eq!(opened(&["WAYLAND_DISPLAY", "HOME"]), Some("xdg-open"));
-        assert_eq!((opened(&[]), opened(&["DISPLAY", "CI"]), opened(&["DISPLAY", "SSH_TTY"])), (None, None, None));
+        assert!(opened(&["DISPLAY"]).is_some());
+        assert_eq!(opened(&["DISPLAY", "CI"]), None);
+        assert_eq!(opened(&["DISPLAY", "SSH_TTY"]), None);
     }
 }

@@ -96,6 +96,8 @@ pub fn run(args: &DemoArgs) -> ExitCode {
     if let Some(parent) = args.child_of {
         return process::run(parent, &args.member);
     }
+    // The demo relays every connection between members. Small clusters also work if the limit cannot be raised.
+    let _ = kontiki_world::platform::current().raise_open_files_limit();
     match start(args) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_tls::{Acceptor, PlainSocket};
+use kontiki_world::platform;
 use rustix::net::sockopt;
 
 /// A bound and listening socket. It uses TLS if there is an acceptor.
@@ -47,7 +48,8 @@ impl From<std::os::unix::net::UnixListener> for Listener {
 
 /// A listening socket on the tokio runtime.
 pub(crate) enum Listening {
-    Tcp(tokio::net::TcpListener),
+    /// With the keepalive interval to set on each connection, unless connections inherit it from the socket.
+    Tcp(tokio::net::TcpListener, Option<Duration>),
     Unix(tokio::net::UnixListener),
 }
 
@@ -56,9 +58,12 @@ impl Listening {
         match socket {
             ListenSocket::Tcp(socket) => {
                 socket.set_nonblocking(true)?;
-                keep_alive(&socket, keepalive)?;
+                let is_inherited = platform::current().inherits_keepalive();
+                if is_inherited {
+                    keep_alive(&socket, keepalive)?;
+                }
                 rustix::net::listen(&socket, BACKLOG)?;
-                tokio::net::TcpListener::from_std(socket).map(Listening::Tcp)
+                Ok(Listening::Tcp(tokio::net::TcpListener::from_std(socket)?, (!is_inherited).then_some(keepalive)))
             }
             ListenSocket::Unix(socket) => {
                 socket.set_nonblocking(true)?;
@@ -71,11 +76,14 @@ impl Listening {
     /// The next connection, and its address if it has one.
     pub(crate) async fn accept(&self) -> io::Result<(PlainSocket, Option<SocketAddr>)> {
         match self {
-            Listening::Tcp(socket) => {
+            Listening::Tcp(socket, keepalive) => {
                 let (io, from) = socket.accept().await?;
                 // Small responses must not wait for the acknowledgement of the last one. If this fails, the client is
                 // already gone, and the next read reports it.
                 drop(io.set_nodelay(true));
+                if let Some(interval) = keepalive {
+                    drop(keep_alive(&io, *interval));
+                }
                 Ok((PlainSocket::Tcp(io), Some(from)))
             }
             Listening::Unix(socket) => Ok((PlainSocket::Unix(socket.accept().await?.0), None)),
@@ -83,7 +91,7 @@ impl Listening {
     }
 }
 
-/// Switches TCP keepalive on. Accepted connections inherit it from the listening socket.
+/// Switches TCP keepalive on.
 fn keep_alive(socket: impl AsFd, interval: Duration) -> io::Result<()> {
     sockopt::set_socket_keepalive(&socket, true)?;
     sockopt::set_tcp_keepidle(&socket, interval)?;
@@ -101,7 +109,10 @@ mod tests {
     async fn the_system_asks_after_silent_clients() {
         let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = socket.local_addr().unwrap();
+        let same_socket = socket.try_clone().unwrap();
         let listening = Listening::new(ListenSocket::Tcp(socket), KEEPALIVE).unwrap();
+        let is_probed = sockopt::socket_keepalive(&same_socket).unwrap();
+        assert_eq!(is_probed, platform::current().is_linux(), "macOS closes a listening socket that has keepalive");
         let _client = std::net::TcpStream::connect(address).unwrap();
         let (PlainSocket::Tcp(accepted), _) = listening.accept().await.unwrap() else { panic!("it came over a port") };
         assert!(sockopt::socket_keepalive(&accepted).unwrap());

@@ -2,10 +2,10 @@
 
 use std::io;
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use kontiki_world::platform;
 
 /// Raises the limit of open files to the highest value that this process may have, as every Go program does when it
-/// starts. The default of 1024 exists for old programs and is too low for the clients of a large cluster. Returns the
+/// starts. The default (1024 on Linux, 256 on macOS) is too low for the clients of a large cluster. Returns the
 /// new limit, or none if there is no limit.
 ///
 /// Call this once, before the first port is opened. Child processes inherit the raised limit.
@@ -13,18 +13,14 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// # Errors
 /// If the system refuses, which is also logged. The limit then stays as it was, and the server can still be started.
 pub fn raise_open_files_limit() -> io::Result<Option<u64>> {
-    let limit = getrlimit(Resource::Nofile);
-    if limit.current != limit.maximum {
-        setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).inspect_err(
-            |error| tracing::warn!(%error, "cannot raise the limit of open files; every connection needs one"),
-        )?;
-    }
-    Ok(limit.maximum)
+    platform::current()
+        .raise_open_files_limit()
+        .inspect_err(|error| tracing::warn!(%error, "cannot raise the limit of open files; every connection needs one"))
 }
 
 /// How many files this process may have open now.
 pub fn open_files_limit() -> usize {
-    getrlimit(Resource::Nofile).current.and_then(|files| files.try_into().ok()).unwrap_or(usize::MAX)
+    platform::open_files_limit().and_then(|files| files.try_into().ok()).unwrap_or(usize::MAX)
 }
 
 #[cfg(test)]
@@ -33,10 +29,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_limit_rises_to_the_most_that_is_allowed() {
+    fn the_raised_limit_is_the_one_in_force() {
         let most = raise_open_files_limit().unwrap();
-        let now = getrlimit(Resource::Nofile);
-        assert_eq!((now.current, now.maximum), (most, most));
         assert!(most.is_none_or(|most| open_files_limit() == most as usize));
         assert_eq!(raise_open_files_limit().unwrap(), most, "a second time changes nothing");
     }

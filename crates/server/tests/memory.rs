@@ -1,5 +1,6 @@
 //! Measures how much memory large responses need in the process that sends them. It is a separate process, because
 //! other tests would change the result.
+#![cfg(target_os = "linux")] // other systems do not report resident memory
 #![allow(clippy::unwrap_used)]
 
 #[allow(dead_code, reason = "shared with the tests of the contract, which use all of it")]

@@ -403,9 +403,7 @@ async fn history_is_compacted_by_the_rule_that_was_given() {
 
 /// Memory of this process in MiB.
 fn resident() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmRSS")).unwrap();
-    line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() / 1_024
+    kontiki_world::platform::current().own_usage().resident_bytes.expect("this measurement needs Linux") >> 20
 }
 
 /// Puts keys for this time, and returns the longest time of one put.

@@ -326,7 +326,7 @@ async fn peers_are_dialed_from_the_address_that_was_chosen() {
 
 #[tokio::test]
 async fn the_chosen_address_is_used_for_targets_of_its_family_only() {
-    for (target, from, seen) in [("::1", "::1", "::1"), ("::1", "127.0.0.9", "::1"), ("127.0.0.1", "::1", "127.0.0.1")]
+    for (target, from, seen) in [("::1", "::1", "::1"), ("::1", "127.0.0.1", "::1"), ("127.0.0.1", "::1", "127.0.0.1")]
     {
         let Ok(listener) = tokio::net::TcpListener::bind((target, 0)).await else { continue }; // no IPv6 here
         let dialer = kontiki_transport::Dialer::new(None, from.parse().ok());

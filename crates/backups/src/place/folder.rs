@@ -6,6 +6,8 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown, lchown};
 use std::path::{Path, PathBuf};
 
+use kontiki_world::platform::{self, Advice};
+
 use super::interface::{Listing, PART, Place};
 
 /// A file is synced after this many bytes, so that no large sync delays the member's log on the same disk.
@@ -84,8 +86,7 @@ fn fill(path: &Path, from: &mut dyn Read) -> io::Result<()> {
         drop(buffered);
         file.sync_all()?;
         // Then the verification reads what the disk has, and the backup does not push other files out of memory.
-        #[cfg(target_os = "linux")]
-        let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
+        platform::current().advise(&file, Advice::DontNeed);
         if copied < SYNC_BYTES {
             return Ok(());
         }

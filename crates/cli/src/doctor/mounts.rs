@@ -1,7 +1,8 @@
-//! Finds the file system of a directory in Linux's `/proc/self/mountinfo`.
+//! Finds the file system of a directory in Linux's table of mounts.
 
 use std::path::{Path, PathBuf};
 
+use kontiki_world::platform;
 use serde::Serialize;
 
 /// A mounted file system.
@@ -16,8 +17,8 @@ pub struct Mount {
 
 /// The file system of an absolute path without links.
 pub fn of(path: &Path) -> Result<Mount, String> {
-    let table = std::fs::read("/proc/self/mountinfo").map_err(|error| format!("/proc/self/mountinfo: {error}"))?;
-    find(&String::from_utf8_lossy(&table), path).ok_or_else(|| "/proc/self/mountinfo does not list it".to_owned())
+    let table = platform::current().mount_table().map_err(|error| error.to_string())?;
+    find(&table, path).ok_or_else(|| "the kernel's table of mounts does not list it".to_owned())
 }
 
 /// Of several mounts at the same point, the last one is visible.

@@ -12,6 +12,7 @@ use kontiki_etcd_files::Error as FileError;
 use redb::backends::FileBackend;
 
 use kontiki_cli::Failure;
+use kontiki_cli::spool::SpoolFile;
 
 /// Why a conversion failed.
 #[derive(Debug, thiserror::Error)]
@@ -37,6 +38,12 @@ impl From<Error> for Failure {
 pub fn temporary_file(near: &Path) -> Result<std::fs::File, Error> {
     let dir = kontiki_cli::pipes::existing_dir(near);
     Ok(tempfile::tempfile_in(dir).map_err(FileError::io("make a temporary file in", dir))?)
+}
+
+/// A temporary file close to `near` that readers can open by its path.
+pub fn spool_file(near: &Path) -> Result<SpoolFile, Error> {
+    let dir = kontiki_cli::pipes::existing_dir(near);
+    Ok(SpoolFile::create_in(dir).map_err(FileError::io("make a temporary file in", dir))?)
 }
 
 /// A file as the place for a state.

@@ -14,7 +14,8 @@ use std::path::{Path, PathBuf};
 
 use kontiki_cli::owner::{NewDirectory, Owner};
 use kontiki_etcd_files::Error;
-use rustix::fs::{Access, CWD, RenameFlags, access, renameat_with};
+use kontiki_world::platform;
+use rustix::fs::{Access, access};
 
 /// The paths in a data directory.
 #[derive(Debug)]
@@ -120,7 +121,7 @@ impl Places {
             }
         }
         sync(self.parent())?;
-        renameat_with(CWD, &self.importing, CWD, &self.member, RenameFlags::EXCHANGE).map_err(|error| {
+        platform::exchange(&self.importing, &self.member).map_err(|error| {
             let what = format!("cannot exchange it with the new member ({error}). Import with --into NEW_DIR instead");
             Error::unusable(&self.member, what)
         })?;

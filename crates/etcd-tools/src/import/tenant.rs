@@ -3,12 +3,11 @@
 
 use kontiki_cli::Failure;
 use kontiki_cli::output::print_text;
-use kontiki_cli::pipes::path_of;
 
 use super::args::ImportArgs;
 use super::follow::present_revision;
 use crate::download::download;
-use crate::etcd::temporary_file;
+use crate::etcd::spool_file;
 use crate::tenants::upload::Restore;
 use crate::tenants::{Admin, show};
 use kontiki_cli::output::Form;
@@ -17,9 +16,9 @@ pub async fn run(args: &ImportArgs, name: &str) -> Result<(), Failure> {
     let (source, admin) = (args.source()?, Admin::connect(args.target(&args.to)?).await?);
     admin.check_restore(name, &Restore::default()).await?;
     let dir = std::env::temp_dir();
-    let file = temporary_file(&dir)?;
-    download(&source, &file, &dir).await?;
-    let tenant = admin.restore(name, &path_of(&file), &Restore::default()).await?;
+    let spool = spool_file(&dir)?;
+    download(&source, spool.file(), &dir).await?;
+    let tenant = admin.restore(name, spool.path(), &Restore::default()).await?;
     show::warn_of_quota(&tenant);
     print_text(&match args.write_out {
         Form::Simple => show::whole(&tenant),

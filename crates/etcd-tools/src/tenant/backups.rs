@@ -7,6 +7,7 @@ use std::sync::Arc;
 use kontiki_backups::place::{Place, Subfolder};
 use kontiki_backups::time;
 use kontiki_cli::Failure;
+use kontiki_cli::spool::SpoolFile;
 use kontiki_etcd_member::backup::names::BackupName;
 use kontiki_etcd_member::backup::shelf::{Backup, SNAPSHOT, Shelf};
 use kontiki_etcd_member::backup::{save, tenants};
@@ -80,7 +81,7 @@ pub fn with_file<T>(
     let failed = |error| {
         Failure::io(format!("cannot copy {} to a temporary file: {error}. Set TMPDIR", shelf.place.show(&path)))
     };
-    let mut copy = tempfile::tempfile().map_err(failed)?;
-    io::copy(&mut shelf.place.read(&path).map_err(Failure::error)?, &mut copy).map_err(failed)?;
-    read(&kontiki_cli::pipes::path_of(&copy))
+    let copy = SpoolFile::create_in(&std::env::temp_dir()).map_err(failed)?;
+    io::copy(&mut shelf.place.read(&path).map_err(Failure::error)?, &mut copy.file()).map_err(failed)?;
+    read(copy.path())
 }

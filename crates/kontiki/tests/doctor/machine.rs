@@ -105,6 +105,9 @@ async fn a_low_limit_of_open_files() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn a_data_directory_in_memory() {
+    if !kontiki_world::platform::current().is_linux() {
+        return eprintln!("skipped: the portable fallback does not identify file systems");
+    }
     let Ok(directory) = tempfile::tempdir_in("/dev/shm") else {
         return eprintln!("skipped: /dev/shm cannot be written");
     };

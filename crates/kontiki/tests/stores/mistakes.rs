@@ -37,7 +37,7 @@ fn wrong_flags_are_refused_before_anything_is_written() {
         store.refuses(&flags.split(' ').collect::<Vec<_>>(), words);
         assert!(!store.data_dir().exists(), "{flags}");
     }
-    if cfg!(target_os = "linux") {
+    if kontiki_world::platform::current().is_linux() {
         store.refuses(&["--cache-bytes=1TiB", "--memory-bytes=1TiB"], "this machine has");
     }
 }

@@ -9,17 +9,9 @@ use super::*;
 const TABLE: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("rows");
 const ROWS: u64 = 200_000;
 
-/// The processor time that this process has used, in hundredths of a second. It varies less than the time of the clock.
-fn cpu_ticks() -> u64 {
-    let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
-    stat.rsplit(')')
-        .next()
-        .unwrap()
-        .split_whitespace()
-        .skip(11)
-        .take(2)
-        .map(|ticks| ticks.parse::<u64>().unwrap())
-        .sum()
+/// The CPU time that this thread has used, in hundredths of a second. It varies less than the time of the clock.
+fn cpu_ticks() -> u128 {
+    kontiki_world::platform::thread_cpu_time().as_millis() / 10
 }
 
 fn measure(name: &str, backend: impl StorageBackend) {

@@ -1,6 +1,7 @@
 //! The signals that end the demo.
 
 use kontiki_cli::process::{Signals, SystemError};
+use kontiki_world::platform;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// The signals that end the demo.
@@ -14,7 +15,8 @@ impl Endings {
     /// From now on, these signals no longer end the process.
     pub fn listen() -> Result<Endings, SystemError> {
         let signals = Signals::listen()?;
-        let hangup = if survives_hangup() { None } else { signal(SignalKind::hangup()).ok() };
+        // Under `nohup` the demo continues after its terminal is closed.
+        let hangup = if platform::current().ignores_hangup() { None } else { signal(SignalKind::hangup()).ok() };
         Ok(Endings { signals, hangup })
     }
 
@@ -31,12 +33,4 @@ impl Endings {
             _ = hangup => {}
         }
     }
-}
-
-/// True if the process should continue after its terminal is closed, as with `nohup`. The signal is then ignored.
-fn survives_hangup() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    mask.is_none_or(|mask| mask & 1 != 0) // SIGHUP is signal 1, so it has the lowest bit
 }

@@ -75,7 +75,7 @@ mod tests {
     fn places_come_back() {
         let limits = Limits { connections_max: 3, connections_per_address_max: 2, ..Limits::default() };
         let open = Arc::new(OpenConnections::default());
-        let [one, other] = ["127.0.0.1", "127.0.0.2"].map(|text| Some(text.parse().unwrap()));
+        let [one, other] = ["192.0.2.1", "192.0.2.2"].map(|text| Some(text.parse().unwrap()));
         let first = open.enter(one, &limits).unwrap();
         let _second = open.enter(one, &limits).unwrap();
         assert_eq!(open.enter(one, &limits).unwrap_err(), LimitReached::Address);

@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::{Context, Poll, ready};
 
 use kontiki_tls::PlainSocket;
-use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
+use kontiki_world::platform;
+use rustix::net::{SendAncillaryBuffer, sendmsg};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
@@ -20,13 +21,8 @@ use crate::connection::pings::PingGuard;
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// For longer writes, the system may hold back the end until the next write or flush. The frames of a long response
-/// then leave in packets of up to 64 KiB instead of one packet for each frame.
+/// then leave in packets of up to 64 KiB instead of one packet for each frame. Only Linux does this.
 const JOINED_BYTES_MIN: usize = 8 << 10;
-/// The flag for that. Other systems send each write at once.
-#[cfg(target_os = "linux")]
-const JOINED: SendFlags = SendFlags::MORE;
-#[cfg(not(target_os = "linux"))]
-const JOINED: SendFlags = SendFlags::empty();
 
 /// The socket, with or without TLS.
 enum Kind {
@@ -258,7 +254,8 @@ impl AsyncWrite for Socket {
 fn poll_write_joined(tcp: &TcpStream, context: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
     loop {
         ready!(tcp.poll_write_ready(context))?;
-        let write = || Ok(sendmsg(tcp, slices, &mut SendAncillaryBuffer::default(), JOINED)?);
+        let flags = platform::current().send_more_flags();
+        let write = || Ok(sendmsg(tcp, slices, &mut SendAncillaryBuffer::default(), flags)?);
         match tcp.try_io(Interest::WRITABLE, write) {
             Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
             written => return Poll::Ready(written),

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, UNIX_EPOCH};
 
 use kontiki_kv::{KeyRange, RangeRequest};
-use kontiki_net::metrics::Process;
 use kontiki_store::{BackupFigures, HistogramSnapshot, Statistics, Status, Store};
 use kontiki_verdict::State;
+use kontiki_world::platform;
 use tonic::Code;
 
 use super::registry::HANDLING_BOUNDS;
@@ -79,7 +79,7 @@ fn connections(text: &mut Text, metrics: &Metrics) {
 }
 
 fn process(text: &mut Text) {
-    let process = Process::read();
+    let process = platform::current().own_usage();
     for (name, value) in [
         ("process_resident_memory_bytes", process.resident_bytes),
         ("process_virtual_memory_bytes", process.virtual_bytes),

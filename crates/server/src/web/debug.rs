@@ -1,12 +1,12 @@
 //! `/debug/…`: information about a running member. In etcd, `--enable-pprof` serves the profiles of the Go runtime;
 //! here it lists the threads with their processor time.
 
+use std::cmp::Reverse;
 use std::fmt::Write as _;
-use std::fs;
 
 use http::{Method, Response, StatusCode};
 use kontiki_net::Body;
-use kontiki_net::metrics::{Process, cpu_seconds};
+use kontiki_world::platform::{self, ThreadUsage};
 use serde_json::json;
 
 use super::responses::{json as json_response, not_found, only_get, text};
@@ -35,7 +35,7 @@ fn vars(server: &Server) -> Response<Body> {
         (false, true) => "StateLearner",
         (false, false) => "StateFollower",
     };
-    let process = Process::read();
+    let process = platform::current().own_usage();
     let vars = json!({
         "file_descriptor_limit": process.descriptors_max.unwrap_or_default(),
         "memstats": { "Sys": process.resident_bytes.unwrap_or_default() },
@@ -51,21 +51,13 @@ fn vars(server: &Server) -> Response<Body> {
     json_response(StatusCode::OK, vars.to_string())
 }
 
-/// Name, state and processor time of every thread.
+/// Name, state and processor time of every thread. Only Linux lists them.
 fn threads() -> String {
     let mut out = String::from("seconds of processor time, state, thread\n");
-    let entries = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
-    let mut rows: Vec<(f64, String)> = entries
-        .filter_map(|entry| fs::read_to_string(entry.path().join("stat")).ok())
-        .filter_map(|stat| {
-            let (name, behind) = stat.split_once('(')?.1.rsplit_once(") ")?;
-            let state = behind.split(' ').next()?;
-            Some((cpu_seconds(&stat)?, format!("{state} {name}")))
-        })
-        .collect();
-    rows.sort_by(|a, b| b.0.total_cmp(&a.0));
-    for (seconds, thread) in rows {
-        let _ = writeln!(out, "{seconds:10.2} {thread}");
+    let mut threads = platform::current().threads();
+    threads.sort_by_key(|thread| Reverse(thread.cpu_time));
+    for ThreadUsage { name, state, cpu_time } in threads {
+        let _ = writeln!(out, "{:10.2} {state} {name}", cpu_time.as_secs_f64());
     }
     out
 }

@@ -118,6 +118,7 @@ async fn five_thousand_idle_connections_are_closed_in_time() {
     member.stop().await;
 }
 
+#[cfg(target_os = "linux")] // macOS has only one loopback address
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_address_cannot_take_all_places() {
     let member = Member::start_with(|options| options.limits.connections_per_address_max = 3).await;

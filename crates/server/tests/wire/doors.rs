@@ -47,7 +47,8 @@ async fn profiles_are_there_only_when_asked_for() {
     assert_eq!(vars["raft.status"]["raftState"], "StateLeader");
     assert!(vars["file_descriptor_limit"].as_u64().unwrap() > 0);
     assert!(member.get("/debug/pprof/").await.body.contains("threads"));
-    assert!(member.get("/debug/pprof/threads").await.body.lines().count() > 2);
+    let lists_threads = member.get("/debug/pprof/threads").await.body.lines().count() > 2;
+    assert_eq!(lists_threads, kontiki_world::platform::current().is_linux());
     assert_eq!(member.get("/debug/pprof/profile").await.status, 501);
     assert_eq!(member.post("/debug/vars", "").await.status, 405);
     assert_eq!(http(member.metrics_address, "GET", "/debug/vars", "", "").await.status, 404);

@@ -60,11 +60,13 @@ async fn metrics_and_their_own_port() {
             "etcd_disk_wal_fsync_duration_seconds_bucket",
             "etcd_disk_backend_commit_duration_seconds_count",
             "etcd_mvcc_db_total_size_in_bytes",
-            "process_resident_memory_bytes",
+            "process_cpu_seconds_total",
             "process_open_fds",
         ] {
             assert!(metrics.body.contains(name), "{name}");
         }
+        let has_memory = metrics.body.lines().any(|line| line.starts_with("process_resident_memory_bytes "));
+        assert_eq!(has_memory, kontiki_world::platform::current().is_linux());
         assert!(!metrics.body.contains("grpc_server_handling_seconds"));
         assert_eq!(http(address, "GET", "/health", "", "").await.status, 200);
     }

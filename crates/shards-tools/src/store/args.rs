@@ -224,7 +224,7 @@ impl StoreArgs {
             return Err("--dead-after must be at least twice as long as --report-interval".to_owned());
         }
         let wanted = self.memory_bytes.unwrap_or_default() + self.cache_bytes.unwrap_or_default();
-        match machine_bytes().filter(|bytes| wanted > *bytes) {
+        match kontiki_world::platform::current().machine().memory_bytes.filter(|bytes| wanted > *bytes) {
             Some(bytes) => Err(format!(
                 "--memory-bytes and --cache-bytes ask for {}, but this machine has {} of memory: choose less",
                 shown(wanted),
@@ -233,13 +233,6 @@ impl StoreArgs {
             None => Ok(settings),
         }
     }
-}
-
-/// The memory of this machine, if the system tells it.
-fn machine_bytes() -> Option<u64> {
-    let text = std::fs::read_to_string("/proc/meminfo").ok()?;
-    let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    total.trim().strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(KIB)
 }
 
 impl RangeArgs {

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use kontiki_net::ConnectionCounters;
-use kontiki_net::metrics::{Process, Text};
+use kontiki_net::metrics::Text;
 use kontiki_shards::{
     ClusterStatus, Counters, DiskStatus, Keyspace, Level, Request, Response, Store, StoreState, StoreStatus, Warning,
     backup,
 };
 use kontiki_verdict::{State, Verdict};
+use kontiki_world::platform;
 
 use crate::shared::Server;
 use crate::web::responses;
@@ -258,7 +259,7 @@ fn connections(text: &mut Text, counters: &ConnectionCounters) {
 }
 
 fn process(text: &mut Text) {
-    let process = Process::read();
+    let process = platform::current().own_usage();
     if let Some(bytes) = process.resident_bytes {
         single(text, "process_resident_memory_bytes", "Resident memory size in bytes.", bytes);
     }

@@ -7,7 +7,7 @@ use kontiki_shards::{Error, Request, Response, Service};
 use kontiki_tikv::{LIMITS, Limits, Remote};
 use kontiki_tls::{Acceptor, Connector, ConnectorFiles, Role, TlsFiles, self_signed};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpSocket, TcpStream};
+use tokio::net::TcpStream;
 
 use crate::malformed::connect;
 use crate::served::{FIRST, Served, port, until};
@@ -62,12 +62,13 @@ async fn exchange(address: &str, frames: &[u8], count: usize) -> Vec<u8> {
     kinds
 }
 
+#[cfg(target_os = "linux")] // macOS has only one loopback address
 #[tokio::test]
 async fn one_address_cannot_take_all_connections() {
     let served = Served::start(1).await;
     let (_server, address) = served.limited(Limits { connections_per_address_max: 2, ..LIMITS });
     let other = async || {
-        let socket = TcpSocket::new_v4().unwrap();
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind("127.0.0.2:0".parse().unwrap()).unwrap();
         socket.connect(address.parse().unwrap()).await.unwrap()
     };

@@ -225,9 +225,10 @@ mod tests {
     fn a_text_keeps_only_what_is_known() {
         let mut harmless = Harmless::new();
         harmless.add("Node-7q");
+        let refused = std::io::Error::from(rustix::io::Errno::CONNREFUSED);
         for kept in [
             "Node-7q is the leader of term 12, after 1.5ms (--election-timeout=1000)",
-            "cannot reach https://10.0.0.1:2380: Connection refused (os error 111)",
+            &format!("cannot reach https://10.0.0.1:2380: {refused}"),
             "the key <key 0a1b2c3d> has 2 MB",
         ] {
             assert_eq!(harmless.text(kept), kept);

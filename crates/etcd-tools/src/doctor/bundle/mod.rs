@@ -23,18 +23,7 @@ use kontiki_cli::doctor::report;
 use kontiki_etcd_client::settings::Settings;
 use kontiki_etcd_client::variables::environment;
 use kontiki_etcd_member::version;
-
-/// Files of the kernel that describe the machine. None of them has a command line or a host name.
-const KERNEL_FILES: [&str; 8] = [
-    "/proc/version",
-    "/proc/loadavg",
-    "/proc/meminfo",
-    "/proc/self/limits",
-    "/proc/pressure/cpu",
-    "/proc/pressure/io",
-    "/proc/pressure/memory",
-    "/sys/fs/cgroup/cpu.max",
-];
+use kontiki_world::platform;
 
 /// The beginnings of the names of metrics that are kept.
 const METRICS: [&str; 6] = ["etcd_", "kontiki_", "grpc_", "process_", "os_", "go_"];
@@ -208,7 +197,7 @@ fn machine(seen: &Seen) -> String {
     let variables: Vec<String> = environment().map(|(name, _)| name).filter(is_ours).collect();
     let mut text =
         format!("seconds since 1970: {:.0}\ncores: {cores}\nvariables that are set: {variables:?}\n", seen.now);
-    for path in KERNEL_FILES {
+    for path in platform::current().diagnostic_files() {
         if let Ok(content) = std::fs::read_to_string(path) {
             write!(text, "\n{path}\n{content}").expect("a string takes whatever is written");
         }
