@@ -2,6 +2,7 @@
 //! readable, links lead somewhere.
 #![allow(clippy::unwrap_used)]
 
+mod portability;
 mod wings;
 
 use std::collections::{BTreeMap, BTreeSet};
