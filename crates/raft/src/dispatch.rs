@@ -164,7 +164,9 @@ impl Node {
                 self.on_pre_vote_refused(from, reply.last, effects);
             }
             (Candidate, Body::RequestVoteReply(reply)) if !reply.pre_vote || planted(bug::PRE_VOTE_COUNTS_AS_VOTE) => {
-                self.on_vote(from, reply, effects);
+                if !self.is_vote_for_another_disk(&reply) {
+                    self.on_vote(from, reply, effects);
+                }
             }
             // Late replies to an election that is over (bug V22), or replies to the other kind of request (bug V17).
             (Follower | PreCandidate | Candidate | Leader, Body::RequestVoteReply(_)) => {}
@@ -293,7 +295,7 @@ impl Node {
 
     /// Time has passed that no tick counted (bug G11).
     fn on_paused(&mut self, effects: &mut Vec<Effect>) {
-        if matches!(self.role, Role::Leader(_)) {
+        if matches!(self.role, Role::Leader(_)) && !planted(bug::PAUSE_IGNORED) {
             self.step_down(StepDown::Paused, effects);
         }
     }

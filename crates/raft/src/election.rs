@@ -197,7 +197,7 @@ impl Node {
     pub(crate) fn hear_leader(&mut self, from: NodeId, session: Index, effects: &mut Vec<Effect>) {
         self.become_follower(self.current_term, Some(from), effects);
         self.restart_timer_for(from);
-        self.promise_left = self.promise_left.max(self.promise_ticks());
+        self.renew_promise();
         self.enter_session(session);
     }
 
@@ -358,7 +358,7 @@ impl Node {
         let own = self.log.last_position();
         if self.waits_for_another_group(request) {
             Some(VoteRefusal::FoundsAnother)
-        } else if is_older(request.last, own) {
+        } else if is_older(request.last, own) && !(planted(bug::TRANSFER_SKIPS_LOG_COMPARISON) && request.transfer) {
             Some(VoteRefusal::LogIsNewer { own, theirs: request.last })
         } else {
             None
@@ -376,6 +376,17 @@ impl Node {
             None => Decision::VoteGranted { to, term, pre_vote },
             Some(why) => Decision::VoteRefused { to, term, pre_vote, why },
         });
+    }
+
+    /// Whether a vote was granted to another incarnation of this member. A reply does not name the candidate's disk, but
+    /// no voter grants its vote to a log that is older than its own. Without this check, the former disk of a member
+    /// that was removed and added again could be elected with the votes for the new disk (decision 13).
+    pub(crate) fn is_vote_for_another_disk(&self, reply: &RequestVoteReply) -> bool {
+        // The second bug makes voters grant such votes, and this check would hide it.
+        if planted(bug::VOTE_FOR_ANOTHER_DISK_COUNTS) || planted(bug::TRANSFER_SKIPS_LOG_COMPARISON) {
+            return false;
+        }
+        reply.granted && is_older(self.log.last_position(), reply.last)
     }
 
     /// A voter has replied to this candidate.

@@ -8,11 +8,16 @@
 //! difference between clocks (bug R09). It checks the lease at each read and keeps no flag that could be out of date
 //! (bug R10).
 //!
+//! A promise is not written to disk. A replica that restarts renews it from the configuration in its log, so the leader
+//! counts a follower's promise only once that follower has acknowledged the configuration.
+//!
 //! The lease ends at once if its basis is gone: when the leader steps down; when it transfers leadership, because that
 //! election ignores the promises (bug R12); and after a pause, because nobody knows how long it was.
 
 use crate::leader::Leader;
 use crate::node::Node;
+use crate::planted::{bug, planted};
+use crate::progress::Progress;
 use crate::quorum;
 use crate::role::Role;
 
@@ -32,6 +37,11 @@ impl Node {
         self.membership.current().lease.map_or(0, |lease| lease.ticks)
     }
 
+    /// Starts the promise to the leader again. This never shortens a promise that was already given.
+    pub(crate) fn renew_promise(&mut self) {
+        self.promise_left = self.promise_left.max(self.promise_ticks());
+    }
+
     /// Whether a quorum has promised to elect nobody else at this time.
     pub(crate) fn holds_lease(&self) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
@@ -48,8 +58,18 @@ impl Node {
             if voter == self.id {
                 return now + 1;
             }
-            leader.peer(voter).and_then(|peer| peer.promised_since).map_or(0, |since| since + 1)
+            let peer = leader.peer(voter).filter(|peer| self.keeps_promise_after_restart(peer));
+            peer.and_then(|peer| peer.promised_since).map_or(0, |since| since + 1)
         });
-        since > 0 && now + 1 - since <= lease.usable_ticks()
+        let usable_ticks = lease.usable_ticks() + u64::from(planted(bug::LEASE_ONE_TICK_TOO_LONG));
+        since > 0 && now + 1 - since <= usable_ticks
+    }
+
+    /// Whether a follower would restart with this leader's lease in force. Its disk must hold the configuration, and
+    /// also an entry of this term: until then it could pull an earlier leader's configuration that has no lease.
+    fn keeps_promise_after_restart(&self, peer: &Progress) -> bool {
+        let has_configuration = peer.match_index >= self.membership.index();
+        let has_entry_of_this_term = self.log.term_at(peer.match_index) == Some(self.current_term);
+        (has_configuration && has_entry_of_this_term) || planted(bug::PROMISE_COUNTS_BEFORE_DURABLE)
     }
 }

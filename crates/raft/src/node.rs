@@ -138,7 +138,9 @@ impl Node {
         node.timer.wait_longer(ticks);
         // Bug R08: before the restart this replica may have promised a leader not to vote for others. The promise is
         // kept, as if the leader had been heard just now.
-        node.promise_left = node.promise_ticks();
+        if !planted(bug::PROMISE_LOST_IN_RESTART) {
+            node.promise_left = node.promise_ticks();
+        }
         // If the process ended after a snapshot was durable and before its term was, the log is newer than the term.
         let newest = node.log.last_position().term;
         if newest > node.current_term {

@@ -93,4 +93,18 @@ pub(crate) mod bug {
     pub const LEADER_WITHOUT_QUORUM_STAYS: u8 = 76;
     pub const STRANGER_HEARD: u8 = 80;
     pub const HALF_IS_ENOUGH: u8 = 95;
+    pub const REPLY_OF_ANY_DISK_COUNTS: u8 = 200;
+    pub const ANY_READ_REQUEST_CONFIRMS: u8 = 201;
+    pub const TRANSFER_SKIPS_LOG_COMPARISON: u8 = 202;
+    pub const LEASE_SURVIVES_TRANSFER: u8 = 203;
+    pub const PAUSE_IGNORED: u8 = 204;
+    pub const PROMISE_LOST_IN_RESTART: u8 = 205;
+    pub const LEASE_ONE_TICK_TOO_LONG: u8 = 206;
+    pub const PROMISE_COUNTS_BEFORE_DURABLE: u8 = 207;
+    pub const QUIET_WITH_PENDING_READS: u8 = 208;
+    pub const PULL_REPLACES_WITHIN_TERM: u8 = 209;
+    pub const OLDER_LOG_PULLED: u8 = 210;
+    pub const PULLED_CONFIGURATIONS_IGNORED: u8 = 211;
+    pub const PROMISE_NOT_RENEWED_BY_CONFIGURATION: u8 = 212;
+    pub const VOTE_FOR_ANOTHER_DISK_COUNTS: u8 = 213;
 }

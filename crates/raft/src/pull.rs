@@ -20,6 +20,7 @@ use crate::decision::Decision;
 use crate::interface::{Effect, EntrySizes};
 use crate::message::{Body, Configurations, Entries, Pull};
 use crate::node::Node;
+use crate::planted::{bug, planted};
 use crate::role::Votes;
 use crate::types::{LogPosition, NodeId, Term, TermRuns};
 
@@ -77,7 +78,7 @@ impl Node {
     }
 
     /// Handles entries that this replica has asked for.
-    pub(crate) fn on_pulled(&mut self, from: NodeId, entries: Entries, effects: &mut Vec<Effect>) {
+    pub(crate) fn on_pulled(&mut self, from: NodeId, mut entries: Entries, effects: &mut Vec<Effect>) {
         let Entries { prev, last, .. } = entries;
         let (own, compacted) = (self.log.last_position(), self.log.compacted().index);
         if self.leader().is_some() {
@@ -87,7 +88,7 @@ impl Node {
             return self.campaign(effects); // nothing is missing any more
         }
         let end = LogPosition { term: entries.runs.last().map_or(prev.term, |run| run.term), index: last };
-        if end <= own {
+        if end <= own && !planted(bug::OLDER_LOG_PULLED) {
             return; // late, or from a log that is not newer
         }
         // The newer log has everything that is committed here, so compacted entries need not be compared.
@@ -99,10 +100,13 @@ impl Node {
         if first.is_some_and(|first| first > self.commit_index) {
             // The votes so far were given for the old log, so the election ends.
             self.become_follower(self.current_term, None, effects);
-            if first.is_some_and(|first| first <= own.index) {
+            if first.is_some_and(|first| first <= own.index) && !planted(bug::PULL_REPLACES_WITHIN_TERM) {
                 // This replica may have acknowledged the entries that are removed now to a leader of this term. In a
                 // new term, that leader hears nothing more from it.
                 self.become_follower(Term(self.current_term.0 + 1), None, effects);
+            }
+            if planted(bug::PULLED_CONFIGURATIONS_IGNORED) {
+                entries.configurations = Configurations::default();
             }
             self.append_new_entries(entries, effects);
             let own = self.log.last_position();

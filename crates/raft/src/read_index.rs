@@ -37,7 +37,8 @@ impl Node {
     ) {
         if let Role::Leader(leader) = &self.role {
             let known = leader.peer(from).is_some_and(|peer| peer.incarnation == incarnation);
-            self.read_as_leader(id, Some(from), known && self.is_quorum_with(from), effects);
+            let confirmed = known && (self.is_quorum_with(from) || planted(bug::ANY_READ_REQUEST_CONFIRMS));
+            self.read_as_leader(id, Some(from), confirmed, effects);
         } else {
             self.send(from, Body::ReadIndexReply { id, index: None }, effects);
         }

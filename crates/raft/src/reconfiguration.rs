@@ -132,6 +132,11 @@ impl Node {
             self.excluded = false;
             self.extra.exclusion = None;
         }
+        let has_leader = self.follows && matches!(self.role, Role::Follower(_));
+        if has_leader && !planted(bug::PROMISE_NOT_RENEWED_BY_CONFIGURATION) {
+            // Acknowledging this configuration makes earlier promises count, including one that a restart has erased.
+            self.renew_promise();
+        }
         let next = self.log.last_index().next();
         if let Role::Leader(leader) = &mut self.role {
             let others = configuration.members().into_iter().filter(|id| *id != self.id).collect();

@@ -219,7 +219,7 @@ impl Node {
         if peer.incarnation.is_none() {
             peer.incarnation = incarnation;
         }
-        peer.incarnation == incarnation
+        peer.incarnation == incarnation || planted(bug::REPLY_OF_ANY_DISK_COUNTS)
     }
 
     /// A follower has everything up to `matched` on disk.

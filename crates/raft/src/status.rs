@@ -7,6 +7,7 @@ use crate::configuration::Configuration;
 use crate::interface::Leadership;
 use crate::leader::Leader;
 use crate::node::Node;
+use crate::planted::{bug, planted};
 use crate::progress::{Pace, Progress};
 use crate::quorum;
 use crate::role::Role;
@@ -242,7 +243,7 @@ impl Node {
                     leader.committed_in_own_term
                         && leader.transfer.is_none()
                         && leader.reads.fresh.is_empty()
-                        && leader.reads.unconfirmed.is_empty()
+                        && (leader.reads.unconfirmed.is_empty() || planted(bug::QUIET_WITH_PENDING_READS))
                         && leader.peers.iter().all(follows)
                         && quorum::reached(configuration, |voter| u64::from(is_present(&voter))) == 1
                 }

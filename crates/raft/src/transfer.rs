@@ -59,7 +59,9 @@ impl Node {
             return;
         }
         leader.transfer = Some(Transfer { told: true, ..transfer });
-        leader.rounds.invalidate(); // that election ignores promises (bug R12)
+        if !planted(bug::LEASE_SURVIVES_TRANSFER) {
+            leader.rounds.invalidate(); // that election ignores promises (bug R12)
+        }
         self.decide(|| Decision::HandsOver { to, told: true });
         self.send(to, Body::TimeoutNow, effects);
         if !self.membership.current().is_voter(self.id) {
