@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use kontiki_raft::{Configuration, EntrySizes, HardState, Index, LogPosition, Term, TermRun, Ticket};
+use kontiki_raft::{Configuration, EntrySizes, HardState, Incarnation, Index, LogPosition, Term, TermRun, Ticket};
 
 /// The content of an entry.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Command {
     Blank,
     /// An entry of a client. Each has its own number.
@@ -13,14 +13,14 @@ pub enum Command {
     Configuration(Arc<Configuration>),
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Entry {
     pub term: Term,
     pub command: Command,
 }
 
 /// The entries after a checkpoint.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Log {
     pub compacted: LogPosition,
     /// The configuration in force at the checkpoint.
@@ -127,14 +127,15 @@ impl EntrySizes for Log {
 }
 
 /// What survives a crash.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Disk {
+    pub incarnation: Option<Incarnation>,
     pub hard_state: HardState,
     pub log: Log,
 }
 
 /// A write in progress.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Write {
     pub ticket: Ticket,
     pub hard_state: Option<HardState>,

@@ -2,339 +2,312 @@
 //!
 //! The network is the set of all parcels that were ever sent. Each can arrive at any time, several times, or never.
 //! This includes all losses, repetitions and reorderings, and needs no limit. Parcels that can no longer change
-//! anything are removed ([`Member::is_done_with`]). A crash and the restart after it are one event, because a member
-//! that is down is the same as one to which nothing happens.
+//! anything are removed ([`MemberSummary::is_done_with`]). A crash and the restart after it are one event, because a
+//! member that is down is the same as one to which nothing happens.
+//!
+//! In a scenario with a clock, the members tick in a fixed cyclic order, and any events can happen between two ticks.
+//! This models clocks that run at the same rate but are out of phase.
 
-use std::collections::HashMap;
-use std::sync::Arc;
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::ops::Range;
 
-use kontiki_raft::{Input, NodeId};
-
+use super::event::{Action, Budget, Event, own_events, small};
 use super::history::{self, History};
-use super::member::{Happening, Member, Parcel, What};
-use super::projection::{self, Fingerprint};
-use super::scenario::{Budget, Scenario};
-use super::sights::Sights;
-use super::tables::{Copy, Kept, Quickly, Table};
+use super::member::{Member, Parcel};
+use super::projection::Fingerprint;
+use super::scenario::Scenario;
+use super::sights::Sight;
+use super::summary::{MemberSummary, ParcelSummary};
+use super::tables::{Quickly, Table};
+use super::turn;
+
+const MEMBERS_MAX: usize = 4;
 
 /// The state of the whole group.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct State {
-    pub members: Vec<u32>,
+    /// The numbers of the members. Positions beyond the size of the group are unused.
+    pub members: [u32; MEMBERS_MAX],
+    /// The numbers of the parcels, sorted.
     pub network: Vec<u32>,
     pub history: u32,
     pub left: Budget,
+    /// The position of the member whose clock ticks next.
+    pub clock: u8,
 }
 
-/// An event at one member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Event {
-    Receive(u32),
-    Campaign,
-    WriteDone,
-    Crash(u8),
-    Propose(u8),
-    Change(u8),
-    Tick,
-    Suspect(u8),
-    Compact,
+/// A property that does not hold, and how it is broken.
+#[derive(Clone, Debug)]
+pub struct Broken(pub String);
+
+/// The result of a turn that was computed before.
+#[derive(Clone)]
+struct Taken {
+    member: u32,
+    /// The parcels that it sent, as positions in [`Model::sent`].
+    sent: Range<u32>,
+    /// The member has entered a later term than the scenario allows.
+    too_late: bool,
+    /// The member has another role or term, so some parcels may have become meaningless.
+    moved: bool,
+    /// Entries on the member's disk were removed or replaced.
+    truncated: bool,
 }
 
-/// Three voters can be renamed in six ways.
-const RENAMINGS_MAX: usize = 6;
-
-/// The position of a member, and an event.
-pub type Action = (u8, Event);
-
-/// Everything that was ever seen, with its number.
-#[derive(Default)]
-pub struct Tables {
+/// Computes the states of one scenario. It remembers every turn and every check, because most states differ only in
+/// their network.
+pub struct Model<'a> {
+    pub scenario: &'a Scenario,
     pub members: Table<Member>,
     pub parcels: Table<Parcel>,
     histories: Table<History>,
-}
-
-/// The result of a turn that was computed before.
-struct Taken {
-    member: u32,
+    member_summaries: Vec<MemberSummary>,
+    parcel_summaries: Vec<ParcelSummary>,
+    /// For each member, the turns that it has taken.
+    turns: Vec<HashMap<Event, Taken, Quickly>>,
     sent: Vec<u32>,
-    sights: Sights,
-    violation: Option<String>,
-    /// The member has entered a later term than the scenario allows.
-    too_late: bool,
-    /// The member has another role or another durable term, so some parcels may have become meaningless.
-    moved: bool,
+    /// The history that follows from a history and a member.
+    recorded: HashMap<(u32, u32), u32, Quickly>,
+    /// Histories with a member that is consistent with them.
+    checked_members: HashSet<(u32, u32), Quickly>,
+    checked_pairs: HashSet<(u32, u32), Quickly>,
+    pub sights: BTreeSet<Sight>,
 }
 
-/// What one thread knows: its copies of the tables, and the turns that it has computed.
-pub struct Worker<'a> {
-    pub scenario: &'a Scenario,
-    pub tables: &'a Tables,
-    members: Copy<Member>,
-    parcels: Copy<Parcel>,
-    histories: Copy<History>,
-    turns: HashMap<(u32, Event), Arc<Taken>, Quickly>,
-    /// Groups that have every property, with the number of their new history.
-    sound: HashMap<Group, u32, Quickly>,
-    pub sights: Sights,
-}
-
-/// Everything that the properties depend on. Many states differ only in their network.
-#[derive(PartialEq, Eq, Hash)]
-struct Group {
-    members: [u32; 4],
-    history: u32,
-    /// The member that has just had a turn, as it was before.
-    former: u32,
-    place: usize,
-}
-
-impl<'a> Worker<'a> {
-    pub fn new(scenario: &'a Scenario, tables: &'a Tables) -> Worker<'a> {
-        let (members, parcels, histories) = (Copy::default(), Copy::default(), Copy::default());
-        let (turns, sound) = (HashMap::default(), HashMap::default());
-        Worker { scenario, tables, members, parcels, histories, turns, sound, sights: Sights::default() }
+impl<'a> Model<'a> {
+    pub fn new(scenario: &'a Scenario) -> Model<'a> {
+        Model {
+            scenario,
+            members: Table::new(&scenario.symmetry),
+            parcels: Table::new(&scenario.symmetry),
+            histories: Table::new(&scenario.symmetry),
+            member_summaries: Vec::new(),
+            parcel_summaries: Vec::new(),
+            turns: Vec::new(),
+            sent: Vec::new(),
+            recorded: HashMap::default(),
+            checked_members: HashSet::default(),
+            checked_pairs: HashSet::default(),
+            sights: BTreeSet::new(),
+        }
     }
 
-    pub fn member(&mut self, number: u32) -> Arc<Kept<Member>> {
-        Arc::clone(self.members.get(&self.tables.members, number))
+    /// The state before the scenario's prelude.
+    pub fn initial(&mut self) -> State {
+        let mut state = State { history: self.histories.number(History::default()), ..State::default() };
+        for (place, member) in self.scenario.members.iter().enumerate() {
+            state.members[place] = self.keep_member(member.clone());
+        }
+        state
     }
 
-    pub fn parcel(&mut self, number: u32) -> Arc<Kept<Parcel>> {
-        Arc::clone(self.parcels.get(&self.tables.parcels, number))
-    }
-
-    fn history(&mut self, number: u32) -> Arc<Kept<History>> {
-        Arc::clone(self.histories.get(&self.tables.histories, number))
+    /// Forgets the sights so far, and the cached results that would keep them from being noted again.
+    pub fn forget_sights(&mut self) {
+        self.sights.clear();
+        self.turns.iter_mut().for_each(HashMap::clear);
+        self.checked_members.clear();
+        self.checked_pairs.clear();
     }
 
     fn keep_member(&mut self, member: Member) -> u32 {
-        self.members.number(&self.tables.members, member, &self.scenario.symmetry)
+        let number = self.members.number(member);
+        if number as usize == self.member_summaries.len() {
+            self.member_summaries.push(MemberSummary::of(&self.members[number]));
+            self.turns.push(HashMap::default());
+        }
+        number
     }
 
     fn keep_parcel(&mut self, parcel: Parcel) -> u32 {
-        self.parcels.number(&self.tables.parcels, parcel, &self.scenario.symmetry)
-    }
-
-    fn keep_history(&mut self, history: History) -> u32 {
-        self.histories.number(&self.tables.histories, history, &self.scenario.symmetry)
-    }
-
-    /// The state in which the exploration begins.
-    pub fn first(&mut self) -> State {
-        let members = self.scenario.members.iter().map(|member| self.keep_member(member.clone())).collect();
-        let history = self.keep_history(History::default());
-        let mut state = State { members, network: Vec::new(), history, left: self.scenario.budget };
-        if self.scenario.led {
-            state = self.lead(state);
+        let number = self.parcels.number(parcel);
+        if number as usize == self.parcel_summaries.len() {
+            self.parcel_summaries.push(ParcelSummary::of(&self.parcels[number]));
         }
-        state
+        number
     }
 
-    /// Elects the first member and commits its first entry everywhere. The remaining messages are lost.
-    fn lead(&mut self, mut state: State) -> State {
-        state = self.after(&state, (0, Event::Campaign)).expect("no fault yet").expect("may stand");
-        for _ in 0..40 {
-            for place in 0..state.members.len() {
-                while !self.member(state.members[place]).value.writes.is_empty() {
-                    state =
-                        self.after(&state, (place_of(place), Event::WriteDone)).expect("no fault yet").expect("writes");
-                }
-            }
-            let Some(parcel) = state.network.first().copied() else { break };
-            let to = self.parcel(parcel).value.to.0 - 1;
-            let action = (place_of(usize::try_from(to).expect("small")), Event::Receive(parcel));
-            state = self.after(&state, action).expect("no fault yet").expect("arrives");
-            state.network.retain(|other| *other != parcel);
-        }
-        let followed = self.member(state.members[1]).value.node.commit_index().0 == 1;
-        assert!(followed && state.network.is_empty(), "the first leader has settled");
-        state
+    fn group<'s>(&self, state: &'s State) -> &'s [u32] {
+        &state.members[..self.scenario.members.len()]
     }
 
-    /// Everything that can happen in a state.
+    /// Lists everything that can happen in a state.
     pub fn actions(&mut self, state: &State, actions: &mut Vec<Action>) {
         actions.clear();
         for parcel in &state.network {
-            let to = self.parcels.get(&self.tables.parcels, *parcel).value.to.0 - 1;
-            actions.push((u8::try_from(to).expect("few members"), Event::Receive(*parcel)));
+            actions.push((self.parcel_summaries[*parcel as usize].to, Event::Receive(*parcel)));
         }
-        for (place, number) in state.members.iter().enumerate() {
-            let member = &self.members.get(&self.tables.members, *number).value;
-            let mut push = |event| actions.push((place_of(place), event));
-            own_actions(self.scenario, member, state.left, &mut push);
+        let committed = small(self.histories[state.history].commit().0);
+        for (place, number) in self.group(state).iter().enumerate() {
+            let member = &self.member_summaries[*number as usize];
+            own_events(self.scenario, member, state.left, committed, &mut |event| actions.push((small(place), event)));
+        }
+        if self.scenario.has_clock {
+            self.clock_actions(state, actions);
         }
     }
 
-    /// The state after an action. None if it is beyond the limits of the scenario, or an error if a property is broken.
-    pub fn after(&mut self, state: &State, (place, event): Action) -> Result<Option<State>, String> {
+    /// Lists the next tick. Ticks that change nothing can also be skipped, so that they do not use up the depth.
+    fn clock_actions(&mut self, state: &State, actions: &mut Vec<Action>) {
+        let size = self.scenario.members.len();
+        for place in (0..size).map(|offset| (usize::from(state.clock) + offset) % size) {
+            actions.push((small(place), Event::Tick));
+            let member = state.members[place];
+            // A broken property is not cached, so it is reported when the action is applied.
+            let is_idle =
+                self.turn(member, Event::Tick).is_ok_and(|tick| tick.member == member && tick.sent.is_empty());
+            if !is_idle {
+                return;
+            }
+        }
+    }
+
+    /// Writes the state after an action to `next`. Returns false, with `next` undefined, if the action changes nothing
+    /// or exceeds the terms of the scenario.
+    pub fn apply(&mut self, state: &State, (place, event): Action, next: &mut State) -> Result<bool, Broken> {
         let place = usize::from(place);
-        let taken = self.turn(state.members[place], event);
-        self.sights.add(taken.sights);
-        if let Some(violation) = &taken.violation {
-            return Err(violation.clone());
-        }
+        let former = state.members[place];
+        let taken = self.turn(former, event)?;
         if taken.too_late {
-            return Ok(None);
+            return Ok(false);
         }
-        let mut next = state.clone();
+        let sent = &self.sent[taken.sent.start as usize..taken.sent.end as usize];
+        let matters = |members: &[u32; MEMBERS_MAX], parcel: u32| {
+            let parcel = &self.parcel_summaries[parcel as usize];
+            let receiver = members[usize::from(parcel.to)];
+            !self.member_summaries[receiver as usize].is_done_with(parcel)
+        };
+        // This is the most common case: a repeated message gets the reply that is already in the network.
+        let is_new = |parcel: &u32| !state.network.contains(parcel) && matters(&state.members, *parcel);
+        if taken.member == former && matches!(event, Event::Receive(_)) && !sent.iter().any(is_new) {
+            return Ok(false);
+        }
+
+        next.members = state.members;
         next.members[place] = taken.member;
-        next.left = spent(state.left, event);
-        for parcel in &taken.sent {
+        next.left = state.left.after(event);
+        let clock_moves = self.scenario.has_clock && event == Event::Tick;
+        next.clock = if clock_moves { small((place + 1) % self.scenario.members.len()) } else { state.clock };
+        next.network.clone_from(&state.network);
+        if taken.moved {
+            next.network.retain(|parcel| matters(&next.members, *parcel));
+        }
+        for parcel in sent.iter().filter(|parcel| matters(&next.members, **parcel)) {
             if let Err(gap) = next.network.binary_search(parcel) {
                 next.network.insert(gap, *parcel);
             }
         }
-        if taken.moved || !taken.sent.is_empty() {
-            self.clear_network(&mut next);
-        }
-        self.check(state, &mut next, place)?;
-        Ok(Some(next))
+        next.history = state.history;
+        self.record(next, former, &taken)?;
+        Ok(true)
     }
 
-    fn clear_network(&mut self, state: &mut State) {
-        let Worker { tables, members, parcels, .. } = self;
-        state.network.retain(|number| {
-            let parcel = &parcels.get(&tables.parcels, *number).value;
-            let receiver = state.members[usize::try_from(parcel.to.0 - 1).expect("small")];
-            let receiver = &members.get(&tables.members, receiver).value;
-            !matches!(&parcel.what, What::Message(message, _) if receiver.is_done_with(message))
-        });
-    }
-
-    /// Checks a new state, and gives it its history.
-    fn check(&mut self, before: &State, next: &mut State, place: usize) -> Result<(), String> {
-        let mut members = [u32::MAX; 4];
-        members[..next.members.len()].copy_from_slice(&next.members);
-        let group = Group { members, history: before.history, former: before.members[place], place };
-        if let Some(history) = self.sound.get(&group) {
-            next.history = *history;
-            return Ok(());
+    /// Adds a turn's election and commits to the history, and checks the properties that concern the turn itself.
+    fn record(&mut self, next: &mut State, former: u32, taken: &Taken) -> Result<(), Broken> {
+        let summary = self.member_summaries[taken.member as usize];
+        let member = &self.members[taken.member];
+        let history = &self.histories[next.history];
+        if taken.truncated {
+            history.check_truncation(member, &self.members[former])?;
         }
-        self.check_group(before, next, place)?;
-        self.sound.insert(group, next.history);
+        let commits = summary.commit > history.commit();
+        if commits {
+            let all = self.group(next).iter().map(|number| &self.members[*number]);
+            history.check_commit(member, all)?;
+        }
+        if commits || (taken.moved && summary.leads()) {
+            let key = (next.history, taken.member);
+            next.history = match self.recorded.get(&key) {
+                Some(recorded) => *recorded,
+                None => {
+                    let recorded = self.histories.number(history.after(member)?);
+                    self.recorded.insert(key, recorded);
+                    recorded
+                }
+            };
+        }
         Ok(())
     }
 
-    fn check_group(&mut self, before: &State, next: &mut State, place: usize) -> Result<(), String> {
-        let kept: Vec<Arc<Kept<Member>>> = next.members.clone().into_iter().map(|number| self.member(number)).collect();
-        let all: Vec<&Member> = kept.iter().map(|kept| &kept.value).collect();
-        let former = self.member(before.members[place]);
-        let mut history = self.history(before.history);
-        if let Some(changed) = history.value.after(all[place], &all)? {
-            next.history = self.keep_history(changed);
-            history = self.history(next.history);
-            for leader in &all {
-                history.value.check_leader(leader)?;
+    /// Checks the properties of a new state, given that they hold in the state before it.
+    pub fn check(&mut self, before: &State, next: &State) -> Result<(), Broken> {
+        let group = self.group(next);
+        for (place, number) in group.iter().copied().enumerate() {
+            let changed = number != before.members[place];
+            if (changed || next.history != before.history) && self.checked_members.insert((next.history, number)) {
+                self.histories[next.history].check_member(&self.members[number], &mut self.sights)?;
+            }
+            for other in group.iter().copied().filter(|other| changed && *other != number) {
+                if self.checked_pairs.insert((number.min(other), number.max(other))) {
+                    history::check_pair(&self.members[number], &self.members[other], &mut self.sights)?;
+                }
             }
         }
-        if next.members[place] == before.members[place] {
-            return Ok(());
-        }
-        history.value.check_leader(all[place])?;
-        history.value.check_member(all[place], &former.value)?;
-        for other in all.iter().filter(|other| other.id != all[place].id) {
-            history::check_pair(all[place], other)?;
-        }
-        history::note_group(&all, &history.value, &mut self.sights);
         Ok(())
     }
 
-    fn turn(&mut self, number: u32, event: Event) -> Arc<Taken> {
-        if let Some(taken) = self.turns.get(&(number, event)) {
-            return Arc::clone(taken);
+    #[inline]
+    fn turn(&mut self, number: u32, event: Event) -> Result<Taken, Broken> {
+        match self.turns[number as usize].get(&event) {
+            Some(taken) => Ok(taken.clone()),
+            None => self.compute_turn(number, event),
         }
-        let member = self.member(number);
-        let happening = self.happening(event);
-        let (next, outcome) = member.value.turn(&happening, &self.scenario.rules);
-        let sent = outcome.sent.into_iter().map(|parcel| self.keep_parcel(parcel)).collect();
-        let (sights, violation) = (outcome.sights, outcome.violation);
-        let too_late = next.node.term().0 > self.scenario.terms;
-        let moved = next.disk.hard_state.term != member.value.disk.hard_state.term
-            || next.node.role() != member.value.node.role();
-        let taken = Arc::new(Taken { member: self.keep_member(next), sent, sights, violation, too_late, moved });
-        self.turns.insert((number, event), Arc::clone(&taken));
-        taken
     }
 
-    pub fn happening(&mut self, event: Event) -> Happening {
-        match event {
-            Event::Receive(parcel) => Happening::Receive(self.parcel(parcel).value.clone()),
-            Event::Campaign => Happening::Input(Input::Campaign),
-            Event::WriteDone => Happening::WriteDone,
-            Event::Crash(survivors) => Happening::Crash(usize::from(survivors)),
-            Event::Propose(number) => Happening::Propose(number),
-            Event::Change(change) => Happening::Change(self.scenario.changes[usize::from(change)].clone()),
-            Event::Tick => Happening::Input(Input::Tick),
-            Event::Suspect(peer) => Happening::Input(Input::Suspect(NodeId(u64::from(peer)))),
-            Event::Compact => Happening::Compact,
+    fn compute_turn(&mut self, number: u32, event: Event) -> Result<Taken, Broken> {
+        let before = &self.members[number];
+        let outcome = turn::take(before, event, &self.parcels, self.scenario)?;
+        let too_late = outcome.member.node.term().0 > self.scenario.terms;
+        let mut taken = Taken { member: number, sent: 0..0, too_late, moved: false, truncated: false };
+        if !too_late {
+            taken.truncated = before.disk.log.common(&outcome.member.disk.log) < before.disk.log.last();
+            if outcome.member != *before {
+                taken.member = self.keep_member(outcome.member);
+            }
+            let old = self.member_summaries[number as usize];
+            let new = self.member_summaries[taken.member as usize];
+            taken.moved = old.role != new.role || old.term != new.term || old.durable_term != new.durable_term;
+            taken.sent = self.keep_sent(outcome.sent);
+            self.sights.extend(outcome.sights);
         }
+        self.turns[number as usize].insert(event, taken.clone());
+        Ok(taken)
+    }
+
+    fn keep_sent(&mut self, parcels: Vec<Parcel>) -> Range<u32> {
+        let position = |sent: &[u32]| u32::try_from(sent.len()).expect("fewer than 2^32 parcels are sent");
+        let start = position(&self.sent);
+        for parcel in parcels {
+            let number = self.keep_parcel(parcel);
+            self.sent.push(number);
+        }
+        start..position(&self.sent)
     }
 
     /// The smallest fingerprint of the state under all renamings. It is the same for states that differ only in the
     /// names of members.
-    pub fn fingerprint(&mut self, state: &State) -> Fingerprint {
-        let mut sums = [projection::of_numbers(state.left.numbers()); RENAMINGS_MAX];
-        let mut add = |parts: &[Fingerprint]| {
-            sums.iter_mut().zip(parts).for_each(|(sum, part)| *sum = sum.wrapping_add(*part));
+    pub fn fingerprint(&self, state: &State) -> Fingerprint {
+        let common = state.left.fingerprint(state.clock);
+        let mut smallest = Fingerprint::MAX;
+        for renaming in 0..self.scenario.symmetry.len() {
+            let mut sum = common.wrapping_add(self.histories.fingerprint(state.history, renaming));
+            for number in self.group(state) {
+                sum = sum.wrapping_add(self.members.fingerprint(*number, renaming));
+            }
+            for number in &state.network {
+                sum = sum.wrapping_add(self.parcels.fingerprint(*number, renaming));
+            }
+            smallest = smallest.min(sum);
+        }
+        smallest
+    }
+
+    /// An action as text.
+    pub fn describe(&self, (place, event): Action) -> String {
+        let what = match event {
+            Event::Receive(parcel) => format!("from {}: {:?}", self.parcels[parcel].from, self.parcels[parcel].what),
+            Event::Change(change) => format!("{:?}", self.scenario.changes[usize::from(change)]),
+            other => format!("{other:?}"),
         };
-        for number in &state.members {
-            add(&self.members.get(&self.tables.members, *number).fingerprints);
-        }
-        for number in &state.network {
-            add(&self.parcels.get(&self.tables.parcels, *number).fingerprints);
-        }
-        add(&self.histories.get(&self.tables.histories, state.history).fingerprints);
-        let renamings = self.scenario.symmetry.len();
-        sums[..renamings].iter().copied().min().expect("the identity is among the renamings")
+        format!("n{}: {what}", place + 1)
     }
-}
-
-/// What a member can do without a message.
-fn own_actions(scenario: &Scenario, member: &Member, left: Budget, push: &mut impl FnMut(Event)) {
-    let leads = member.leads();
-    if !leads && member.node.term().0 < scenario.terms {
-        push(Event::Campaign);
-    }
-    if !member.writes.is_empty() {
-        push(Event::WriteDone);
-    }
-    if left.crashes > 0 {
-        (0..=member.writes.len()).for_each(|kept| push(Event::Crash(place_of(kept))));
-    }
-    if leads && left.proposals > 0 {
-        push(Event::Propose(left.proposals));
-    }
-    if leads && left.changes > 0 {
-        (0..scenario.changes.len()).for_each(|change| push(Event::Change(place_of(change))));
-    }
-    if leads && left.ticks > 0 {
-        push(Event::Tick);
-    }
-    if left.suspicions > 0
-        && let Some(leader) = member.node.leader().filter(|leader| *leader != member.id)
-    {
-        push(Event::Suspect(u8::try_from(leader.0).expect("few members")));
-    }
-    if left.compactions > 0 && member.node.applied() > member.log.compacted.index {
-        push(Event::Compact);
-    }
-}
-
-fn spent(left: Budget, event: Event) -> Budget {
-    let mut left = left;
-    match event {
-        Event::Receive(_) | Event::Campaign | Event::WriteDone => {}
-        Event::Crash(_) => left.crashes -= 1,
-        Event::Propose(_) => left.proposals -= 1,
-        Event::Change(_) => left.changes -= 1,
-        Event::Tick => left.ticks -= 1,
-        Event::Suspect(_) => left.suspicions -= 1,
-        Event::Compact => left.compactions -= 1,
-    }
-    left
-}
-
-fn place_of(place: usize) -> u8 {
-    u8::try_from(place).expect("few members and writes")
 }

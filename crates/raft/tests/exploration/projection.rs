@@ -41,10 +41,12 @@ pub fn fingerprints(text: &str, renamings: &[Renaming]) -> Vec<Fingerprint> {
 }
 
 /// The fingerprint of a few numbers.
+#[inline]
 pub fn of_numbers(numbers: impl IntoIterator<Item = u64>) -> Fingerprint {
     numbers.into_iter().fold(3, |digest, number| mix(digest, u128::from(number)))
 }
 
+#[inline]
 fn mix(digest: Fingerprint, part: u128) -> Fingerprint {
     let product =
         (digest ^ part).wrapping_add(0x9E37_79B9_7F4A_7C15).wrapping_mul(0x2D99_7879_26D4_6932_A4C1_F326_80F7_0C55);
@@ -160,12 +162,16 @@ fn is_set(place: &str) -> bool {
 }
 
 /// The hash of a text.
-pub fn words(text: &str) -> Fingerprint {
-    text.as_bytes().chunks(8).fold(23, |digest, chunk| {
-        let mut bytes = [0; 8];
-        bytes[..chunk.len()].copy_from_slice(chunk);
-        mix(digest, u128::from(u64::from_le_bytes(bytes)))
-    })
+fn words(text: &str) -> Fingerprint {
+    of_bytes(text.as_bytes())
+}
+
+/// The hash of some bytes.
+pub fn of_bytes(bytes: &[u8]) -> Fingerprint {
+    let (blocks, rest) = bytes.as_chunks::<16>();
+    let digest = blocks.iter().fold(23, |digest, block| mix(digest, u128::from_le_bytes(*block)));
+    // The leading one tells a shorter rest from a longer one that begins with zeros.
+    mix(digest, rest.iter().fold(1, |number, byte| number << 8 | u128::from(*byte)))
 }
 
 #[cfg(test)]

@@ -1,15 +1,16 @@
-//! A breadth-first search on two threads. It finishes each level before the next, so it has then seen all states of
-//! that depth.
+//! A breadth-first search. It finishes each level before the next, so it has then seen all states of that depth. It
+//! runs on the calling thread, so its result is the same on every machine.
 
-use std::collections::HashSet;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::collections::{BTreeMap, HashSet};
+use std::fmt;
 use std::time::{Duration, Instant};
 
-use super::group::{Action, State, Tables, Worker};
+use super::event::Action;
+use super::group::{Broken, Model, State};
+use super::prelude;
 use super::projection::Fingerprint;
 use super::scenario::Scenario;
-use super::sights::Sights;
+use super::sights::Sight;
 use super::tables::ByFingerprint;
 
 /// The limits of a search.
@@ -17,11 +18,18 @@ use super::tables::ByFingerprint;
 pub struct Limits {
     pub depth: usize,
     pub states: usize,
-    pub time: Duration,
+    /// Only manual runs have a time limit.
+    pub time: Option<Duration>,
+}
+
+impl Limits {
+    pub const fn depth(depth: usize) -> Limits {
+        Limits { depth, states: usize::MAX, time: None }
+    }
 }
 
 /// The result of a search.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Report {
     /// The number of events that were tried.
     pub transitions: usize,
@@ -31,151 +39,139 @@ pub struct Report {
     pub depth: usize,
     /// There are no further states.
     pub complete: bool,
-    pub sights: Sights,
+    /// The situations that were reached, each with the smallest number of events that leads to it.
+    pub sights: BTreeMap<Sight, usize>,
     pub violation: Option<Violation>,
 }
 
-/// The broken property, and the events that led to it.
+/// The broken property, and the events after the prelude that led to it.
 #[derive(Clone, Debug)]
 pub struct Violation {
     pub what: String,
     pub path: Vec<String>,
 }
 
-const SHARDS: usize = 64;
-
-/// A state from which the search continues, and its position in the family tree.
-type Open = (State, u32);
-
-struct Level {
-    next: Vec<(State, u32, Action)>,
-    failed: Option<(String, u32, Action)>,
-    transitions: usize,
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}\n  {}", self.what, self.path.join("\n  "))
+    }
 }
 
-struct Search {
-    seen: Vec<Mutex<HashSet<Fingerprint, ByFingerprint>>>,
-    found: AtomicUsize,
-    stop: AtomicBool,
-    ends: Instant,
+/// A state from which the search continues, and its position in [`Search::origins`]. The first state has none.
+struct Open {
+    state: State,
+    origin: Option<u32>,
+}
+
+/// How a state was first reached.
+#[derive(Clone, Copy)]
+struct Origin {
+    parent: Option<u32>,
+    action: Action,
+}
+
+/// Why a level was not finished.
+enum Stop {
+    Limit,
+    Violation(Violation),
+}
+
+struct Search<'a> {
+    model: Model<'a>,
     limits: Limits,
+    began: Instant,
+    seen: HashSet<Fingerprint, ByFingerprint>,
+    origins: Vec<Origin>,
+    report: Report,
 }
 
 /// Explores a scenario.
-pub fn explore(scenario: &Scenario, limits: Limits, threads: usize) -> Report {
-    let began = Instant::now();
-    let tables = Tables::default();
-    let mut workers: Vec<Worker<'_>> = (0..threads).map(|_| Worker::new(scenario, &tables)).collect();
-    let seen = (0..SHARDS).map(|_| Mutex::default()).collect();
-    let search =
-        Search { seen, found: AtomicUsize::new(0), stop: AtomicBool::new(false), ends: began + limits.time, limits };
-    let first = workers[0].first();
-    search.is_new(workers[0].fingerprint(&first));
-    let mut family: Vec<(u32, Action)> = Vec::new();
-    let mut open: Vec<Open> = vec![(first, u32::MAX)];
-    let (mut depth, mut transitions, mut violation) = (0, 0, None);
-    while depth < limits.depth && !open.is_empty() && violation.is_none() {
-        let levels = search.level(&open, &mut workers);
-        open = Vec::new();
-        for level in levels {
-            transitions += level.transitions;
-            if violation.is_none()
-                && let Some((what, parent, action)) = level.failed
-            {
-                violation = Some(Violation { what, path: tell(&family, parent, action, &mut workers[0]) });
-            }
-            for (state, parent, action) in level.next {
-                open.push((state, u32::try_from(family.len()).expect("fewer than 2^32 states")));
-                family.push((parent, action));
-            }
-        }
-        if search.stop.load(Ordering::Relaxed) {
-            break;
-        }
-        depth += 1;
-    }
-    let mut sights = Sights::default();
-    workers.iter().for_each(|worker| sights.add(worker.sights));
-    let complete = open.is_empty() && violation.is_none() && !search.stop.load(Ordering::Relaxed);
-    let states = search.found.load(Ordering::Relaxed);
-    println!(
-        "{:<12} {states:>10} states, {transitions:>11} transitions, depth {depth:>2}{}, {:>6.1} s; {} members, {} messages; {sights:?}",
-        scenario.name,
-        if complete { " (all there are)" } else { "" },
-        began.elapsed().as_secs_f64(),
-        tables.members.len(),
-        tables.parcels.len(),
-    );
-    Report { transitions, states, depth, complete, sights, violation }
+pub fn explore(scenario: &Scenario, limits: Limits) -> Report {
+    let mut model = Model::new(scenario);
+    let first = prelude::run(&mut model);
+    let seen = [model.fingerprint(&first)].into_iter().collect();
+    let mut search =
+        Search { model, limits, began: Instant::now(), seen, origins: Vec::new(), report: Report::default() };
+    search.run(first);
+    search.print();
+    search.report
 }
 
-impl Search {
-    fn is_new(&self, fingerprint: Fingerprint) -> bool {
-        let shard = usize::try_from(fingerprint >> 64 & (SHARDS as u128 - 1)).expect("few shards");
-        let new = self.seen[shard].lock().expect("no worker panics").insert(fingerprint);
-        if new {
-            self.found.fetch_add(1, Ordering::Relaxed);
+impl Search<'_> {
+    fn run(&mut self, first: State) {
+        let mut open = vec![Open { state: first, origin: None }];
+        while self.report.depth < self.limits.depth && !self.report.complete {
+            let known = self.seen.len();
+            let level = self.level(open);
+            self.report.states = self.seen.len();
+            for sight in &self.model.sights {
+                self.report.sights.entry(*sight).or_insert(self.report.depth + 1);
+            }
+            open = match level {
+                Ok(next) => next,
+                Err(Stop::Limit) => return,
+                Err(Stop::Violation(violation)) => {
+                    self.report.violation = Some(violation);
+                    return;
+                }
+            };
+            self.report.depth += 1;
+            self.report.complete = self.seen.len() == known;
         }
-        new
     }
 
-    fn level(&self, open: &[Open], workers: &mut [Worker<'_>]) -> Vec<Level> {
-        let cursor = AtomicUsize::new(0);
-        std::thread::scope(|scope| {
-            let running: Vec<_> =
-                workers.iter_mut().map(|worker| scope.spawn(|| self.work(open, &cursor, worker))).collect();
-            running.into_iter().map(|thread| thread.join().expect("no worker panics")).collect()
-        })
-    }
-
-    fn work(&self, open: &[Open], cursor: &AtomicUsize, worker: &mut Worker<'_>) -> Level {
-        const BLOCK: usize = 64;
-        let mut level = Level { next: Vec::new(), failed: None, transitions: 0 };
+    /// Tries every action in every open state, and returns the new states from which the search continues.
+    fn level(&mut self, open: Vec<Open>) -> Result<Vec<Open>, Stop> {
+        // Most states are on the last level. They are checked, but need not be stored.
+        let continues = self.report.depth + 1 < self.limits.depth;
+        let mut found = Vec::new();
         let mut actions = Vec::new();
-        loop {
-            let from = cursor.fetch_add(BLOCK, Ordering::Relaxed);
-            if from >= open.len() {
-                return level;
+        let mut next = State::default();
+        for Open { state, origin: parent } in open {
+            if self.seen.len() >= self.limits.states || self.limits.time.is_some_and(|time| self.began.elapsed() > time)
+            {
+                return Err(Stop::Limit);
             }
-            let full = self.found.load(Ordering::Relaxed) >= self.limits.states;
-            if full || Instant::now() >= self.ends {
-                self.stop.store(true, Ordering::Relaxed);
-            }
-            if self.stop.load(Ordering::Relaxed) {
-                return level;
-            }
-            for (state, place) in &open[from..open.len().min(from + BLOCK)] {
-                worker.actions(state, &mut actions);
-                for action in &actions {
-                    level.transitions += 1;
-                    match worker.after(state, *action) {
-                        Err(what) => {
-                            level.failed = Some((what, *place, *action));
-                            self.stop.store(true, Ordering::Relaxed);
-                            return level;
-                        }
-                        Ok(None) => {}
-                        Ok(Some(next)) => {
-                            if self.is_new(worker.fingerprint(&next)) {
-                                level.next.push((next, *place, *action));
-                            }
-                        }
-                    }
+            self.model.actions(&state, &mut actions);
+            self.report.transitions += actions.len();
+            for action in actions.iter().copied() {
+                let origin = Origin { parent, action };
+                let is_new = self.visit(&state, action, &mut next).map_err(|broken| self.violation(broken, origin))?;
+                if is_new && continues {
+                    let position = u32::try_from(self.origins.len()).expect("fewer than 2^32 states");
+                    self.origins.push(origin);
+                    found.push(Open { state: next.clone(), origin: Some(position) });
                 }
             }
         }
+        Ok(found)
     }
-}
 
-/// The events that led to a broken property, as text.
-fn tell(family: &[(u32, Action)], parent: u32, last: Action, worker: &mut Worker<'_>) -> Vec<String> {
-    let mut actions = vec![last];
-    let mut place = parent;
-    while place != u32::MAX {
-        let (before, action) = family[place as usize];
-        actions.push(action);
-        place = before;
+    /// Applies an action, and checks the resulting state if it is new. Returns whether it is.
+    fn visit(&mut self, state: &State, action: Action, next: &mut State) -> Result<bool, Broken> {
+        let is_new = self.model.apply(state, action, next)? && self.seen.insert(self.model.fingerprint(next));
+        if is_new {
+            self.model.check(state, next)?;
+        }
+        Ok(is_new)
     }
-    actions.reverse();
-    actions.into_iter().map(|(place, event)| format!("n{}: {:?}", place + 1, worker.happening(event))).collect()
+
+    fn violation(&self, Broken(what): Broken, last: Origin) -> Stop {
+        let origins = std::iter::successors(Some(last), |origin| Some(self.origins[origin.parent? as usize]));
+        let mut path: Vec<String> = origins.map(|origin| self.model.describe(origin.action)).collect();
+        path.reverse();
+        Stop::Violation(Violation { what, path })
+    }
+
+    fn print(&self) {
+        let Report { states, transitions, depth, complete, sights, .. } = &self.report;
+        println!(
+            "{:<18} {states:>9} states, {transitions:>10} transitions, depth {depth:>2}{}, {:>6.2} s; {} members, {} messages\n    {sights:?}",
+            self.model.scenario.name,
+            if *complete { " (all there are)" } else { "" },
+            self.began.elapsed().as_secs_f64(),
+            self.model.members.len(),
+            self.model.parcels.len(),
+        );
+    }
 }

@@ -5,8 +5,8 @@
 
 use std::collections::HashMap;
 use std::fmt::{Debug, Write};
-use std::hash::{BuildHasherDefault, Hasher};
-use std::sync::{Arc, RwLock};
+use std::hash::{BuildHasherDefault, Hash, Hasher};
+use std::ops::Index;
 
 use super::projection::{self, Fingerprint, Renaming};
 
@@ -15,6 +15,7 @@ use super::projection::{self, Fingerprint, Renaming};
 pub struct AsItIs(u64);
 
 impl Hasher for AsItIs {
+    #[inline]
     fn finish(&self) -> u64 {
         self.0
     }
@@ -24,6 +25,7 @@ impl Hasher for AsItIs {
     }
 
     #[allow(clippy::cast_possible_truncation, reason = "the low bits of a hash choose a place")]
+    #[inline]
     fn write_u128(&mut self, fingerprint: u128) {
         self.0 = fingerprint as u64;
     }
@@ -36,6 +38,7 @@ pub type ByFingerprint = BuildHasherDefault<AsItIs>;
 pub struct Multiplied(u64);
 
 impl Hasher for Multiplied {
+    #[inline]
     fn finish(&self) -> u64 {
         self.0 ^ self.0 >> 32
     }
@@ -44,22 +47,27 @@ impl Hasher for Multiplied {
         bytes.iter().for_each(|byte| self.write_u64(u64::from(*byte)));
     }
 
+    #[inline]
     fn write_u8(&mut self, number: u8) {
         self.write_u64(u64::from(number));
     }
 
+    #[inline]
     fn write_u32(&mut self, number: u32) {
         self.write_u64(u64::from(number));
     }
 
+    #[inline]
     fn write_u64(&mut self, number: u64) {
         self.0 = (self.0.rotate_left(23) ^ number).wrapping_mul(0x9E37_79B9_7F4A_7C15);
     }
 
+    #[inline]
     fn write_usize(&mut self, number: usize) {
         self.write_u64(number as u64);
     }
 
+    #[inline]
     fn write_isize(&mut self, number: isize) {
         self.write_u64(number.unsigned_abs() as u64);
     }
@@ -67,79 +75,85 @@ impl Hasher for Multiplied {
 
 pub type Quickly = BuildHasherDefault<Multiplied>;
 
-/// A value with its fingerprint under each renaming.
-#[derive(Debug)]
-pub struct Kept<T> {
-    pub fingerprints: Vec<Fingerprint>,
-    pub value: T,
-}
+/// Collects the bytes that `Hash` produces, so that they can be reduced to 128 bits instead of 64.
+#[derive(Default)]
+struct HashedBytes(Vec<u8>);
 
-/// All values of one kind. The threads share them.
-pub struct Table<T>(RwLock<Rows<T>>);
+impl Hasher for HashedBytes {
+    fn finish(&self) -> u64 {
+        unreachable!("the bytes are hashed by the table");
+    }
 
-struct Rows<T> {
-    places: HashMap<Fingerprint, u32, ByFingerprint>,
-    rows: Vec<Arc<Kept<T>>>,
-}
-
-impl<T> Default for Table<T> {
-    fn default() -> Table<T> {
-        Table(RwLock::new(Rows { places: HashMap::default(), rows: Vec::new() }))
+    #[inline]
+    fn write(&mut self, bytes: &[u8]) {
+        self.0.extend_from_slice(bytes);
     }
 }
 
-impl<T> Table<T> {
-    fn number(&self, fingerprints: Vec<Fingerprint>, value: T) -> u32 {
-        let key = fingerprints[0];
-        if let Some(place) = self.0.read().expect("no worker panics").places.get(&key) {
-            return *place;
-        }
-        let mut table = self.0.write().expect("no worker panics");
-        let next = u32::try_from(table.rows.len()).expect("fewer than 2^32 parts");
-        let place = *table.places.entry(key).or_insert(next);
-        if place == next {
-            table.rows.push(Arc::new(Kept { fingerprints, value }));
-        }
-        place
-    }
-
-    pub fn len(&self) -> usize {
-        self.0.read().expect("no worker panics").rows.len()
-    }
-}
-
-/// A thread's own copy of a table. It needs no lock for values that it has seen.
-pub struct Copy<T> {
-    rows: Vec<Arc<Kept<T>>>,
-    /// The numbers of values by the hash of their whole text. Most events lead to a value that is known already, and its
+/// All values of one kind.
+pub struct Table<T> {
+    symmetry: Vec<Renaming>,
+    values: Vec<T>,
+    /// For each value, its fingerprint under each renaming.
+    fingerprints: Vec<Fingerprint>,
+    by_fingerprint: HashMap<Fingerprint, u32, ByFingerprint>,
+    /// The numbers of values by the hash of all their fields. Most events lead to a value that is known already, and its
     /// fingerprints take much longer to compute than this hash.
-    texts: HashMap<Fingerprint, u32, ByFingerprint>,
+    by_hash: HashMap<Fingerprint, u32, ByFingerprint>,
+    bytes: HashedBytes,
     text: String,
 }
 
-impl<T> Default for Copy<T> {
-    fn default() -> Copy<T> {
-        Copy { rows: Vec::new(), texts: HashMap::default(), text: String::new() }
-    }
-}
-
-impl<T> Copy<T> {
-    pub fn get(&mut self, table: &Table<T>, number: u32) -> &Arc<Kept<T>> {
-        let place = number as usize;
-        if place >= self.rows.len() {
-            let table = table.0.read().expect("no worker panics");
-            self.rows.extend_from_slice(&table.rows[self.rows.len()..]);
+impl<T: Debug + Hash> Table<T> {
+    pub fn new(symmetry: &[Renaming]) -> Table<T> {
+        Table {
+            symmetry: symmetry.to_vec(),
+            values: Vec::new(),
+            fingerprints: Vec::new(),
+            by_fingerprint: HashMap::default(),
+            by_hash: HashMap::default(),
+            bytes: HashedBytes::default(),
+            text: String::new(),
         }
-        &self.rows[place]
     }
-}
 
-impl<T: Debug> Copy<T> {
-    /// The number of a value.
-    pub fn number(&mut self, table: &Table<T>, value: T, symmetry: &[Renaming]) -> u32 {
+    /// The number of a value. A new value gets the next one.
+    pub fn number(&mut self, value: T) -> u32 {
+        self.bytes.0.clear();
+        value.hash(&mut self.bytes);
+        let hash = projection::of_bytes(&self.bytes.0);
+        if let Some(number) = self.by_hash.get(&hash) {
+            return *number;
+        }
         self.text.clear();
         write!(self.text, "{value:?}").expect("a text takes everything");
-        let key = projection::words(&self.text);
-        *self.texts.entry(key).or_insert_with(|| table.number(projection::fingerprints(&self.text, symmetry), value))
+        let fingerprints = projection::fingerprints(&self.text, &self.symmetry);
+        let next = u32::try_from(self.values.len()).expect("fewer than 2^32 parts");
+        let number = *self.by_fingerprint.entry(fingerprints[0]).or_insert(next);
+        if number == next {
+            self.values.push(value);
+            self.fingerprints.extend(fingerprints);
+        }
+        self.by_hash.insert(hash, number);
+        number
+    }
+
+    /// The fingerprint of a value under the renaming with this position.
+    #[inline]
+    pub fn fingerprint(&self, number: u32, renaming: usize) -> Fingerprint {
+        self.fingerprints[number as usize * self.symmetry.len() + renaming]
+    }
+
+    pub fn len(&self) -> usize {
+        self.values.len()
+    }
+}
+
+impl<T> Index<u32> for Table<T> {
+    type Output = T;
+
+    #[inline]
+    fn index(&self, number: u32) -> &T {
+        &self.values[number as usize]
     }
 }
