@@ -30,7 +30,7 @@ check_script_lints() {
     "$venv/bin/mypy" --strict --cache-dir "$venv/cache" "${typed[@]}"
 
     need shellcheck shellcheck
-    mapfile -t scripts < <(git grep --untracked -lE '^#!/.*sh$|^# shellcheck shell=' -- .ci crates/tls/tests/openssl fuzz packaging \
+    mapfile -t scripts < <(git grep --untracked -lE '^#!/.*sh$|^# shellcheck shell=' -- .ci crates/tls/tests/openssl packaging \
         clients/tikv clients/{upgrade,upgrade-stores,backups.sh,tenants-kubernetes.sh,etcd-files.sh})
     shellcheck --external-sources --severity warning "${scripts[@]}"
 }
@@ -85,9 +85,11 @@ check_tasks() {
 
 check_post_quantum() { passes cargo test --locked --quiet --package kontiki-tls --features post-quantum; }
 
-check_fuzz_lints() { fuzz/run --lint; }
-
-check_fuzz() { fuzz/run --seconds 60; }
+# The model checker of the Raft core finds its planted bugs, and no violation at a greater depth than the tests reach.
+check_exploration() {
+    passes cargo test --locked --package kontiki-raft --features planted --test raft planted_bugs
+    passes env EXPLORE_STATES=2000000 cargo test --locked --package kontiki-raft --features planted --test raft every_scenario
+}
 
 # --- The README's build ---
 

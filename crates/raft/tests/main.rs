@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used)]
 
 mod cluster;
+#[path = "../../../testing/effort.rs"]
+mod effort;
 mod exploration;
 mod hostile_messages;
 mod limits;

@@ -22,7 +22,7 @@ use kontiki_raft::NodeId;
 /// The number of actions in a walk.
 const STEPS: usize = 1_200;
 
-/// The default number of walks. Together they have almost five million steps.
+/// The number of walks in the release checks, almost five million steps in all. `cargo test` makes a quarter of them.
 const RUNS: u64 = 4_000;
 
 /// How a failed walk ended.
@@ -137,7 +137,8 @@ fn no_walk_breaks_a_property_and_every_walk_recovers() {
         walk_all(seed..seed + 1);
         return;
     }
-    let runs = std::env::var("RAFT_RUNS").map_or(RUNS, |runs| runs.parse().expect("runs are a number"));
+    let usual = crate::effort::size(RUNS / 4, RUNS);
+    let runs = std::env::var("RAFT_RUNS").map_or(usual, |runs| runs.parse().expect("runs are a number"));
     let seen = walk_all(0..runs);
     println!("{runs} walks of {STEPS} steps: {seen:?}");
     let enough = |number: u64, of_a_hundred_walks: u64| assert!(number * 100 >= runs * of_a_hundred_walks, "{seen:?}");
