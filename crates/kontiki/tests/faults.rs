@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 
 use crate::effort;
-use crate::support::{self, Cluster, PATIENCE, wait_for};
+use crate::support::{Cluster, PATIENCE, wait_for};
 use crate::whole::agree;
 
 /// Longest time that a writer waits for a response before it tries another member.
@@ -227,7 +227,7 @@ async fn rustsec_2024_0376_a_connection_that_cannot_be_accepted_is_accepted_late
     let cluster = Cluster::start(1, &[]).await;
     cluster.limit_open_files(0, 3); // fewer than are open already
     let port = cluster.client_url(0).rsplit(':').next().unwrap().parse().unwrap();
-    let waiting = tokio::spawn(support::http_get(port, "/version"));
+    let waiting = tokio::spawn(crate::support::http_get(port, "/version"));
     cluster.wait_logged(0, "cannot accept a connection").await;
     cluster.limit_open_files(0, 1024);
     let answer = timeout(PATIENCE, waiting).await.unwrap().unwrap().unwrap();

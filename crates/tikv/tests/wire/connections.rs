@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::malformed::connect;
-use crate::served::{FIRST, Served, port, until};
+use crate::served::{FIRST, Served, port};
 
 const ALIVE: &str = "GET /livez HTTP/1.1\r\nhost: 127.0.0.1\r\nconnection: close\r\n\r\n";
 const DATA: u8 = 0;
@@ -77,7 +77,7 @@ async fn one_address_cannot_take_all_connections() {
     let refused = "kontiki_store_connections_total{outcome=\"too_many_connections_of_address\"} 1\n";
     assert!(metrics(&address).await.contains(refused), "another address is served");
     drop(held);
-    until(async || {
+    crate::served::until(async || {
         let mut again = other().await;
         again.write_all(ALIVE.as_bytes()).await.ok()?;
         until_closed(again).await.starts_with(b"HTTP/1.1 200").then_some(())
