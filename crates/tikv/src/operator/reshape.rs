@@ -52,10 +52,9 @@ pub async fn split(client: &Client, bounds: &BTreeSet<Bytes>, progress: impl Fn(
 
 /// Splits the range of the first bound at some of the bounds, and returns the others by their new ranges.
 async fn split_once(client: &Client, group: Vec<Bytes>) -> Result<Vec<Vec<Bytes>>, Error> {
-    let operation = |range: &Descriptor| match choose(&group, &range.span) {
-        chosen if chosen.is_empty() => touch(range),
-        chosen => Operation::Split(chosen),
-    };
+    // Somebody else may have made the splits already. A split without bounds then changes nothing and only confirms the range.
+    // A read would do that too, but a cluster refuses reads while it is being restored.
+    let operation = |range: &Descriptor| Operation::Split(choose(&group, &range.span));
     let mut doubts = 0;
     let span = loop {
         match client.at_key(&group[0], operation).await {
@@ -92,7 +91,27 @@ fn divide(bounds: impl IntoIterator<Item = Bytes>, starts: &[Bytes]) -> Vec<Vec<
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use kontiki_shards::{LocalCluster, Placement, Request};
+    use kontiki_world::RealClock;
+
     use super::*;
+    use crate::operator::findings::RESTORE_MARK;
+
+    #[tokio::test]
+    async fn a_restore_continues_if_the_cluster_has_made_one_of_its_splits_first() {
+        let dir = tempfile::tempdir().unwrap();
+        let cluster = LocalCluster::start(dir.path(), 1, LocalCluster::quick_settings()).await.unwrap();
+        let client = Client::new(cluster.service(), Arc::new(RealClock::default()));
+        let mark = Placement::PutSetting(Bytes::from_static(RESTORE_MARK), Bytes::from_static(b"backup"));
+        client.call(Request::Placement(mark)).await.unwrap();
+
+        let bound = Bytes::from_static(b"m");
+        split(&client, &BTreeSet::from([bound.clone()]), |_| {}).await.unwrap();
+        let remaining = split_once(&client, vec![bound]).await.unwrap();
+        assert!(remaining.is_empty(), "{remaining:?}");
+    }
 
     #[test]
     fn many_bounds_are_divided_into_even_groups() {
