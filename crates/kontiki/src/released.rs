@@ -18,7 +18,10 @@ fn lost(line: &str, program: &Command) -> Option<&'static str> {
             (!found.is_some_and(|family| same_kind(family.kind))).then_some("no such metric of this kind")
         }
         ["server", flag] => {
-            flags::find(flag.trim_start_matches('-')).is_none().then_some("the server has no such flag")
+            // Some flags, such as --check-config, ask for an action and are not in the table of settings.
+            let is_known =
+                flags::find(flag.trim_start_matches('-')).is_some() || flags::asked(&[flag.to_owned()]).is_ok();
+            (!is_known).then_some("the server has no such flag")
         }
         _ => lost_command(&words, program),
     }
@@ -64,5 +67,6 @@ fn released_commands_flags_and_metrics_are_there() {
         releases += 1;
     }
     assert!(releases >= 2, "{FIXTURES} lacks the surface of a release");
+    assert!(lost("server --no-such-flag", &program).is_some());
     assert!(lost_command(&["ctl", "--no-such-flag"], &program).is_some());
 }

@@ -167,7 +167,7 @@ async fn load(cluster: &Cluster, member: usize, total: u64, keys: u64, width: us
                         return;
                     }
                     let answer = client.txn(many(first, 100, keys, width)).await.unwrap().into_inner();
-                    if compact && first.is_multiple_of(50_000) {
+                    if compact && first.is_multiple_of(total / 20) {
                         let revision = answer.header.unwrap().revision;
                         // Another worker may have compacted further already.
                         let _ = client.compact(CompactionRequest { revision, physical: false }).await;
@@ -206,7 +206,7 @@ async fn a_straggler_comes_back_by_snapshot_and_log() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_overwrites_leave_a_small_directory() {
     let cluster = Cluster::start(effort::size(1, 3), &[]).await;
-    // The quick run writes fewer but longer values, which together exceed what the log may keep.
+    // The quick run writes fewer but longer values, which together exceed both limits.
     let overwrites = effort::size(100_000, 1_000_000);
     let width = effort::size(2_000, 100);
     load(&cluster, 0, overwrites, 1_000, width, true).await;
@@ -215,7 +215,7 @@ async fn many_overwrites_leave_a_small_directory() {
         let member = cluster.data_dir(index).join("member");
         let (log, state) = (bytes_in(&member.join("wal")), bytes_in(&member.join("state")));
         assert!(log <= 160 << 20, "member {index}'s log takes {log} bytes");
-        assert!(state <= 400 << 20, "member {index}'s state takes {state} bytes");
+        assert!(state <= effort::size(150, 400) << 20, "member {index}'s state takes {state} bytes");
     }
 }
 

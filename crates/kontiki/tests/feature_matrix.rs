@@ -20,7 +20,7 @@ fn cells(row: &str) -> Vec<&str> {
 
 /// The rows of all tables in a text, each with its table's header.
 fn rows(text: &str) -> Vec<(&str, Vec<&str>)> {
-    let tables = text.split("\n\n").filter(|paragraph| paragraph.starts_with('|'));
+    let tables = text.split("\n\n").map(str::trim).filter(|paragraph| paragraph.starts_with('|'));
     let mut rows = Vec::new();
     for table in tables {
         let header = table.lines().next().unwrap();

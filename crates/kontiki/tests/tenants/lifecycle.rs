@@ -83,7 +83,9 @@ async fn dormant_tenants_wake_with_their_data_and_their_leases_end() {
     let leaders = leaders["tenants"].as_array().unwrap().iter().map(|tenant| tenant["leader"].to_string());
     assert!(leaders.collect::<std::collections::BTreeSet<_>>().len() > 1, "the leaders are spread");
 
-    let lease = site.told("ctl --tenant t0 lease grant 12").split(' ').nth(1).unwrap().to_owned();
+    // The lease should outlast the restart below. Only the release checks leave a wide margin for that.
+    let seconds = crate::effort::size(12, 45);
+    let lease = site.told(&format!("ctl --tenant t0 lease grant {seconds}")).split(' ').nth(1).unwrap().to_owned();
     site.told(&format!("ctl --tenant t0 put short life --lease {lease}"));
     let is_dormant = async |site: &Site, at, most: f64| {
         let open = site.metric(at, "kontiki_tenants_open").await;
