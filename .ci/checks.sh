@@ -17,7 +17,7 @@ check_lints() {
 
 # Covers the scripts that are newer than these linters.
 check_script_lints() {
-    local venv=$target/lint-venv scripts
+    local venv=$target/lint-venv
     local benches=(backups.py cluster.py figures.py growth.py large.py lists.py streams.py ycsb.py)
     local typed=(.ci/*.py .ci/quick packaging/sbom.py crates/kontiki/tests/released/record.py)
     if [ ! -x "$venv/bin/mypy" ]; then
@@ -30,9 +30,9 @@ check_script_lints() {
     "$venv/bin/mypy" --strict --cache-dir "$venv/cache" "${typed[@]}"
 
     need shellcheck shellcheck
-    mapfile -t scripts < <(git grep --untracked -lE '^#!/.*sh$|^# shellcheck shell=' -- .ci crates/tls/tests/openssl packaging \
-        clients/tikv clients/{upgrade,upgrade-stores,backups.sh,tenants-kubernetes.sh,etcd-files.sh})
-    shellcheck --external-sources --severity warning "${scripts[@]}"
+    git grep --untracked -zlE '^#!/.*sh$|^# shellcheck shell=' -- .ci crates/tls/tests/openssl packaging \
+        clients/tikv clients/{upgrade,upgrade-stores,backups.sh,tenants-kubernetes.sh,etcd-files.sh} |
+        xargs -0 shellcheck --external-sources --severity warning
 }
 
 # The types and style of the web pages' scripts, and the playground's lessons without a browser.
@@ -46,7 +46,9 @@ check_dependencies() { .ci/deny; }
 # .ci/quick tests one crate at a time. That reuses the workspace's build only if the binary's package enables the same features.
 check_features() {
     local tree=(cargo tree --locked --edges 'normal,build,dev' --prefix none --format '{p} [{f}]') differing
-    differing=$(comm -13 <("${tree[@]}" --workspace | sed 's/ (\*)//' | sort -u) <("${tree[@]}" --package kontiki | sed 's/ (\*)//' | sort -u))
+    "${tree[@]}" --workspace | sed 's/ (\*)//' | sort -u >"$logs/workspace-features"
+    "${tree[@]}" --package kontiki | sed 's/ (\*)//' | sort -u >"$logs/binary-features"
+    differing=$(comm -13 "$logs/workspace-features" "$logs/binary-features")
     [ -n "$differing" ] || return 0
     printf 'These crates have more features in the workspace. Enable them in the dev-dependencies of crates/kontiki:\n%s\n' "$differing" >&2
     return 1
@@ -122,12 +124,13 @@ check_portable_fallback() { .ci/portability fallback; }
 check_interface() { .ci/interface.py; }
 
 check_upgrades() {
-    local release
+    local release releases
+    releases=$(.ci/releases)
     check_build
-    for release in $(.ci/releases); do RELEASE=$release clients/upgrade "$program" --only-build; done
+    for release in $releases; do RELEASE=$release clients/upgrade "$program" --only-build; done
     passes env KONTIKI_TESTS=thorough RUST_TEST_THREADS=2 cargo test --locked --package kontiki --test kontiki -- --ignored guarantees::upgrade
     # The first release has no sharded store, and the etcd store's way back to it is the same as to the second.
-    for release in $(.ci/releases | tail -n +2); do
+    for release in $(tail -n +2 <<<"$releases"); do
         RELEASE=$release clients/upgrade "$program"
         RELEASE=$release clients/upgrade-stores "$program"
     done

@@ -8,8 +8,8 @@ target=$CARGO_TARGET_DIR
 # shellcheck disable=SC2034  # the sections use it
 program=$target/release/kontiki
 logs=$(mktemp -d)
-declare -A background=()
-trap 'kill -- "${background[@]/#/-}" 2>/dev/null || true; rm -rf "$logs"' EXIT
+background= # the process group of the sections in the background
+trap '[ -z "$background" ] || kill -- "-$background" 2>/dev/null || true; rm -rf "$logs"' EXIT
 
 # section NAME: runs the function check_NAME in a subshell that stops at the first failing command, and records its times.
 # Never call this in a condition or before `||`: bash would then ignore `set -e` inside the section.
@@ -26,25 +26,23 @@ section() {
     fi
 }
 
-# start_in_background LANE SECTION…: runs sections at the lowest priority, so that they use only the CPU time that others leave.
+# start_in_background SECTION…: runs sections at the lowest priority, so that they use only the CPU time that others leave.
 start_in_background() {
-    local lane=$1
-    shift
-    set -m # gives the lane its own process group, which the trap can stop
+    set -m # gives them their own process group, which the trap can stop
     (
         renice -n 19 -p "$BASHPID" >/dev/null
         for name in "$@"; do section "$name"; done
-    ) >"$logs/$lane" 2>&1 </dev/null &
-    background[$lane]=$!
+    ) >"$logs/background" 2>&1 </dev/null &
+    background=$!
     set +m
 }
 
-# wait_for_background LANE: waits for the lane, prints its output, and fails if one of its sections has failed.
+# Waits for these sections, prints their output, and fails if one of them has failed.
 wait_for_background() {
     local status=0
-    wait "${background[$1]}" || status=1
-    unset "background[$1]"
-    cat "$logs/$1"
+    wait "$background" || status=1
+    background=
+    cat "$logs/background"
     return "$status"
 }
 

@@ -16,7 +16,7 @@ check_seeds() {
 # Runs `kontiki sim` in the optimised build, in which the planted bugs are switched off.
 simulate() {
     cargo build --locked --quiet --profile sim --package kontiki --package kontiki-sim --features kontiki-sim/planted \
-        --bin kontiki --example planted
+        --bin kontiki --example planted || return
     "$target/sim/kontiki" sim "$@"
 }
 

@@ -28,4 +28,5 @@ jobs:
         with:
           fetch-depth: 0 # earlier releases are built from the history
           persist-credentials: false
-      - run: .ci/release
+      - uses: mamba-org/setup-micromamba@v2
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/release # the checks of the packages need root
