@@ -65,8 +65,9 @@ async fn metrics_and_their_own_port() {
         ] {
             assert!(metrics.body.contains(name), "{name}");
         }
-        let has_memory = metrics.body.lines().any(|line| line.starts_with("process_resident_memory_bytes "));
-        assert_eq!(has_memory, kontiki_world::platform::current().is_linux());
+        // The portable fallback cannot measure memory, and a metric without a value is reported as zero.
+        let memory = metrics.body.lines().find_map(|line| line.strip_prefix("process_resident_memory_bytes "));
+        assert_eq!(memory.unwrap() != "0", kontiki_world::platform::current().is_linux());
         assert!(!metrics.body.contains("grpc_server_handling_seconds"));
         assert_eq!(http(address, "GET", "/health", "", "").await.status, 200);
     }
