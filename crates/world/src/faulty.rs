@@ -72,6 +72,17 @@ pub struct Fault {
     pub damage: Damage,
 }
 
+/// An operation that a fault has affected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Hit {
+    /// The kind of operation. A file that could not grow beyond the limit of [`FaultyDisk::full`] counts as
+    /// [`Operation::Resize`].
+    pub operation: Operation,
+    /// What happened to it.
+    pub damage: Damage,
+}
+
 /// A disk with injected faults. Clones are the same disk.
 #[derive(Clone, Debug)]
 pub struct FaultyDisk {
@@ -98,7 +109,11 @@ struct State {
     releases: u64,
     hanging: u64,
     bytes_left: Option<u64>,
+    /// True if space that files give up does not become available again.
+    withholds_freed_space: bool,
     overlooking: bool,
+    /// The first operation that was affected since the last call of [`FaultyDisk::take_hit`].
+    hit: Option<Hit>,
 }
 
 #[derive(Debug)]
@@ -130,7 +145,9 @@ impl FaultyDisk {
             releases: 0,
             hanging: 0,
             bytes_left: None,
+            withholds_freed_space: false,
             overlooking: false,
+            hit: None,
         };
         FaultyDisk { inner, script: Arc::new(Script { state: Mutex::new(state), released: Condvar::new() }) }
     }
@@ -149,6 +166,13 @@ impl FaultyDisk {
     #[must_use]
     pub fn struck(&self, id: FaultId) -> u64 {
         self.script.lock().faults.get(&id).map_or(0, |line| line.struck)
+    }
+
+    /// The first operation that a fault or the lack of space has affected since the last call. A test can use this to
+    /// time a second event, such as a crash, right after the fault.
+    #[must_use]
+    pub fn take_hit(&self) -> Option<Hit> {
+        self.script.lock().hit.take()
     }
 
     /// Ends a fault. Its count remains, and operations that hang in it continue to hang.
@@ -185,6 +209,12 @@ impl FaultyDisk {
     pub fn full(&self, bytes_left: Option<u64>) {
         self.script.lock().bytes_left = bytes_left;
     }
+
+    /// While true, removing or shortening a file does not raise the limit of [`FaultyDisk::full`], as if another program
+    /// or a file system snapshot took the space at once.
+    pub fn withhold_freed_space(&self, withholds: bool) {
+        self.script.lock().withholds_freed_space = withholds;
+    }
 }
 
 impl Script {
@@ -200,11 +230,12 @@ impl Script {
         if state.overlooking {
             return Ok(course);
         }
-        let State { random, faults, .. } = &mut *state;
+        let State { random, faults, hit, .. } = &mut *state;
         for line in faults.values_mut() {
             if !line.due(operation, name) {
                 continue;
             }
+            hit.get_or_insert(Hit { operation, damage: line.fault.damage });
             match line.fault.damage {
                 Damage::Error => error = Some(broken as fn() -> io::Error),
                 Damage::Full => error = error.or(Some(full)),
@@ -237,12 +268,17 @@ impl Script {
 
     /// Takes the space that a file needs to grow, or returns the space that it gives up.
     fn resize(&self, before: u64, after: u64) -> io::Result<()> {
-        if let Some(left) = &mut self.lock().bytes_left {
-            *left = match after.checked_sub(before) {
-                Some(growth) => left.checked_sub(growth).ok_or_else(full)?,
-                None => left.saturating_add(before - after),
-            };
-        }
+        let mut state = self.lock();
+        let Some(left) = state.bytes_left else { return Ok(()) };
+        state.bytes_left = Some(match after.checked_sub(before) {
+            Some(growth) if growth > left => {
+                state.hit.get_or_insert(Hit { operation: Operation::Resize, damage: Damage::Full });
+                return Err(full());
+            }
+            Some(growth) => left - growth,
+            None if state.withholds_freed_space => left,
+            None => left.saturating_add(before - after),
+        });
         Ok(())
     }
 

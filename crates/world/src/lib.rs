@@ -84,7 +84,7 @@ pub use disk::{Disk, DiskSpace, File, OpenMode, is_full, remedy};
 pub use displacement::DirectoryWatch;
 pub use duration::go_duration;
 pub use entropy::{Entropy, Random, RealEntropy, SeededEntropy, entropy};
-pub use faulty::{Damage, Fault, FaultId, FaultyDisk, Operation};
+pub use faulty::{Damage, Fault, FaultId, FaultyDisk, Hit, Operation};
 pub use hashing::{NumberHasher, NumberHashing};
 pub use lock::DirectoryLock;
 #[cfg(unix)]

@@ -207,3 +207,31 @@ fn real_files_take_faults_too() {
     let bytes = std::fs::read(&path).unwrap();
     assert_eq!(bytes.iter().zip(b"hello").map(|(a, b)| (a ^ b).count_ones()).sum::<u32>(), 1);
 }
+
+#[test]
+fn the_first_affected_operation_is_reported_once() {
+    let (disk, _, dir, file) = setup();
+    disk.inject(fault(Operation::SyncDir, "log", 1, 1, Damage::Error));
+    disk.inject(fault(Operation::Sync, "*", 0, 1, Damage::Error));
+    disk.sync_dir(&dir).unwrap();
+    assert_eq!(disk.take_hit(), None);
+    disk.sync_dir(&dir).unwrap_err();
+    file.sync_data().unwrap_err();
+    assert_eq!(disk.take_hit(), Some(Hit { operation: Operation::SyncDir, damage: Damage::Error }));
+    assert_eq!(disk.take_hit(), None);
+}
+
+#[test]
+fn withheld_space_cannot_be_used_again() {
+    let (disk, _, _, file) = setup();
+    disk.full(Some(0));
+    disk.withhold_freed_space(true);
+    file.set_len(500).unwrap();
+    assert_eq!(disk.take_hit(), None);
+    file.set_len(501).unwrap_err();
+    assert_eq!(disk.take_hit(), Some(Hit { operation: Operation::Resize, damage: Damage::Full }));
+
+    disk.withhold_freed_space(false);
+    file.set_len(400).unwrap();
+    file.set_len(500).unwrap();
+}
