@@ -96,6 +96,7 @@ pub fn run(args: &SimArgs) -> ExitCode {
             (shards::PROFILE, shards::ABOUT),
             (shards::MISTAKES, shards::ABOUT_MISTAKES),
             (tenants::PROFILE, tenants::ABOUT),
+            (kontiki_sim::etcd::FOLLOW_UPS, kontiki_sim::etcd::ABOUT_FOLLOW_UPS),
         ];
         let all = of_store.iter().chain(GroupsProfile::NAMES).chain(&others);
         let lines: String = all.map(|(name, about)| format!("{name:<12} {about}\n")).collect();

@@ -14,12 +14,12 @@ use std::time::Duration;
 
 use crate::observation::{Checker, Observation, Violation};
 
-pub use names::{ALL, ASLEEP, NOT_REQUIRED, SHARDS};
+pub use names::{ALL, ASLEEP, FOLLOW_UP, NOT_REQUIRED, SHARDS, TENANTS};
 
 /// The marks that a large number of runs must reach together, as in CI.
 pub fn required() -> impl Iterator<Item = &'static str> {
-    let of_store =
-        ALL.iter().map(|(name, _)| *name).filter(|name| !name.starts_with(ASLEEP) && !name.starts_with(SHARDS));
+    let is_of_store = |name: &&str| [ASLEEP, FOLLOW_UP, SHARDS, TENANTS].iter().all(|prefix| !name.starts_with(prefix));
+    let of_store = ALL.iter().map(|(name, _)| *name).filter(is_of_store);
     of_store.filter(|name| NOT_REQUIRED.iter().all(|(other, _)| other != name))
 }
 
@@ -30,7 +30,17 @@ pub fn required_of_groups() -> impl Iterator<Item = &'static str> {
 
 /// The marks that a number of runs of a sharded cluster must reach together.
 pub fn required_of_shards() -> impl Iterator<Item = &'static str> {
-    ALL.iter().map(|(name, _)| *name).filter(|name| name.starts_with(SHARDS))
+    ALL.iter().map(|(name, _)| *name).filter(|name| name.starts_with(SHARDS) || name.starts_with(FOLLOW_UP))
+}
+
+/// The marks that a number of runs of the profile `follow-ups` must reach together.
+pub fn required_of_follow_ups() -> impl Iterator<Item = &'static str> {
+    ALL.iter().map(|(name, _)| *name).filter(|name| name.starts_with(FOLLOW_UP) || *name == "read at deposed leader")
+}
+
+/// The marks that a number of runs with tenants must reach together.
+pub fn required_of_tenants() -> impl Iterator<Item = &'static str> {
+    ALL.iter().map(|(name, _)| *name).filter(|name| name.starts_with(TENANTS) || name.starts_with(FOLLOW_UP))
 }
 
 /// How often each mark was reached.
@@ -100,8 +110,9 @@ mod tests {
     fn names_are_told_apart() {
         assert_eq!(ALL.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len(), ALL.len());
         let not_required = NOT_REQUIRED.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len();
-        let of_others = required_of_groups().count() + required_of_shards().count();
-        assert_eq!(required().count() + of_others + not_required, ALL.len(), "whatever is not required is a mark");
+        let of_others = required_of_groups().chain(required_of_shards()).chain(required_of_tenants());
+        let of_any: BTreeSet<&str> = required().chain(of_others).collect();
+        assert_eq!(of_any.len() + not_required, ALL.len(), "whatever is not required is a mark");
     }
 
     #[test]

@@ -27,4 +27,8 @@ pub(crate) mod purpose {
     pub const INCARNATION: u64 = 7;
     #[cfg(feature = "etcd")]
     pub const CLIENTS: u64 = 8;
+    pub const FOLLOW_UPS: u64 = 9;
+    pub const STORAGE_FAULTS: u64 = 10;
+    #[cfg(feature = "etcd")]
+    pub const STALE_ACTORS: u64 = 11;
 }

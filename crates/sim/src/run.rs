@@ -11,7 +11,7 @@ use kontiki_store::GROUP;
 use crate::checkers;
 use crate::cluster::Cluster;
 use crate::etcd::checks::{self, Limits};
-use crate::etcd::{EtcdSubject, EtcdWitness, History, LEASE_ERROR, Mix, Replay};
+use crate::etcd::{EtcdSubject, EtcdWitness, FOLLOW_UPS, History, LEASE_ERROR, Mix, Replay};
 use crate::many;
 use crate::marks::SharedMarks;
 use crate::mistakes;
@@ -72,6 +72,7 @@ fn plan(order: &Order) -> Result<Plan, OrderError> {
         None if order.profile == shards::MISTAKES => {
             Plan { script: Script::default(), ..Plan::draw_for_shards(order.seed) }
         }
+        None if order.profile == FOLLOW_UPS => Plan::draw(order.seed, Profile::Default).with_storage_faults(),
         None => Plan::draw(order.seed, order.profile.parse()?),
     };
     plan.settings.raft.check_quorum = true; // the store always needs it to renew leases safely
@@ -114,7 +115,8 @@ pub fn run(order: &Order, on_line: Option<&mut dyn FnMut(&Line)>) -> Result<Repo
     }
     let mix = if order.profile == Profile::Storm.name() { Mix::storm(order.seed) } else { Mix::drawn(order.seed) };
     let marks = SharedMarks::default();
-    let subject = EtcdSubject::new(mix).tell_marks(marks.clone());
+    let has_follow_ups = order.profile == FOLLOW_UPS;
+    let subject = EtcdSubject::new(mix).tell_marks(marks.clone()).ask_deposed_leaders(has_follow_ups);
     let mut run = Run { on_line, recovery, search_given_up: false };
     let mut report =
         Report { seed: order.seed, profile: order.profile.clone(), members: plan.founders, ..Report::default() };
@@ -124,6 +126,9 @@ pub fn run(order: &Order, on_line: Option<&mut dyn FnMut(&Line)>) -> Result<Repo
         Err(violation) => Err(violation),
         Ok(mut cluster) => {
             cluster.tell_marks(marks.clone());
+            if has_follow_ups {
+                cluster.enable_follow_ups();
+            }
             let outcome = run.phases(&mut cluster);
             run.pass_lines(&mut cluster);
             report.note(&cluster, cluster.subject().recorder().history().calls.len() as u64);

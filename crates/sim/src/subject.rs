@@ -92,6 +92,12 @@ pub trait Subject {
         None
     }
 
+    /// True if checkpoints and received snapshots return when they find the disk full, so that they can run while it is.
+    /// Otherwise the cluster holds them back until there is space, because no thread can wait in the simulator.
+    fn handles_full_disk(&self) -> bool {
+        false
+    }
+
     /// The process of a member has ended, and so have the connections to it.
     fn ended(&mut self, member: NodeId, end: &End);
 

@@ -90,7 +90,8 @@ pub fn run(args: &SimArgs, order: &Order) -> Result<bool, String> {
 /// Seeds for a run that ends with its time. They are chosen by their faults, unless a script gives all of them the same, or
 /// the profile has many groups.
 fn endless(first: u64, order: &Order) -> Result<Seeds, String> {
-    let is_own_kind = is_sharded(order) || [mistakes::PROFILE, tenants::PROFILE].contains(&&*order.profile);
+    let own_kinds = [mistakes::PROFILE, tenants::PROFILE, kontiki_sim::etcd::FOLLOW_UPS];
+    let is_own_kind = is_sharded(order) || own_kinds.contains(&&*order.profile);
     if order.script.is_some() || GroupsProfile::named(&order.profile).is_some() || is_own_kind {
         return Ok(Box::new(first..u64::MAX));
     }
@@ -169,7 +170,9 @@ fn conclude(args: &SimArgs, order: &Order, summary: &Summary, took: Duration) ->
     let required: Vec<&str> = match GroupsProfile::named(&order.profile) {
         Some(_) => marks::required_of_groups().collect(),
         None if is_sharded => marks::required_of_shards().collect(),
-        None if [mistakes::PROFILE, tenants::PROFILE].contains(&&*order.profile) => Vec::new(),
+        None if order.profile == tenants::PROFILE => marks::required_of_tenants().collect(),
+        None if order.profile == kontiki_sim::etcd::FOLLOW_UPS => marks::required_of_follow_ups().collect(),
+        None if order.profile == mistakes::PROFILE => Vec::new(),
         None => marks::required().collect(),
     };
     let lacking: Vec<&str> = required.into_iter().filter(|name| !summary.marks.contains_key(*name)).collect();

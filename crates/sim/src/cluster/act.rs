@@ -3,6 +3,7 @@
 use kontiki_raft::NodeId;
 use kontiki_world::{Damage, Fault, Operation};
 
+use super::counts::Kind;
 use super::member::InjectedFault;
 use super::{Cluster, Scheduled};
 use crate::observation::{End, Violation};
@@ -36,6 +37,10 @@ impl<S: Subject> Cluster<S> {
     /// The first violated property.
     pub fn act(&mut self, action: &Action) -> Result<(), Violation> {
         self.trace.say(self.now, None, "script", &action.to_string());
+        self.carry_out(action)
+    }
+
+    pub(super) fn carry_out(&mut self, action: &Action) -> Result<(), Violation> {
         match action {
             Action::Crash(target) => self.each(*target, "crash", |cluster, place| cluster.end(place, End::Crash)),
             Action::CrashAll => {
@@ -46,7 +51,7 @@ impl<S: Subject> Cluster<S> {
                 cluster.members[place].disk.lose_power_after(*after);
                 Ok(())
             }),
-            Action::Kill(target) => self.each(*target, "kill-asked", Self::kill),
+            Action::Kill(target) => self.each(*target, "kill-asked", Self::kill_and_follow),
             Action::Start(target) => self.each(*target, "start-asked", Self::start),
             Action::StartAll => (0..self.members.len()).try_for_each(|place| self.start_member(place)),
             Action::Wipe(target) => self.each(*target, "wipe-asked", Self::wipe),
@@ -195,6 +200,7 @@ impl<S: Subject> Cluster<S> {
             DiskFault::Full(left) => {
                 member.faulty.full(Some(*left));
                 member.health.full = Some(*left);
+                self.choose_fate_of_freed_space(place);
             }
             DiskFault::Free => self.free_disk(place),
             DiskFault::SyncsFail(SyncFate::Dropped) => {
@@ -218,8 +224,10 @@ impl<S: Subject> Cluster<S> {
             DiskFault::Strike(strike) => {
                 member.damaged |= !matches!(strike.kind, StrikeKind::WriteError | StrikeKind::SyncError);
                 member.struck |= strike.kind.is_silent();
-                let id = member.faulty.inject(fault_of(strike));
-                member.health.faults.push(InjectedFault { id, kind: strike_kind(strike.kind), times: strike.times });
+                for (kind, fault) in faults_of(strike) {
+                    let id = member.faulty.inject(fault);
+                    member.health.faults.push(InjectedFault { id, kind, times: strike.times });
+                }
             }
         }
     }
@@ -364,7 +372,26 @@ fn strike_kind(kind: StrikeKind) -> &'static str {
     }
 }
 
-fn fault_of(strike: &Strike) -> Fault {
+/// The faults that a strike injects, each with the name under which it is counted.
+fn faults_of(strike: &Strike) -> Vec<(Kind, Fault)> {
+    let on_directory = |operation| Fault {
+        operation,
+        name: strike.files.trim_end_matches('/').to_owned(),
+        after: strike.after,
+        times: strike.times,
+        damage: Damage::Error,
+    };
+    match (strike.kind, strike.files.ends_with('/')) {
+        (StrikeKind::ReadError, true) => vec![("open-error", on_directory(Operation::Open))],
+        (StrikeKind::WriteError, true) => {
+            vec![("rename-error", on_directory(Operation::Rename)), ("remove-error", on_directory(Operation::Remove))]
+        }
+        (StrikeKind::SyncError, true) => vec![("directory-sync-error", on_directory(Operation::SyncDir))],
+        _ => vec![(strike_kind(strike.kind), fault_in_file(strike))],
+    }
+}
+
+fn fault_in_file(strike: &Strike) -> Fault {
     let (operation, damage) = match strike.kind {
         StrikeKind::ReadError => (Operation::Read, Damage::Error),
         StrikeKind::WriteError => (Operation::Write, Damage::Error),

@@ -12,9 +12,10 @@ use crate::quorum::is_quorum;
 use crate::subject::Subject;
 
 impl<S: Subject> Cluster<S> {
-    /// Cancels the rest of the script.
+    /// Cancels the rest of the script, and all follow-up events.
     pub fn stop_script(&mut self) {
         self.next_line = self.plan.script.lines.len();
+        self.follow_ups = None;
         self.stop_orders();
         self.snapshots_to_damage = 0;
     }

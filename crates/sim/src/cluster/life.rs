@@ -26,12 +26,21 @@ impl<S: Subject> Cluster<S> {
         }
         let birth = self.birth(place);
         let (id, life, scope) = (birth.member, birth.life, birth.scope);
-        // A process that opens its state on a full disk waits on a thread for space. In the simulator nothing can wait,
-        // so there is space during the start.
-        self.members[place].faulty.full(None);
+        // A member of the etcd store that opens its state on a full disk waits on a thread for space. In the simulator
+        // nothing can wait, so there is space during the start.
+        if !self.subject.handles_full_disk() {
+            self.members[place].faulty.full(None);
+        }
+        self.follow_disk_fault(place);
         self.retire_faults(place);
         let failed_before = self.members[place].disk.syncs_failed();
+        let errors_before = self.members[place].disk_errors();
         let started = self.subject.start(birth);
+        self.follow_disk_fault(place);
+        let met_error = self.members[place].disk_errors() > errors_before;
+        if met_error {
+            self.marks.lock().reach("follow-up: disk fault during recovery");
+        }
         let member = &mut self.members[place];
         member.faulty.full(member.health.full);
         let power_failed = member.disk.has_lost_power();
@@ -50,6 +59,12 @@ impl<S: Subject> Cluster<S> {
         if let Some(path) = member.format_changed.first() {
             let what = format!("{id} starts, although {} has an older format", path.display());
             return Err(Violation { property: "Other formats are refused", at: self.now, what });
+        }
+        // Checkers follow a fixed set of groups. This covers all others, whose replicas would be repaired unnoticed. A replica
+        // whose state could not be opened because of a disk error also looks corrupt, until the next start.
+        if self.follow_ups.is_some() && !met_error && process.engine.holdings().iter().any(|holding| holding.is_damaged)
+        {
+            self.check_damage_report(place)?;
         }
         self.run(place, scope, process);
         self.trace.say(self.now, Some(id.0), "start", &format!("life {life}"));
@@ -188,6 +203,9 @@ impl<S: Subject> Cluster<S> {
 
     /// Ends the process of a member.
     pub(super) fn end(&mut self, place: usize, end: End) -> Result<(), Violation> {
+        if end == End::Crash && self.kill_instead_of_power_cut(place)? {
+            return Ok(());
+        }
         let by_itself = matches!(end, End::Itself(_)) || self.members[place].disk.has_lost_power();
         self.cut_work_short(place);
         let member = &mut self.members[place];

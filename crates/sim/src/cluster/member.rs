@@ -203,6 +203,12 @@ impl<M: StateMachine> Member<M> {
         self.disk.crash();
     }
 
+    /// How many operations the current faults have affected, together with all failed syncs.
+    pub fn disk_errors(&self) -> u64 {
+        let affected: u64 = self.health.faults.iter().map(|fault| self.faulty.struck(fault.id)).sum();
+        affected + self.disk.syncs_failed()
+    }
+
     /// Computes the next tick again after a change of the clock.
     pub fn clock_changed(&mut self) {
         if let Some(process) = &mut self.process {

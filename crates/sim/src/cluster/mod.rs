@@ -8,6 +8,7 @@
 mod act;
 mod counts;
 mod flight;
+mod follow_ups;
 mod heal;
 mod life;
 mod member;
@@ -34,6 +35,7 @@ use kontiki_raft::{Configuration, GroupId, Index, NodeId, RoleKind};
 use kontiki_world::{FaultyDisk, Random, SimDisk};
 
 use self::flight::Flight;
+use self::follow_ups::{FollowUp, FollowUps};
 use self::member::{DiskThread, Health, Member};
 use self::network::Network;
 use self::operator::Operator;
@@ -70,6 +72,8 @@ enum Scheduled {
     Restart { place: usize, life: u64 },
     /// The operator checks the progress of its orders.
     Operator,
+    /// A second event follows a fault.
+    FollowUp(Box<FollowUp>),
 }
 
 /// A simulated cluster.
@@ -107,6 +111,8 @@ pub struct Cluster<S: Subject> {
     simple_ends: bool,
     /// How many bytes of the log a disk writes in a second, if that is limited.
     disk_bytes: Option<u64>,
+    /// `None` while faults have no follow-up events. See [`Cluster::enable_follow_ups`].
+    follow_ups: Option<FollowUps>,
 }
 
 impl<S: Subject> std::fmt::Debug for Cluster<S> {
@@ -152,6 +158,7 @@ impl<S: Subject> Cluster<S> {
             sockets: Sockets::default(),
             simple_ends: false,
             disk_bytes: None,
+            follow_ups: None,
         };
         for place in 0..cluster.plan.founders as usize {
             cluster.start(place)?;
@@ -273,6 +280,7 @@ impl<S: Subject> Cluster<S> {
         for place in 0..self.members.len() {
             if self.members[place].next_turn().is_some_and(|due| due <= at) {
                 self.turn(place)?;
+                self.follow_disk_fault(place);
             }
         }
         self.check_service();
@@ -290,6 +298,7 @@ impl<S: Subject> Cluster<S> {
             Scheduled::Restart { place, life } if self.members[place].life == life => self.start(place),
             Scheduled::Restart { .. } => Ok(()),
             Scheduled::Operator => self.operate(),
+            Scheduled::FollowUp(follow_up) => self.follow_up(&follow_up),
         }
     }
 

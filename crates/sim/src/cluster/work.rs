@@ -91,9 +91,10 @@ impl<S: Subject> Cluster<S> {
     fn end_background_job(&mut self, place: usize) -> Result<(), Violation> {
         let member = &mut self.members[place];
         let Some(process) = &mut member.process else { return Ok(()) };
-        // A real checkpoint waits on its thread until the disk has space. Here nothing can wait, so the checkpoint does
-        // not begin.
-        if member.health.full.is_some() && process.background.jobs.front().is_some_and(Background::takes_space) {
+        // A real checkpoint of the etcd store waits on its thread until the disk has space. Here nothing can wait, so the
+        // checkpoint does not begin.
+        let must_wait = member.health.full.is_some() && !self.subject.handles_full_disk();
+        if must_wait && process.background.jobs.front().is_some_and(Background::takes_space) {
             process.background.current.held = true;
             process.tell_waits(true);
             return Ok(());
@@ -151,7 +152,8 @@ impl<S: Subject> Cluster<S> {
             member.disk.lose_power_after(member.random.below(OPERATIONS_SPREAD));
             drop(job.run::<S::Machine>());
         }
-        let fits = |job: &Background<S::Machine>| member.health.full.is_none() || !job.takes_space();
+        let must_wait = member.health.full.is_some() && !self.subject.handles_full_disk();
+        let fits = |job: &Background<S::Machine>| !must_wait || !job.takes_space();
         if let Some(job) = process.background.jobs.pop_front().filter(fits) {
             member.disk.lose_power_after(member.random.below(4 * OPERATIONS_SPREAD));
             drop(job.run(Duration::ZERO));

@@ -30,3 +30,9 @@ pub use subject::EtcdSubject;
 pub(crate) use subject::LEASE_ERROR;
 pub(crate) use witness::EtcdWitness;
 pub use workload::Mix;
+
+/// The name of the profile that adds storage faults, follow-up events and reads at deposed leaders to the default one.
+pub const FOLLOW_UPS: &str = "follow-ups";
+/// A description of that profile in one line.
+pub const ABOUT_FOLLOW_UPS: &str =
+    "the default faults and more disk errors, often followed by a restart or a power cut";

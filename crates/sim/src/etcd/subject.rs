@@ -55,6 +55,7 @@ pub struct EtcdSubject {
     journal: Journal,
     marks: SharedMarks,
     site: Option<Arc<Site>>,
+    asks_deposed_leaders: bool,
 }
 
 impl EtcdSubject {
@@ -74,6 +75,7 @@ impl EtcdSubject {
             journal: Journal::default(),
             marks: SharedMarks::default(),
             site: None,
+            asks_deposed_leaders: false,
         }
     }
 
@@ -81,6 +83,11 @@ impl EtcdSubject {
     #[must_use]
     pub fn tell_marks(self, marks: SharedMarks) -> EtcdSubject {
         EtcdSubject { marks, ..self }
+    }
+
+    /// Adds a client that reads at every leader that does not know of its successor.
+    pub(crate) fn ask_deposed_leaders(self, asks_deposed_leaders: bool) -> EtcdSubject {
+        EtcdSubject { asks_deposed_leaders, ..self }
     }
 
     /// The clients that are working.
@@ -144,6 +151,9 @@ impl Subject for EtcdSubject {
         let (directory, recorder, journal) = (self.directory.clone(), self.recorder.clone(), self.journal.clone());
         let site = Site::new(spawner.clone(), directory, recorder, self.mix.line(), journal, self.marks.clone());
         self.mix.begin(&site, &Sizes::of(&self.settings, &self.log));
+        if self.asks_deposed_leaders {
+            self.mix.begin_reads_at_deposed_leaders(&site);
+        }
         self.site = Some(site);
     }
 

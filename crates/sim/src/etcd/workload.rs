@@ -10,6 +10,7 @@ use super::client::{Client, Line, Site};
 use super::clients::sizes::{self, Sizes};
 use super::clients::{admin, bursts, changes, crowds, elections, keys, leases, locks, ranges, txns, watches};
 use super::requests::KeySpace;
+use crate::random::{purpose, stream};
 
 /// The number of clients of each kind, and their behaviour.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -167,6 +168,16 @@ impl Mix {
         Line { delay_max: self.delay_max, loses_one_in: self.loses_one_in }
     }
 
+    fn shared_keys(&self) -> KeySpace {
+        KeySpace { prefix: "k/", keys: self.key_space, hot: 2 }
+    }
+
+    /// Starts the client that looks for deposed leaders.
+    pub(crate) fn begin_reads_at_deposed_leaders(&self, site: &Arc<Site>) {
+        let client = Client::new(site, stream(self.seed, purpose::STALE_ACTORS, 0).next_u64());
+        site.spawner.spawn(changes::run_deposed(client, self.shared_keys()));
+    }
+
     /// Starts all clients.
     pub(crate) fn begin(&self, site: &Arc<Site>, sizes: &Sizes) {
         let mut random = Random::new(self.seed ^ 0x636c_6965_6e74_7321);
@@ -174,7 +185,8 @@ impl Mix {
             (0..count).for_each(|_| begin(Client::new(site, random.next_u64())));
         };
         let spawner = &site.spawner;
-        let (space, thinks) = (KeySpace { prefix: "k/", keys: self.key_space, hot: 2 }, self.thinks);
+        let space = self.shared_keys();
+        let thinks = self.thinks;
         let leased = KeySpace { prefix: "l/", keys: 4, hot: 2 };
         let (bytes, most) = (self.value_bytes_max, self.burst_writes_max);
         each(self.keys, &|client| spawner.spawn(keys::run(client, space.clone(), bytes, thinks)));

@@ -87,6 +87,22 @@ pub const ALL: &[(&str, &str)] = &[
     ("disk stalled", "an operation of a disk took far too long"),
     ("disk stall handover", "a leader transferred its leadership because its disk hung"),
     ("group stopped", "a group stopped because data that it needs was lost on all members"),
+    // Faults with a second event.
+    (
+        "follow-up: restart after read error",
+        "a process was restarted soon after a read had failed or returned wrong data",
+    ),
+    ("follow-up: restart after write error", "a process was restarted soon after a write or a file sync had failed"),
+    ("follow-up: power cut after write error", "the power failed soon after a write or a file sync had failed"),
+    (
+        "follow-up: restart after directory error",
+        "a process was restarted soon after a directory sync, a rename or a removal had failed",
+    ),
+    ("follow-up: power cut after directory error", "the power failed soon after such an error"),
+    ("follow-up: power cut after full disk", "the power failed soon after a file had found no space"),
+    ("follow-up: power cut after kill", "the power failed soon after a killed process had been restarted"),
+    ("follow-up: killed between two changes", "a process was killed between two changes of its disk"),
+    ("follow-up: disk fault during recovery", "a disk operation failed while a process was starting"),
     // Sleeping groups.
     ("asleep: whole process", "all groups of a process slept"),
     ("asleep: process of leader ended", "the process ended that led sleeping groups"),
@@ -105,6 +121,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("read after restart", "a client read at a member that had just started again"),
     ("former leader asked", "a client renewed a lease at a leader that did not know of its successor"),
     ("lease renewed by former leader", "that leader answered, because a quorum had confirmed it shortly before"),
+    ("read at deposed leader", "a client read at a leader that did not know of its successor, after a write there"),
     ("large request", "a client wrote more than 1 MiB at once"),
     ("many leases", "a client got more leases than a leader ends or loads in one turn"),
     ("contents compared", "two members were compared after the same entry: everything that clients can see"),
@@ -145,6 +162,21 @@ pub const ALL: &[(&str, &str)] = &[
     ("shards: past read without the leader", "a replica answered a read at a resolved timestamp alone"),
     ("shards: backup on top of another", "a range was restored from the layers of several backups"),
     ("shards: restore to a moment", "a backup and the changes after it gave the keys of a later moment"),
+    (
+        "shards: deposed leader asked",
+        "a client read at a leader that did not know of its successor, after a write there",
+    ),
+    ("shards: replica with old bounds asked", "a client read at a replica that had not applied a split or a merge yet"),
+    ("shards: asked after split", "a client wrote a key and read it at all replicas just after a split"),
+    ("shards: asked after merge", "a client did the same just after a merge"),
+    ("shards: asked after repair", "a client did the same while a replica was being repaired, or just afterwards"),
+    ("shards: asked after restart", "a client did the same just after a replica had started on a store"),
+    ("shards: feed checked across a change", "a feed that was open during such a change had delivered the write"),
+    // Tenants.
+    ("tenants: deposed leader asked", "a client read a tenant at one of two members that both believed to lead it"),
+    ("tenants: asked during repair", "a client read a tenant at a member that was repairing its replica"),
+    ("tenants: asked after repair", "a client read a tenant at a member that had just repaired its replica"),
+    ("tenants: asked after restart", "a client read a tenant at a member that had just started again"),
 ];
 
 /// Marks with this prefix are required of the seeds of the profile `groups`, and of no others.
@@ -152,6 +184,12 @@ pub const ASLEEP: &str = "asleep: ";
 
 /// Marks with this prefix are required of the seeds of the profile `shards`, and of no others.
 pub const SHARDS: &str = "shards: ";
+
+/// Marks with this prefix are required of the seeds of the profile `tenants`, and of no others.
+pub const TENANTS: &str = "tenants: ";
+
+/// Marks with this prefix are required of the seeds of the profiles `follow-ups`, `shards` and `tenants`.
+pub const FOLLOW_UP: &str = "follow-up: ";
 
 /// Marks that the seeds of the default profile need not reach, with the reason.
 pub const NOT_REQUIRED: &[(&str, &str)] = &[
@@ -164,6 +202,7 @@ pub const NOT_REQUIRED: &[(&str, &str)] = &[
         "vote refused: founds another",
         "two disks must be lost within seconds; the Raft script `incarnation_founder_without_a_group` tests it",
     ),
+    ("read at deposed leader", "only the profile `follow-ups` has this client"),
     ("group stopped", "only data of a minority of the members can be damaged"),
     ("many leases", "only one in some fifty seeds has so many, because they take long to grant"),
     (

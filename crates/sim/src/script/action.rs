@@ -94,7 +94,9 @@ pub struct Strike {
     pub after: u64,
     /// This many operations are affected.
     pub times: u64,
-    /// The names of the files; `*` stands for any characters.
+    /// The names of the files; `*` stands for any characters. With `/` at the end, an error affects directory operations
+    /// instead of file contents: a read error fails the opening of a file, a write error a rename or a removal, and a
+    /// sync error the sync of a directory.
     pub files: String,
 }
 

@@ -17,6 +17,7 @@ mod machines;
 pub(crate) mod mistakes;
 mod scaling;
 mod site;
+mod stale;
 mod subject;
 pub(crate) mod verdict;
 mod watch;
@@ -34,6 +35,7 @@ use self::clients::worker::Worker;
 use self::clients::{bank, feed, indexed, lists, neighbours, operator, raw};
 use self::driver::{Driver, OnLine};
 use self::habits::Habits;
+use self::stale::StaleActors;
 use crate::marks::SharedMarks;
 use crate::observation::Violation;
 use crate::order::Report;
@@ -115,8 +117,11 @@ fn with_faults(driver: &mut Driver<'_>) -> Result<Clients, Violation> {
     clients.push(driver.spawn(operator::work(Worker::new(&site, clients.len() as u64 + 1))));
     let (mut dies, mut compared) = (habits.victim.zip(habits.dies_at), Duration::ZERO);
     let (mut rotted, mut cut) = (driver.cluster.now(), driver.cluster.now());
+    let mut stale = StaleActors::new(&site);
+    driver.cluster.enable_follow_ups();
     while driver.cluster.now() < driver.cluster.plan().duration {
         driver.step()?;
+        clients.extend(stale.step(driver)?);
         let now = driver.cluster.now();
         if let Some((victim, _)) = dies.take_if(|(_, at)| *at <= now) {
             driver.cluster.subject().bury(NodeId(victim.0), "shards: store stays down");

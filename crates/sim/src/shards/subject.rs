@@ -36,12 +36,20 @@ pub struct Shards {
     stores: SharedStores,
     journal: Journal,
     marks: SharedMarks,
+    /// The stores that have found corrupt data at their last start.
+    refused: BTreeSet<StoreId>,
 }
 
 /// Starts all stores. They have no clients yet, and only the founder belongs to the cluster.
 pub fn start(plan: Plan, habits: Habits, marks: &SharedMarks) -> Result<(Cluster<Shards>, Arc<Site>), Violation> {
     let (stores, is_watched) = (SharedStores::default(), plan.keep_trace);
-    let subject = Shards { habits, stores: stores.clone(), journal: Journal::default(), marks: marks.clone() };
+    let subject = Shards {
+        habits,
+        stores: stores.clone(),
+        journal: Journal::default(),
+        marks: marks.clone(),
+        refused: BTreeSet::new(),
+    };
     let mut cluster = Cluster::new(plan, subject, Vec::new())?;
     cluster.tell_marks(marks.clone());
     let (spawner, journal) = (cluster.spawner().clone(), cluster.subject().journal.clone());
@@ -100,11 +108,13 @@ impl Subject for Shards {
             settings: self.habits.settings,
         };
         let Opened { store, engine, inbox, mut tasks } = Store::open(setup).map_err(|error| {
-            if error.damaged {
+            // The first refusal may come from a read error that passes. Then the next start must recover the store.
+            if error.damaged && !self.refused.insert(id) {
                 self.bury(member, "shards: store damaged");
             }
             StartFailure { member, reason: error.reason, damaged: error.damaged }
         })?;
+        self.refused.remove(&id);
         // The power may have failed during the start. Then the tasks never run, and clients must not find the store.
         let (stores, scope) = (self.stores.clone(), birth.scope);
         store.change_profile(|profile| profile.labels = self.habits.labels(id));
@@ -122,6 +132,11 @@ impl Subject for Shards {
 
     fn gives_up(&self, member: NodeId) -> Option<String> {
         self.failure(member)
+    }
+
+    /// Not with calm habits, which have no victim: the trial of the health status expects a full disk to hold checkpoints back.
+    fn handles_full_disk(&self) -> bool {
+        self.habits.victim.is_some()
     }
 
     fn ended(&mut self, member: NodeId, end: &End) {

@@ -38,11 +38,13 @@ enum Mishap {
 pub struct Wire {
     site: Arc<Site>,
     random: Mutex<Random>,
+    /// A store that this client cannot reach.
+    unreachable: Option<StoreId>,
 }
 
 impl Wire {
-    pub fn new(site: Arc<Site>, random: Random) -> Wire {
-        Wire { site, random: Mutex::new(random) }
+    pub fn new(site: Arc<Site>, random: Random, unreachable: Option<StoreId>) -> Wire {
+        Wire { site, random: Mutex::new(random), unreachable }
     }
 
     fn below(&self, bound: u64) -> u64 {
@@ -84,7 +86,8 @@ impl Wire {
         let (site, mishap) = (&self.site, self.mishap());
         let unknown = |why: &str| Err(Error::Unknown(format!("store {id}: {why}")));
         site.spawner.sleep(self.delay()).await;
-        let Some((store, scope)) = site.stores.lock().running.get(&id).cloned() else {
+        let running = site.stores.lock().running.get(&id).cloned();
+        let Some((store, scope)) = running.filter(|_| self.unreachable != Some(id)) else {
             return Err(Error::Unavailable(format!("store {id} refuses the connection")));
         };
         // The call is a task of the store's process, so it pauses and ends with it, and outlives its client.

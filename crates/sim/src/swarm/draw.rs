@@ -7,7 +7,7 @@ use kontiki_log::Options;
 use kontiki_raft::Settings as RaftSettings;
 use kontiki_world::Random;
 
-use super::{GroupsProfile, Plan, Profile, faults};
+use super::{GroupsProfile, Plan, Profile, faults, storage};
 use crate::quality::{Pace, Quality};
 use crate::random::{purpose, stream};
 use crate::script::Script;
@@ -63,6 +63,14 @@ impl Plan {
         plan
     }
 
+    /// Adds faults in directory operations, in the files of the state and during recovery, which the profiles seldom hit. They
+    /// follow from the seed, and leave the other lines of the script as they are.
+    #[must_use]
+    pub fn with_storage_faults(mut self) -> Plan {
+        storage::add_faults(&mut self, storage::ANY_STATE);
+        self
+    }
+
     /// The plan of a seed for a cluster with many groups.
     #[must_use]
     pub fn draw_for_groups(seed: u64, profile: GroupsProfile) -> Plan {
@@ -85,7 +93,7 @@ impl Plan {
             families.filter(|(family, _)| !matches!(family, super::Family::Membership | super::Family::OldFormat));
         plan.script = faults::script_of(&plan, &families.collect::<Vec<_>>(), false, None);
         plan.script.lines.retain(|line| !matches!(line.action, Action::Members(_)));
-        plan
+        plan.with_storage_faults()
     }
 
     pub(super) fn without_faults(seed: u64, sizes: &[u64], dice: &mut Dice<'_>) -> Plan {

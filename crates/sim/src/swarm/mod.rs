@@ -9,6 +9,7 @@ mod groups;
 mod profile;
 #[cfg(feature = "etcd")]
 mod shards;
+mod storage;
 
 use std::time::Duration;
 
@@ -17,7 +18,6 @@ use kontiki_engine::Settings;
 use crate::quality::{Pace, Quality};
 use crate::script::Script;
 
-#[cfg(feature = "etcd")]
 pub(crate) use draw::Dice;
 pub use groups::GroupsProfile;
 pub use profile::{Family, Profile, UnknownProfile};

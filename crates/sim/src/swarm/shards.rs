@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::draw::Dice;
-use super::{Family, Plan, Profile, faults};
+use super::{Family, Plan, Profile, faults, storage};
 use crate::quality::{Pace, Quality};
 use crate::random::{purpose, stream};
 use crate::script::{Action, ClockFault, Target};
@@ -40,6 +40,7 @@ impl Plan {
         let families: Vec<_> = Profile::Default.families().filter(is_wanted).collect();
         plan.script = faults::script_of(&plan, &families, false, None);
         plan.script.lines.retain(|line| !matches!(line.action, Action::Members(_)));
+        storage::add_faults(&mut plan, storage::TABLES);
         // Timestamps follow the wall clock of placement's leader, and no two machines have quite the same.
         let skew_ms = if dice.percent(60) { dice.any_size(10, 20_000) } else { 0 };
         for member in (1..=plan.founders).filter(|_| skew_ms > 0) {

@@ -33,6 +33,16 @@ const STEPS_MAX: u64 = 1_000_000;
 /// A write or a read of the key.
 pub type Request = Operation<RegisterInput<u64, String>, RegisterOutput<String>>;
 
+/// What a client does at a member.
+pub enum Errand {
+    /// Any request to any tenant.
+    Any,
+    /// Reads a tenant, first without asking its leader and then linearizably. This counts as reaching the mark.
+    Read { name: String, mark: &'static str },
+    /// Writes to a tenant, and then reads it at another member in that way.
+    WriteThenRead { name: String, reader: NodeId, mark: &'static str },
+}
+
 /// One piece of work in the process of a member.
 struct Visit {
     world: SharedWorld,
@@ -49,28 +59,35 @@ pub fn work(world: &SharedWorld, spawner: &Spawner, seed: u64) {
     spawner.spawn(async move {
         loop {
             timer.sleep(Duration::from_millis(1 + random.below(pause_max_ms))).await;
-            let mut all = world.lock();
-            let chosen = random.below(all.residents.len().max(1) as u64) as usize;
-            let Some((member, resident)) = all.residents.iter_mut().nth(chosen) else { continue };
-            if resident.working == WORKING_MAX {
-                continue;
-            }
-            resident.working += 1;
-            let (host, random) = (Arc::clone(&resident.host), Random::new(random.next_u64()));
-            let mut visit = Visit { world: world.clone(), spawner: timer.clone(), member: *member, host, random };
-            let task = async move {
-                visit.act().await;
-                visit
-                    .world
-                    .lock()
-                    .residents
-                    .get_mut(&visit.member)
-                    .into_iter()
-                    .for_each(|resident| resident.working -= 1);
-            };
-            timer.spawn_in(resident.scope, Box::pin(task));
+            let members: Vec<NodeId> = world.lock().residents.keys().copied().collect();
+            let Some(member) = members.get(random.below(members.len().max(1) as u64) as usize) else { continue };
+            visit(&world, &timer, *member, random.next_u64(), Errand::Any);
         }
     });
+}
+
+/// Begins one piece of work at a member, unless that is down or too busy.
+pub fn visit(world: &SharedWorld, spawner: &Spawner, member: NodeId, seed: u64, errand: Errand) {
+    let mut all = world.lock();
+    // A stale member is often busy with requests that hang, which must not keep the probes out.
+    let working_max = if matches!(errand, Errand::Any) { WORKING_MAX } else { 2 * WORKING_MAX };
+    let Some(resident) = all.residents.get_mut(&member).filter(|resident| resident.working < working_max) else {
+        return;
+    };
+    resident.working += 1;
+    let host = Arc::clone(&resident.host);
+    let mut visit = Visit { world: world.clone(), spawner: spawner.clone(), member, host, random: Random::new(seed) };
+    let task = async move {
+        match errand {
+            Errand::Any => visit.act().await,
+            Errand::Read { name, mark } => visit.probe(&name, mark).await,
+            Errand::WriteThenRead { name, reader, mark } => visit.write_then_probe(name, reader, mark).await,
+        };
+        if let Some(resident) = visit.world.lock().residents.get_mut(&member) {
+            resident.working -= 1;
+        }
+    };
+    spawner.spawn_in(resident.scope, Box::pin(task));
 }
 
 /// What begins every value of a tenant.
@@ -114,6 +131,7 @@ impl Visit {
                 self.host.delete(&name, Duration::from_secs(self.random.below(3) * 5), Which::Latest).await.ok()?;
             }
             8..12 => drop(self.host.undelete(&name, &name).await.ok()?),
+            30..38 => self.read_serializable(&name).await?,
             _ => {
                 let tenant = self.host.enter(self.host.find(&name).await.ok()?).await.ok()?;
                 match kind {
@@ -121,12 +139,52 @@ impl Visit {
                     16..24 => self.watch(&tenant).await,
                     24..26 => self.log_in(&tenant).await?,
                     26..30 => self.show_token(&tenant).await?,
-                    30..60 => self.read(&tenant).await?,
+                    38..60 => self.read(&tenant).await?,
                     _ => self.write(&tenant).await?,
                 }
             }
         }
         Some(())
+    }
+
+    async fn write_then_probe(&mut self, name: String, reader: NodeId, mark: &'static str) -> Option<()> {
+        let tenant = self.host.enter(self.host.find(&name).await.ok()?).await.ok()?;
+        self.write(&tenant).await?;
+        visit(&self.world, &self.spawner, reader, self.random.next_u64(), Errand::Read { name, mark });
+        Some(())
+    }
+
+    async fn probe(&self, name: &str, mark: &'static str) -> Option<()> {
+        self.world.lock().marks.lock().reach(mark);
+        self.read_serializable(name).await?;
+        let tenant = self.host.enter(self.host.find(name).await.ok()?).await.ok()?;
+        self.read(&tenant).await
+    }
+
+    /// A serializable read may be stale, but not older than what this member has shown before: not after a restart, a
+    /// dormancy or a repair either.
+    async fn read_serializable(&self, name: &str) -> Option<()> {
+        let record = self.host.find(name).await.ok()?;
+        let shown = self.world.lock().shown.get(&(self.member, record.id)).copied().unwrap_or(0);
+        let tenant = self.host.enter(record).await.ok()?;
+        let range = RangeRequest { range: range(), ..RangeRequest::default() };
+        let request = etcd::Request::Range { range, serializable: true };
+        let Answer::Range(found, revision) = answer(tenant.store(), &request).await else { return None };
+        for row in &found.kvs {
+            self.seen(&tenant.record, &row.value);
+        }
+        if revision < shown {
+            let what = format!("{} shows revision {revision} of {:x} after {shown}", self.member, tenant.record.id);
+            self.world.lock().went_back = Some(what);
+        }
+        self.note_shown(&tenant, revision);
+        Some(())
+    }
+
+    fn note_shown(&self, tenant: &Tenant, revision: i64) {
+        let mut world = self.world.lock();
+        let shown = world.shown.entry((self.member, tenant.record.id)).or_default();
+        *shown = revision.max(*shown);
     }
 
     fn now(&self) -> u64 {
@@ -145,7 +203,8 @@ impl Visit {
         let value = format!("{}{:x}", owner_mark(tenant.record.id), self.random.next_u64());
         let number = self.begin(tenant, RegisterCall::Write(value.clone()));
         let put = PutRequest { key: KEY.into(), value: value.into(), ..PutRequest::default() };
-        tenant.store().propose(Command::Put(put)).await.ok()?;
+        let applied = tenant.store().propose(Command::Put(put)).await.ok()?;
+        self.note_shown(tenant, applied.revision);
         self.world.lock().history[number].result = Return::Done { time: self.now(), output: RegisterOutput::Written };
         Some(())
     }
@@ -153,11 +212,12 @@ impl Visit {
     async fn read(&self, tenant: &Tenant) -> Option<()> {
         let (number, range) =
             (self.begin(tenant, RegisterCall::Read), RangeRequest { range: range(), ..RangeRequest::default() });
-        let Answer::Range(found, _) =
+        let Answer::Range(found, revision) =
             answer(tenant.store(), &etcd::Request::Range { range, serializable: false }).await
         else {
             return None;
         };
+        self.note_shown(tenant, revision);
         let output = RegisterOutput::Read(found.kvs.first().map(|row| self.seen(&tenant.record, &row.value)));
         self.world.lock().history[number].result = Return::Done { time: self.now(), output };
         Some(())

@@ -4,6 +4,7 @@
 //! The members run the real host of tenants. The default tenant, which only tells it the members, is left out.
 
 mod clients;
+mod stale;
 mod subject;
 
 use std::collections::BTreeSet;
@@ -17,12 +18,13 @@ use kontiki_world::data_dir::read_file;
 use self::subject::{Tenants, World};
 
 use crate::cluster::Cluster;
+use crate::marks::SharedMarks;
 use crate::observation::Violation;
 use crate::order::Report;
 use crate::random::{purpose, stream};
-use crate::script::{Action, Target};
+use crate::script::{Action, RotPlace, Target};
 use crate::subject::Subject as _;
-use crate::swarm::Plan;
+use crate::swarm::{Dice, Plan};
 use crate::trace::Line;
 
 /// The name of the profile.
@@ -37,8 +39,11 @@ const RECOVERY: Duration = Duration::from_secs(180);
 /// Makes a run.
 pub(crate) fn run(plan: Plan, on_line: Option<&mut dyn FnMut(&Line)>) -> (Report, Result<(), Violation>) {
     let mut report = Report { members: plan.founders, ..Report::default() };
-    let subject = Tenants::new(&plan);
+    let marks = SharedMarks::default();
+    let subject = Tenants::new(&plan, marks.clone());
     let outcome = Cluster::new(plan, subject, Vec::new()).and_then(|mut cluster| {
+        cluster.tell_marks(marks.clone());
+        cluster.enable_follow_ups();
         let outcome = phases(&mut cluster);
         on_line.into_iter().for_each(|on_line| cluster.take_lines().iter().for_each(on_line));
         report.note(&cluster, cluster.subject().world().history.len() as u64);
@@ -46,6 +51,7 @@ pub(crate) fn run(plan: Plan, on_line: Option<&mut dyn FnMut(&Line)>) -> (Report
         report.search_given_up = !outcome?;
         Ok(())
     });
+    report.note_marks(&marks);
     (report, outcome)
 }
 
@@ -56,7 +62,15 @@ fn phases(cluster: &mut Cluster<Tenants>) -> Result<bool, Violation> {
     let [joins, leaves] = [(); 2].map(|()| plan.duration.mul_f64(random.below(100) as f64 / 100.0));
     let spare = Action::Start(Target::Member(plan.founders + 1));
     let mut has_joined = false;
+    // The faults of a script seldom corrupt a tenant, because a member has many other files.
+    let mut dice = Dice(&mut random);
+    let corrupts_every = dice.percent(50).then(|| dice.millis(500, 4_000));
+    let mut corrupted = Duration::ZERO;
     while cluster.now() < plan.duration {
+        if corrupts_every.is_some_and(|pause| cluster.now() >= corrupted + pause) {
+            corrupted = cluster.now();
+            cluster.act(&Action::Rot(Target::Member(victim.0), RotPlace::State))?;
+        }
         if cluster.now() >= joins && !std::mem::replace(&mut has_joined, true) {
             cluster.act(&spare)?;
         }
@@ -67,9 +81,12 @@ fn phases(cluster: &mut Cluster<Tenants>) -> Result<bool, Violation> {
     }
     cluster.heal_all()?;
     cluster.act(&spare)?;
-    // After an error of its disk, a replica stays stopped until its member is restarted.
-    let troubled =
-        cluster.subject().world().hosts().filter(|(_, host)| has_trouble(host)).map(|(id, _)| id).collect::<Vec<_>>();
+    // After an error of its disk, a replica stays stopped until its member is restarted. The files of a removed tenant also
+    // stay until then if their removal has failed.
+    let removal_failed = cluster.counts().of("remove-error") > 0;
+    let needs_restart = |host: &Host| removal_failed || has_trouble(host);
+    let troubled: Vec<NodeId> =
+        cluster.subject().world().hosts().filter(|(_, host)| needs_restart(host)).map(|(id, _)| id).collect();
     for member in troubled.into_iter().map(|id| Target::Member(id.0)) {
         cluster.act(&Action::Kill(member))?;
         cluster.act(&Action::Start(member))?;
@@ -98,6 +115,9 @@ fn step(cluster: &mut Cluster<Tenants>) -> Result<(), Violation> {
     let victim = cluster.subject().victim;
     if cluster.subject().world().is_removed(victim) && cluster.engine(victim).is_some() {
         cluster.act(&Action::Kill(Target::Member(victim.0)))?;
+    }
+    if let Some(what) = cluster.subject().world().went_back.take() {
+        return Err(Violation { property: "a member never shows an older state", at: cluster.now(), what });
     }
     let crossed = cluster.subject().world().crossed.take();
     crossed.map_or(Ok(()), |what| Err(Violation { property: "tenants are separate", at: cluster.now(), what }))

@@ -13,8 +13,10 @@ use kontiki_world::DirectoryLock;
 use tokio::sync::watch;
 
 use super::clients::{self, Request};
+use super::stale;
 use crate::etcd::subject::{options, refusal, surroundings};
 use crate::executor::{Scope, Spawner};
+use crate::marks::SharedMarks;
 use crate::observation::End;
 use crate::random::{purpose, stream};
 use crate::subject::{Birth, Process, StartFailure, Subject};
@@ -53,6 +55,11 @@ pub struct World {
     pub tokens: Vec<(u64, TokenText)>,
     /// What a client has seen of another tenant.
     pub crossed: Option<String>,
+    /// The highest revision that each member has shown of each tenant, in any of its processes.
+    pub shown: BTreeMap<(NodeId, u64), i64>,
+    /// How a member has shown a lower revision after that.
+    pub went_back: Option<String>,
+    pub marks: SharedMarks,
     /// No new work begins.
     pub rests: bool,
     /// Every tenant is read at every member, for the last time.
@@ -104,10 +111,11 @@ pub struct Tenants {
 }
 
 impl Tenants {
-    pub fn new(plan: &Plan) -> Tenants {
+    pub fn new(plan: &Plan, marks: SharedMarks) -> Tenants {
         let (mut random, world) = (stream(plan.seed, purpose::CLIENTS, 1), SharedWorld::default());
         let founders = Arc::new(Configuration::of((1..=plan.founders).map(NodeId)));
         world.lock().roster.send_replace(Roster { configuration: Arc::clone(&founders), removed: BTreeSet::new() });
+        world.lock().marks = marks;
         Tenants {
             seed: plan.seed,
             founders,
@@ -195,6 +203,7 @@ impl Subject for Tenants {
 
     fn begin(&mut self, spawner: &Spawner) {
         clients::work(&self.world, spawner, self.seed);
+        spawner.spawn(stale::watch(self.world.clone(), spawner.clone(), self.seed));
     }
 
     fn finish_work(&mut self) {

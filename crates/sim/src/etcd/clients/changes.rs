@@ -36,6 +36,8 @@ struct View {
     alone: Option<NodeId>,
     /// A member that believes it leads, although there is a leader in a newer term.
     former: Option<NodeId>,
+    /// The leader in the newest term that has one.
+    leader: Option<NodeId>,
     /// The number of the process of each running member.
     lives: BTreeMap<NodeId, u64>,
 }
@@ -74,7 +76,36 @@ fn look(client: &Client) -> View {
         term: known.iter().map(|(_, known)| known.term).max().unwrap_or(0),
         alone: known.iter().find(|(_, known)| known.leader.is_none()).map(|(member, _)| *member),
         former: known.iter().find(|(_, known)| known.is_leader && known.term < newest).map(|(member, _)| *member),
+        leader: known.iter().find(|(_, known)| known.is_leader && known.term == newest).map(|(member, _)| *member),
         lives: connections.iter().map(|(member, connection)| (*member, connection.life)).collect(),
+    }
+}
+
+/// Whenever there are two leaders, writes a key at the new one and then reads it at the deposed one. Other clients seldom do
+/// that, because their own writes are stuck at the deposed leader until it steps down.
+pub(crate) async fn run_deposed(mut client: Client, space: KeySpace) {
+    let mut last_term = 0;
+    let mut rounds = 0;
+    while client.thinks(LOOKS_EVERY).await {
+        let View { term, former: Some(former), leader: Some(leader), .. } = look(&client) else { continue };
+        // A paused leader stays deposed for seconds, and all reads wait for it.
+        rounds = if term == last_term { rounds + 1 } else { 1 };
+        last_term = term;
+        if rounds > ROUNDS {
+            continue;
+        }
+        let key = space.key(&mut client.random);
+        let value = client.value(0);
+        client.ask_only(leader);
+        client.call(Request::Write(Command::Put(put(key.clone(), value, 0)))).await;
+        if look(&client).former == Some(former) {
+            client.site.marks.lock().reach("read at deposed leader");
+        }
+        let mut reader = client.companion();
+        reader.ask_only(former);
+        client.site.spawner.clone().spawn(async move {
+            reader.call(Request::Range { range: read(one(key)), serializable: false }).await;
+        });
     }
 }
 

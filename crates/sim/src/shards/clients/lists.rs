@@ -1,10 +1,12 @@
 //! Clients whose transactions read lists and append to them. A few lists are in use at a time, until they are full.
 
 use bytes::Bytes;
-use kontiki_shards::{Span, Transaction, TxnError, TxnOptions};
+use kontiki_shards::{Operation, Request, Response, Span, Target, Transaction, TxnError, TxnOptions};
+use kontiki_txn::{Read, Reply, Timestamp, View};
 
 use super::worker::Worker;
-use crate::shards::checks::isolation::{Lists, Record};
+use crate::shards::checks::isolation::{Fate, Lists, Record};
+use crate::shards::site::Site;
 
 /// Number of lists that are in use at a time.
 pub const IN_USE: u64 = 6;
@@ -18,6 +20,11 @@ const LISTS_MAX: u64 = 9_999;
 /// The name of a list.
 pub fn key(list: u64) -> Bytes {
     format!("l{list:04}").into()
+}
+
+/// The name of a list in the form of the bounds of ranges.
+pub fn bound(list: u64) -> Bytes {
+    kontiki_txn::key::encode(&key(list)).into()
 }
 
 fn encode(elements: &[u64]) -> String {
@@ -38,7 +45,8 @@ pub async fn work(mut worker: Worker) {
         if let Some(mut transaction) = worker.begin(options).await {
             let mut record = Record::new(transaction.start());
             if writes {
-                let work = change(&mut worker, &mut transaction, options.pessimistic, &mut record).await;
+                let lists = draw_lists(&mut worker, 4);
+                let work = change(&mut worker, &mut transaction, lists, options.pessimistic, &mut record).await;
                 record.fate = worker.end(transaction, work).await;
             } else if let Err(error) = look(&mut worker, &mut transaction, &mut record).await {
                 worker.failed(record.start, &error);
@@ -49,6 +57,31 @@ pub async fn work(mut worker: Worker) {
     }
 }
 
+/// Appends to one list. Returns the timestamp of the commit, if it was acknowledged.
+pub(super) async fn append(worker: &mut Worker, list: u64) -> Option<Timestamp> {
+    let options = TxnOptions { pessimistic: false, ..worker.draw_options() };
+    let mut fate = Fate::Aborted;
+    if let Some(mut transaction) = worker.begin(options).await {
+        let mut record = Record::new(transaction.start());
+        let work = change(worker, &mut transaction, vec![list], false, &mut record).await;
+        fate = worker.end(transaction, work).await;
+        add(worker, Record { fate, ..record });
+    }
+    worker.unpin();
+    if let Fate::Committed(commit) = fate { Some(commit) } else { None }
+}
+
+/// Reads a list at one replica. Whatever the replica answers becomes part of the history.
+pub(super) async fn read_at(worker: &Worker, target: Target, list: u64, at: Timestamp) {
+    let Some(store) = target.store else { return };
+    let read = Read::Get { keys: vec![key(list)], view: View { at, ..View::default() } };
+    let response = worker.client.call_store(store, Request::Range(target, Operation::Read(read))).await;
+    let Ok(Response::Txn(Reply::Pairs(mut pairs))) = response else { return };
+    let Ok(found) = pairs.pop().map(|pair| pair.found).transpose() else { return };
+    let elements = decode(found.map(|(value, _)| value));
+    add(worker, Record { reads: Lists::from([(list, elements)]), ..Record::new(at) });
+}
+
 fn add(worker: &Worker, record: Record) {
     let mut state = worker.site.state();
     worker.say(format_args!("T{} is {record:?}", state.lists.len()));
@@ -56,6 +89,12 @@ fn add(worker: &Worker, record: Record) {
         state.first_list += 1;
     }
     state.lists.push(record);
+}
+
+/// The lists that are in use, and whose keys are in a span of bounds.
+pub fn in_use(site: &Site, span: &Span) -> Vec<u64> {
+    let first = site.state().first_list;
+    (first..first + IN_USE).filter(|list| span.contains(&bound(*list))).collect()
 }
 
 /// Some different lists that are in use, in any order.
@@ -69,10 +108,11 @@ fn draw_lists(worker: &mut Worker, most: u64) -> Vec<u64> {
 async fn change(
     worker: &mut Worker,
     transaction: &mut Transaction,
+    lists: Vec<u64>,
     locks: bool,
     record: &mut Record,
 ) -> Result<(), TxnError> {
-    for (place, list) in draw_lists(worker, 4).into_iter().enumerate() {
+    for (place, list) in lists.into_iter().enumerate() {
         let appends = place == 0 || !worker.random.one_in(3);
         let (value, reads) = if appends && locks {
             (transaction.get_for_update(key(list)).await?, &mut record.locked)

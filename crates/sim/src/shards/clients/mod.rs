@@ -7,6 +7,7 @@ pub mod indexed;
 pub mod lists;
 pub mod neighbours;
 pub mod operator;
+pub mod probe;
 pub mod raw;
 mod transactions;
 pub mod worker;

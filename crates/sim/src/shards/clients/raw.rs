@@ -88,7 +88,7 @@ async fn get(worker: &Worker, raw: &RawClient, number: u64) -> Option<u64> {
     Some(read(worker, invoke, number, value.as_ref()))
 }
 
-async fn put(worker: &Worker, raw: &RawClient, number: u64) -> u64 {
+pub(super) async fn put(worker: &Worker, raw: &RawClient, number: u64) -> u64 {
     let (invoke, new) = (now(worker), worker.site.serial());
     wrote(worker, invoke, number, new, &raw.put(key(number), value_of(new.cast_signed())).await);
     new
@@ -166,7 +166,7 @@ async fn write_and_ask_everybody(worker: &mut Worker, number: u64, known: &mut V
 
 /// Starts some tasks that use the keys of a range without a pause, so that their writes meet a split or a merge.
 pub fn crowd(worker: &mut Worker, range: &Descriptor) {
-    let keys = keys_of(worker.site.habits.space, range);
+    let keys = keys_of(worker.site.habits.space, &range.span);
     for _ in 0..CROWD {
         let Some(&number) = worker.pick(&keys) else { return };
         let other = worker.fork();
@@ -183,15 +183,16 @@ pub fn crowd(worker: &mut Worker, range: &Descriptor) {
     }
 }
 
-fn keys_of(space: Space, range: &Descriptor) -> Vec<u64> {
-    (0..KEYS).filter(|number| range.span.contains(&bound(space, *number))).collect()
+/// The raw keys in a span of bounds.
+pub fn keys_of(space: Space, span: &Span) -> Vec<u64> {
+    (0..KEYS).filter(|number| span.contains(&bound(space, *number))).collect()
 }
 
 /// Behaves like a client that has slept while ranges were split, merged and moved.
 async fn use_old_descriptor(worker: &mut Worker, known: &[Descriptor]) {
     let Some(range) = worker.pick(known) else { return };
     let space = worker.site.habits.space;
-    let keys = keys_of(space, range);
+    let keys = keys_of(space, &range.span);
     let (Some(&number), Some(&store)) = (worker.pick(&keys), worker.pick(&range.voters)) else { return };
     let any_replica = worker.random.one_in(2);
     let target = Target { range: range.id, version: range.epoch.version, store: Some(store), any_replica };
@@ -206,7 +207,7 @@ async fn use_old_descriptor(worker: &mut Worker, known: &[Descriptor]) {
     wrote(worker, invoke, number, new, &result);
 }
 
-async fn get_at(worker: &Worker, target: Target, number: u64) {
+pub(super) async fn get_at(worker: &Worker, target: Target, number: u64) {
     let Some(store) = target.store else { return };
     let (invoke, get) = (now(worker), Operation::Raw(worker.site.habits.space, Raw::Get(vec![key(number)])));
     if let Ok(Response::Pairs(pairs)) = worker.client.call_store(store, Request::Range(target, get)).await {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_shards::Client;
+use kontiki_shards::{Client, StoreId};
 use kontiki_world::Random;
 
 use crate::clock::MemberClock;
@@ -25,8 +25,13 @@ pub struct Worker {
 impl Worker {
     /// The number must be above zero, and no other client of the run may have it.
     pub fn new(site: &Arc<Site>, number: u64) -> Worker {
+        Worker::partitioned_from(site, number, None)
+    }
+
+    /// A client that cannot reach one store. So its requests do not get stuck at a leader there that has lost its quorum.
+    pub fn partitioned_from(site: &Arc<Site>, number: u64, store: Option<StoreId>) -> Worker {
         let mut random = stream(site.habits.seed, purpose::CLIENTS, number);
-        let wire = Wire::new(site.clone(), Random::new(random.next_u64()));
+        let wire = Wire::new(site.clone(), Random::new(random.next_u64()), store);
         let clock = MemberClock::new(site.spawner.clone(), Duration::ZERO);
         let client = Client::new(Arc::new(wire), Arc::new(clock));
         let client = client.with_patience(REQUEST_TIMEOUT).with_lock_ttl(site.habits.lock_ttl);
