@@ -11,8 +11,9 @@ use kontiki_raft::Index;
 
 use crate::error::Error;
 
-/// One more session ends the one that was not used for the longest time.
-pub const SESSIONS_MAX: usize = 16_384;
+/// One more session ends the one that was not used for the longest time. The unit tests have a lower limit, so that
+/// sessions also expire in their simulated clusters.
+pub const SESSIONS_MAX: usize = if cfg!(test) { 64 } else { 16_384 };
 /// Limit for the results of all sessions of a group. The oldest are dropped first, and the newest never.
 const RESULT_BYTES_MAX: usize = 32 << 20;
 
@@ -25,6 +26,16 @@ struct Session {
     serial: u64,
     checksum: u32,
     result: Option<Bytes>,
+}
+
+/// The part of a session that is the same on all members.
+#[cfg(feature = "simulator")]
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Replicated {
+    id: u64,
+    used: Index,
+    serial: u64,
+    checksum: u32,
 }
 
 /// All sessions. Each has a slot, which is the key under which a durable state machine stores it.
@@ -143,6 +154,12 @@ impl Sessions {
         self.slots.len()
     }
 
+    #[cfg(feature = "simulator")]
+    pub fn replicated(&self) -> impl Iterator<Item = Replicated> {
+        let sessions = self.slots.iter().flatten();
+        sessions.map(|&Session { id, used, serial, checksum, .. }| Replicated { id, used, serial, checksum })
+    }
+
     /// The slots that have changed since the last call, with their bytes.
     pub fn take_changes(&mut self) -> impl Iterator<Item = (usize, Vec<u8>)> {
         std::mem::take(&mut self.changed).into_iter().map(|slot| (slot, self.encode_slot(slot)))
@@ -228,6 +245,37 @@ mod tests {
         sessions.close(id);
         assert_eq!(sessions.admit(Index(6), id, 6, b"pay"), Admission::Refused(Error::SessionExpired));
         assert_ne!(sessions.open(Index(7), 7), id, "an opening that is repeated does not bring it back");
+    }
+
+    /// A durable state machine stores only the reported changes. So these must reproduce the sessions after every operation.
+    #[test]
+    fn the_reported_changes_reproduce_the_sessions() {
+        for seed in 0..10 {
+            let mut random = kontiki_world::Random::new(seed);
+            let mut sessions = Sessions::default();
+            let mut stored: BTreeMap<usize, Vec<u8>> = BTreeMap::new();
+            let mut ids: Vec<u64> = Vec::new();
+            for index in (1..=400).map(Index) {
+                let id = ids.get(random.below(ids.len() as u64) as usize).copied().unwrap_or(0);
+                match random.below(8) {
+                    0..4 => ids.push(sessions.open(index, seed)),
+                    4 => sessions.close(id),
+                    _ if sessions.admit(index, id, random.below(4), b"pay") == Admission::New => {
+                        sessions.keep(id, &index.0.to_le_bytes());
+                    }
+                    _ => {}
+                }
+                stored.extend(sessions.take_changes());
+                let mut restarted = Sessions::default();
+                stored.values().for_each(|slot| restarted.push_slot(slot).unwrap());
+                assert_eq!(restarted.slots, sessions.slots, "seed {seed}, entry {index}");
+                if random.one_in(20) {
+                    drop(restarted.take_changes());
+                    sessions = restarted;
+                }
+            }
+            assert_eq!(sessions.slots(), SESSIONS_MAX, "seed {seed}: no session has expired");
+        }
     }
 
     #[test]

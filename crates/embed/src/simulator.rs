@@ -12,7 +12,7 @@ use kontiki_engine::Engine;
 use kontiki_raft::{GroupId, NodeId};
 use kontiki_sim::{
     Action, Birth, Checker, Cluster, DiskFault, End, Observation, Plan as Faults, Process, Profile, Scope, Spawner,
-    StartFailure, Subject, Violation, checkers,
+    StartFailure, StrikeKind, Subject, Violation, checkers,
 };
 use kontiki_world::Random;
 
@@ -117,7 +117,7 @@ impl<M: BatchMachine> Simulation<M> {
     /// # Errors
     /// If a property does not hold.
     pub fn run(&self, seed: u64) -> Result<(), SimulationFailure> {
-        let faults = Faults::draw(seed, Profile::Default);
+        let faults = Faults::draw(seed, Profile::Default).with_storage_faults();
         let script = faults.script.to_string();
         let failure = |violation: Violation| SimulationFailure { seed, what: violation.to_string(), faults: script };
         self.run_with(faults).map(|_| ()).map_err(failure)
@@ -134,13 +134,23 @@ impl<M: BatchMachine> Simulation<M> {
     }
 
     fn start(&self, faults: Faults) -> Result<Cluster<Members<M>>, Violation> {
-        let loses_data = faults.script.lines.iter().any(|line| {
-            use DiskFault::{Strike, SyncFails, SyncsFail};
-            matches!(line.action, Action::Rot(..) | Action::Disk(_, Strike(_) | SyncFails(_) | SyncsFail(_)))
-        });
+        let loses_data = faults.script.lines.iter().any(|line| can_lose_synced_data(&line.action));
         let members = Members { stalls: true, loses_data, ..self.members(faults.seed) };
         let checkers = checkers::all().into_iter().map(|checker| Box::new(FirstGroup(checker)) as Box<dyn Checker>);
-        Cluster::new(faults, members, checkers.collect())
+        let mut cluster = Cluster::new(faults, members, checkers.collect())?;
+        cluster.enable_follow_ups();
+        Ok(cluster)
+    }
+}
+
+/// True if data may be missing after this fault although a sync has reported success.
+fn can_lose_synced_data(action: &Action) -> bool {
+    match action {
+        Action::Disk(_, DiskFault::Strike(strike)) => {
+            !matches!(strike.kind, StrikeKind::WriteError | StrikeKind::SyncError)
+        }
+        Action::Rot(..) | Action::Disk(_, DiskFault::SyncFails(_) | DiskFault::SyncsFail(_)) => true,
+        _ => false,
     }
 }
 
@@ -264,7 +274,8 @@ impl<M: BatchMachine> fmt::Debug for Client<M> {
 }
 
 impl<M: BatchMachine> Client<M> {
-    /// Waits for a short time, and returns a handle on one of the running members. `None` when the test ends.
+    /// Waits for a short time, and returns a handle on one of the running members. A member that may have a stale state,
+    /// such as a deposed leader, is chosen more often than the others. `None` when the test ends.
     pub async fn next(&mut self) -> Option<Group<M>> {
         loop {
             let pause = self.random.below(PAUSE_MAX.as_micros() as u64) + 1;
@@ -273,9 +284,16 @@ impl<M: BatchMachine> Client<M> {
                 return None;
             }
             let contexts = lock(&self.town.contexts);
-            let place = self.random.below(contexts.len() as u64) as usize;
-            if let Some(context) = contexts.values().nth(place) {
-                return Some(Group::new(Arc::clone(context), GROUP));
+            let mut groups: Vec<Group<M>> =
+                contexts.values().map(|context| Group::new(Arc::clone(context), GROUP)).collect();
+            let stale = stale_members(&groups);
+            let place = if !stale.is_empty() && self.random.one_in(3) {
+                stale[self.random.below(stale.len() as u64) as usize]
+            } else {
+                self.random.below(groups.len() as u64) as usize
+            };
+            if place < groups.len() {
+                return Some(groups.swap_remove(place));
             }
         }
     }
@@ -284,6 +302,16 @@ impl<M: BatchMachine> Client<M> {
     pub fn random(&mut self, bound: u64) -> u64 {
         self.random.below(bound)
     }
+}
+
+/// The positions of the members that lead in an old term, or are being repaired.
+fn stale_members<M: BatchMachine>(groups: &[Group<M>]) -> Vec<usize> {
+    let statuses: Vec<_> = groups.iter().map(|group| group.status().ok()).collect();
+    let newest_term = statuses.iter().flatten().map(|status| status.term).max();
+    let is_stale = |place: &usize| {
+        statuses[*place].is_some_and(|status| status.repairing || status.leads && Some(status.term) < newest_term)
+    };
+    (0..groups.len()).filter(is_stale).collect()
 }
 
 /// A member that has just been started.
@@ -352,6 +380,10 @@ impl<M: BatchMachine> Subject for Members<M> {
         lock(&self.town.contexts).get(&member)?.failure.borrow().clone()
     }
 
+    fn handles_full_disk(&self) -> bool {
+        true
+    }
+
     fn ended(&mut self, member: NodeId, end: &End) {
         if let End::Itself(reason) = end {
             *lock(&self.town.last_end) = format!("{member} has stopped: {reason}");
@@ -405,8 +437,16 @@ impl<M: BatchMachine> Subject for Members<M> {
     fn check(&mut self, at: Duration, engines: &mut [(NodeId, &mut Engine<Adapter<M>>)]) -> Result<(), Violation> {
         let adapters = engines.iter().filter_map(|(_, engine)| engine.machine(GROUP));
         let lanes: Vec<_> = adapters.map(|adapter| lock(&adapter.replica().lane)).collect();
-        let machines: Vec<&M> =
-            lanes.iter().map(|lane| &lane.state().expect("the members have settled").machine).collect();
-        (self.check)(&machines).map_err(|what| Violation { property: "What the test expects at the end", at, what })
+        let states: Vec<_> = lanes.iter().map(|lane| lane.state().expect("the members have settled")).collect();
+        let machines: Vec<&M> = states.iter().map(|state| &state.machine).collect();
+        (self.check)(&machines).map_err(|what| Violation { property: "What the test expects at the end", at, what })?;
+        let sessions: Vec<_> = states.iter().map(|state| state.replicated_sessions()).collect();
+        for pair in sessions.windows(2) {
+            if let Some(session) = pair[0].symmetric_difference(&pair[1]).next() {
+                let what = format!("only some members have {session:?}");
+                return Err(Violation { property: "All members have the same sessions", at, what });
+            }
+        }
+        Ok(())
     }
 }

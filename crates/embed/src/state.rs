@@ -63,6 +63,12 @@ impl<M: BatchMachine> State<M> {
         self.books.as_ref()?.mark.as_ref()
     }
 
+    /// What all members must agree on about the sessions.
+    #[cfg(feature = "simulator")]
+    pub fn replicated_sessions(&self) -> std::collections::BTreeSet<crate::sessions::Replicated> {
+        self.books.iter().flat_map(|books| books.sessions.replicated()).collect()
+    }
+
     pub fn children(&self) -> &[GroupId] {
         self.books.as_ref().map_or(&[], |books| &books.children)
     }
