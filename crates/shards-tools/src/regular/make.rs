@@ -64,7 +64,7 @@ pub async fn make(shelf: &Shelf, client: &Client, plan: &Plan) -> Result<Summary
 ///
 /// A scheduled backup builds only on its own kind, because `--keep` may remove the others at any moment. After a full one of a command it
 /// is full too, because people make those when a shared file is damaged.
-fn base(shelf: &Shelf, is_scheduled: bool, is_full: bool) -> Result<(Timestamp, Manifest), String> {
+pub(super) fn base(shelf: &Shelf, is_scheduled: bool, is_full: bool) -> Result<(Timestamp, Manifest), String> {
     let backups = shelf.backups()?;
     shelf.check_key(&backups, is_scheduled)?;
     let counts = |backup: &Backup| backup.is_scheduled || !is_scheduled || backup.base == Timestamp::ZERO;

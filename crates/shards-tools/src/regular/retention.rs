@@ -60,3 +60,6 @@ impl Retention {
         Ok(gone.len() as u64)
     }
 }
+
+#[cfg(test)]
+mod tests;
