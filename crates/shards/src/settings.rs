@@ -5,6 +5,9 @@ use std::time::Duration;
 use kontiki_engine::Settings as EngineSettings;
 use kontiki_raft::Settings as RaftSettings;
 
+/// A store counts as up if it has missed fewer reports than this.
+const MISSED_REPORTS: u32 = 4;
+
 /// The settings of a store. They should be the same in a whole cluster, except for the quota and the memory.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
@@ -33,6 +36,12 @@ pub struct Settings {
 impl Settings {
     pub(crate) fn election_timeout(&self) -> Duration {
         self.engine.tick * self.engine.raft.election_timeout_ticks
+    }
+
+    /// A store that has been silent for this long counts as down. However frequent the reports are, a pause that Raft
+    /// tolerates is not an outage.
+    pub(crate) fn silence_max(&self) -> Duration {
+        (self.report_interval * MISSED_REPORTS).max(self.election_timeout())
     }
 
     /// The settings with which the engine runs.
@@ -66,5 +75,18 @@ impl Default for Settings {
             request_timeout: Duration::from_secs(10),
             engine: EngineSettings { tick: Duration::from_millis(20), raft, ..EngineSettings::default() },
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn frequent_reports_do_not_turn_a_short_pause_into_an_outage() {
+        let usual = Settings::default();
+        assert_eq!(usual.silence_max(), Duration::from_secs(4));
+        let frequent = Settings { report_interval: Duration::from_millis(50), ..usual };
+        assert_eq!(frequent.silence_max(), frequent.election_timeout());
     }
 }

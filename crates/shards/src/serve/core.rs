@@ -24,8 +24,6 @@ use crate::storage::RangeRows;
 
 /// With more requests than this, it is faster if the engine handles them together on its own thread.
 const FEW_REQUESTS: u64 = 2;
-/// A store counts as up if it has missed fewer reports than this.
-const MISSED_REPORTS: u32 = 4;
 
 /// A store as its requests and its tasks see it.
 pub struct Core {
@@ -225,7 +223,7 @@ impl Core {
 
     /// A store that has been silent for this long counts as down.
     pub fn silence_max(&self) -> Duration {
-        self.settings.report_interval * MISSED_REPORTS
+        self.settings.silence_max()
     }
 
     pub fn is_up(&self, store: StoreId) -> bool {
