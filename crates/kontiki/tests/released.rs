@@ -13,7 +13,10 @@ use flate2::read::GzDecoder;
 use kontiki_api::rpc::RangeRequest;
 use serde_json::Value;
 
-use crate::support::{Cluster, RELEASED_PORTS, run, wait_for};
+use crate::support::{Cluster, run, wait_for};
+
+/// The ports that are written into the data of the released versions.
+const RELEASED_PORTS: [u16; 6] = [25_100, 25_101, 25_102, 25_103, 25_104, 25_105];
 
 /// A line of `releases.txt`.
 pub struct Release {

@@ -29,7 +29,6 @@ const POLL: Duration = Duration::from_millis(20);
 
 #[path = "../../../transport/tests/common/ports.rs"]
 mod ports;
-pub use ports::RELEASED_PORTS;
 
 /// A key that `age-keygen` has made for these tests.
 pub const AGE_KEY: &str = "AGE-SECRET-KEY-168KRGY4C5FMSHCGU50RS5D63PCJ2LLPL8NF889XNWLE6KQHYNN0S9MMWAL\n";

@@ -4,9 +4,6 @@
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// The ports that are written into the data of the released versions.
-pub const RELEASED_PORTS: [u16; 6] = [25_100, 25_101, 25_102, 25_103, 25_104, 25_105];
-
 /// A listener on a [`fresh_port`].
 #[allow(dead_code, reason = "the tests that start processes need only the port")]
 pub fn fresh_listener() -> TcpListener {
@@ -17,18 +14,18 @@ pub fn fresh_listener() -> TcpListener {
     }
 }
 
-/// A free port that this process has not had before. The port is below the range that systems use for outgoing
-/// connections and for port 0, so it stays free while nobody listens on it.
+/// A free port that this process has not had before. It stays free while nobody listens on it, because all other users take
+/// ports from 20,000 upwards: outgoing connections, port 0, `kontiki demo`, `kontiki bench`, and the data of the releases.
 pub fn fresh_port() -> u16 {
     const FIRST: u32 = 10_000;
-    const COUNT: u32 = 20_000;
+    const COUNT: u32 = 10_000;
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let start = std::process::id().wrapping_mul(97); // test programs that run at the same time begin at different ports
     loop {
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         assert!(number < COUNT, "no ports are left");
         let port = u16::try_from(FIRST + start.wrapping_add(number) % COUNT).unwrap();
-        if !RELEASED_PORTS.contains(&port) && is_free(port) {
+        if is_free(port) {
             return port;
         }
     }
