@@ -8,6 +8,7 @@ use crate::batch::BatchMachine;
 use crate::entry::Request;
 use crate::error::Error;
 use crate::group::Group;
+use crate::sessions::TOKEN_DISTANCE;
 
 /// Identifies a session on all members of its group. It is below 2^53, so it can be a number in JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -73,6 +74,7 @@ impl<M: BatchMachine> Group<M> {
     /// # Errors
     /// [`Error::Unavailable`] if there is no result in time. Try again then.
     pub async fn open_session(&self) -> Result<Session<M>, Error> {
+        self.context.common.proposals.skip_tokens(TOKEN_DISTANCE);
         match self.repeat(Request::OpenSession).await {
             Ok(mut id) => Ok(Session { group: self.clone(), id: SessionId(id.get_u64_le()), serial: 0 }),
             Err(Error::Unknown) => Err(Error::Unavailable), // a session that nobody knows does no harm

@@ -108,6 +108,12 @@ impl<T> Waiting<T> {
         callers.next_token.wrapping_sub(1)
     }
 
+    /// Leaves out this many tokens.
+    pub fn skip_tokens(&self, count: u64) {
+        let mut callers = lock(&self.0);
+        callers.next_token = callers.next_token.wrapping_add(count);
+    }
+
     /// True if a caller waits that has come before the one with this token.
     pub fn has_any_before(&self, token: u64) -> bool {
         lock(&self.0).by_token.keys().any(|other| token.wrapping_sub(*other).cast_signed() > 0)

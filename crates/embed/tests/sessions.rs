@@ -55,3 +55,17 @@ async fn the_first_result_is_kept_in_the_log_and_in_checkpoints() {
     assert_eq!(group.propose_once(id, 3, FIVE).await, Err(Error::SessionExpired));
     assert_eq!(sum(&group).await, Ok(10));
 }
+
+#[tokio::test]
+async fn a_new_session_never_gets_the_id_of_one_that_has_ended() {
+    let dir = tempfile::tempdir().unwrap();
+    let builder = Node::builder(NodeId(1)).data_dir(dir.path()).settings(quick());
+    let node = builder.start(|_| Sum::default()).await.unwrap();
+    let group = node.group(GROUP);
+    let mut ended = std::collections::BTreeSet::new();
+    for _ in 0..64 {
+        let id = group.open_session().await.unwrap().id();
+        group.close_session(id).await.unwrap();
+        assert!(ended.insert(id), "{id:?} was issued again");
+    }
+}

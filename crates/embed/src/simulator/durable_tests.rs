@@ -273,9 +273,7 @@ fn run<const DURABLE: bool>(seed: u64, profile: Profile, flaw: Flaw) -> Result<R
         simulation = simulation.client(move |client| pay(client, Arc::clone(&receipts)));
     }
     // A flawed state machine is to be found by its coins alone.
-    // Open bug: with these clients, the seeds 3 and 10 of the profile `Membership` execute a command in a session that has ended.
-    // `Sessions::open` can probably issue the ID of an ended session again. Remove this exception when that is fixed.
-    if flaw == Flaw::None && profile != Profile::Membership {
+    if flaw == Flaw::None {
         let [of_opener, of_user, of_auditor] = [(); 3].map(|()| Arc::clone(&receipts));
         simulation = simulation
             .client(move |client| open_and_close(client, Arc::clone(&of_opener), seed % 2 == 1))
