@@ -96,6 +96,9 @@ impl States {
     pub fn list(&self) -> Result<BTreeMap<GroupId, Stored>, StartError> {
         let mut found = BTreeMap::<GroupId, Stored>::new();
         self.disk.create_dir_all(&self.dir).map_err(io("create", self.dir.display()))?;
+        // A process that was killed may not have synced its last rename, and the log is about to be compacted up to what is found.
+        let sync = |dir: &Path| self.disk.sync_dir(dir).map_err(io("sync", dir.display()));
+        sync(&self.dir)?;
         for bucket in 0..BUCKETS {
             let images = self.read_or_give_up(&self.bundle_path(GroupId(bucket)))?;
             for (group, image) in images.into_iter().filter(|(group, _)| group.0 % BUCKETS == bucket) {
@@ -106,6 +109,7 @@ impl States {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 listed => listed.map_err(io("list", dir.display()))?,
             };
+            sync(&dir)?;
             for group in names.iter().filter_map(|name| u64::from_str_radix(name, 16).ok()) {
                 found.entry(GroupId(group)).or_default().has_file = true;
             }

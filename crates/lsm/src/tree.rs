@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
-use kontiki_world::data_dir::{give_name, read_file, write_file};
+use kontiki_world::data_dir::{directory_of, give_name, read_file, write_file};
 use kontiki_world::{Disk, OpenMode};
 
 use crate::bug::{self, planted};
@@ -83,6 +83,10 @@ impl Tree {
     /// If the manifest cannot be used. A file of tables that is missing counts as [damage](Version::damage).
     pub fn open(disk: Arc<dyn Disk>, options: Options) -> Result<Tree, Error> {
         let path = &options.manifest;
+        // A process that was killed may not have synced its last rename. A power failure must not bring the former manifest
+        // back after its tables have been removed as orphans.
+        let directory = directory_of(path);
+        disk.sync_dir(directory).map_err(failed("sync", directory))?;
         let manifest = Manifest::decode(&read_file(&*disk, path, u64::MAX).map_err(failed("read", path))?, path)?;
         Tree::with(disk, options, manifest)
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kontiki_lsm::{Effort, Error, Options, Span, Tree, Version};
-use kontiki_world::{Disk, Random, SimDisk};
+use kontiki_world::{Damage, Disk, Fault, FaultyDisk, Operation, Random, SimDisk};
 
 type Model = BTreeMap<Bytes, Bytes>;
 type Changes = BTreeMap<Bytes, Option<Bytes>>;
@@ -16,11 +16,14 @@ const MANIFEST: &str = "/tree/manifest";
 const TABLES: &str = "/tree/tables";
 
 /// Keys of the groups below 1 are mirrored.
+fn options(disk: &SimDisk, partition_bytes: u64) -> Options {
+    let (manifest, tables, mirrored_before) = (MANIFEST.into(), TABLES.into(), Bytes::from_static(&[1]));
+    Options { manifest, tables, partition_bytes, cache_bytes: 16 << 10, mirrored_before, salt: disk.syncs() }
+}
+
 fn open_with(disk: &SimDisk, partition_bytes: u64) -> Tree {
     disk.create_dir_all(Path::new("/tree")).unwrap();
-    let (manifest, tables, mirrored_before) = (MANIFEST.into(), TABLES.into(), Bytes::from_static(&[1]));
-    let options =
-        Options { manifest, tables, partition_bytes, cache_bytes: 16 << 10, mirrored_before, salt: disk.syncs() };
+    let options = options(disk, partition_bytes);
     let open = if disk.exists(Path::new(MANIFEST)).unwrap() { Tree::open } else { Tree::create };
     open(Arc::new(disk.clone()), options).unwrap()
 }
@@ -175,6 +178,62 @@ fn a_power_failure_at_any_point_leaves_the_step_done_or_undone() {
             }
         }
     }
+}
+
+/// What happens after a step has met a fault.
+#[derive(Clone, Copy, Debug)]
+enum SecondEvent {
+    PowerCut,
+    Restart,
+    RestartAndPowerCut,
+}
+
+/// Checks that the tree on the disk is intact after the second event. It must have the step if that was reported as done, or if
+/// a restarted process has seen it.
+fn check_after(event: SecondEvent, disk: &SimDisk, before: &Expected, after: &Expected, is_done: bool) {
+    let mut must_have_step = is_done;
+    if let SecondEvent::RestartAndPowerCut = event {
+        let mut tree = open(disk);
+        tree.remove_orphans();
+        must_have_step |= *tree.note() == after.note;
+    }
+    if let SecondEvent::PowerCut | SecondEvent::RestartAndPowerCut = event {
+        disk.crash();
+    }
+    let tree = open(disk);
+    let has_step = *tree.note() == after.note;
+    assert!(has_step || !must_have_step, "{event:?}: the step is lost");
+    assert_eq!(tree.version().damage(), [], "{event:?}");
+    if has_step { after } else { before }.check_all(tree.version());
+}
+
+#[test]
+fn an_error_in_any_operation_followed_by_a_restart_or_a_power_cut_loses_nothing() {
+    use Operation::{Open, Read, Remove, Rename, Resize, Sync, SyncDir, Write};
+    let mut faults = 0;
+    for seed in 0..12 {
+        let (original, before) = grown(seed, 10 + seed);
+        for operation in [Open, Read, Write, Sync, Resize, Rename, Remove, SyncDir] {
+            for event in [SecondEvent::PowerCut, SecondEvent::Restart, SecondEvent::RestartAndPowerCut] {
+                // A step reads hundreds of blocks, and all of them in the same way.
+                for successes in 0..6 {
+                    let disk = original.copy(faults).unwrap();
+                    let faulty = FaultyDisk::new(Arc::new(disk.clone()), seed);
+                    let mut tree = Tree::open(Arc::new(faulty.clone()), options(&disk, 4 << 10)).unwrap();
+                    let name = "*".to_owned();
+                    faulty.inject(Fault { operation, name, after: successes, times: 1, damage: Damage::Error });
+                    let mut after = before.clone();
+                    let is_done = after.step(&mut tree, &mut Random::new(!seed)).is_ok();
+                    if faulty.take_hit().is_none() {
+                        break;
+                    }
+                    faults += 1;
+                    check_after(event, &disk, &before, &after, is_done);
+                }
+            }
+        }
+    }
+    assert!(faults > 200, "{faults}");
 }
 
 #[test]

@@ -93,6 +93,9 @@ impl Sealed {
     /// Opens a file, or creates one if nothing was ever stored in it. `salt` distinguishes a new file from others.
     pub fn open(raw: impl StorageBackend, salt: u64, buffering: Buffering) -> Result<Sealed, OpenError> {
         let raw: Box<dyn StorageBackend> = Box::new(raw);
+        // A process that was killed may have left a length, a header or blocks in the page cache only. The next header
+        // refers to them and replaces the last durable one, so they must be durable first.
+        raw.sync_data()?;
         let len = raw.len()?;
         let copies = [read_copy(&*raw, len, 0), read_copy(&*raw, len, 1)];
         if let Some(found) =

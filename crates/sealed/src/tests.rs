@@ -16,6 +16,10 @@ struct Disk {
     room: Option<u64>,
     writes: Arc<AtomicU64>,
     broken: Arc<AtomicBool>,
+    /// The length at the last sync.
+    synced_len: Arc<AtomicU64>,
+    /// The durable length when the last write was made.
+    synced_len_at_write: Arc<AtomicU64>,
 }
 
 impl Disk {
@@ -61,11 +65,13 @@ impl StorageBackend for Disk {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        self.synced_len.store(self.len()?, Ordering::SeqCst);
         self.bytes()?.sync_data()
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         self.writes.fetch_add(1, Ordering::Relaxed);
+        self.synced_len_at_write.store(self.synced_len.load(Ordering::SeqCst), Ordering::SeqCst);
         self.bytes()?.write(offset, data)
     }
 }
@@ -156,6 +162,22 @@ fn a_file_that_stopped_growing_half_way_can_be_used() {
         sealed.read(last, &mut out).unwrap();
         assert_eq!(out, [7; BLOCK]);
     }
+}
+
+#[test]
+fn a_header_never_relies_on_a_length_that_a_killed_process_has_not_synced() {
+    let disk = Disk::default();
+    used(disk.clone(), 5).set_len(9 * BLOCK_LEN).unwrap();
+
+    let restarted = open(disk.clone(), 3).unwrap();
+    restarted.write(BLOCK_LEN, &[2; BLOCK]).unwrap();
+    restarted.write(0, b"redb again").unwrap();
+    restarted.sync_data().unwrap();
+
+    // The power fails during that sync. The header has reached the disk, but nothing else that was pending has.
+    let after_power_cut = disk.after_crash();
+    after_power_cut.set_len(disk.synced_len_at_write.load(Ordering::SeqCst)).unwrap();
+    assert_eq!(open(after_power_cut, 3).unwrap().content(), b"redb again");
 }
 
 /// A disk that cannot read some blocks of the underlying file.

@@ -230,6 +230,25 @@ fn a_state_moves_between_the_bundle_and_its_own_file() {
 }
 
 #[test]
+fn a_checkpoint_that_a_restart_has_found_survives_a_power_cut() {
+    use kontiki_world::{Damage, Fault, FaultyDisk, Operation};
+    for (seed, command) in (0..16).zip(["small".to_owned(), large()].iter().cycle()) {
+        // As if the process was killed between a rename and the sync of its directory.
+        let disk = SimDisk::new(seed);
+        let unsynced = FaultyDisk::new(Arc::new(disk.clone()), seed);
+        let name = "*".to_owned();
+        unsynced.inject(Fault { operation: Operation::SyncDir, name, after: 0, times: u64::MAX, damage: Damage::Lose });
+        let mut adapter = open_group(&common_on(Arc::new(unsynced)), GROUP);
+        apply(&mut adapter, 1, &[command]);
+        checkpoint(&mut adapter, 1);
+
+        assert_eq!(open(&disk).checkpointed().position, at(1));
+        disk.crash();
+        assert_eq!(open(&disk).checkpointed().position, at(1), "seed {seed}");
+    }
+}
+
+#[test]
 fn a_full_disk_postpones_a_checkpoint_and_refuses_commands_meanwhile() {
     for command in ["small".to_owned(), large()] {
         let (inner, second) = (SimDisk::new(1), Duration::from_secs(1));

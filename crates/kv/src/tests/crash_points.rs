@@ -259,7 +259,7 @@ fn interrupted_opening(found: &[u8], salt: u64) -> BTreeSet<Vec<u8>> {
     drop(Kv::open(recorder.clone(), Options { salt, ..Options::default() }).unwrap());
     let requests = recorder.requests.lock().unwrap().clone();
     let (mut durable, mut left) = (found.to_vec(), BTreeSet::new());
-    if requests.first() != Some(&Request::SetLen(0)) {
+    if !requests.starts_with(&[Request::Sync, Request::SetLen(0)]) {
         return left;
     }
     for epoch in requests.split_inclusive(|request| matches!(request, Request::Sync)) {
