@@ -6,7 +6,8 @@
 check_seeds() {
     local simulator=$target/debug/kontiki
     cargo test --locked --quiet --package kontiki --no-run
-    "$simulator" sim --seeds 0..40
+    "$simulator" sim --seeds 0..20
+    "$simulator" sim --seeds 20..40 --profile follow-ups
     "$simulator" sim --seeds 160..172 --profile shards
     "$simulator" sim --seeds 100..106 --profile tenants
     "$simulator" sim --seeds 0..4 --profile groups
@@ -38,7 +39,8 @@ check_simulation_etcd() {
     done
     simulate --seeds 0..2 --profile storm # each takes as long as ten of the others
     simulate --seeds 0..200 --profile operator
-    simulate --seeds 100..140 --profile tenants
+    simulate --seeds 0..100 --profile follow-ups --require-marks
+    simulate --seeds 100..140 --profile tenants --require-marks
 }
 
 check_simulation_groups() {

@@ -29,7 +29,7 @@ pub struct SimDisk {
 #[derive(Debug)]
 struct State {
     random: Random,
-    /// Number of crashes. Files that were opened before the last crash return errors.
+    /// Grows with each crash and each end of a process. Files that were opened in an earlier generation return errors.
     generation: u64,
     directories: BTreeMap<PathBuf, Directory>,
     inodes_made: u64,
@@ -133,6 +133,12 @@ impl SimDisk {
             directory.seen.clone_from(&names);
             directory.durable = names;
         }
+    }
+
+    /// Simulates the end of a process: files that were opened before return errors from now on. Nothing is lost, and nothing
+    /// becomes durable.
+    pub fn close_files(&self) {
+        lock(&self.state).generation += 1;
     }
 
     /// While true, every sync fails, and the data that it should have made durable is lost at the next crash. A later
@@ -358,11 +364,13 @@ struct SimFile {
 }
 
 impl SimFile {
-    /// Locks the disk and then the file. Returns an error if the file was opened before the last crash.
+    /// Locks the disk and then the file. Returns an error if the file was opened in an earlier generation.
     fn enter(&self) -> io::Result<(MutexGuard<'_, State>, MutexGuard<'_, Body>)> {
         let state = lock(&self.disk.state);
         if state.generation != self.generation {
-            return Err(io::Error::other("this file was opened before the simulated disk crashed"));
+            return Err(io::Error::other(
+                "this file was opened before the simulated disk crashed or its process ended",
+            ));
         }
         Ok((state, lock(&self.inode.body)))
     }

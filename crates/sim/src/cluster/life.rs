@@ -24,6 +24,8 @@ impl<S: Subject> Cluster<S> {
         if self.members[place].process.is_some() || self.subject.stays_down(self.members[place].id) {
             return Ok(());
         }
+        // A simulated client may still hold a reader of the former process, whose database writes to its file when it is dropped.
+        self.members[place].disk.close_files();
         let birth = self.birth(place);
         let (id, life, scope) = (birth.member, birth.life, birth.scope);
         // A member of the etcd store that opens its state on a full disk waits on a thread for space. In the simulator

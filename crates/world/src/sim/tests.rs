@@ -36,6 +36,16 @@ fn what_was_synced_survives_every_crash() {
 }
 
 #[test]
+fn a_process_that_has_ended_cannot_write_but_its_writes_stay() {
+    let (disk, dir) = disk(1);
+    let file = disk.open(&dir.join("a"), OpenMode::New).unwrap();
+    file.write_all_at(b"early", 0).unwrap();
+    disk.close_files();
+    file.write_all_at(b"late", 0).unwrap_err();
+    assert_eq!(read(&disk, &dir.join("a")), b"early");
+}
+
+#[test]
 fn unsynced_writes_survive_wholly_partly_or_not() {
     let mut fates = BTreeSet::new();
     for seed in 0..100 {
