@@ -80,6 +80,12 @@ impl Segment {
         self.bytes_left().min(rows)
     }
 
+    /// Limits the end of a read to the end of the file, if that is truncated. Its last batch may claim up to 4 GiB.
+    pub(crate) fn readable_end(&self, end: u64) -> u64 {
+        let truncated = self.files.log.as_ref().filter(|_| self.short);
+        truncated.and_then(|file| file.len().ok()).map_or(end, |len| len.min(end))
+    }
+
     /// True if both files are complete.
     pub(crate) fn is_readable(&self) -> bool {
         self.files.log.is_some() && self.files.ledger.is_some() && !self.short

@@ -96,14 +96,14 @@ impl Log {
         }
         let (segment, places) = self.span(log, from, wanted);
         let start = u64::from(places[0].1.offset);
-        let end = places.last().map_or(start, |(_, place)| place.end());
-        let mut buffer = vec![0; (end - start) as usize];
+        let end = segment.readable_end(places.last().map_or(start, |(_, place)| place.end()));
+        let mut buffer = vec![0; end.saturating_sub(start) as usize];
         let file = segment.files.log.as_ref().expect("what a lost file held is in a gap");
         let unreadable = read_lenient(file.as_ref(), &segment.path, &mut buffer, start);
         let buffer = Bytes::from(buffer);
         for (extent, place) in places {
             let at = (u64::from(place.offset) - start) as usize;
-            let batch = buffer.slice(at..at + place.length as usize);
+            let batch = buffer.slice(buffer.len().min(at)..buffer.len().min(at + place.length as usize));
             let pieces =
                 Pieces { segment, place, extent, group, unreadable: &unreadable, start: 0, read_bytes: buffer.len() };
             let records = pieces.records(&batch)?;
@@ -131,10 +131,11 @@ impl Log {
         let bodies = owners(records, group);
         let start = bodies.iter().map(|(_, body)| body.range.start).min().unwrap_or(0);
         let end = bodies.iter().map(|(_, body)| body.range.end).max().unwrap_or(0);
+        let offset = u64::from(place.offset);
+        let end = start.max(segment.readable_end(offset + end as u64).saturating_sub(offset) as usize);
         let mut buffer = vec![0; end - start];
         let file = segment.files.log.as_ref().expect("what a lost file held is in a gap");
-        let unreadable =
-            read_lenient(file.as_ref(), &segment.path, &mut buffer, u64::from(place.offset) + start as u64);
+        let unreadable = read_lenient(file.as_ref(), &segment.path, &mut buffer, offset + start as u64);
         let pieces = Pieces { segment, place, extent, group, unreadable: &unreadable, start, read_bytes: end - start };
         self.take_from(log, &pieces, &buffer.into(), records, wanted)?;
         Ok(end - start)

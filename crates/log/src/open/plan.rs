@@ -70,7 +70,9 @@ impl Plan {
         };
         let unlisted = walked.unlisted.take().filter(|_| !planted(bug::LOG_END_NOT_WRITTEN_AGAIN));
         let unlisted = unlisted.map(|Range { start, end }| {
-            let mut whole = log[start as usize..end as usize].to_vec();
+            // A truncated file may lack the padding of its last batch, which no checksum covers.
+            let end = log.len().min(end as usize);
+            let mut whole = log[start as usize..end].to_vec();
             if planted(bug::LOG_END_READ_FOR_WRITING) {
                 found.log.file.iter().for_each(|file| drop(file.read_exact_at(&mut whole, start)));
             }

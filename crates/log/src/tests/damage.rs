@@ -315,3 +315,34 @@ fn a_short_file_without_its_header_is_left() {
     let (log, groups) = open(&disk, small()).unwrap();
     assert_eq!((groups[&G1].last, log.gaps(G1)), (Index(21), &[][..]));
 }
+
+#[test]
+fn a_file_that_ends_in_the_padding_of_its_last_batch_loses_nothing() {
+    let (disk, mut log) = fresh(small());
+    log.save(append(G1, entries(1, 1, 1, 1)));
+    flush(&mut log);
+    let place = log.place(G1, Index(1)).unwrap();
+    drop(log);
+    // Without a row in the ledger, recovery writes the batch again.
+    file(&disk, &ledger_path(1)).write_all_at(&[0; 256], 64).unwrap();
+    file(&disk, &segment_path(1)).set_len(place.offset + place.bytes - 1).unwrap();
+    let (log, _) = open(&disk, small()).unwrap();
+    assert!(matches!(log.findings(), [Finding::Short { .. }]), "{:?}", log.findings());
+    assert_eq!(all(&log, G1), entries(1, 1, 1, 1));
+}
+
+#[test]
+fn a_read_from_a_truncated_file_allocates_only_what_the_file_has() {
+    let (disk, mut log) = fresh(small());
+    // Each term has its own record, and a directory with this many records is kept in memory once it has been read.
+    let intact: Vec<Entry> = (1..=70).map(|index| entry(index, index, "intact")).collect();
+    log.save(append(G1, [&intact[..], &entries(71, 71, 71, 4 << 20)].concat()));
+    flush(&mut log);
+    drop(log);
+    file(&disk, &segment_path(1)).set_len(8000).unwrap();
+    let (log, _) = open(&disk, small()).unwrap();
+    for _ in 0..2 {
+        let memory = allocation_counter::measure(|| assert_eq!(all(&log, G1), intact));
+        assert!(memory.bytes_max < 1 << 20, "{memory:?}");
+    }
+}
