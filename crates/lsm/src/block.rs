@@ -11,6 +11,12 @@ const LZ4: u8 = 1;
 pub const TRAILER_BYTES: usize = 5;
 /// Bytes of the position of a row.
 const POSITION_BYTES: usize = 4;
+/// Bytes of an encoded [`Handle`].
+const HANDLE_BYTES: usize = 12;
+/// The longest varint at the start of a row. It is enough for any key that fits into a block.
+const HEAD_BYTES_MAX: usize = 5;
+/// LZ4 needs at least one byte for this many bytes of content.
+const LZ4_RATIO_MAX: usize = 255;
 
 /// Where a block is in its table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,8 +26,8 @@ pub struct Handle {
 }
 
 impl Handle {
-    pub fn encode(self) -> [u8; 12] {
-        let mut bytes = [0; 12];
+    pub fn encode(self) -> [u8; HANDLE_BYTES] {
+        let mut bytes = [0; HANDLE_BYTES];
         let mut rest = &mut bytes[..];
         rest.put_u64_le(self.offset);
         rest.put_u32_le(self.len);
@@ -30,6 +36,11 @@ impl Handle {
 
     pub fn decode(mut bytes: &[u8]) -> Handle {
         Handle { offset: bytes.get_u64_le(), len: bytes.get_u32_le() }
+    }
+
+    /// True if the block lies within a table of this length.
+    pub fn is_within(self, table_bytes: u64) -> bool {
+        self.offset.checked_add(u64::from(self.len)).is_some_and(|end| end <= table_bytes)
     }
 }
 
@@ -72,13 +83,64 @@ pub fn unseal(mut stored: Vec<u8>, seed: u32) -> Option<Bytes> {
         return None;
     }
     match checked.split_last()? {
-        (&LZ4, packed) => lz4_flex::block::decompress_size_prepended(packed).ok().map(Bytes::from),
+        (&LZ4, packed) => decompress(packed).map(Bytes::from),
         (&PLAIN, _) => {
             stored.truncate(stored.len() - TRAILER_BYTES);
             Some(stored.into())
         }
         _ => None,
     }
+}
+
+/// Decompresses an LZ4 block that follows the length of its content. Returns `None` if the block is malformed. A length that
+/// the block cannot reach is rejected before any memory is allocated for it.
+#[must_use]
+pub fn decompress(packed: &[u8]) -> Option<Vec<u8>> {
+    let (length, block) = packed.split_first_chunk()?;
+    let length = u32::from_le_bytes(*length) as usize;
+    if length > block.len().saturating_mul(LZ4_RATIO_MAX) {
+        return None;
+    }
+    lz4_flex::block::decompress(block, length).ok()
+}
+
+/// True if `content` is a block of rows: there is at least one, each lies within the block, and the keys ascend.
+pub fn has_valid_rows(content: &[u8]) -> bool {
+    check_rows(content, |_| true).is_some()
+}
+
+/// True if `content` is an index block whose rows all point into a table of this length.
+pub fn has_valid_index(content: &[u8], table_bytes: u64) -> bool {
+    let is_handle = |value: &[u8]| value.len() == HANDLE_BYTES && Handle::decode(value).is_within(table_bytes);
+    check_rows(content, |value| value.is_some_and(is_handle)).is_some()
+}
+
+/// Decodes every row with bounds checks, so that [`Block`] needs none.
+fn check_rows(content: &[u8], is_valid_value: impl Fn(Option<&[u8]>) -> bool) -> Option<()> {
+    let (rest, count) = content.split_last_chunk()?;
+    let positions_bytes = (u32::from_le_bytes(*count) as usize).checked_mul(POSITION_BYTES)?;
+    let (mut rows, positions) = rest.split_at(rest.len().checked_sub(positions_bytes)?);
+    // A row ends where the next one begins, so the rows are taken from the end.
+    let mut next_key = None;
+    for position in positions.as_chunks().0.iter().rev() {
+        let (earlier, row) = rows.split_at_checked(u32::from_le_bytes(*position) as usize)?;
+        let (key, value) = split_row(row)?;
+        if next_key.is_some_and(|next| key >= next) || !is_valid_value(value) {
+            return None;
+        }
+        next_key = Some(key);
+        rows = earlier;
+    }
+    next_key.map(drop)
+}
+
+/// The key and the value of a row. A deletion has no value.
+fn split_row(row: &[u8]) -> Option<(&[u8], Option<&[u8]>)> {
+    let head_bytes = 1 + row.iter().take(HEAD_BYTES_MAX).position(|byte| *byte < 0x80)?;
+    let (head, rest) = row.split_at(head_bytes);
+    let head = head.iter().rfold(0_u64, |head, byte| head << 7 | u64::from(byte & 0x7f));
+    let (key, value) = rest.split_at_checked(usize::try_from(head >> 1).ok()?)?;
+    Some((key, (head & 1 == 0).then_some(value)))
 }
 
 /// Collects the rows of a block.
@@ -143,6 +205,7 @@ pub struct RowAt {
 }
 
 impl Block {
+    /// The content must have passed [`has_valid_rows`] or [`has_valid_index`].
     pub fn new(bytes: Bytes) -> Block {
         let rows = (&bytes[bytes.len() - POSITION_BYTES..]).get_u32_le() as usize;
         Block { rows, starts: bytes.len() - (rows + 1) * POSITION_BYTES, bytes }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::block::{Block, Handle, RowAt};
 use crate::error::Error;
 use crate::span::Span;
-use crate::table::{Mode, Table};
+use crate::table::{Mode, Slot, Table};
 
 /// A shorter value is copied out of its block, so that it does not keep the whole block in memory.
 const SHARED_VALUE_BYTES: usize = 4 << 10;
@@ -37,7 +37,8 @@ impl<'t> Cursor<'t> {
         let path = Vec::with_capacity(usize::from(table.info.height) + 1);
         let mut cursor =
             Cursor { table, mode, reverse, path, row: RowAt::default(), leaf: table.info.root, ahead: None };
-        cursor.enter(table.block(table.info.root, mode, || table.span())?, span);
+        let slot = Slot { depth: 0, key_before: None, last_key: &table.info.last };
+        cursor.enter(table.block(table.info.root, mode, slot)?, span);
         Ok(cursor.settle(span)?.then_some(cursor))
     }
 
@@ -127,15 +128,15 @@ impl<'t> Cursor<'t> {
                 *ahead = end.saturating_sub(len)..end;
                 self.table.read_ahead(self.leaf, ahead.clone());
             }
-            let child = self.table.block(self.leaf, self.mode, || Span::inclusive(self.key_before(), key))?;
+            let slot = Slot { depth: self.path.len(), key_before: self.key_before(), last_key: key };
+            let child = self.table.block(self.leaf, self.mode, slot)?;
             self.enter(child, span);
         }
         Ok(false)
     }
 
-    /// The last key before the block to which the position in the index leads, or else the first of the table.
-    fn key_before(&self) -> &[u8] {
-        let before = self.path.iter().rev().find_map(|(block, at)| Some(block.key(at.checked_sub(1)?)));
-        before.unwrap_or(&self.table.info.first)
+    /// The last key before the block to which the position in the index leads. `None` at the beginning of the table.
+    fn key_before(&self) -> Option<&[u8]> {
+        self.path.iter().rev().find_map(|(block, at)| Some(block.key(at.checked_sub(1)?)))
     }
 }

@@ -44,6 +44,15 @@ impl Filter {
         (filter, content)
     }
 
+    /// True if the filter has a possible shape, and lies within a table of this length.
+    pub fn is_valid(self, table_bytes: u64) -> bool {
+        let has_lines = self.pages.checked_mul(self.page_lines).is_some_and(|lines| lines > 0);
+        if !has_lines || self.page_lines as usize > PAGE_LINES_MAX || self.offset > table_bytes {
+            return false;
+        }
+        u64::from(self.pages) * (self.page_bytes() + TRAILER_BYTES) as u64 <= table_bytes - self.offset
+    }
+
     pub fn page_bytes(self) -> usize {
         self.page_lines as usize * LINE_BYTES
     }

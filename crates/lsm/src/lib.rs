@@ -25,9 +25,12 @@ mod plan;
 mod scrub;
 mod span;
 mod table;
+#[cfg(test)]
+mod tests;
 mod tree;
 mod version;
 
+pub use block::decompress;
 pub use error::Error;
 pub use flush::Flush;
 pub use merge::Scan;

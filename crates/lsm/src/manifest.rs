@@ -14,6 +14,8 @@ const MAGIC: &[u8; 16] = b"kontiki-manifest";
 const FORMAT: u32 = 1;
 /// The second copy begins at a multiple of this, so that one bad sector does not hit both.
 const SECTOR_BYTES: usize = 4 << 10;
+/// The limit for file numbers, and for the sum of all sizes and counters. The code that adds and scales them cannot overflow.
+const NUMBER_MAX: u64 = 1 << 56;
 
 #[derive(Default, Serialize, Deserialize)]
 pub struct Manifest {
@@ -50,11 +52,64 @@ impl Manifest {
         let damaged = |what: &str| Error::Damaged { path: path.to_owned(), what: what.to_owned() };
         match checked(file).or_else(|| checked(&file[file.len() / 2..])) {
             Some((FORMAT, body)) => {
-                postcard::from_bytes(body).map_err(|_| damaged("its list of tables makes no sense"))
+                let manifest = postcard::from_bytes(body).ok().filter(Manifest::is_consistent);
+                manifest.ok_or_else(|| damaged("its list of tables makes no sense"))
             }
             Some((found, _)) => Err(Error::Format { path: path.to_owned(), found }),
             None => Err(damaged("both copies of its list of tables fail their check")),
         }
+    }
+
+    /// Checks everything that the tree assumes about its manifest.
+    fn is_consistent(&self) -> bool {
+        self.has_small_numbers() && self.has_ordered_keys() && self.has_tables_within_files()
+    }
+
+    fn tables(&self) -> impl Iterator<Item = &TableInfo> {
+        self.partitions.iter().flat_map(|partition| &partition.tables)
+    }
+
+    fn has_small_numbers(&self) -> bool {
+        let files = self.files.values().map(|(_, bytes)| *bytes);
+        let discarded = self.partitions.iter().map(|partition| partition.discarded_bytes);
+        let tables = self.tables().flat_map(|table| {
+            [table.bytes, table.row_bytes, table.deletions, table.deletion_bytes, table.hidden_bytes]
+        });
+        let sum = files.chain(discarded).chain(tables).fold(0, u64::saturating_add);
+        sum <= NUMBER_MAX && self.files.keys().all(|number| *number <= NUMBER_MAX)
+    }
+
+    /// True if the partitions cover all keys in order, and each table lies within its partition.
+    fn has_ordered_keys(&self) -> bool {
+        for (place, partition) in self.partitions.iter().enumerate() {
+            let is_before_next = |key: &Bytes| self.partitions.get(place + 1).is_none_or(|next| *key < next.start);
+            let is_inside = |table: &TableInfo| {
+                partition.start <= table.first && table.first <= table.last && is_before_next(&table.last)
+            };
+            if !is_before_next(&partition.start) || !partition.tables.iter().all(is_inside) {
+                return false;
+            }
+        }
+        self.partitions.first().is_some_and(|first| first.start.is_empty())
+    }
+
+    /// True if each table has its own bytes in a listed file, and contains its root block and its filter.
+    fn has_tables_within_files(&self) -> bool {
+        let mut tables: Vec<&TableInfo> = self.tables().collect();
+        tables.sort_unstable_by_key(|table| (table.file, table.offset));
+        let mut previous_end = (0, 0);
+        for table in tables {
+            let Some((_, file_bytes)) = self.files.get(&table.file) else { return false };
+            let copies = if table.is_mirrored { 2 } else { 1 };
+            let end = table.offset.saturating_add(table.bytes.saturating_mul(copies));
+            let has_own_bytes = previous_end <= (table.file, table.offset) && end <= *file_bytes;
+            let has_filter_inside = table.filter.is_none_or(|filter| filter.is_valid(table.bytes));
+            if !has_own_bytes || !table.root.is_within(table.bytes) || !has_filter_inside {
+                return false;
+            }
+            previous_end = (table.file, end);
+        }
+        true
     }
 }
 

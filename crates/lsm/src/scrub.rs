@@ -44,14 +44,20 @@ pub fn verify(table: &Table, span: &Span, bytes: &mut u64) -> Option<Vec<u8>> {
         let mut position = cursor.extent().0;
         while cursor.advance(span).unwrap_or(false) {
             let next = cursor.extent().0;
-            *bytes = bytes.saturating_sub(next - std::mem::replace(&mut position, next));
+            *bytes = bytes.saturating_sub(next.saturating_sub(position));
+            position = next;
             if *bytes == 0 {
                 return Some(cursor.key().to_vec());
             }
         }
     }
     if let Some(filter) = table.info.filter {
-        (0..filter.pages).for_each(|number| drop(table.page(filter.page(number), Mode::Verify)));
+        for number in 0..filter.pages {
+            // One corrupt page is enough to have the table rewritten, and the rest may lie beyond the end of the file.
+            if table.page(filter.page(number), Mode::Verify).is_none() {
+                break;
+            }
+        }
     }
     None
 }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use quick_cache::sync::{Cache, DefaultLifecycle};
 use serde::{Deserialize, Serialize};
 
-use crate::block::{self, Block, Handle};
+use crate::block::{self, Block, Handle, TRAILER_BYTES};
 use crate::bug::{self, planted};
 use crate::error::Error;
 use crate::filter::Filter;
@@ -21,15 +21,25 @@ use crate::span::Span;
 /// What a block in the cache costs in addition to its content.
 const CACHE_OVERHEAD: u64 = 160;
 const CACHE_SHARDS: usize = 32;
+/// Before memory is allocated for a longer block, the length of its file is checked.
+const LARGE_BLOCK_BYTES: u32 = 1 << 20;
 
 /// The file and the position of a block.
 type BlockId = (u64, u64);
 
+/// What a block holds. A block is validated for its kind once, when it is read from the disk.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Rows,
+    Index,
+    FilterPage,
+}
+
 #[derive(Clone)]
 struct ByBytes;
 
-impl quick_cache::Weighter<BlockId, Bytes> for ByBytes {
-    fn weight(&self, _: &BlockId, content: &Bytes) -> u64 {
+impl quick_cache::Weighter<BlockId, (Kind, Bytes)> for ByBytes {
+    fn weight(&self, _: &BlockId, (_, content): &(Kind, Bytes)) -> u64 {
         // The allocator rounds sizes up, by an eighth on average.
         content.len() as u64 / 8 * 9 + CACHE_OVERHEAD
     }
@@ -38,7 +48,7 @@ impl quick_cache::Weighter<BlockId, Bytes> for ByBytes {
 /// What all tables of a tree share.
 pub struct Shared {
     /// Its hasher has no random key, so that a simulated run reads the same blocks each time.
-    cache: Cache<BlockId, Bytes, ByBytes, BuildHasherDefault<DefaultHasher>>,
+    cache: Cache<BlockId, (Kind, Bytes), ByBytes, BuildHasherDefault<DefaultHasher>>,
     /// Number of damaged blocks that were found since the tree was opened.
     pub findings: AtomicU64,
 }
@@ -130,6 +140,17 @@ pub enum Mode {
     Verify,
 }
 
+/// Where the index of a table expects a block.
+#[derive(Clone, Copy)]
+pub struct Slot<'k> {
+    /// The number of index blocks above the block.
+    pub depth: usize,
+    /// The last key before the block. `None` at the beginning of the table.
+    pub key_before: Option<&'k [u8]>,
+    /// The last key in the block.
+    pub last_key: &'k [u8],
+}
+
 pub struct Table {
     pub info: TableInfo,
     pub file: Arc<TableFile>,
@@ -176,24 +197,27 @@ impl Table {
 
     /// A page of the filter, unless it is damaged.
     pub fn page(&self, handle: Handle, mode: Mode) -> Option<Bytes> {
-        self.content(handle, mode).inspect_err(|_| self.note_wear()).ok()
+        self.content(handle, Kind::FilterPage, mode).inspect_err(|_| self.note_wear()).ok()
     }
 
-    /// A block of rows or of the index. `span` gives the keys that it is responsible for.
-    pub fn block(&self, handle: Handle, mode: Mode, span: impl FnOnce() -> Span) -> Result<Block, Error> {
-        let what = match self.content(handle, mode) {
-            Ok(content) => {
+    /// A block of rows or of the index.
+    pub fn block(&self, handle: Handle, mode: Mode, slot: Slot<'_>) -> Result<Block, Error> {
+        let kind = if slot.depth < usize::from(self.info.height) { Kind::Index } else { Kind::Rows };
+        let what = match self.content(handle, kind, mode).map(Block::new) {
+            Ok(block) if !self.fits(&block, slot) => "a block has other keys than the index says".to_owned(),
+            Ok(block) => {
                 if mode == Mode::Verify {
                     self.damage().remove(&handle.offset); // the disk or its cable has recovered
                 }
-                return Ok(Block::new(content));
+                return Ok(block);
             }
             Err(error) => error.to_string(),
         };
         let (path, offset, mut known) = (self.file.path.clone(), self.info.offset + handle.offset, self.damage());
         let damage = known.entry(handle.offset).or_insert_with(|| {
             self.file.shared.findings.fetch_add(1, Relaxed);
-            Damage { span: span(), path: path.clone(), offset, what: what.clone(), is_abandoned: false }
+            let span = Span::inclusive(slot.key_before.unwrap_or(&self.info.first), slot.last_key);
+            Damage { span, path: path.clone(), offset, what: what.clone(), is_abandoned: false }
         });
         match mode {
             Mode::Verify => Ok(Block::default()),
@@ -202,6 +226,13 @@ impl Table {
                 Err(Error::Damaged { path, what: format!("at byte {offset}, {what}") })
             }
         }
+    }
+
+    /// True if a block has only the keys of its slot. Keys ascend within each block, so they then ascend in the whole table.
+    fn fits(&self, block: &Block, slot: Slot<'_>) -> bool {
+        let first = block.key(0);
+        let begins_in_order = slot.key_before.map_or(*self.info.first <= *first, |before| before < first);
+        begins_in_order && block.key(block.rows() - 1) == slot.last_key
     }
 
     /// Lets the disk fetch some bytes of the table, unless the block that is needed first is in the cache.
@@ -217,7 +248,7 @@ impl Table {
     pub fn prefetch(&self, key: &[u8]) -> Option<()> {
         let mut handle = self.info.root;
         for _ in 0..self.info.height {
-            let index = Block::new(self.content(handle, Mode::Cached).ok()?);
+            let index = Block::new(self.content(handle, Kind::Index, Mode::Cached).ok()?);
             let row = Some(index.rows_before(key)).filter(|row| *row < index.rows())?;
             handle = Handle::decode(&index.bytes[index.row(row).value?]);
         }
@@ -235,7 +266,7 @@ impl Table {
         }
     }
 
-    fn content(&self, handle: Handle, mode: Mode) -> io::Result<Bytes> {
+    fn content(&self, handle: Handle, kind: Kind, mode: Mode) -> io::Result<Bytes> {
         let (cache, id) = (&self.file.shared.cache, self.id_of(handle));
         // A merge may take a block from the cache: if it has been damaged on the disk since, that even saves its rows.
         let cached = match mode {
@@ -243,12 +274,12 @@ impl Table {
             Mode::Once | Mode::Merge => cache.peek(&id),
             Mode::Verify => None,
         };
-        if let Some(content) = cached {
+        if let Some((_, content)) = cached.filter(|(cached_kind, _)| *cached_kind == kind) {
             return Ok(content);
         }
-        let mut content = self.read(handle, 0);
+        let mut content = self.read(handle, kind, 0);
         if self.info.is_mirrored && (content.is_err() || mode == Mode::Verify) {
-            let mirror = self.read(handle, self.info.bytes);
+            let mirror = self.read(handle, kind, self.info.bytes);
             if content.is_ok() != mirror.is_ok() {
                 self.note_wear();
             }
@@ -256,21 +287,31 @@ impl Table {
         }
         let content = content?;
         if mode == Mode::Cached {
-            cache.insert(id, content.clone());
+            cache.insert(id, (kind, content.clone()));
         }
         Ok(content)
     }
 
     /// Reads the copy of a block that is `shift` bytes after the first one.
-    fn read(&self, handle: Handle, shift: u64) -> io::Result<Bytes> {
+    fn read(&self, handle: Handle, kind: Kind, shift: u64) -> io::Result<Bytes> {
         let file = self.file.file.as_ref().ok_or_else(|| io::Error::other("the file is missing"))?;
         let position = self.info.offset + handle.offset;
+        if handle.len > LARGE_BLOCK_BYTES && position + shift + u64::from(handle.len) > file.len()? {
+            return Err(io::Error::other("a block reaches beyond the end of the file"));
+        }
         let attempt = || {
             let mut stored = vec![0; handle.len as usize];
             file.read_exact_at(&mut stored, position + shift)?;
             block::unseal(stored, self.file.seed(position)).ok_or_else(|| io::Error::other("a block fails its check"))
         };
         // One wrong read is not yet damage.
-        attempt().or_else(|_| attempt())
+        let content = attempt().or_else(|_| attempt())?;
+        // A correct checksum does not prove that a correct program has written the block.
+        let is_valid = match kind {
+            Kind::Rows => block::has_valid_rows(&content),
+            Kind::Index => block::has_valid_index(&content, self.info.bytes),
+            Kind::FilterPage => content.len() + TRAILER_BYTES == handle.len as usize,
+        };
+        if is_valid { Ok(content) } else { Err(io::Error::other("a block is malformed")) }
     }
 }

@@ -103,19 +103,21 @@ impl<'r> BlockReader<'r> {
     pub fn block(&mut self) -> Result<Option<Block>, String> {
         let damaged = |what: &str| format!("is damaged: {what}");
         let (length, stored) = (self.number()? as usize, self.number()?);
-        let mut packed = vec![
-            0;
-            Some(length)
-                .filter(|length| *length <= BLOCK_BYTES_MAX)
-                .ok_or_else(|| damaged("a length is impossible"))?
-        ];
-        self.fill(&mut packed)?;
+        if length > BLOCK_BYTES_MAX {
+            return Err(damaged("a length is impossible"));
+        }
+        // No checksum has confirmed the length yet, so the buffer grows only as bytes arrive.
+        let mut packed = Vec::new();
+        (&mut *self.input).take(length as u64).read_to_end(&mut packed).map_err(unreadable)?;
+        if packed.len() < length {
+            return Err(unreadable(ErrorKind::UnexpectedEof.into()));
+        }
         self.checksum = crc32c::crc32c_append(self.checksum, &packed);
         if stored != self.checksum {
             return Err(damaged("a checksum is wrong"));
         }
         let fits = packed.first_chunk().is_some_and(|size| u32::from_le_bytes(*size) as usize <= BLOCK_BYTES_MAX);
-        let bytes = fits.then(|| lz4_flex::block::decompress_size_prepended(&packed).ok()).flatten();
+        let bytes = fits.then(|| kontiki_lsm::decompress(&packed)).flatten();
         match codec::decode(&bytes.ok_or_else(|| damaged("a block cannot be unpacked"))?, "a block")
             .map_err(|fault| damaged(&fault.0))?
         {
@@ -146,5 +148,45 @@ fn unreadable(error: io::Error) -> String {
         ErrorKind::UnexpectedEof => "is incomplete".to_owned(),
         ErrorKind::InvalidData => format!("is damaged: {error}"),
         _ => format!("cannot be read: {error}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    /// A file that fails the test if it is asked to fill a large buffer.
+    struct Small<'b>(&'b [u8]);
+
+    impl Read for Small<'_> {
+        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+            assert!(buffer.len() < 1 << 20, "{} bytes were allocated", buffer.len());
+            self.0.read(buffer)
+        }
+    }
+
+    fn first_block(file: &[u8]) -> Result<Option<Block>, String> {
+        BlockReader::new(&mut Small(file))?.block()
+    }
+
+    #[test]
+    fn a_corrupt_length_allocates_no_more_than_the_file_has() {
+        let writer = BlockWriter::default();
+        let length_at = writer.bytes.len();
+        let (mut file, _) = writer.finish();
+        assert_eq!(first_block(&file), Ok(None));
+        file[length_at] ^= 0x08; // adds 128 MiB
+        assert_eq!(first_block(&file).unwrap_err(), "is incomplete");
+    }
+
+    #[test]
+    fn a_block_that_claims_too_much_content_is_not_decompressed() {
+        let mut packed = Block::End.pack();
+        packed[3] ^= 0x08; // adds 128 MiB
+        let mut writer = BlockWriter::default();
+        writer.add_packed(&packed);
+        assert_eq!(first_block(&writer.bytes).unwrap_err(), "is damaged: a block cannot be unpacked");
     }
 }
