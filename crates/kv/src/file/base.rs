@@ -47,6 +47,11 @@ pub(crate) struct Mark {
 }
 
 impl Mark {
+    /// The highest revision that has a successor.
+    const REVISION_MAX: i64 = i64::MAX - 1;
+    /// No state is larger. Sizes that are derived from this one cannot overflow.
+    const BYTES_MAX: u64 = 1 << 62;
+
     /// The mark of a new store.
     pub(crate) fn fresh() -> Mark {
         Mark { index: 0, term: 0, revision: 1, compacted: -1, swept: 0, bytes: 0, digest: 0 }
@@ -63,7 +68,17 @@ impl Mark {
         let words: &[[u8; 8]; 7] = words.try_into().ok()?;
         let [index, term, revision, compacted, swept, bytes, digest] = words.map(u64::from_be_bytes);
         let (revision, compacted, swept) = (revision as i64, compacted as i64, swept as i64);
-        rest.is_empty().then_some(Mark { index, term, revision, compacted, swept, bytes, digest })
+        let mark = Mark { index, term, revision, compacted, swept, bytes, digest };
+        (rest.is_empty() && mark.is_possible()).then_some(mark)
+    }
+
+    /// True if every counter is in its range and has a successor. A snapshot with valid checksums can hold any numbers.
+    fn is_possible(&self) -> bool {
+        let revisions = -1..=Mark::REVISION_MAX;
+        [self.revision, self.compacted, self.swept].iter().all(|revision| revisions.contains(revision))
+            && self.index < u64::MAX
+            && self.term < u64::MAX
+            && self.bytes <= Mark::BYTES_MAX
     }
 }
 
@@ -283,7 +298,7 @@ impl Base {
         base.check_format()?;
         let damaged = |what| KvError::Damaged { table: Table::Meta, what };
         let row = base.get(Table::Meta, MARK_ROW)?.ok_or(damaged("no mark"))?;
-        base.mark = Mark::decode(&row).ok_or(damaged("mark of wrong length"))?;
+        base.mark = Mark::decode(&row).ok_or(damaged("malformed mark"))?;
         base.opaque = base.get(Table::Meta, OPAQUE_ROW)?.unwrap_or_default();
         let usage = segment_usage(&base)?;
         base.held_bytes = usage.iter().map(|(_, usage)| usage.length).sum();

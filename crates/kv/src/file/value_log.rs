@@ -64,6 +64,9 @@ pub struct LogPart {
     pub last: u64,
 }
 
+/// Memory for a value of up to this length is allocated without looking at its segment first.
+const UNPROVEN_BYTES_MAX: u64 = 4 << 20;
+
 /// The kept segments of a member. The current state and the one that it replaced share them.
 #[derive(Clone, Debug)]
 pub struct KeptSegments(Arc<SegmentUses>);
@@ -166,21 +169,26 @@ impl KeptSegments {
     /// Reads a value and compares it with its checksum. If they do not match, it reads once more, because the error may
     /// have been on the way from the disk.
     pub(crate) fn read(&self, value: LogPointer) -> Result<Bytes, KvError> {
+        // The length comes from a row, so the segment must prove that it is long enough before much memory is allocated.
+        if value.bytes > UNPROVEN_BYTES_MAX {
+            self.read_at(value, value.offset + value.bytes - 1, &mut [0])?;
+        }
         let mut out = vec![0; usize::try_from(value.bytes).map_err(|_| value.damaged("impossible length"))?];
         for _ in 0..2 {
-            match self.0.log.read(value.segment, value.offset, &mut out) {
-                Ok(()) if crc32c::crc32c(&out) == value.checksum => return Ok(out.into()),
-                Ok(()) => {}
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    return Err(value.damaged("the segment is missing"));
-                }
-                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                    return Err(value.damaged("the segment ends before the value does"));
-                }
-                Err(source) => return Err(KvError::from_io("reading a large value of", source)),
+            self.read_at(value, value.offset, &mut out)?;
+            if crc32c::crc32c(&out) == value.checksum {
+                return Ok(out.into());
             }
         }
         Err(value.damaged("the value does not match its checksum"))
+    }
+
+    fn read_at(&self, value: LogPointer, offset: u64, out: &mut [u8]) -> Result<(), KvError> {
+        self.0.log.read(value.segment, offset, out).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => value.damaged("the segment is missing"),
+            io::ErrorKind::UnexpectedEof => value.damaged("the segment ends before the value does"),
+            _ => KvError::from_io("reading a large value of", error),
+        })
     }
 }
 

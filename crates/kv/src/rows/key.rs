@@ -68,7 +68,9 @@ pub(crate) fn split_revision(row: &[u8]) -> Result<(i64, u32), KvError> {
     let row: &[u8; 12] = row.try_into().map_err(|_| damaged())?;
     let (main, sub) = row.split_first_chunk::<8>().ok_or_else(damaged)?;
     let sub: [u8; 4] = sub.try_into().map_err(|_| damaged())?;
-    Ok((u64::from_be_bytes(*main) as i64, u32::from_be_bytes(sub)))
+    let main = i64::try_from(u64::from_be_bytes(*main));
+    let main = main.map_err(|_| KvError::Damaged { table: Table::Revisions, what: "negative revision" })?;
+    Ok((main, u32::from_be_bytes(sub)))
 }
 
 /// The row key of a lease. Rows are in the order of IDs.

@@ -4,6 +4,9 @@ use crate::error::KvError;
 use crate::table::Table;
 use crate::wire::{Wire, put_varint};
 
+/// No segment of the log is longer, so no position or length in one is larger.
+const SEGMENT_BYTES_MAX: u64 = 1 << 33;
+
 /// Where a value is in a kept segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogPointer {
@@ -27,7 +30,7 @@ impl LogPointer {
         let mut wire = Wire::new(row);
         let (segment, offset, bytes) = (wire.varint()?, wire.varint()?, wire.varint()?);
         let checksum = u32::from_be_bytes(row[wire.position()..].try_into().ok()?);
-        Some(LogPointer { segment, offset, bytes, checksum })
+        (offset.max(bytes) <= SEGMENT_BYTES_MAX).then_some(LogPointer { segment, offset, bytes, checksum })
     }
 
     /// The error if the value is not there, or not intact.
@@ -60,6 +63,9 @@ impl SegmentUsage {
         match *words {
             [live, length, from, to] if rest.is_empty() => {
                 let [live, length, from, to] = [live, length, from, to].map(u64::from_be_bytes);
+                if live.max(length) > SEGMENT_BYTES_MAX {
+                    return Err(KvError::Damaged { table: Table::Segments, what: "impossible length" });
+                }
                 Ok((segment, SegmentUsage { live, length, from, to }))
             }
             _ => Err(damaged()),

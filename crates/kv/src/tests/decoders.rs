@@ -8,7 +8,9 @@ use crate::apply::lease;
 use crate::file::base::Mark;
 use crate::request::codec::decode_member;
 use crate::rows::change::Change;
-use crate::rows::{key, record};
+use crate::rows::segment::{LogPointer, SegmentUsage};
+use crate::rows::{key, large_value, record};
+use crate::whole::piece::{Piece, Totals};
 
 fn sink() -> SnapshotSink {
     SnapshotSink::create(Disk::default(), 3).unwrap()
@@ -90,4 +92,88 @@ fn a_snapshot_with_wrong_rows_does_not_become_a_state() {
         let opened = received.and_then(|()| Kv::open(disk, Options::default()).map(|_| ()));
         assert!(opened.is_err());
     }
+}
+
+/// Restores a snapshot that has valid checksums, this mark, and at most one other row.
+fn restored(mark: [i64; 7], row: Option<(Table, &[u8], &[u8])>) -> Result<Disk, KvError> {
+    let mark = mark.map(i64::to_be_bytes).concat();
+    let mut piece = Piece::new(usize::MAX);
+    for (table, key, value) in row.into_iter().chain([(Table::Meta, &b"mark"[..], &mark[..])]) {
+        piece.add(table, key, value);
+    }
+    piece.add(Table::Meta, b"format", &kontiki_sealed::FORMAT.to_be_bytes());
+
+    let disk = Disk::default();
+    let mut sink = SnapshotSink::create(disk.clone(), 3)?;
+    let mut totals = Totals::default();
+    sink.write(&piece.finish(&mut totals))?;
+    sink.write(&Piece::new(0).finish(&mut totals))?;
+    sink.finish()?;
+    Ok(disk)
+}
+
+/// Index, term, revision, compacted revision, swept revision, bytes and digest.
+const POSSIBLE_MARK: [i64; 7] = [1, 1, 2, -1, 0, 0, 0];
+
+#[test]
+fn a_snapshot_whose_counters_would_overflow_is_rejected() {
+    let disk = restored(POSSIBLE_MARK, None).unwrap();
+    for (field, number) in [(0, -1), (1, -1), (2, i64::MAX), (2, i64::MIN), (3, i64::MAX), (4, i64::MIN), (5, -1)] {
+        let mut mark = POSSIBLE_MARK;
+        mark[field] = number;
+        assert!(matches!(restored(mark, None), Err(KvError::Snapshot { .. })), "{mark:?}");
+    }
+    // A restore that bumps the revision leaves room for later writes.
+    refound(disk.clone(), &Refounding { bump_revision: u64::MAX, ..Refounding::default() }).unwrap();
+    assert_eq!(Kv::open(disk, Options::default()).unwrap().revision(), i64::MAX - (1 << 48));
+}
+
+#[test]
+fn a_row_with_an_impossible_number_is_corrupt() {
+    let deletion_of_key = b"\0\x01k\x01";
+    let endless_value = LogPointer { segment: 1, offset: 0, bytes: u64::MAX, checksum: 0 }.encode();
+    let endless_segment = SegmentUsage { length: u64::MAX, ..SegmentUsage::default() }.encode();
+    let rows: [(Table, &[u8], &[u8]); 3] = [
+        (Table::Revisions, &key::revision(i64::MIN, 0), deletion_of_key),
+        (Table::Values, &large_value::logged_key(0), &endless_value),
+        (Table::Segments, &1_u64.to_be_bytes(), &endless_segment),
+    ];
+    for row in rows {
+        let disk = restored(POSSIBLE_MARK, Some(row)).unwrap();
+        let checked = check_state(KeptSegments::none(), disk, &mut |_, _| ());
+        assert!(matches!(checked, Err(KvError::Damaged { table, .. }) if table == row.0), "{checked:?}");
+    }
+}
+
+/// A log whose segments are all empty. It fails the test if it is asked to fill a large buffer.
+#[derive(Debug)]
+struct EmptySegments;
+
+impl ValueLog for EmptySegments {
+    fn kept(&self) -> io::Result<Vec<u64>> {
+        Ok(Vec::new())
+    }
+
+    fn keep(&self, _: u64) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn read(&self, _: u64, _: u64, out: &mut [u8]) -> io::Result<()> {
+        assert!(out.len() < 1 << 20, "{} bytes were allocated", out.len());
+        Err(io::ErrorKind::UnexpectedEof.into())
+    }
+
+    fn release(&self, _: u64) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[test]
+fn no_memory_is_allocated_for_a_value_beyond_the_end_of_its_segment() {
+    let value = LogPointer { segment: 1, offset: 0, bytes: 1 << 30, checksum: 0 };
+    assert!(matches!(KeptSegments::of(EmptySegments).read(value), Err(KvError::Segment { segment: 1, .. })));
 }

@@ -12,6 +12,8 @@ use crate::table::Table;
 
 /// The cache for a file that is opened for one small change.
 const CACHE_BYTES: usize = 1 << 20;
+/// A bump ends here at the latest, so that the new cluster does not run out of revisions.
+const BUMPED_REVISION_MAX: i64 = i64::MAX - (1 << 48);
 
 /// The differences in the new cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,7 +52,8 @@ pub fn refound(backend: impl StorageBackend, refounding: &Refounding) -> Result<
     }
     let mut mark: Mark = base.mark().clone();
     if refounding.bump_revision > 0 {
-        mark.revision = mark.revision.saturating_add_unsigned(refounding.bump_revision);
+        let bumped = mark.revision.saturating_add_unsigned(refounding.bump_revision);
+        mark.revision = bumped.min(BUMPED_REVISION_MAX).max(mark.revision);
         mark.compacted = mark.revision;
     }
     let transaction = file.begin()?;

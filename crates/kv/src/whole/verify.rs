@@ -243,7 +243,7 @@ impl Verify<'_> {
             || (version.create_revision > 0 && version.create_revision <= main && version.version > 0);
         self.expect(sane, || format!("key {} has impossible metadata at revision {main}", shown(user_key)));
         if let Content::Separate(pointer) = record::content(row)? {
-            self.value_places += pointer.places();
+            self.value_places = self.value_places.saturating_add(pointer.places());
             match values::read(self.base, pointer) {
                 Err(KvError::Damaged { .. }) => {
                     self.find(|| format!("the value of key {} at revision {main} is incomplete", shown(user_key)));
