@@ -1,4 +1,4 @@
-//! A cluster without clients is quiet. For twenty virtual minutes there are only ticks, heartbeats, and reports with checksums
+//! A cluster without clients is quiet. For many virtual minutes there are only ticks, heartbeats, and reports with checksums
 //! from followers to the leader. Nothing is appended or written to disk, and there is no election.
 
 use std::collections::BTreeMap;
@@ -11,8 +11,9 @@ use kontiki_sim::{Checker, Cluster, Observation, Plan, Violation};
 use kontiki_store::GROUP;
 use kontiki_transport::Frame;
 
+use crate::effort;
+
 const MEMBERS: u64 = 3;
-const QUIET: Duration = Duration::from_secs(1_200);
 /// By then a leader is elected, the members have published their attributes, and the first checkpoints are written.
 const SETTLED: Duration = Duration::from_secs(120);
 /// How often each follower reports the checksums of its state to the leader.
@@ -97,6 +98,7 @@ fn still(cluster: &Cluster<EtcdSubject>) -> Vec<Still> {
 
 #[test]
 fn a_quiet_cluster_costs_heartbeats_and_nothing_else() {
+    let quiet = Duration::from_secs(effort::size(600, 1_200));
     let traffic = Traffic::default();
     let plan = Plan::calm(1, MEMBERS);
     let settings = plan.settings;
@@ -104,13 +106,13 @@ fn a_quiet_cluster_costs_heartbeats_and_nothing_else() {
     cluster.run_until(SETTLED).unwrap();
     traffic.take();
     let (before, turns_before) = (still(&cluster), cluster.turns());
-    cluster.run_for(QUIET).unwrap();
+    cluster.run_for(quiet).unwrap();
     let (after, turns) = (still(&cluster), cluster.turns() - turns_before);
     assert_eq!(before, after, "nobody is elected, nothing is appended, nothing is written");
 
     let counts = traffic.take();
-    let heartbeats = QUIET.as_nanos() / (settings.tick * settings.raft.heartbeat_interval_ticks).as_nanos();
-    let reports = QUIET.as_secs() / REPORTS.as_secs() * (MEMBERS - 1);
+    let heartbeats = quiet.as_nanos() / (settings.tick * settings.raft.heartbeat_interval_ticks).as_nanos();
+    let reports = quiet.as_secs() / REPORTS.as_secs() * (MEMBERS - 1);
     // When a leader answers a report, it first confirms its leadership with a round of heartbeats.
     let rounds = heartbeats as u64 + reports;
     let expected = [
@@ -127,7 +129,7 @@ fn a_quiet_cluster_costs_heartbeats_and_nothing_else() {
     assert!(others.is_empty(), "{counts:?}");
 
     // There is one turn for each tick of a member, and at most one for each received frame.
-    let ticks = (QUIET.as_nanos() / settings.tick.as_nanos()) as u64 * MEMBERS;
+    let ticks = (quiet.as_nanos() / settings.tick.as_nanos()) as u64 * MEMBERS;
     let frames: u64 = counts.values().sum();
     assert!(turns <= (ticks + frames) * 101 / 100, "{turns} turns for {ticks} ticks and {frames} frames");
 }

@@ -28,23 +28,26 @@ fn files() -> Vec<PathBuf> {
     files
 }
 
+/// Repeats a run with a trace, which makes it slower.
+fn end_of_trace(order: &Order) -> VecDeque<Line> {
+    let mut last = VecDeque::new();
+    let mut keep = |line: &Line| {
+        if last.len() == SHOWN {
+            last.pop_front();
+        }
+        last.push_back(line.clone());
+    };
+    run(order, Some(&mut keep)).unwrap();
+    last
+}
+
 /// Describes why a lesson fails, with the end of its trace.
 fn complaint(text: &str) -> Option<String> {
     let lesson: Lesson = match text.parse() {
         Ok(lesson) => lesson,
         Err(problem) => return Some(problem.to_string()),
     };
-    let mut last: VecDeque<Line> = VecDeque::new();
-    let report = run(
-        &lesson.order(),
-        Some(&mut |line| {
-            if last.len() == SHOWN {
-                last.pop_front();
-            }
-            last.push_back(line.clone());
-        }),
-    );
-    let report = match report {
+    let report = match run(&lesson.order(), None) {
         Ok(report) => report,
         Err(error) => return Some(error.to_string()),
     };
@@ -60,7 +63,7 @@ fn complaint(text: &str) -> Option<String> {
         }
         Some(failure) => {
             let mut words = format!("{failure}\nthe end of the trace:\n");
-            last.iter().for_each(|line| writeln!(words, "{line}").unwrap());
+            end_of_trace(&lesson.order()).iter().for_each(|line| writeln!(words, "{line}").unwrap());
             Some(words)
         }
     }

@@ -7,7 +7,7 @@
 //! KONTIKI_SIM_HASHES=write cargo test -p kontiki-sim --test sim seeds
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
@@ -39,10 +39,10 @@ fn a_seed_is_the_same_run_every_time_in_every_thread_and_whoever_looks() {
 
 #[test]
 fn another_seed_and_another_profile_are_other_runs() {
-    let (profile, seed) = SHORT;
-    let hashes =
-        [(profile, seed), ("calm", seed), ("calm", seed + 1)].map(|(profile, seed)| report(profile, seed).hash);
-    assert!(hashes[0] != hashes[1] && hashes[1] != hashes[2] && hashes[0] != hashes[2], "{hashes:?}");
+    // Another test compares these hashes with the runs. Some of them share a profile, and some a seed.
+    let known = known();
+    let hashes: BTreeSet<u64> = known.iter().map(|(_, _, hash)| *hash).collect();
+    assert_eq!(hashes.len(), known.len(), "{known:?}");
 }
 
 fn hashes_path() -> PathBuf {
