@@ -30,7 +30,7 @@ check_script_lints() {
     "$venv/bin/mypy" --strict --cache-dir "$venv/cache" "${typed[@]}"
 
     need shellcheck shellcheck
-    git grep --untracked -zlE '^#!/.*sh$|^# shellcheck shell=' -- .ci crates/tls/tests/openssl packaging \
+    git grep --untracked -zlE '^#!/.*sh$|^# shellcheck shell=' -- .ci crates/tls/tests/openssl fuzz packaging \
         clients/tikv clients/{upgrade,upgrade-stores,backups.sh,tenants-kubernetes.sh,etcd-files.sh} |
         xargs -0 shellcheck --external-sources --severity warning
 }
@@ -91,6 +91,12 @@ check_post_quantum() { passes cargo test --locked --quiet --package kontiki-tls 
 check_exploration() {
     passes cargo test --locked --package kontiki-raft --features planted --test raft planted_bugs
     passes env EXPLORE_STATES=2000000 cargo test --locked --package kontiki-raft --features planted --test raft every_scenario
+}
+
+# Lints the fuzz targets, and runs each for a minute.
+check_fuzzing() {
+    fuzz/run --lint
+    fuzz/run
 }
 
 # --- The README's build ---

@@ -18,6 +18,9 @@ mod serving;
 mod settings;
 
 pub use body::{Body, BodyError, BrokenOff};
+#[cfg(fuzzing)]
+#[doc(hidden)]
+pub use connection::fuzzing;
 pub use connection::limits::OpenConnections;
 pub use counters::ConnectionCounters;
 pub use listener::{ListenSocket, Listener};

@@ -81,6 +81,9 @@ pub use socket::TlsSocket;
 pub use usage::TlsUsage;
 #[cfg(feature = "rustls")]
 pub use validity::Validity;
+#[cfg(all(feature = "rustls", fuzzing))]
+#[doc(hidden)]
+pub use x509::fuzzing;
 
 /// The TLS flags for the client port or the peer port of a member (etcd's `--…` and `--peer-…`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -90,6 +90,9 @@ mod connect;
 mod dial;
 mod error;
 mod frame;
+#[cfg(all(unix, fuzzing))]
+#[doc(hidden)]
+pub mod fuzzing;
 #[cfg(unix)]
 mod handshake;
 mod keepalive;

@@ -3,6 +3,8 @@
 
 pub(crate) mod accept;
 mod authority;
+#[cfg(fuzzing)]
+pub mod fuzzing;
 mod gathered;
 mod head_timer;
 mod http1;

@@ -10,6 +10,8 @@ mod certificate;
 mod constraints;
 pub(crate) mod der;
 mod extensions;
+#[cfg(fuzzing)]
+pub mod fuzzing;
 mod names;
 mod refusal;
 mod revocation;
