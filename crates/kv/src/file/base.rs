@@ -47,8 +47,6 @@ pub(crate) struct Mark {
 }
 
 impl Mark {
-    /// The highest revision that has a successor.
-    const REVISION_MAX: i64 = i64::MAX - 1;
     /// No state is larger. Sizes that are derived from this one cannot overflow.
     const BYTES_MAX: u64 = 1 << 62;
 
@@ -72,10 +70,10 @@ impl Mark {
         (rest.is_empty() && mark.is_possible()).then_some(mark)
     }
 
-    /// True if every counter is in its range and has a successor. A snapshot with valid checksums can hold any numbers.
+    /// True if every counter is in its range. A snapshot with valid checksums can hold any numbers. The highest revision is
+    /// possible: 0.1.2 could bump a restored state to it, and such a state must stay readable.
     fn is_possible(&self) -> bool {
-        let revisions = -1..=Mark::REVISION_MAX;
-        [self.revision, self.compacted, self.swept].iter().all(|revision| revisions.contains(revision))
+        [self.revision, self.compacted, self.swept].iter().all(|revision| *revision >= -1)
             && self.index < u64::MAX
             && self.term < u64::MAX
             && self.bytes <= Mark::BYTES_MAX

@@ -94,7 +94,7 @@ impl Page {
         from: ChangePosition,
         compacted: i64,
     ) -> Result<Page, KvError> {
-        let (from, to) = (key::revision(from.0, from.1), key::revision(compacted + 1, 0));
+        let (from, to) = (key::revision(from.0, from.1), key::revision(compacted.saturating_add(1), 0));
         let rows = revisions.range::<&[u8]>(&from[..]..&to[..]).map_err(storage("sweeping"))?;
         let mut page = Page::default();
         for row in rows.take(PAGE_VERSIONS) {

@@ -38,8 +38,11 @@ pub(crate) fn events(
     if from < moment.compacted {
         return Err(OperationError::Compacted.into());
     }
-    let mut page =
-        EventPage { events: Vec::new(), next_revision: from.max(moment.revision + 1), revision: moment.revision };
+    let mut page = EventPage {
+        events: Vec::new(),
+        next_revision: from.max(moment.revision.saturating_add(1)),
+        revision: moment.revision,
+    };
     let mut changes = Changes::from(moment.view, from);
     let (mut revisions, mut bytes, mut current) = (0, 0, None);
     while let Some(written) = changes.next()? {

@@ -118,7 +118,7 @@ const POSSIBLE_MARK: [i64; 7] = [1, 1, 2, -1, 0, 0, 0];
 #[test]
 fn a_snapshot_whose_counters_would_overflow_is_rejected() {
     let disk = restored(POSSIBLE_MARK, None).unwrap();
-    for (field, number) in [(0, -1), (1, -1), (2, i64::MAX), (2, i64::MIN), (3, i64::MAX), (4, i64::MIN), (5, -1)] {
+    for (field, number) in [(0, -1), (1, -1), (2, i64::MIN), (3, -2), (4, i64::MIN), (5, -1)] {
         let mut mark = POSSIBLE_MARK;
         mark[field] = number;
         assert!(matches!(restored(mark, None), Err(KvError::Snapshot { .. })), "{mark:?}");
@@ -126,6 +126,14 @@ fn a_snapshot_whose_counters_would_overflow_is_rejected() {
     // A restore that bumps the revision leaves room for later writes.
     refound(disk.clone(), &Refounding { bump_revision: u64::MAX, ..Refounding::default() }).unwrap();
     assert_eq!(Kv::open(disk, Options::default()).unwrap().revision(), i64::MAX - (1 << 48));
+}
+
+#[test]
+fn a_state_that_a_release_has_bumped_to_the_highest_revision_can_be_read() {
+    let disk = restored([1, 1, i64::MAX, i64::MAX, 0, 0, 0], None).unwrap();
+    let kv = Kv::open(disk, Options::default()).unwrap();
+    assert_eq!(kv.revision(), i64::MAX);
+    assert!(kv.reader().events(i64::MAX, 1, 1).unwrap().events.is_empty());
 }
 
 #[test]
