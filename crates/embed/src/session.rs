@@ -74,7 +74,6 @@ impl<M: BatchMachine> Group<M> {
     /// # Errors
     /// [`Error::Unavailable`] if there is no result in time. Try again then.
     pub async fn open_session(&self) -> Result<Session<M>, Error> {
-        self.context.common.proposals.skip_tokens(TOKEN_DISTANCE);
         match self.repeat(Request::OpenSession).await {
             Ok(mut id) => Ok(Session { group: self.clone(), id: SessionId(id.get_u64_le()), serial: 0 }),
             Err(Error::Unknown) => Err(Error::Unavailable), // a session that nobody knows does no harm
@@ -116,7 +115,9 @@ impl<M: BatchMachine> Group<M> {
         self.until_created().await;
         self.admit(request)?;
         let (context, mut is_repeated) = (&*self.context, false);
-        let (deadline, mut expected) = (context.deadline(), context.common.proposals.expect(request.bytes().len())?);
+        let deadline = context.deadline();
+        let gap = if request == Request::OpenSession { TOKEN_DISTANCE } else { 0 };
+        let mut expected = context.common.proposals.expect_after_gap(gap, request.bytes().len())?;
         self.post(expected.token(), request)?;
         loop {
             let until = deadline.min(context.clock.now() + 2 * context.settings.election_timeout);

@@ -63,6 +63,11 @@ impl<T> Waiting<T> {
 
     /// Adds a caller whose request has this many bytes.
     pub fn expect(&self, bytes: usize) -> Result<Expected<'_, T>, Error> {
+        self.expect_after_gap(0, bytes)
+    }
+
+    /// The same, but leaves out `gap` tokens before the caller's.
+    pub fn expect_after_gap(&self, gap: u64, bytes: usize) -> Result<Expected<'_, T>, Error> {
         let (sender, receiver) = oneshot::channel();
         let mut callers = lock(&self.0);
         if callers.stopped {
@@ -71,7 +76,7 @@ impl<T> Waiting<T> {
         if callers.by_token.len() >= CALLERS_MAX || callers.bytes.saturating_add(bytes) > BYTES_MAX {
             return Err(Error::Overloaded);
         }
-        let token = callers.next_token;
+        let token = callers.next_token.wrapping_add(gap);
         callers.next_token = token.wrapping_add(1);
         callers.bytes += bytes;
         let former = callers.by_token.insert(token, Caller { sender, bytes });
@@ -106,12 +111,6 @@ impl<T> Waiting<T> {
         let mut callers = lock(&self.0);
         callers.next_token = callers.next_token.wrapping_add(1);
         callers.next_token.wrapping_sub(1)
-    }
-
-    /// Leaves out this many tokens.
-    pub fn skip_tokens(&self, count: u64) {
-        let mut callers = lock(&self.0);
-        callers.next_token = callers.next_token.wrapping_add(count);
     }
 
     /// True if a caller waits that has come before the one with this token.
