@@ -4,6 +4,7 @@
 //! misbehave, and its `seeds` builds valid inputs with the production encoders.
 #![forbid(unsafe_code)]
 
+pub mod embed_files;
 pub mod etcd_database;
 pub mod etcd_snapshot;
 pub mod etcd_wal;

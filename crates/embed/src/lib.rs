@@ -238,6 +238,9 @@ mod entry;
 mod error;
 mod export;
 mod forced;
+#[cfg(fuzzing)]
+#[doc(hidden)]
+pub mod fuzzing;
 mod group;
 mod identity;
 mod incarnations;

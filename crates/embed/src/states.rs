@@ -3,7 +3,7 @@
 //! A large checkpoint has a file of its own. Small ones share a [`bundle`], because 100,000 files would need as many
 //! syncs. A group can have one in both places; the newer one counts. [`save`] writes them.
 
-mod bundle;
+pub mod bundle;
 pub mod head;
 pub mod save;
 

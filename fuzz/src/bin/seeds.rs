@@ -7,7 +7,8 @@ use libfuzzer_sys as _;
 
 type Seeds = fn() -> Vec<Vec<u8>>;
 
-const TARGETS: [(&str, Seeds); 10] = [
+const TARGETS: [(&str, Seeds); 11] = [
+    ("embed_files", kontiki_fuzz::embed_files::seeds),
     ("etcd_database", kontiki_fuzz::etcd_database::seeds),
     ("etcd_snapshot", kontiki_fuzz::etcd_snapshot::seeds),
     ("etcd_wal", kontiki_fuzz::etcd_wal::seeds),

@@ -36,7 +36,7 @@ pub fn read(disk: &dyn Disk, path: &Path) -> Result<Images, Problem> {
 }
 
 /// Also returns the number of bytes in which no checkpoint was found.
-fn parse(mut rest: Bytes) -> (Images, usize) {
+pub fn parse(mut rest: Bytes) -> (Images, usize) {
     let mut images = Images::new();
     for from_front in [true, false] {
         while let Some(&label) = if from_front { rest.first_chunk::<LABEL_BYTES>() } else { rest.last_chunk() } {
@@ -56,7 +56,8 @@ fn parse(mut rest: Bytes) -> (Images, usize) {
     (images, rest.len())
 }
 
-fn encode(images: &Images) -> Vec<u8> {
+/// The bytes of a bundle.
+pub fn encode(images: &Images) -> Vec<u8> {
     let mut bytes = Vec::new();
     for (group, image) in images {
         let label = bytes.len()..bytes.len() + LABEL_BYTES;
