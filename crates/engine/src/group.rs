@@ -79,7 +79,7 @@ pub(crate) struct Group<S: StateMachine> {
     agreement: Agreement,
     /// This follower has waited half an election timeout for its leader, which may sleep.
     misses_leader: bool,
-    /// The core has returned effects since [`Group::has_stirred`] was called.
+    /// The core has returned effects or started a transfer since [`Group::has_stirred`] was called.
     stirred: bool,
     /// Neither term nor leader has changed since the core started.
     just_started: bool,
@@ -308,6 +308,8 @@ impl<S: StateMachine> Group<S> {
             }
             input => input,
         };
+        // A transfer has no effects until the next flush, and a sleeping group would not get one.
+        self.stirred |= matches!(input, Input::TransferLeadership(_));
         self.step(shared, input, NO_PAYLOADS)
     }
 

@@ -1,11 +1,14 @@
 //! Groups in which nothing happens sleep, and wake when they must.
 
+use std::pin::pin;
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use crate::support::Cluster;
-use kontiki_engine::{ChangeOutcome, Event, Settings};
+use kontiki_engine::{ChangeOutcome, Event, Inbox, Settings, hand_over};
 use kontiki_raft::{ChangeRefusal, GroupId, MemberChange, Node, NodeId, Term};
 use kontiki_transport::Received;
+use kontiki_world::RealClock;
 
 const GROUPS: u64 = 20;
 /// With so many, groups wait for their turn to elect a leader.
@@ -317,6 +320,28 @@ fn a_member_hands_its_groups_to_all_others() {
     }
     let led = [1, 2, 3].map(|id| groups().filter(|group| cluster.leader(*group) == Some(NodeId(id))).count());
     assert!(led[0] == 0 && led[1].abs_diff(led[2]) <= 4, "{led:?}");
+}
+
+#[tokio::test]
+async fn a_member_that_stops_hands_over_its_sleeping_groups() {
+    let mut cluster = sleeping(6, Settings::default());
+    let stopping = cluster.leader(GroupId(1)).unwrap();
+    cluster.bring(stopping, Event::Received(cluster.ids().into_iter().map(Received::Connected).collect()));
+    cluster.run(10 * SECOND);
+    assert_eq!(awake(&cluster), [0, 0, 0]);
+    assert_eq!(cluster.leader(GroupId(1)), Some(stopping));
+
+    let orders = cluster.orders(stopping);
+    let inbox = Inbox::default();
+    let clock = RealClock::default();
+    // Its first poll gives the order. The engine takes it in the cluster's virtual time.
+    let handing_over = pin!(hand_over(&orders, &inbox, &clock, SECOND));
+    let _ = handing_over.poll(&mut Context::from_waker(Waker::noop()));
+    cluster.bring(stopping, Event::Received(Vec::new())); // what it has posted to its own inbox
+    cluster.run(SECOND / 2);
+    for group in groups() {
+        assert!(cluster.leader(group).is_some_and(|leader| leader != stopping), "{group:?}");
+    }
 }
 
 #[test]

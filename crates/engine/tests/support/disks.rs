@@ -131,6 +131,11 @@ impl Cluster {
         self.members.get_mut(&id).unwrap().inbox.push(Event::Transfer(group, None));
     }
 
+    /// The orders for a member's engine.
+    pub fn orders(&mut self, id: NodeId) -> kontiki_engine::Orders<Ledger> {
+        self.members.get_mut(&id).unwrap().engine.as_mut().unwrap().orders()
+    }
+
     /// A member's state machine.
     pub fn machine_mut(&mut self, id: NodeId, group: GroupId) -> &mut Ledger {
         self.members.get_mut(&id).unwrap().engine.as_mut().unwrap().machine_mut(group).unwrap()
