@@ -9,6 +9,7 @@ use std::time::Duration;
 use kontiki_engine::{Engine, EngineError, FIRST_STATE, GroupStart, Holding, Settings as EngineSettings};
 use kontiki_log::{Finding, Identity as LogIdentity, Log, Options as LogOptions, Recovered};
 use kontiki_raft::{Configuration, GroupId, Incarnation, NodeId};
+use kontiki_world::data_dir::take_over;
 use kontiki_world::{Clock, DirectoryLock, Disk, Entropy};
 
 use crate::adapter::Adapter;
@@ -86,7 +87,7 @@ fn open_as<M: BatchMachine>(
 ) -> Result<Opened<M>, StartError> {
     let Environment { disk, dir, clock, entropy, workers, has_real_files, .. } = environment;
     disk.create_dir_all(dir).map_err(io("create", dir.display()))?;
-    let lock = disk.lock(dir).map_err(|error| match error.kind() {
+    let lock = take_over(&**disk, dir).map_err(|error| match error.kind() {
         ErrorKind::WouldBlock => StartError::Locked { dir: dir.clone() },
         _ => io("lock", dir.display())(error),
     })?;

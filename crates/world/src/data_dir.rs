@@ -4,7 +4,8 @@
 use std::io;
 use std::path::Path;
 
-use crate::disk::{Disk, OpenMode};
+use crate::DirectoryLock;
+use crate::disk::{Disk, OpenMode, is_full};
 
 /// The file that says whose data the directory of a sharded store has.
 pub const STORE_IDENTITY: &str = "store-identity";
@@ -19,6 +20,24 @@ pub fn is_store_dir(dir: &Path) -> bool {
 /// The directory that contains a path; the current one for a bare name.
 pub fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Locks a data directory at startup, and makes its name and the names in it durable.
+pub fn take_over(disk: &dyn Disk, dir: &Path) -> io::Result<DirectoryLock> {
+    let lock = disk.lock(dir)?;
+    sync_inherited_names(disk, dir)?;
+    // The parent may belong to somebody else, who does not let this process open it.
+    let _ = disk.sync_dir(directory_of(dir));
+    Ok(lock)
+}
+
+/// Syncs a directory at startup. The previous process may have been killed between a rename and its sync. This process would
+/// then rely on a name that a power failure can still undo.
+pub fn sync_inherited_names(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    match disk.sync_dir(dir) {
+        Err(error) if is_full(&error) => Ok(()), // a full disk must not prevent a start
+        result => result,
+    }
 }
 
 /// Reads a file, or its first `bytes_max` bytes if it is longer.
@@ -47,4 +66,29 @@ pub fn write_file(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> 
 pub fn give_name(disk: &dyn Disk, new: &Path, path: &Path) -> io::Result<()> {
     disk.rename(new, path)?;
     disk.sync_dir(directory_of(path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::SimDisk;
+
+    #[test]
+    fn a_rename_by_a_killed_process_survives_a_power_failure_after_the_restart() {
+        let dir = Path::new("/data/member");
+        let path = dir.join("identity");
+        let new = path.with_extension("new");
+        for seed in 0..20 {
+            let disk = SimDisk::new(seed);
+            disk.create_dir_all(dir).unwrap();
+            replace_file(&disk, &path, b"old").unwrap();
+            write_file(&disk, &new, b"new").unwrap();
+            disk.rename(&new, &path).unwrap();
+            disk.close_files();
+
+            let _lock = take_over(&disk, dir).unwrap();
+            disk.crash();
+            assert_eq!(read_file(&disk, &path, 10).unwrap(), b"new", "seed {seed}");
+        }
+    }
 }

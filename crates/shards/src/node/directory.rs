@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kontiki_world::data_dir::{STORE_IDENTITY as IDENTITY, give_name, write_file};
+use kontiki_world::data_dir::{STORE_IDENTITY as IDENTITY, give_name, take_over, write_file};
 use kontiki_world::{DirectoryLock, DirectoryWatch, Disk, Place, RealDisk, Tightened, make_private};
 
 use super::error::{NodeError, REPLACE, io};
@@ -41,7 +41,7 @@ impl Directory {
             tracing::warn!(path = %path.display(), "others could read this; their permission was removed");
         }
         RealDisk.create_dir_all(path).map_err(io("create", path))?;
-        let lock = RealDisk.lock(path).map_err(|error| match error.kind() {
+        let lock = take_over(&RealDisk, path).map_err(|error| match error.kind() {
             ErrorKind::WouldBlock => NodeError::Locked { dir: path.to_owned(), holder: DirectoryLock::holder(path) },
             _ => io("lock", path)(error),
         })?;

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use kontiki_world::data_dir::take_over;
 use kontiki_world::{DirectoryLock, Disk, Place, Tightened, make_private};
 
 use crate::error::StartError;
@@ -67,13 +68,13 @@ impl Places {
 pub fn lock(disk: &dyn Disk, data_dir: &Path, member_dir: &Path) -> Result<DirectoryLock, StartError> {
     // After a store of this process has stopped, its lock remains until its last reader is dropped.
     let own = |dir: &Path| DirectoryLock::holder(dir) == Some(std::process::id());
-    let mut attempt = disk.lock(member_dir);
+    let mut attempt = take_over(disk, member_dir);
     for _ in 0..LOCK_ATTEMPTS {
         if attempt.is_ok() || !own(member_dir) {
             break;
         }
         std::thread::sleep(LOCK_PAUSE);
-        attempt = disk.lock(member_dir);
+        attempt = take_over(disk, member_dir);
     }
     attempt.map_err(|source| {
         if source.kind() != std::io::ErrorKind::WouldBlock {

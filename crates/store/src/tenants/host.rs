@@ -12,6 +12,7 @@ use kontiki_engine::{Engine, Event, GroupStart, Inbox, Orders, Timings};
 use kontiki_log::Log;
 use kontiki_raft::planted::planted;
 use kontiki_raft::{Configuration, GroupId, Incarnation, Index, NodeId};
+use kontiki_world::data_dir::sync_inherited_names;
 use kontiki_world::{DirectoryLock, OpenMode, before};
 use tokio::sync::watch;
 
@@ -223,6 +224,7 @@ impl Host {
         let space =
             StateDir::open(disk.clone(), &dir, Arc::new(DirectoryLock::unshared(&dir))).map_err(io("make", &dir))?;
         disk.create_dir_all(&log_dir).map_err(io("make", &log_dir))?;
+        sync_inherited_names(&*disk, &dir).map_err(io("sync", &dir))?;
         let (log, recovered) = Log::open(disk.clone(), &log_dir, log_identity(&identity), template.log)?;
         log.findings().iter().for_each(|finding| tracing::info!(%finding, "opening the log of the tenants"));
         if has_started && recovered.is_empty() {
