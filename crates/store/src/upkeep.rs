@@ -8,7 +8,7 @@ use std::pin::Pin;
 use crate::options::Upkeep;
 use crate::store::Store;
 
-mod alarms;
+pub(crate) mod alarms;
 mod compactor;
 mod configuration;
 mod connections;

@@ -84,7 +84,7 @@ async fn dormant_tenants_wake_with_their_data_and_their_leases_end() {
     assert!(leaders.collect::<std::collections::BTreeSet<_>>().len() > 1, "the leaders are spread");
 
     // The lease should outlast the restart below. Only the release checks leave a wide margin for that.
-    let seconds = crate::effort::size(12, 45);
+    let seconds = crate::effort::size(28, 45);
     let lease = site.told(&format!("ctl --tenant t0 lease grant {seconds}")).split(' ').nth(1).unwrap().to_owned();
     site.told(&format!("ctl --tenant t0 put short life --lease {lease}"));
     let is_dormant = async |site: &Site, at, most: f64| {
@@ -108,6 +108,40 @@ async fn dormant_tenants_wake_with_their_data_and_their_leases_end() {
     names.iter().for_each(|name| assert_eq!(site.get(name, "key"), *name));
 }
 
+async fn until_all_are_dormant(site: &Site) {
+    let open = async || site.metric(0, "kontiki_tenants_open").await;
+    wait_for(async || (open().await == Some(0.0)).then_some(()).ok_or("some are open".to_owned())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_short_idle_timeout_leaves_time_to_compare_the_replicas() {
+    let site = Site::start(3, &["--tenant-idle-timeout=1s"]).await;
+    site.told("tenant create shop");
+    let began = Instant::now();
+    site.told("ctl --tenant shop put key value");
+    assert_eq!(site.get("shop", "key"), "value");
+    until_all_are_dormant(&site).await;
+    // The members report their digests every five seconds, and the leader compares them as often.
+    assert!(began.elapsed() > Duration::from_secs(15), "{:?}", began.elapsed());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_short_idle_timeout_does_not_keep_the_nospace_alarm_raised() {
+    let site = Site::start(1, &["--tenant-idle-timeout=1s"]).await;
+    site.told("tenant create small --port --quota 1MiB");
+    let small = site.channel("small", 0);
+    for number in 0..30 {
+        let _ = put(&small, &format!("{number}"), vec![1; 100_000]).await;
+    }
+    drop(small);
+    until("the quota is exhausted", || site.told("tenant list").contains("full"));
+    until_all_are_dormant(&site).await;
+    site.told("tenant set small --quota 1Gi");
+    // A request to the tenant would keep it open. The list does not.
+    until("the alarm ends by itself", || !site.told("tenant list").contains("full"));
+    site.told("ctl --tenant small put key value");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn many_tenants_do_not_become_dormant_at_once() {
     use kontiki_lab_processes::tenants::{channel, populate, write};
@@ -116,8 +150,7 @@ async fn many_tenants_do_not_become_dormant_at_once() {
     populate(&url, &names).await.unwrap();
     let (connection, began) = (channel(&url), Instant::now());
     futures_util::future::try_join_all(names.iter().map(|name| write(&connection, name))).await.unwrap();
-    let are_dormant = async || (site.metric(0, "kontiki_tenants_open").await == Some(0.0)).then_some(());
-    crate::support::wait_for(async || are_dormant().await.ok_or("some are open".to_owned())).await;
+    until_all_are_dormant(&site).await;
     // After the idle timeout, 200 tenants close at 40 per second.
     assert!(began.elapsed() > Duration::from_millis(5_500), "{:?}", began.elapsed());
 }

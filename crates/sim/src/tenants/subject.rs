@@ -168,6 +168,7 @@ impl Subject for Tenants {
             template,
             memory_bytes_max: Arc::new(AtomicU64::new(self.memory_bytes)),
             idle_timeout_ms: Arc::new(AtomicU64::new(self.idle.as_millis() as u64)),
+            open_after_write: Duration::ZERO, // so that tenants become dormant many times in a run
             surroundings: surroundings(&birth),
             spawn: Arc::new(move |task| spawner.spawn_in(scope, task)),
         };

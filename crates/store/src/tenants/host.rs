@@ -55,6 +55,8 @@ pub struct HostOptions {
     pub memory_bytes_max: Arc<AtomicU64>,
     /// A tenant that has not been used for this many milliseconds becomes dormant.
     pub idle_timeout_ms: Arc<AtomicU64>,
+    /// After a write, a replicated tenant stays open at least this long, so that its members can compare their digests.
+    pub open_after_write: Duration,
     /// Disk, time and chance.
     pub surroundings: Surroundings,
     /// Runs the tasks of open tenants.
@@ -248,6 +250,7 @@ impl Host {
             timings: Arc::new(Timings::default()),
             memory_bytes_max: options.memory_bytes_max,
             idle_timeout_ms: options.idle_timeout_ms,
+            open_after_write: options.open_after_write,
             queued: Arc::default(),
             workers: Mutex::default(),
             must_erase: false.into(),

@@ -25,6 +25,8 @@ use crate::watch::WatchBounds;
 pub const MEMORY_BYTES_DEFAULT: u64 = 1 << 30;
 /// How long an unused tenant stays open, unless the operator chooses another time.
 pub(super) const IDLE_TIMEOUT_MS_DEFAULT: u64 = 30_000;
+/// The members have compared their digests this long after a change.
+pub(super) const COMPARED_AFTER: Duration = Duration::from_secs(16);
 /// Most threads that open and close files. They mostly wait for the disk.
 const WORKERS_MAX: usize = 8;
 /// The least time between two tenants that become dormant. Each needs some syncs, and thousands at once would hold up the log.
@@ -125,6 +127,7 @@ pub(super) struct Site {
     pub timings: Arc<Timings>,
     pub memory_bytes_max: Arc<AtomicU64>,
     pub idle_timeout_ms: Arc<AtomicU64>,
+    pub open_after_write: Duration,
     /// Bytes that wait for the watches of all tenants.
     pub queued: Arc<AtomicUsize>,
     pub workers: Mutex<Workers>,

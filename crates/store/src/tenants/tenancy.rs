@@ -16,7 +16,7 @@ use super::error::TenantError;
 use super::host::{Host, HostOptions, HostParts};
 use super::machine::TenantMachine;
 use super::membership::Roster;
-use super::site::{IDLE_TIMEOUT_MS_DEFAULT, MEMORY_BYTES_DEFAULT, Template};
+use super::site::{COMPARED_AFTER, IDLE_TIMEOUT_MS_DEFAULT, MEMORY_BYTES_DEFAULT, Template};
 use crate::entry::GROUP;
 use crate::error::{StartError, StopReason, StoreError};
 use crate::founding;
@@ -205,6 +205,7 @@ pub(crate) fn attach(
             template,
             memory_bytes_max: Arc::clone(&member.memory_bytes_max),
             idle_timeout_ms: Arc::clone(&member.idle_timeout_ms),
+            open_after_write: COMPARED_AFTER,
             surroundings: store.0.surroundings.clone(),
             spawn: Arc::new(move |task| drop(runtime.spawn(task))),
         };

@@ -22,12 +22,7 @@ pub(super) fn lower_alarms(store: &Store) -> impl Future<Output = ()> + Send + '
             let Some(parts) = parts.upgrade() else { return };
             let store = Store(parts, Proposer::Member);
             let member = store.0.identity.member_id;
-            let reader = store.reader();
-            let raised = reader.alarms().is_ok_and(|alarms| alarms.contains(&(member, Alarm::NoSpace)));
-            let quota = store.0.quota.load(Relaxed);
-            // The size by which the alarm is raised. The bytes in use are up to a third fewer.
-            let has_room = quota <= 0 || i64::try_from(reader.size().0).unwrap_or(i64::MAX) < quota - quota / 10;
-            if !(raised && has_room) {
+            if !can_lower_alarm(&store) {
                 continue;
             }
             match store.propose(Command::Alarm { raise: false, member, alarm: Alarm::NoSpace }).await {
@@ -39,4 +34,15 @@ pub(super) fn lower_alarms(store: &Store) -> impl Future<Output = ()> + Send + '
             }
         }
     }
+}
+
+/// True if this member has raised the NOSPACE alarm, and a tenth of the quota is free again.
+pub(crate) fn can_lower_alarm(store: &Store) -> bool {
+    let member = store.0.identity.member_id;
+    let reader = store.reader();
+    let raised = reader.alarms().is_ok_and(|alarms| alarms.contains(&(member, Alarm::NoSpace)));
+    let quota = store.0.quota.load(Relaxed);
+    // The size by which the alarm is raised. The bytes in use are up to a third fewer.
+    let has_room = quota <= 0 || i64::try_from(reader.size().0).unwrap_or(i64::MAX) < quota - quota / 10;
+    raised && has_room
 }

@@ -17,8 +17,9 @@ use crate::machine::receiving::Receiving;
 use crate::mailbox::Request;
 use crate::options::AutoCompaction;
 use crate::tenants::files::{Note, OpenError};
-use crate::tenants::site::Urgency;
+use crate::tenants::site::{COMPARED_AFTER, Urgency};
 use crate::tenants::slot::{Active, Opened, Session, Slot};
+use crate::upkeep::alarms::can_lower_alarm;
 
 /// A store stays open at least this long.
 const OPEN_MIN: Duration = Duration::from_secs(1);
@@ -26,8 +27,6 @@ const OPEN_MIN: Duration = Duration::from_secs(1);
 const OPEN_AGAIN: Duration = Duration::from_millis(100);
 /// The time between two ticks of a store that compares digests, removes old tokens, or sweeps.
 const SLOW_TICK: Duration = Duration::from_secs(1);
-/// The members have compared their digests this long after a change.
-const COMPARED_AFTER: Duration = Duration::from_secs(16);
 
 impl TenantMachine {
     /// A tenant that is dormant, with the state that this note describes.
@@ -103,6 +102,9 @@ impl TenantMachine {
         let has_commands = entries.iter().any(|entry| entry.command.is_some());
         if has_commands {
             self.keep_open(now + self.slot.site.idle_timeout());
+            if self.slot.shared().replica.configuration.voters.len() > 1 {
+                self.keep_open(now + self.slot.site.open_after_write);
+            }
         }
         let open = self.open.as_mut().expect("the caller has checked that the store is open");
         open.changed = has_commands.then_some(now).or(open.changed);
@@ -242,7 +244,9 @@ impl TenantMachine {
             // Under this lock no client gets a new handle.
             let is_in_use = shared.session.as_ref().is_some_and(|session| Arc::strong_count(&session.store.0) > 1);
             let has_duties = open.has_duties(&self.slot);
-            if is_in_use || is_needed || leads && has_duties || open.machine.has_to_sweep() {
+            // Only an open tenant lowers its NOSPACE alarm.
+            let has_stale_alarm = shared.session.as_ref().is_some_and(|session| can_lower_alarm(&session.store));
+            if is_in_use || is_needed || has_stale_alarm || leads && has_duties || open.machine.has_to_sweep() {
                 shared.keep_until = now + OPEN_MIN;
             } else if shared.keep_until > open.turn_to_close {
                 // If memory is short, that time is zero, and needs no turn.
