@@ -63,7 +63,10 @@ impl Query {
             match pair.split_once('=').ok_or_else(wrong)? {
                 ("keep_seconds", seconds) => read.keep_seconds = Some(seconds.parse().map_err(|_| wrong())?),
                 ("bump_revision", by) => {
-                    read.bump_revision = by.parse().ok().filter(|by| *by < 1 << 60).ok_or_else(wrong)?
+                    read.bump_revision = by.parse().map_err(|_| wrong())?;
+                    if read.bump_revision >= 1 << 60 {
+                        return Err(Status::invalid_argument("the revision can be bumped only by less than 2^60"));
+                    }
                 }
                 ("replace", switch) => read.replace = switch.parse().map_err(|_| wrong())?,
                 ("which", "served") => read.which = Some(Which::Served),
