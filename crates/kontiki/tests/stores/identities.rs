@@ -61,6 +61,8 @@ async fn stores_with_one_command_found_one_cluster_when_all_of_them_answer() {
     until_health(&stores[0], &format!("cannot reach http://{}", stores[2].address));
     assert!(get(&stores[0], "/livez").starts_with("HTTP/1.1 200"));
     assert!(get(&stores[0], "/metrics").contains("kontiki_store_waits_for_cluster 1"));
+    let version = concat!("kontiki_build_info{version=\"", env!("CARGO_PKG_VERSION"), "\"} 1");
+    assert!(get(&stores[0], "/metrics").contains(version));
 
     stores[2].start(&[&join]);
     stores[0].until_logged("founding a new cluster");

@@ -107,6 +107,8 @@ fn role(text: &mut Text, status: &Status) {
 
 /// Versions and features.
 fn build(text: &mut Text, versions: &Versions, features: &[Feature]) {
+    text.family("kontiki_build_info");
+    text.sample("kontiki_build_info", &[("version", env!("CARGO_PKG_VERSION"))], 1);
     text.family("etcd_server_version");
     text.sample("etcd_server_version", &[("server_version", &versions.server)], 1);
     text.family("etcd_server_go_version");

@@ -45,6 +45,7 @@ async fn metrics_and_their_own_port() {
         for line in [
             "etcd_server_has_leader 1",
             "etcd_server_is_leader 1",
+            concat!("kontiki_build_info{version=\"", env!("CARGO_PKG_VERSION"), "\"} 1"),
             "etcd_server_version{server_version=\"3.7.1\"} 1",
             "etcd_cluster_version{cluster_version=\"3.7\"} 1",
             "etcd_debugging_mvcc_current_revision 2",

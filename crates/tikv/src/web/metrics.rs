@@ -259,6 +259,8 @@ fn connections(text: &mut Text, counters: &ConnectionCounters) {
 }
 
 fn process(text: &mut Text) {
+    text.family("kontiki_build_info", "gauge", "1 for the version of Kontiki that this process runs.");
+    text.sample("kontiki_build_info", &[("version", env!("CARGO_PKG_VERSION"))], 1);
     let process = platform::current().own_usage();
     if let Some(bytes) = process.resident_bytes {
         single(text, "process_resident_memory_bytes", "Resident memory size in bytes.", bytes);

@@ -207,6 +207,7 @@ pub(super) static PROCESS: &[MetricFamily] = &[
 ];
 
 pub(super) static OURS: &[MetricFamily] = &[
+    same("kontiki_build_info", Gauge, &["version"], "1 for the version of Kontiki that this process runs."),
     same(
         "kontiki_cluster_state",
         Gauge,
