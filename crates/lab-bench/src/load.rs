@@ -175,10 +175,12 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn failures_are_counted_and_a_run_can_be_stopped() {
-        let limits = Limits::starting_now(Duration::ZERO, Some(Duration::from_millis(100)), None);
+        let limits = Limits::starting_now(Duration::ZERO, None, Some(10));
+        let began = Instant::now();
         let (tally, _) = run(Failing, Pace::Closed(Closed::new(limits))).await;
         assert_eq!(tally.operations(), 0);
-        assert!(tally.errors["away"] > 0 && tally.errors() <= 11, "{:?}", tally.errors);
+        assert_eq!(tally.errors["away"], 10);
+        assert!(began.elapsed() >= 10 * PAUSE, "a client pauses after each failure");
         let pace = Pace::Open(Open::new(Limits::starting_now(Duration::ZERO, None, None), 1));
         pace.stop();
         let (tally, _) = run(Failing, pace).await;

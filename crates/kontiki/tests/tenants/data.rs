@@ -173,8 +173,13 @@ async fn a_damaged_tenant_is_repaired_or_stops_alone() {
         if members == 3 {
             assert_eq!(wait_for(async || read(&hurt).await).await.unwrap(), "hurt");
         } else {
-            assert!(read(&hurt).await.is_err());
-            until("it is reported", || site.told("tenant list").contains("not served"));
+            // Only a read that reaches the tenant finds the damage. The first may fail because its port is not open yet.
+            wait_for(async || {
+                assert!(read(&hurt).await.is_err());
+                let list = site.told("tenant list");
+                if list.contains("not served") { Ok(()) } else { Err(list) }
+            })
+            .await;
             assert_eq!(site.metric(0, "kontiki_tenants_troubled").await, Some(1.0));
             until("the status has it", || {
                 run(site.cluster.directory(), &site.words("ctl status")).1.contains("m0 cannot serve 1 of the tenants")
