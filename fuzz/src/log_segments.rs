@@ -68,8 +68,9 @@ fn announces_large_segment(part: &[u8]) -> bool {
 
 fn check_recovery(disk: &SimDisk, has_ledger_rows: bool) {
     let inspection = inspect(Arc::new(disk.clone()), Path::new(DIRECTORY), &mut |_| ());
+    let segments = count_segments(disk);
     // Without a cache, every entry is read from its segment.
-    let Some((mut log, groups)) = open(disk, 0) else { return };
+    let Some((mut log, mut groups)) = open(disk, 0) else { return };
     let entries = read_entries(&log, &groups);
     if let Ok(inspection) = inspection {
         assert_eq!(inspection.groups, groups, "inspecting a log and opening it give the same state");
@@ -81,12 +82,20 @@ fn check_recovery(disk: &SimDisk, has_ledger_rows: bool) {
 
     // With a cache, recovery also decodes the payloads, and may reject them.
     let Some((log, reopened)) = open(disk, MIB as u64) else { return };
+    // The first batch of each segment lists all groups, so recovery may remove an older segment. A forged batch can leave one out.
+    if count_segments(disk) < segments {
+        groups.retain(|group, _| reopened.contains_key(group));
+    }
     assert_eq!(reopened, groups, "the repairs of the first recovery do not change the state");
     let cached = read_entries(&log, &groups);
     // Only its checksum ties a ledger row to a batch. Without real checksums, the two can be valid and still differ.
     if !has_ledger_rows {
         assert_eq!(cached, entries, "the cache and the segments have the same entries");
     }
+}
+
+fn count_segments(disk: &SimDisk) -> usize {
+    disk.files().iter().filter(|(path, _)| path.extension().is_some_and(|extension| extension == "log")).count()
 }
 
 /// Reads each group from its first entry and from the end of each gap.
