@@ -72,7 +72,10 @@ fn check_recovery(disk: &SimDisk, has_ledger_rows: bool) {
     // Without a cache, every entry is read from its segment.
     let Some((mut log, mut groups)) = open(disk, 0) else { return };
     let entries = read_entries(&log, &groups);
-    if let Ok(inspection) = inspection {
+    // If a segment and its ledger name different members, only recovery knows which of the two is meant.
+    if let Ok(inspection) = inspection
+        && inspection.identity.is_none_or(|identity| identity == IDENTITY)
+    {
         assert_eq!(inspection.groups, groups, "inspecting a log and opening it give the same state");
     }
     if let Some(job) = log.start_scrub(u64::MAX) {
