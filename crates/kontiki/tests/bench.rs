@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use serde_json::Value;
 
+use crate::effort;
 use crate::support::{Cluster, PATIENCE, Process, kontiki, run};
 
 /// Runs `kontiki bench` against all members of a cluster.
@@ -158,14 +159,19 @@ async fn what_cannot_be_run_is_refused_before_anything_is_written() {
 #[test]
 fn many_groups_find_leaders_and_rest() {
     let directory = tempfile::tempdir().unwrap();
-    let line = "bench groups --groups 1200 --idle 1s --seconds 1 --clients 8 -w json";
+    let groups = effort::size(300, 1_200);
+    let line = format!("bench groups --groups {groups} --idle 1s --seconds 1 --clients 8 -w json");
     let (status, out, err) = run(directory.path(), &line.split(' ').collect::<Vec<_>>());
     assert!(status.success(), "{err}");
     let report: Value = serde_json::from_str(&out).unwrap();
     let led: Vec<i64> = (0..3).map(|member| number(&report, &format!("/led/{member}"))).collect();
-    assert!(led.iter().sum::<i64>() == 1_200 && led.iter().all(|led| *led > 200), "{report}");
+    assert_eq!(led.iter().sum::<i64>(), groups, "{report}");
     let messages = report["idle"]["messages_per_second"].as_f64().unwrap();
-    assert!(messages < 100.0, "idle groups send nothing: {report}");
+    // On a busy machine a member can miss its heartbeats. The groups that it leads then wake up and elect another member.
+    if effort::is_thorough() {
+        assert!(led.iter().all(|led| *led > groups / 6), "leaders are spread: {report}");
+        assert!(messages < 100.0, "idle groups send nothing: {report}");
+    }
     assert!(number(&report, "/writes/operations") > 0 && report["first_writes"]["all"].is_f64(), "{report}");
 
     let (status, _, err) = run(directory.path(), &["bench", "groups", "--groups", "0"]);

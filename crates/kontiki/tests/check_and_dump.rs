@@ -24,10 +24,16 @@ async fn stopped() -> Cluster {
     let scratch = TempDir::new().unwrap();
     let words = ["snapshot", "save", "--endpoints", &cluster.client_url(0), "s.db"];
     assert!(run(scratch.path(), &words).0.success(), "a snapshot makes a checkpoint");
+    cluster.kill(0);
+    let state = cluster.data_dir(0).join("member/state/state.redb");
+    let checkpoint = std::fs::read(&state).unwrap();
+    cluster.start_member(0).await;
     for number in 0..50 {
         cluster.kv(0).put(put(&format!("behind/{number}"), "\u{1}checkpoint")).await.unwrap();
     }
     cluster.kill(0);
+    // If the machine is busy, the member may have found time for another checkpoint.
+    std::fs::write(&state, checkpoint).unwrap();
     cluster
 }
 

@@ -189,6 +189,13 @@ async fn put_alone(cluster: &Cluster, key: &str) -> u64 {
     settled.0
 }
 
+/// Removes a stopped member's state, so that it needs its whole log. Otherwise the outcome would depend on timing: a member
+/// writes a checkpoint after half a second without writes, and then no longer needs the damaged entry.
+fn remove_checkpoint(cluster: &Cluster, index: usize) {
+    let state = files(cluster, index, "state", ".redb").pop().expect("there is a state file");
+    std::fs::remove_file(state).unwrap();
+}
+
 /// Position of a key's value in a member's log.
 fn body_of(cluster: &Cluster, index: usize, key: &str) -> (PathBuf, usize) {
     let logs = files(cluster, index, "wal", ".log");
@@ -207,6 +214,7 @@ async fn a_single_member_stops_at_what_it_has_lost() {
     progress(&cluster, &load, 100, "the pause").await;
     let second = load.stop().await;
     cluster.kill(0);
+    remove_checkpoint(&cluster, 0);
     let (path, at) = body_of(&cluster, 0, "lost");
     flip(&path, at);
     let (before, damaged) = (cluster.log(0).len(), std::fs::read(&path).unwrap());
@@ -238,11 +246,12 @@ async fn what_no_member_has_any_more_stops_the_group_and_comes_back_with_one_cop
     let lost = put_alone(&cluster, "lost").await;
     agree(&cluster).await;
     (0..3).for_each(|index| cluster.kill(index));
+    (0..3).for_each(|index| remove_checkpoint(&cluster, index));
     let places: Vec<(PathBuf, usize)> = (0..3).map(|index| body_of(&cluster, index, "lost")).collect();
     places.iter().for_each(|(path, at)| flip(path, *at));
     let before: Vec<usize> = (0..3).map(|index| cluster.log(index).len()).collect();
     (0..3).for_each(|index| cluster.spawn(index));
-    let deadline = Instant::now() + REPAIR;
+    let deadline = Instant::now() + effort::time_limit(REPAIR);
     for (index, before) in before.into_iter().enumerate() {
         while !names(&cluster.log(index)[before..], lost) {
             if Instant::now() > deadline {

@@ -2,12 +2,13 @@
 
 use futures_util::{StreamExt, stream};
 use kontiki_api::rpc::watch_client::WatchClient;
-use kontiki_api::rpc::{RangeRequest, WatchCreateRequest, WatchRequest, watch_request::RequestUnion};
+use kontiki_api::rpc::{RangeRequest, RequestOp, TxnRequest, request_op::Request};
+use kontiki_api::rpc::{WatchCreateRequest, WatchRequest, watch_request::RequestUnion};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::task::JoinSet;
 
 use super::{ctl, endpoints, finds, hammer, paste, put, until};
-use crate::support::Cluster;
+use crate::support::{Cluster, PATIENCE};
 
 #[tokio::test]
 async fn a_large_key_and_hot_keys() {
@@ -19,19 +20,22 @@ async fn a_large_key_and_hot_keys() {
     }
     kv.put(put("-it's $(large)", vec![b'x'; 600_000])).await.unwrap();
     let mut clients = hammer(&cluster, "/counter\x1b[2J", "1");
-    for _ in 0..8 {
-        let (mut kv, list) = (
-            kv.clone(),
-            RangeRequest {
-                key: "/pods/".into(),
-                range_end: "/pods0".into(),
-                limit: 9,
-                serializable: true,
-                ..Default::default()
-            },
-        );
-        clients.spawn(async move { while kv.range(list.clone()).await.is_ok() {} });
-    }
+    // Each request has many reads, so that a busy machine also reaches the rate of a hot key.
+    let list = RangeRequest {
+        key: "/pods/".into(),
+        range_end: "/pods0".into(),
+        limit: 9,
+        serializable: true,
+        ..Default::default()
+    };
+    let read = RequestOp { request: Some(Request::RequestRange(list)) };
+    let reads = TxnRequest { success: vec![read; 100], ..Default::default() };
+    clients.spawn(async move {
+        loop {
+            let _ = kv.txn(reads.clone()).await; // a failed read is repeated like any other
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+    });
     let wanted = [
         ("large-key", "\"-it's $(large)\" has a value of 600 kB"),
         ("hot-key", r#"the key "/counter\x1b[2J" is written"#),
@@ -108,4 +112,30 @@ async fn keys_are_shown_only_to_users_who_may_read_all() {
         until(&root, |report| !report.did_not_check("keys") && report.0["members"][0]["role"] == "leader"),
     );
     assert!(root.0["members"][0]["program"].as_str().unwrap().starts_with("Kontiki 0."), "{root:?}");
+}
+
+#[tokio::test]
+async fn reads_outside_transactions_are_counted() {
+    let cluster = Cluster::start(1, &[]).await;
+    let mut kv = cluster.kv(0);
+    let mut clients = JoinSet::new();
+    clients.spawn(async move {
+        loop {
+            let _ = kv.range(RangeRequest { key: "abc".into(), ..Default::default() }).await;
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+    });
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    loop {
+        let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", cluster.client_port(0))).await.unwrap();
+        stream.write_all(b"POST /debug/traffic HTTP/1.0\r\n\r\n").await.unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        let (_, body) = response.split_once("\r\n\r\n").unwrap();
+        let sample: serde_json::Value = serde_json::from_str(body).unwrap();
+        if sample["reads"]["top"][0]["range"]["key"] == "YWJj" {
+            break; // "abc" in Base64
+        }
+        assert!(tokio::time::Instant::now() < deadline, "{sample}");
+    }
 }
