@@ -1,4 +1,5 @@
 import java.nio.charset.StandardCharsets;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Random;
@@ -8,6 +9,7 @@ import org.tikv.common.BytePairWrapper;
 import org.tikv.common.TiConfiguration;
 import org.tikv.common.TiSession;
 import org.tikv.common.util.ConcreteBackOffer;
+import org.tikv.common.util.RangeSplitter;
 import org.tikv.kvproto.Cdcpb.Event.LogType;
 import org.tikv.kvproto.Cdcpb.Event.Row;
 import org.tikv.kvproto.Coprocessor.KeyRange;
@@ -49,11 +51,11 @@ public final class FollowBank {
   private void run() throws InterruptedException {
     resolved = connect().getTimestamp().getVersion();
     new Thread(this::transfer).start();
-    int clients = 0;
+    int attempts = 0;
     while (resolved >> 18 < until) {
       check(System.currentTimeMillis() < until + 150_000, "the feed stays at " + resolved);
       try {
-        clients++;
+        attempts++;
         follow();
       } catch (RuntimeException error) {
         System.out.println("CDCClient has failed, and a new one goes on: " + error);
@@ -63,7 +65,7 @@ public final class FollowBank {
     int versions = copy.values().stream().mapToInt(Map::size).sum();
     long newest = copy.values().stream().mapToLong(TreeMap::lastKey).max().orElse(0);
     check(versions > 50 && newest >> 18 > until - 5_000, "the transfers have stopped early");
-    System.out.printf("%d changes, equal to the store at %d resolved timestamps, with %d clients%n", versions, compared, clients);
+    System.out.printf("%d changes, equal to the store at %d resolved timestamps, in %d attempts%n", versions, compared, attempts);
   }
 
   private TiSession connect() {
@@ -109,20 +111,45 @@ public final class FollowBank {
 
   /** Ends when the feed has been silent for some seconds, or has reached the end. */
   private void follow() throws InterruptedException {
-    CDCClient client = new CDCClient(connect(), KeyRange.newBuilder().setStart(FIRST).setEnd(END).build());
+    List<CDCClient> clients = startClients();
     KVClient store = connect().createKVClient();
-    client.start(resolved);
     long heard = System.currentTimeMillis();
     while (resolved >> 18 < until && System.currentTimeMillis() < heard + 10_000) {
-      Row row = client.get();
-      if (row != null && row.getType() == LogType.COMMITTED) {
-        copy.computeIfAbsent(row.getKey().toStringUtf8(), key -> new TreeMap<>()).put(row.getCommitTs(), number(row.getValue()));
+      long reached = Long.MAX_VALUE;
+      for (CDCClient client : clients) {
+        copyRows(client);
+        reached = Math.min(reached, client.getMinResolvedTs());
       }
-      long reached = client.getMinResolvedTs();
       if (reached > resolved) {
         compare(store, reached);
         resolved = reached;
         heard = System.currentTimeMillis();
+      }
+    }
+  }
+
+  /**
+   * Starts one client for each region. A client with several regions can skip changes: it reconnects a failed region at the lowest
+   * resolved timestamp of the other regions. With a single region it throws instead.
+   */
+  private List<CDCClient> startClients() {
+    TiSession session = connect();
+    KeyRange accounts = KeyRange.newBuilder().setStart(FIRST).setEnd(END).build();
+    RangeSplitter splitter = RangeSplitter.newSplitter(session.getRegionManager());
+    List<CDCClient> clients = new ArrayList<>();
+    for (RangeSplitter.RegionTask region : splitter.splitRangeByRegion(List.of(accounts))) {
+      CDCClient client = new CDCClient(session, region.getRanges().get(0));
+      client.start(resolved);
+      clients.add(client);
+    }
+    return clients;
+  }
+
+  /** Copies rows until the client reaches a resolved timestamp or has nothing more. */
+  private void copyRows(CDCClient client) throws InterruptedException {
+    for (Row row = client.get(); row != null; row = client.get()) {
+      if (row.getType() == LogType.COMMITTED) {
+        copy.computeIfAbsent(row.getKey().toStringUtf8(), key -> new TreeMap<>()).put(row.getCommitTs(), number(row.getValue()));
       }
     }
   }
