@@ -6,7 +6,7 @@ use std::process::Stdio;
 
 use rustix::process::Signal;
 
-use crate::support::{Process, demo, free_ports, run, try_out};
+use crate::support::{Process, demo, eventually, free_ports, run, try_out};
 
 /// A demo whose output is read line by line.
 struct Demo {
@@ -135,8 +135,12 @@ fn only_the_page_with_the_key_can_make_members_fail() {
     assert_eq!(ask(port, "GET /ui/", "Host: evil.example\r\n").0, 421, "a name that was pointed to this address");
     assert_eq!(ask(port, "POST /ui/demo/kill/m1", &host).0, 401);
     assert_eq!(ask(port, "GET /ui/demo/kill/m1", &with_key).0, 404, "reading changes nothing");
-    let (status, body) = ask(port, "GET /ui/demo/members", &with_key);
-    assert!(status == 200 && body.contains("\"role\":\"leader\""), "{body}");
+    // A member that is slow to respond has no role for the moment.
+    eventually(|| {
+        let (status, body) = ask(port, "GET /ui/demo/members", &with_key);
+        assert_eq!(status, 200, "{body}");
+        body.contains("\"role\":\"leader\"").then_some(()).ok_or(body)
+    });
     let (status, body) = ask(port, "POST /ui/demo/kill/m1", &with_key);
     assert!(status == 200 && body.contains("m1 is killed"), "{body}");
     let (status, body) = ask(port, "POST /ui/demo/kill/m1", &with_key);
