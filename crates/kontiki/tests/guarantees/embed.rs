@@ -128,7 +128,8 @@ impl Driver for Embed {
     }
 
     fn hoard(&self, cluster: &Cluster, at: usize, key: &str) -> Box<dyn Send> {
-        Box::new(Line::to(cluster, at).call(&format!("hoard {key}"), CALL_TIMEOUT).unwrap())
+        // The member first reads the key, which can time out behind the proposals of the members that hoard already.
+        Box::new(eventually(|| Line::to(cluster, at).call(&format!("hoard {key}"), CALL_TIMEOUT)))
     }
 
     fn memory_mib(&self) -> u64 {
