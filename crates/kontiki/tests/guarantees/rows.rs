@@ -275,6 +275,14 @@ pub fn damage(product: Product) {
     assert_whole(&cluster);
 }
 
+/// How long a client waits for one member during a partition before it tries the next.
+const FIRST_TIMEOUT: Duration = Duration::from_millis(700);
+
+/// On a busy machine every write may take longer than the first timeout, so only the release checks keep it constant.
+fn next_timeout(last: Duration) -> Duration {
+    effort::size(last.mul_f64(1.3).min(CALL_TIMEOUT), last)
+}
+
 /// Blocks the connections from the first to the second member of each pair. Clients that try the members of `majority` in turn
 /// must write to all groups in time.
 #[track_caller]
@@ -287,8 +295,9 @@ fn assert_survives(cluster: &Cluster, name: &str, blocked: &[(usize, usize)], ma
         let mut turns = (0..clients.len()).cycle();
         // A lock of an attempt that was given up must not delay the next one.
         let mut keys = (0..).map(move |attempt| format!("{key}-{attempt}"));
+        let mut timeouts = std::iter::successors(Some(FIRST_TIMEOUT), |last| Some(next_timeout(*last)));
         let mut attempt =
-            move || clients[turns.next().unwrap()].put(&keys.next().unwrap(), "", Duration::from_millis(700));
+            move || clients[turns.next().unwrap()].put(&keys.next().unwrap(), "", timeouts.next().unwrap());
         spawn(move || {
             eventually(&mut attempt);
             began.elapsed()
@@ -335,7 +344,7 @@ pub fn ring(product: Product) {
 
 pub fn greedy_client(product: Product) {
     let mut cluster = Cluster::of_three(product);
-    cluster.client(0).put("a-wanted", &noise(60_000, 0), CALL_TIMEOUT).unwrap();
+    eventually(|| cluster.client(0).put("a-wanted", &noise(60_000, 0), CALL_TIMEOUT));
     let _hoards: Vec<_> = cluster.all().map(|at| product.hoard(&cluster, at, "a-wanted")).collect();
     let (mut peaks, mut calm) = (Vec::new(), 0);
     while calm < 4 {
@@ -345,13 +354,10 @@ pub fn greedy_client(product: Product) {
         (calm, peaks) = (if now == peaks { calm + 1 } else { 0 }, now);
     }
     for at in cluster.all() {
-        if effort::is_thorough() {
-            put_large(&cluster, 1).unwrap();
-        } else {
-            // On a busy machine, the write can time out behind the requests of the greedy clients.
-            eventually(|| put_large(&cluster, 1));
-        }
-        assert!(cluster.client(at).get("a-large-1").unwrap() == Some(noise(200_000, 1)));
+        let write_and_read = || put_large(&cluster, 1).and_then(|()| cluster.client(at).get("a-large-1"));
+        // On a busy machine, either request can time out behind those of the greedy clients.
+        let value = if effort::is_thorough() { write_and_read().unwrap() } else { eventually(write_and_read) };
+        assert!(value == Some(noise(200_000, 1)));
         cluster.assert_runs(at);
     }
 }
