@@ -6,7 +6,7 @@ use std::process::Stdio;
 
 use rustix::process::Signal;
 
-use crate::support::{Process, demo, eventually, free_ports, run, try_out};
+use crate::support::{Process, consecutive_ports, demo, eventually, run, try_out};
 
 /// A demo whose output is read line by line.
 struct Demo {
@@ -46,7 +46,8 @@ impl Demo {
 
 #[test]
 fn the_suggested_commands_work_where_the_demo_was_started() {
-    let port = free_ports(1)[0];
+    // The demo also takes the following ports: one for its member's peers, and one for its page.
+    let port = consecutive_ports(3)[0];
     let mut demo = Demo::start(&[&format!("--port={port}")]);
     let commands = demo.introduction.lines().filter(|line| line.contains(" ctl ")).collect::<Vec<_>>();
     let expected = format!(" ctl --endpoints http://127.0.0.1:{port} put greeting hello");

@@ -346,6 +346,12 @@ pub fn free_ports(count: usize) -> Vec<u16> {
     (0..count).map(|_| ports::fresh_port()).collect()
 }
 
+/// The same without a gap between them.
+pub fn consecutive_ports(count: usize) -> Vec<u16> {
+    let has_no_gap = |ports: &Vec<u16>| ports.windows(2).all(|pair| pair[0] + 1 == pair[1]);
+    std::iter::repeat_with(|| free_ports(count)).find(has_no_gap).unwrap()
+}
+
 /// The complete response to a GET request, with headers and body.
 pub async fn http_get(port: u16, path: &str) -> std::io::Result<String> {
     let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", port)).await?;

@@ -11,7 +11,7 @@ use serde_json::Value;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::support::{Cluster, eventually, free_ports, http_get, refused, run, told};
+use crate::support::{Cluster, consecutive_ports, eventually, http_get, refused, run, told};
 
 /// A cluster whose members have ports for tenants.
 struct Site {
@@ -22,8 +22,7 @@ struct Site {
 
 /// A range of ports for `--tenant-ports`.
 pub fn port_flag(count: usize) -> String {
-    let has_no_gap = |ports: &Vec<u16>| ports.windows(2).all(|pair| pair[0] + 1 == pair[1]);
-    let ports = std::iter::repeat_with(|| free_ports(count)).find(has_no_gap).unwrap();
+    let ports = consecutive_ports(count);
     format!("--tenant-ports={}-{}", ports[0], ports[count - 1])
 }
 
