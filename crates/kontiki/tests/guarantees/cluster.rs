@@ -322,6 +322,7 @@ pub fn within<T, E: ToString>(limit: Duration, call: impl Future<Output = Result
 
 /// Sends the same gRPC messages on many streams of one connection, and reads nothing.
 pub fn hoard_over_grpc(address: &str, path: &str, messages: Vec<Vec<u8>>, streams: usize) -> Box<dyn Send> {
+    const CALLS_MIN: usize = 50;
     let frame = |message: Vec<u8>| [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat();
     let body = bytes::Bytes::from(messages.into_iter().flat_map(frame).collect::<Vec<u8>>());
     RUNTIME.block_on(async {
@@ -333,19 +334,14 @@ pub fn hoard_over_grpc(address: &str, path: &str, messages: Vec<Vec<u8>>, stream
             let request = http::Request::post(format!("http://{address}{path}"));
             let request = request.header("content-type", "application/grpc").body(()).unwrap();
             // A server may limit the streams of a connection, or close it.
-            let Ok(Ok(())) = tokio::time::timeout(
-                Duration::from_secs(1),
-                std::future::poll_fn(|context| sender.poll_ready(context)),
-            )
-            .await
-            else {
-                break;
-            };
+            let timeout = if calls.len() < CALLS_MIN { CALL_TIMEOUT } else { Duration::from_secs(1) };
+            let ready = std::future::poll_fn(|context| sender.poll_ready(context));
+            let Ok(Ok(())) = tokio::time::timeout(timeout, ready).await else { break };
             let Ok((response, mut stream)) = sender.send_request(request, false) else { break };
             drop(stream.send_data(body.clone(), true));
             calls.push((response, stream));
         }
-        assert!(calls.len() >= streams.min(50), "the server has taken only {} calls", calls.len());
+        assert!(calls.len() >= streams.min(CALLS_MIN), "the server has taken only {} calls", calls.len());
         Box::new((tasks, calls))
     })
 }

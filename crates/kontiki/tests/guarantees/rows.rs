@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use super::authority::{Authority, replace};
 use super::cluster::{CALL_TIMEOUT, Cluster, Driver, PREFIXES, Tls};
 use crate::effort;
-use crate::support::{eventually, until};
+use crate::support::{PATIENCE, eventually, until};
 
 type Product = &'static dyn Driver;
 
@@ -355,9 +355,15 @@ pub fn greedy_client(product: Product) {
     }
     for at in cluster.all() {
         let write_and_read = || put_large(&cluster, 1).and_then(|()| cluster.client(at).get("a-large-1"));
-        // On a busy machine, either request can time out behind those of the greedy clients.
-        let value = if effort::is_thorough() { write_and_read().unwrap() } else { eventually(write_and_read) };
-        assert!(value == Some(noise(200_000, 1)));
+        // On a busy machine, a member can need minutes for the requests of the greedy clients, above all within a tenant's share
+        // of the processor. The release checks allow no retry.
+        let deadline = Instant::now() + effort::size(5 * PATIENCE, Duration::ZERO);
+        let mut value = write_and_read();
+        while value.is_err() && Instant::now() < deadline {
+            sleep(WRITE_PAUSE);
+            value = write_and_read();
+        }
+        assert!(value.unwrap() == Some(noise(200_000, 1)));
         cluster.assert_runs(at);
     }
 }

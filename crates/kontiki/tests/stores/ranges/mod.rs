@@ -47,7 +47,14 @@ impl Terminal {
     }
 
     async fn succeeds(&self, form: &str, line: &str) -> String {
-        let output = self.run(form, line).await;
+        // On a busy machine, a store can miss its reports for a second. Commands that need it then give up.
+        let needs_stores = ["move ", "lead ", "merge ", "drain "].iter().any(|command| line.starts_with(command));
+        let output = wait_for(async || {
+            let output = self.run(form, line).await;
+            let is_transient = needs_stores && String::from_utf8_lossy(&output.stderr).contains("is down");
+            if is_transient && !output.status.success() { Err(format!("`{line}`: {output:?}")) } else { Ok(output) }
+        })
+        .await;
         assert!(output.status.success(), "`{line}`: {output:?}");
         String::from_utf8(output.stdout).unwrap()
     }

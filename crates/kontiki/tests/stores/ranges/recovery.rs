@@ -1,16 +1,25 @@
 //! `kontiki ranges recover`, in a cluster whose ranges have different fates.
 
 use super::{Operated, range_of};
+use crate::support::wait_for;
 
 /// Moves the replicas of the range of a key to these stores.
 async fn place(cluster: &Operated, key: &str, stores: [u64; 3]) {
     let (terminal, range) = (&cluster.terminal, range_of(&cluster.terminal, key).await);
-    let located = terminal.json(&format!("locate {key}")).await;
-    let present: Vec<u64> = serde_json::from_value(located["voters"].clone()).unwrap();
-    let missing = stores.iter().filter(|store| !present.contains(store));
-    for (from, to) in present.iter().filter(|store| !stores.contains(store)).zip(missing) {
-        terminal.text(&format!("move {range} {from} {to}")).await;
-    }
+    // A move can finish after its command has given up, so each attempt starts from the present voters.
+    wait_for(async || {
+        let located = terminal.json(&format!("locate {key}")).await;
+        let present: Vec<u64> = serde_json::from_value(located["voters"].clone()).unwrap();
+        let missing = stores.iter().filter(|store| !present.contains(store));
+        for (from, to) in present.iter().filter(|store| !stores.contains(store)).zip(missing) {
+            let output = terminal.run("simple", &format!("move {range} {from} {to}")).await;
+            if !output.status.success() {
+                return Err(format!("{output:?}"));
+            }
+        }
+        Ok(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
