@@ -193,6 +193,8 @@ check_library_packages() { .ci/packages; }
 # Needs root.
 check_packages() {
     local kind
+    need "$(uname -m)-linux-musl-gcc" musl-dev
+    rustup target add "$(uname -m)-unknown-linux-musl"
     need man man-db
     need lintian lintian
     need systemd-nspawn systemd-container
