@@ -39,8 +39,9 @@ pub enum Error {
         /// The reason.
         reason: String,
     },
-    /// Nobody confirmed the request in time. It changes nothing, so it can be repeated.
-    #[error("no majority of the group could be reached in time: try again later")]
+    /// No majority confirmed the request in time, or this member could not catch up with the leader in time. The request changes
+    /// nothing, so it can be repeated.
+    #[error("no majority of the group could be reached in time, or this member is too far behind: try again later")]
     Unavailable,
     /// There was no answer in time, or the node has stopped meanwhile. The request may have taken effect, or may still
     /// do so.

@@ -123,7 +123,8 @@ impl<M: BatchMachine> Group<M> {
     /// reads of the group wait meanwhile; for a long read there is [`Group::read_apart`].
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if no majority confirms in time that the state is current. [`Error::Rejected`] if `read` panics.
+    /// [`Error::Unavailable`] if no majority confirms in time that the state is current, or if this member is so far behind
+    /// that it cannot apply the confirmed commands in time. [`Error::Rejected`] if `read` panics.
     pub async fn read<T: Send + 'static>(&self, read: impl FnOnce(&M) -> T + Send + 'static) -> Result<T, Error> {
         self.until_created().await;
         let (context, replica) = (&*self.context, self.readable_replica()?);
