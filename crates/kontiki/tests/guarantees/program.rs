@@ -109,7 +109,8 @@ async fn respond(words: &[&str], groups: &[Group<Map>]) -> Result<String, Box<dy
     let numbered = |number: &str| &groups[number.parse::<usize>().unwrap() - 1];
     let get = async |key: &str| {
         let (group, key) = (of_key(key), key.to_owned());
-        group.read(move |map| map.0.get(&key).cloned().unwrap_or_default()).await
+        let value = group.read(move |map| map.0.get(&key).cloned().unwrap_or_default()).await;
+        value.map_err(|error| format!("{error} ({:?})", group.status()))
     };
     match *words {
         ["put", key, value] => drop(of_key(key).propose(format!("{key} {value}")).await?),

@@ -363,7 +363,7 @@ pub fn greedy_client(product: Product) {
             sleep(WRITE_PAUSE);
             value = write_and_read();
         }
-        assert!(value.unwrap() == Some(noise(200_000, 1)));
+        assert!(value.unwrap_or_else(|error| panic!("m{at}: {error}")) == Some(noise(200_000, 1)));
         cluster.assert_runs(at);
     }
 }
