@@ -6,24 +6,13 @@ use std::time::Duration;
 use kontiki_cli::settings::nearest::EMPTY_BACKUP_KEY;
 use kontiki_cli::{ConfigError, Failure, value_error};
 
-use crate::place::{self, Place, PlaceOptions, Wrong};
-use crate::time::{milliseconds, span_of};
+use crate::destination::{self, Destination, DestinationOptions, InvalidSetting};
+use crate::scheduler::Schedule;
+use crate::time::span_of;
 
 const OF_S3: [&str; 4] = ["backup-s3-endpoint", "backup-s3-region", "backup-s3-style", "backup-s3-ca-file"];
 const KEY_FILE: &str = "backup-age-key-file";
 const TIMES: [&str; 3] = ["backup-interval", "backup-retention", "backup-changes-interval"];
-
-/// Where and when a store makes backups.
-#[derive(Clone, Debug)]
-pub struct Schedule {
-    pub place: Arc<dyn Place>,
-    /// The time between two backups.
-    pub interval: Duration,
-    /// A backup is removed if it is older than so many milliseconds, and so many newer ones exist. None keeps all.
-    pub retention: Option<(u64, usize)>,
-    /// How often the changes are saved. None saves no changes.
-    pub changes_interval: Option<Duration>,
-}
 
 impl Schedule {
     /// Checks the flags `--backup-…`. `text` gives the value of a flag or its default. None if there are no backups.
@@ -50,25 +39,26 @@ impl Schedule {
             return Err(value_error(KEY_FILE, EMPTY_BACKUP_KEY));
         }
         let [endpoint, region, style, ca_file] = OF_S3.map(text);
-        let place = place::open(
+        let destination = destination::open(
             address,
-            &PlaceOptions { endpoint, region, style, ca_file, age_key_file: text(KEY_FILE) },
+            &DestinationOptions { endpoint, region, style, ca_file, age_key_file: text(KEY_FILE) },
             "backup-",
         );
-        let place = place.map_err(|Wrong { flag, problem }| {
+        let destination = destination.and_then(|destination| destination.check_writable().map(|()| destination));
+        let destination = destination.map_err(|InvalidSetting { flag, problem }| {
             let full = OF_S3.into_iter().chain([KEY_FILE]).find(|full| full.strip_prefix("backup-") == flag);
             value_error(full.unwrap_or("backup-to"), problem)
         })?;
-        if place.local("").is_some() {
+        if destination.local("").is_some() {
             unused(&OF_S3, "is a folder");
         }
-        warnings.extend(place::doubt(address).map(|doubt| format!("--backup-to uses an existing folder, but {doubt}")));
+        warnings.extend(destination::doubt(address).map(|doubt| format!("--backup-to uses an existing folder, but {doubt}")));
         let data_dir = Some(text("data-dir")).filter(|dir| !dir.is_empty());
-        if place.local("").zip(data_dir).is_some_and(|(folder, data_dir)| folder.starts_with(data_dir)) {
+        if destination.local("").zip(data_dir).is_some_and(|(folder, data_dir)| folder.starts_with(data_dir)) {
             warnings
                 .push("--backup-to is inside --data-dir, so the backups are lost together with the data".to_owned());
         }
-        if place.local("").is_some_and(|folder| std::path::Path::new(&text(KEY_FILE)).starts_with(folder)) {
+        if destination.local("").is_some_and(|folder| std::path::Path::new(&text(KEY_FILE)).starts_with(folder)) {
             warnings.push(format!("--{KEY_FILE} is inside --backup-to, so whoever has the backups can read them"));
         }
         if !age.is_zero() && age < interval {
@@ -78,11 +68,9 @@ impl Schedule {
                  backups are kept. The unit m means minutes, and d days"
             ));
         }
-        // One more backup than fit into the time, so that its first moment can be restored, too.
-        let count = usize::try_from(age.as_millis().div_ceil(interval.as_millis()) + 1).unwrap_or(usize::MAX);
-        let retention = (!age.is_zero()).then(|| (milliseconds(age), count));
+        let retention = (!age.is_zero()).then(|| Schedule::retention_for(age, interval));
         Ok(Some(Schedule {
-            place,
+            destination,
             interval,
             retention,
             changes_interval: Some(changes).filter(|changes| !changes.is_zero()),
@@ -90,9 +78,9 @@ impl Schedule {
     }
 }
 
-/// How a command reaches a place.
+/// How a command reaches a destination.
 #[derive(clap::Args, Debug)]
-pub struct PlaceArgs {
+pub struct DestinationArgs {
     /// URL of the storage [default: AWS_ENDPOINT_URL, or that of Amazon S3]
     #[arg(long, alias = "backup-s3-endpoint", value_name = "URL")]
     s3_endpoint: Option<String>,
@@ -111,11 +99,11 @@ pub struct PlaceArgs {
     age_key_file: Option<String>,
 }
 
-impl PlaceArgs {
+impl DestinationArgs {
     /// `in_file` gives what a settings file has for a flag that is not given.
-    pub fn options(&self, in_file: &dyn Fn(&str) -> String) -> PlaceOptions {
+    pub fn options(&self, in_file: &dyn Fn(&str) -> String) -> DestinationOptions {
         let value = |given: &Option<String>, key: &str| given.clone().unwrap_or_else(|| in_file(key));
-        PlaceOptions {
+        DestinationOptions {
             endpoint: value(&self.s3_endpoint, OF_S3[0]),
             region: value(&self.s3_region, OF_S3[1]),
             style: value(&self.s3_style, OF_S3[2]),
@@ -125,8 +113,14 @@ impl PlaceArgs {
     }
 }
 
-/// Opens the place that a command was given with this flag.
-pub fn open(flag: &str, address: &str, options: &PlaceOptions) -> Result<Arc<dyn Place>, Failure> {
-    place::open(address, options, "")
-        .map_err(|wrong| Failure::arguments(format!("--{}: {}", wrong.flag.unwrap_or(flag), wrong.problem)))
+/// Opens the destination that a command was given with this flag. Commands write to `--to`, and only read from `--from`.
+pub fn open(flag: &str, address: &str, options: &DestinationOptions) -> Result<Arc<dyn Destination>, Failure> {
+    let invalid = |setting: InvalidSetting| {
+        Failure::arguments(format!("--{}: {}", setting.flag.unwrap_or(flag), setting.problem))
+    };
+    let destination = destination::open(address, options, "").map_err(invalid)?;
+    if flag == "to" {
+        destination.check_writable().map_err(invalid)?;
+    }
+    Ok(destination)
 }

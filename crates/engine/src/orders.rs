@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use kontiki_log::Log;
 use kontiki_raft::{Configuration, GroupId, Incarnation, Index, LogPosition, NodeId, PeerStatus, Term};
 
 use crate::error::MachineError;
@@ -57,6 +58,7 @@ pub(crate) enum Order<S> {
     /// One step of an orderly stop. The answer is the number of groups that are not ready for it.
     Leave(Answer<usize>),
     Holdings(Answer<Vec<Holding>>),
+    ReadLog(Box<dyn FnOnce(&Log) + Send>),
     Run(Box<dyn FnOnce() -> Result<(), MachineError> + Send>),
 }
 
@@ -137,6 +139,11 @@ impl<S> Orders<S> {
     /// Gives [`Engine::holdings`](crate::Engine::holdings) to `answer`, within a turn.
     pub fn holdings(&self, answer: impl FnOnce(Vec<Holding>) + Send + 'static) {
         self.lock().push(Order::Holdings(Box::new(answer)));
+    }
+
+    /// Gives the log to `read`, within a turn. All groups wait meanwhile, so this is only for rare work such as a recovery.
+    pub fn read_log(&self, read: impl FnOnce(&Log) + Send + 'static) {
+        self.lock().push(Order::ReadLog(Box::new(read)));
     }
 
     pub(crate) fn leave(&self, answer: impl FnOnce(usize) + Send + 'static) {

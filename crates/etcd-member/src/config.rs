@@ -7,18 +7,19 @@ use std::time::Duration;
 
 use kontiki_cli::logging::{LogFlags, LogSettings};
 use kontiki_server::Console;
+use kontiki_etcd_recovery::service::BackupSettings;
 use kontiki_store::Given;
 use kontiki_tls::TlsFiles;
 
 use self::tenants::TenantSettings;
-use crate::backup::settings::BackupSettings;
 use crate::discovery::Discovery;
 use crate::flags::{ConfigError, Settings, bounded, choice, value_error};
 use crate::traces::TraceSettings;
 
 mod addresses;
 pub mod auth;
-pub mod check;
+pub mod backups;
+mod check;
 pub mod compaction;
 pub mod features;
 pub mod report;
@@ -211,7 +212,7 @@ impl ServerConfig {
             strict_reconfig_check: settings.switch("strict-reconfig-check"),
             auth: AuthSettings::settle(settings, &mut warnings)?,
             auto_compaction: AutoCompaction::settle(settings)?,
-            backups: BackupSettings::settle(settings, &mut warnings)?,
+            backups: backups::settle(settings, &mut warnings)?,
             gates,
             progress_notify_interval: progress_notify_interval(settings),
             metrics_extensive: choice(settings, "metrics", &["basic", "extensive"])? == "extensive",

@@ -6,7 +6,6 @@
 //! This crate is internal to the program `kontiki`: its items can change in any version.
 #![allow(missing_docs, rustdoc::private_intra_doc_links)]
 
-pub mod backup;
 pub mod config;
 mod discovery;
 pub mod flags;

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use kontiki_backups::flags::PlaceArgs;
+use kontiki_backups::flags::DestinationArgs;
 use kontiki_backups::time;
 use kontiki_cli::output::print_text;
 use kontiki_cli::pipes::with_plain_file;
@@ -158,7 +158,7 @@ struct RestoreArgs {
     #[arg(long, default_value_t = 0, value_name = "N")]
     bump_revision: u64,
     #[command(flatten)]
-    place: PlaceArgs,
+    place: DestinationArgs,
     #[command(flatten)]
     change: ChangeFlags,
 }
@@ -275,9 +275,9 @@ fn restore(runtime: &Runtime, admin: &Admin, args: &RestoreArgs) -> Result<Value
     let served = runtime.block_on(admin.find(of))?;
     let own = served.and_then(|it| u64::from_str_radix(it["id"].as_str()?, 16).ok());
     let place = kontiki_backups::flags::open("from", from, &args.place.options(&|_| String::new()))?;
-    let (shelf, backup) = backups::choose(&place, of, own, args.backup.as_deref()).map_err(Failure::error)?;
+    let (repository, backup) = backups::choose(&place, of, own, args.backup.as_deref())?;
     eprintln!("Restoring the backup of {}, with revision {}", time::show(backup.name.time), backup.name.revision);
-    backups::with_file(&shelf, &backup, send)
+    backups::with_file(&repository, &backup, send)
 }
 
 fn text(answer: &Value, format: Format) -> String {

@@ -95,6 +95,7 @@ pub fn run(args: &SimArgs) -> ExitCode {
             (mistakes::PROFILE, mistakes::ABOUT),
             (shards::PROFILE, shards::ABOUT),
             (shards::MISTAKES, shards::ABOUT_MISTAKES),
+            (shards::DISASTERS, shards::ABOUT_DISASTERS),
             (tenants::PROFILE, tenants::ABOUT),
             (kontiki_sim::etcd::FOLLOW_UPS, kontiki_sim::etcd::ABOUT_FOLLOW_UPS),
         ];

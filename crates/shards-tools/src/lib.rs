@@ -4,5 +4,4 @@
 #![allow(missing_docs, rustdoc::private_intra_doc_links)]
 
 pub mod ranges;
-mod regular;
 pub mod store;

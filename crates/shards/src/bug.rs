@@ -26,6 +26,11 @@ pub const FEED_MISSES_SPLIT: u8 = 141;
 pub const RESOLVED_BEFORE_APPLIED: u8 = 142;
 pub const BACKUP_KEEPS_LATER_VERSIONS: u8 = 143;
 pub const LAYER_MISSES_REMOVAL: u8 = 144;
+pub const RECOVERY_NOT_RECORDED: u8 = 160;
+pub const DESTRUCTION_NOT_RECORDED: u8 = 161;
+pub const ONLY_FIRST_LOCKS_CLEARED: u8 = 162;
+pub const OUTDATED_REPLICAS_IGNORED: u8 = 163;
+pub const FROZEN_REPLICA_KEEPS_BOUNDS: u8 = 164;
 
 /// The writes that do not see the versions of their keys with [`LATE_PREWRITE_LOCKS`]: the prewrite that takes the lock,
 /// and the request that could remove it.

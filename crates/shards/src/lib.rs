@@ -30,6 +30,7 @@ mod raw_value;
 mod record;
 mod replica;
 pub mod rescue;
+pub mod reshape;
 mod serve;
 mod service;
 mod settings;

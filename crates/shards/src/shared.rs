@@ -40,6 +40,8 @@ pub struct StoreContext {
     pub profile: Mutex<Profile>,
     safe_point: AtomicU64,
     pub is_closed: AtomicBool,
+    /// True from the order to force placement here until the [takeover](crate::upkeep::takeover) is complete.
+    pub is_taking_over: AtomicBool,
     /// Ranges about which placement should hear soon.
     pub unreported: PendingRanges,
     /// Ranges whose entry in the table has changed.
@@ -147,6 +149,7 @@ impl StoreContext {
             profile: Mutex::default(),
             safe_point: AtomicU64::new(0),
             is_closed: AtomicBool::new(false),
+            is_taking_over: AtomicBool::new(false),
             unreported: PendingRanges::default(),
             replanned: PendingRanges::default(),
             frozen: PendingRanges::default(),

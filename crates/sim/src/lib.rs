@@ -52,6 +52,8 @@ mod lesson;
 mod many;
 pub mod marks;
 pub mod mistakes;
+#[cfg(feature = "etcd")]
+mod object_store;
 mod observation;
 #[cfg(feature = "etcd")]
 mod order;
@@ -72,6 +74,8 @@ mod subject;
 mod swarm;
 #[cfg(feature = "etcd")]
 pub mod tenants;
+#[cfg(feature = "etcd")]
+mod threads;
 mod trace;
 #[cfg(feature = "etcd")]
 mod variety;

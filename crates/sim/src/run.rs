@@ -67,6 +67,7 @@ fn plan(order: &Order) -> Result<Plan, OrderError> {
     let mut plan = match GroupsProfile::named(&order.profile) {
         Some(profile) => Plan::draw_for_groups(order.seed, profile),
         None if order.profile == shards::PROFILE => Plan::draw_for_shards(order.seed),
+        None if order.profile == shards::DISASTERS => Plan::draw_for_shard_recovery(order.seed),
         None if order.profile == tenants::PROFILE => Plan::draw_for_tenants(order.seed),
         None if order.profile == mistakes::PROFILE => mistakes::plan(order.seed),
         None if order.profile == shards::MISTAKES => {
@@ -101,8 +102,12 @@ pub fn run(order: &Order, on_line: Option<&mut dyn FnMut(&Line)>) -> Result<Repo
         let profile = order.profile.clone();
         return Ok(Report { seed: order.seed, profile, failure: outcome.err().map(failure), ..report });
     }
-    if order.profile == shards::PROFILE || order.profile == shards::MISTAKES {
-        let run = if order.profile == shards::PROFILE { shards::run } else { shards::mistakes::run };
+    if [shards::PROFILE, shards::MISTAKES, shards::DISASTERS].contains(&order.profile.as_str()) {
+        let run = match order.profile.as_str() {
+            shards::PROFILE => shards::run,
+            shards::MISTAKES => shards::mistakes::run,
+            _ => shards::recovery::run,
+        };
         let ((report, outcome), profile) = (run(plan, on_line), order.profile.clone());
         return Ok(Report { seed: order.seed, profile, failure: outcome.err().map(failure), ..report });
     }

@@ -80,9 +80,22 @@ impl KeyChange {
 /// # Errors
 /// If rows cannot be read or are damaged.
 pub fn resolved_by_locks(rows: &dyn Snapshot) -> Result<Timestamp, Fault> {
+    resolved_by_bounded_locks(rows, &|_| Timestamp::ZERO)
+}
+
+/// Like [`resolved_by_locks`], for a caller that has asked primary keys. `min_commit` gives the earliest commit timestamp of the
+/// transaction with a start timestamp, or zero if that is not known.
+///
+/// # Errors
+/// If rows cannot be read or are damaged.
+pub fn resolved_by_bounded_locks(
+    rows: &dyn Snapshot,
+    min_commit: &dyn Fn(Timestamp) -> Timestamp,
+) -> Result<Timestamp, Fault> {
     rows.scan(Column::Lock, &[], &[], false).try_fold(Timestamp::MAX, |resolved, row| {
         let lock = row.and_then(|(row_key, content)| Lock::decode(&row_key, &content))?;
-        let before_commit = lock.start.max(Timestamp(lock.min_commit.0.saturating_sub(1)));
+        let min_commit = lock.min_commit.max(min_commit(lock.start));
+        let before_commit = lock.start.max(Timestamp(min_commit.0.saturating_sub(1)));
         Ok(if matches!(lock.kind, Kind::Put | Kind::Delete) { resolved.min(before_commit) } else { resolved })
     })
 }

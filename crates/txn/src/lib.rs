@@ -25,7 +25,8 @@ mod timestamp;
 mod versions;
 
 pub use census::Census;
-pub use changes::{KeyChange, resolved_by_locks};
+pub use changes::{KeyChange, resolved_by_bounded_locks, resolved_by_locks};
+pub use rules::COMMIT_DELAY_MS_MAX;
 pub use memory::Memory;
 pub use record::{check_row, holder_of, key_of_put};
 pub use reply::{Acquired, ConflictReason, KeyError, Kind, LockInfo, Pair, Reply, Secondaries, Status, Version, Wait};

@@ -104,6 +104,7 @@ impl<S: StateMachine> Engine<S> {
                 Order::Followers(group, answer) => answer(self.followers(group)),
                 Order::Leave(answer) => answer(self.leave()?),
                 Order::Holdings(answer) => answer(self.holdings()),
+                Order::ReadLog(read) => read(&self.shared.log),
                 Order::Run(job) => self.shared.parts.push((PROCESS, PartJob::alone(job))),
             }
         }

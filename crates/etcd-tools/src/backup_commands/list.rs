@@ -9,8 +9,8 @@ use kontiki_cli::Failure;
 use kontiki_cli::output::Form;
 use kontiki_cli::output::print_text;
 use kontiki_cli::output::table::Table;
-use kontiki_etcd_member::backup::plan::{Chain, ranges};
-use kontiki_etcd_member::backup::shelf::Backup;
+use kontiki_etcd_recovery::plan::{Chain, ranges};
+use kontiki_etcd_recovery::repository::Backup;
 use serde_json::{Value, json};
 
 use super::source::{Found, Source};
@@ -47,13 +47,13 @@ fn restorable(found: &Found) -> Vec<Chain> {
 }
 
 fn text(found: &Found) -> String {
-    let row = |Backup { name, bytes }: &Backup| {
+    let row = |Backup { name, bytes, .. }: &Backup| {
         let by = if name.timeline.is_some() { format!("member {:x}", name.member) } else { "backup now".to_owned() };
         vec![name.number.to_string(), show(name.time), name.revision.to_string(), bytes.to_string(), by]
     };
     let rows = found.backups.good.iter().map(row).collect();
     let table = Table::new(&["backup", "time", "revision", "bytes", "made by"], rows).draw();
-    let mut text = format!("Cluster {:x}\nHistory: --cluster {}\n{table}", found.shelf.name.cluster, found.id);
+    let mut text = format!("Cluster {:x}\nHistory: --cluster {}\n{table}", found.repository.name.cluster, found.id);
     for range in restorable(found) {
         let (first, since) = (range.base.name.revision, show(range.base.name.time));
         let _ = match range.last() {
@@ -90,7 +90,7 @@ fn text(found: &Found) -> String {
 }
 
 /// A backup as JSON.
-pub fn backup_json(Backup { name, bytes }: &Backup) -> Value {
+pub fn backup_json(Backup { name, bytes, .. }: &Backup) -> Value {
     json!({
         "number": name.number,
         "name": name.to_string(),
@@ -112,10 +112,10 @@ fn cluster_json(found: &Found) -> Value {
         })
     };
     json!({
-        "cluster": format!("{:x}", found.shelf.name.cluster),
+        "cluster": format!("{:x}", found.repository.name.cluster),
         "id": found.id,
-        "history": found.shelf.name.branch.map(|branch| format!("{:016x}", branch.history)),
-        "folder": found.shelf.name.to_string(),
+        "history": found.repository.name.branch.map(|branch| format!("{:016x}", branch.history)),
+        "folder": found.repository.name.to_string(),
         "backups": found.backups.good.iter().map(backup_json).collect::<Vec<_>>(),
         "restorable": restorable(found).iter().map(range).collect::<Vec<_>>(),
         "unfinished": unfinished(found),

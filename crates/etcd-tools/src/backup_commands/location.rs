@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use clap::Args;
-use kontiki_backups::flags::{self, PlaceArgs};
-use kontiki_backups::place::{Place, PlaceOptions};
+use kontiki_backups::flags::{self, DestinationArgs};
+use kontiki_backups::destination::{Destination, DestinationOptions};
 use kontiki_cli::Failure;
 use kontiki_cli::file_kinds::{RANGES_FOLDER, refuse_ranges_backup, refuse_store_dir};
 use kontiki_etcd_member::flags::Settings;
@@ -17,7 +17,7 @@ pub struct PlaceFlags {
     #[arg(long, value_name = "FILE")]
     config_file: Option<String>,
     #[command(flatten)]
-    place: PlaceArgs,
+    place: DestinationArgs,
 }
 
 /// Where the backups are.
@@ -26,7 +26,7 @@ pub struct Location {
     flag: &'static str,
     /// A folder, or s3://BUCKET/PREFIX.
     pub address: String,
-    options: PlaceOptions,
+    options: DestinationOptions,
     /// The member's settings file, if one was given.
     pub file: Option<Settings>,
 }
@@ -54,7 +54,7 @@ impl PlaceFlags {
 
 impl Location {
     /// Opens the place, or another address with the same settings.
-    pub fn open(&self, address: &str) -> Result<Arc<dyn Place>, Failure> {
+    pub fn open(&self, address: &str) -> Result<Arc<dyn Destination>, Failure> {
         refuse_store_dir(Path::new(address))?;
         refuse_ranges_backup(Path::new(address))?;
         let (place, is_sharded) = (flags::open(self.flag, address, &self.options)?, |name: &str| {
@@ -62,7 +62,7 @@ impl Location {
         });
         // Both stores may share a place. A command that writes may be the first one of the etcd store there.
         let folders = if self.flag == "from" {
-            place.list("").map(|listed| listed.folders).unwrap_or_default()
+            place.list("").map(|listed| listed.directories).unwrap_or_default()
         } else {
             Vec::new()
         };

@@ -4,7 +4,6 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 
-mod changes;
 mod list;
 mod location;
 mod now;

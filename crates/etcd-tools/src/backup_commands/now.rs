@@ -5,18 +5,19 @@ use std::sync::Arc;
 
 use clap::Args;
 use kontiki_api::rpc::SnapshotRequest;
-use kontiki_backups::place::{Place, Subfolder};
+use kontiki_backups::destination::{Destination, Subdirectory};
+use kontiki_backups::retention::Retention;
 use kontiki_backups::time;
 use kontiki_cli::Failure;
 use kontiki_cli::output::print_text;
 use kontiki_cli::progress::Progress;
 use kontiki_etcd_client::Context;
 use kontiki_etcd_client::settings::Settings;
-use kontiki_etcd_member::backup::names::{Branch, ShelfName};
-use kontiki_etcd_member::backup::retention::{self, Retention};
-use kontiki_etcd_member::backup::save::Snapshot;
-use kontiki_etcd_member::backup::shelf::Shelf;
-use kontiki_etcd_member::backup::{keys, save, tenants};
+use kontiki_etcd_recovery::names::{Branch, RepositoryName};
+use kontiki_etcd_recovery::retention::{self, Expiry};
+use kontiki_etcd_recovery::save::Snapshot;
+use kontiki_etcd_recovery::repository::Repository;
+use kontiki_etcd_recovery::{BackupError, keys, save, tenants};
 use kontiki_server::{BACKUP_BRANCH_HEADER, HISTORY_HEADER};
 use kontiki_store::SnapshotHeader;
 use tonic::metadata::MetadataMap;
@@ -45,7 +46,7 @@ pub fn run(args: NowArgs) -> Result<(), Failure> {
     let location = place.settle("to", to.as_ref())?;
     let mut place = location.open(&location.address)?;
     if let Some(name) = &settings.tenant {
-        place = Arc::new(Subfolder::new(&place, &tenants::folder(name)));
+        place = Arc::new(Subdirectory::new(&place, &tenants::directory(name)));
     }
     if let Some(file) = &location.file {
         reach_member(&mut settings, file);
@@ -75,18 +76,18 @@ pub fn run(args: NowArgs) -> Result<(), Failure> {
     let progress = Progress::of_bytes("saving", estimate);
     let mut source = || {
         let next = first.take().map_or_else(|| runtime.block_on(blobs.message()), |first| Ok(Some(first)));
-        let blob = next.map_err(|status| connection.failure(&status).in_one_line())?.map(|next| next.blob);
+        let blob = next.map_err(|status| BackupError::Source(connection.failure(&status).in_one_line().into()))?.map(|next| next.blob);
         Ok(blob.inspect(|blob| progress.advance(blob.len() as u64)))
     };
-    let shelf = shelf_for(&place, &header, &headers).map_err(Failure::error)?;
-    keys::check_command(&shelf).map_err(Failure::error)?;
+    let repository = repository_for(&place, &header, &headers).map_err(Failure::error)?;
+    keys::check_command(&repository).map_err(Failure::error)?;
     let snapshot = Snapshot { header, estimate, timeline: None, last_change: None };
-    let backup = save::save(&shelf, &snapshot, &mut source).map_err(Failure::error)?;
+    let backup = save::save(&repository, &snapshot, &mut source).map_err(Failure::error)?;
     drop(progress);
-    let file = save::shown(&shelf, &backup.name);
+    let file = save::shown(&repository, &backup.name);
     if as_json {
         let mut json = list::backup_json(&backup);
-        (json["cluster"], json["file"]) = (format!("{:x}", shelf.name.cluster).into(), file.into());
+        (json["cluster"], json["file"]) = (format!("{:x}", repository.name.cluster).into(), file.into());
         print_text(&format!("{json}\n"))?;
     } else {
         print_text(&format!(
@@ -94,16 +95,16 @@ pub fn run(args: NowArgs) -> Result<(), Failure> {
             header.revision, backup.bytes
         ))?;
     }
-    if keep.is_some() && shelf.name.branch.is_none() {
+    if keep.is_some() && repository.name.branch.is_none() {
         eprintln!(
             "Warning: --keep removes nothing until the members are upgraded, because the older backups may be those of \
              another cluster with the same ID"
         );
     }
     let tidy = || {
-        retention::clean(&shelf, &shelf.backups()?, None, time::now())?;
-        let rule = keep.map(|keep| Retention { scheduled: false, count: keep.get(), by_all: false, age: 0 });
-        rule.map_or(Ok(0), |rule| rule.apply(&shelf, &backup.name, &[], time::now()))
+        retention::clean(&repository, &repository.backups()?, None, time::now())?;
+        let rule = keep.map(|keep| Expiry { rule: Retention::newest(keep.get()), scheduled: false, by_all: false });
+        rule.map_or(Ok(0), |rule| rule.apply(&repository, &backup.name, &[], time::now()))
     };
     tidy().map(drop).map_err(|problem| Failure::error(format!("the backup is good, but old files remain: {problem}")))
 }
@@ -127,21 +128,21 @@ fn reach_member(settings: &mut Settings, file: &kontiki_etcd_member::flags::Sett
 }
 
 /// The folder for a snapshot: that of its history, unless the cluster has gone back in time since the backups there.
-fn shelf_for(place: &Arc<dyn Place>, snapshot: &SnapshotHeader, headers: &MetadataMap) -> Result<Shelf, String> {
+fn repository_for(place: &Arc<dyn Destination>, snapshot: &SnapshotHeader, headers: &MetadataMap) -> Result<Repository, BackupError> {
     let cluster = snapshot.cluster_id;
     let number = |name: &str| u64::from_str_radix(headers.get(name)?.to_str().ok()?, 16).ok();
     let Some(history) = number(HISTORY_HEADER) else {
-        return Ok(Shelf::new(place, ShelfName { cluster, branch: None }));
+        return Ok(Repository::new(place, RepositoryName { cluster, branch: None }));
     };
-    let mut names = Shelf::branches(place, cluster, history)?;
+    let mut names = Repository::branches(place, cluster, history)?;
     // The member knows best which folder is its own. Otherwise it is probably the newest.
     names.sort_by_key(|name| name.branch.map(|branch| u64::from(branch.number)) == number(BACKUP_BRANCH_HEADER));
     for name in names.iter().rev() {
-        let shelf = Shelf::open(place, *name)?;
-        let backups = shelf.backups()?.good;
+        let repository = Repository::open(place, *name)?;
+        let backups = repository.backups()?.good;
         if !backups.iter().any(|it| it.name.revision > snapshot.revision && it.name.time < snapshot.taken_ms) {
-            return Ok(shelf);
+            return Ok(repository);
         }
     }
-    Ok(Shelf::new(place, ShelfName { cluster, branch: Some(Branch::after(history, &names)) }))
+    Ok(Repository::new(place, RepositoryName { cluster, branch: Some(Branch::after(history, &names)) }))
 }

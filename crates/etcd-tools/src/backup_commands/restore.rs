@@ -10,14 +10,15 @@ use kontiki_backups::time;
 use kontiki_cli::Failure;
 use kontiki_cli::output::print_text;
 use kontiki_cli::progress::Progress;
-use kontiki_etcd_member::backup::plan::{Chain, Target, plan};
-use kontiki_etcd_member::backup::save;
-use kontiki_etcd_member::backup::segment::{self, Record};
-use kontiki_etcd_member::backup::shelf::{Backup, SNAPSHOT, Shelf};
+use kontiki_etcd_recovery::plan::{Chain, Target, plan};
+use kontiki_etcd_recovery::replay::Changes;
+use kontiki_etcd_recovery::{BackupError, save};
+use kontiki_etcd_recovery::segment::{self, Record};
+use kontiki_etcd_recovery::repository::{Backup, SNAPSHOT, Repository};
+use kontiki_kv::Reader;
 use kontiki_store::{SnapshotFile, restore_and_replay};
 use kontiki_world::data_dir::directory_of;
 
-use super::changes::Changes;
 use super::location::Location;
 use super::source::{Found, Source};
 use crate::new_member::{MemberFlags, report};
@@ -78,15 +79,15 @@ fn summary(found: &Found) -> String {
     let good = &found.backups.good;
     let (first, last) = (good[0].name, Chain::reaching_furthest(good[good.len() - 1], good, &found.segments));
     let keys =
-        keys_at_end(&found.shelf, &last).map_or_else(|problem| format!("unknown ({problem})"), |keys| keys.to_string());
+        keys_at_end(&found.repository, &last).map_or_else(|problem| format!("unknown ({problem})"), |keys| keys.to_string());
     let (since, until) = (time::show(first.time), time::show(last.until()));
     format!("from {since} to {until}, revisions {} to {}, keys at the end: {keys}", first.revision, last.last())
 }
 
-fn keys_at_end(shelf: &Shelf, chain: &Chain) -> Result<u64, String> {
-    let (mut keys, mut revision) = (save::keys(shelf, &chain.base)?, chain.base.name.revision);
+fn keys_at_end(repository: &Repository, chain: &Chain) -> Result<u64, BackupError> {
+    let (mut keys, mut revision) = (save::keys(repository, &chain.base)?, chain.base.name.revision);
     for name in &chain.segments {
-        let records = segment::read(shelf, name)?;
+        let records = segment::read(repository, name)?;
         keys = keys.saturating_add_signed(records.iter().filter(|it| it.revision > revision).map(Record::growth).sum());
         revision = name.last;
     }
@@ -115,20 +116,27 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
         }
         _ => {}
     }
-    let chain = plan(target, &bases, &found.backups.good, &found.segments);
+    let chain = plan(target, &bases, &found.backups.good, &found.segments, time::now());
     let chain = chain.map_err(|problem| Failure::error(format!("cannot restore {target}: {problem}")))?;
-    let mut changes = Changes::of(&found.shelf, &chain, target, log_index);
-    let file = fetch(&found.shelf, &chain.base, &options.data_dir).map_err(|problem| {
+    let mut changes = Changes::of(&found.repository, &chain, target, log_index);
+    let file = fetch(&found.repository, &chain.base, &options.data_dir).map_err(|problem| {
         let advice =
             "If this backup is damaged, begin with an earlier one: add --backup NUMBER, and --time or --revision";
         Failure::error(problem).advising(Some(advice.to_owned()))
     })?;
     changes.begin_after(file.header().index);
     let progress = Progress::of_bytes("restoring", chain.base.bytes);
-    let restored =
-        restore_and_replay(&file, &mut |state| changes.next(state), &options, &mut |bytes| progress.advance(bytes));
+    let mut unreadable = None;
+    let mut next_change = |state: &Reader| {
+        let next = changes.next(state);
+        if let Err(problem @ (BackupError::Segment { .. } | BackupError::Destination(_))) = &next {
+            unreadable = Some(problem.to_string());
+        }
+        next.map_err(|problem| problem.to_string())
+    };
+    let restored = restore_and_replay(&file, &mut next_change, &options, &mut |bytes| progress.advance(bytes));
     drop(progress);
-    let restored = restored.map_err(|error| match changes.problem.take() {
+    let restored = restored.map_err(|error| match unreadable {
         Some(problem) => Failure::error(format!(
             "{problem}. The last state before it can be restored with --revision {}",
             changes.revision
@@ -149,14 +157,14 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
 
 /// Opens a backup's snapshot. One from another machine is copied beside the data directory, because the folder for
 /// temporary files is often small. The copy ends with the process.
-fn fetch(shelf: &Shelf, backup: &Backup, data_dir: &Path) -> Result<SnapshotFile, String> {
-    let (path, shown) = (shelf.backup_path(&backup.name, SNAPSHOT), save::shown(shelf, &backup.name));
+fn fetch(repository: &Repository, backup: &Backup, data_dir: &Path) -> Result<SnapshotFile, String> {
+    let (path, shown) = (repository.backup_path(&backup.name, SNAPSHOT), save::shown(repository, &backup.name));
     let open = |path: &Path| {
         let progress = Progress::of_bytes("checking", backup.bytes);
         let file = SnapshotFile::open(path, true, &mut |bytes| progress.advance(bytes));
         file.map_err(|error| error.to_string().replace(&path.display().to_string(), &shown))
     };
-    let file = if let Some(local) = shelf.place.local(&path) {
+    let file = if let Some(local) = repository.destination.local(&path) {
         open(&local)?
     } else {
         let beside = directory_of(data_dir);
@@ -164,9 +172,9 @@ fn fetch(shelf: &Shelf, backup: &Backup, data_dir: &Path) -> Result<SnapshotFile
         let builder = builder.prefix("kontiki-backup-");
         let copy = builder.tempfile_in(beside).or_else(|_| builder.tempfile());
         let mut copy = copy.map_err(|error| format!("cannot make a temporary file: {error}. Set TMPDIR"))?;
-        let copied = io::copy(&mut io::BufReader::with_capacity(1 << 20, shelf.place.read(&path)?), &mut copy);
+        let copied = io::copy(&mut io::BufReader::with_capacity(1 << 20, repository.destination.read(&path).map_err(|error| error.to_string())?), &mut copy);
         copied.map_err(|error| format!("cannot copy {shown} to {}: {error}", copy.path().display()))?;
         open(copy.path())?
     };
-    save::check_header(shelf, &backup.name, file.header()).map(|()| file)
+    save::check_header(repository, &backup.name, file.header()).map(|()| file).map_err(|error| error.to_string())
 }

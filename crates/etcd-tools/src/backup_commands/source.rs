@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use clap::Args;
-use kontiki_backups::place::Place;
-use kontiki_backups::place::Subfolder;
+use kontiki_backups::destination::Destination;
+use kontiki_backups::destination::Subdirectory;
 use kontiki_cli::Failure;
-use kontiki_etcd_member::backup::names::{BackupName, SegmentName, ShelfName};
-use kontiki_etcd_member::backup::plan::lines;
-use kontiki_etcd_member::backup::shelf::{Backup, Backups, Shelf};
-use kontiki_etcd_member::backup::tenants;
+use kontiki_etcd_recovery::names::{BackupName, SegmentName, RepositoryName};
+use kontiki_etcd_recovery::plan::lines;
+use kontiki_etcd_recovery::repository::{Backup, Backups, Repository};
+use kontiki_etcd_recovery::{BackupError, tenants};
 
 use super::location::{Location, PlaceFlags};
 
@@ -40,7 +40,7 @@ pub struct Found {
     /// The value of `--cluster` that means this history alone.
     pub id: String,
     /// Where the files are.
-    pub shelf: Shelf,
+    pub repository: Repository,
     /// Its backups.
     pub backups: Backups,
     /// Its segments, and perhaps those of other timelines.
@@ -66,7 +66,7 @@ impl Source {
         let address = whole.as_deref().unwrap_or(&location.address).trim().trim_end_matches('/');
         let address = ["/backups", "/changes"].iter().find_map(|end| address.strip_suffix(end)).unwrap_or(address);
         match address.rsplit_once('/').filter(|(around, _)| found.is_empty() && !around.ends_with('/')) {
-            Some((around, name)) if name.len() > 8 && ShelfName::read(name).is_some() => {
+            Some((around, name)) if name.len() > 8 && RepositoryName::read(name).is_some() => {
                 let around = location.open(&format!("{around}/"))?;
                 let mut named = histories(&around, Some(name)).map_err(Failure::error)?;
                 if let Some(cluster) = &self.cluster {
@@ -86,16 +86,16 @@ impl Source {
     }
 
     /// The places of the tenants that have backups, unless a cluster was chosen.
-    pub fn tenants(&self, location: &Location) -> Result<Vec<Arc<dyn Place>>, Failure> {
+    pub fn tenants(&self, location: &Location) -> Result<Vec<Arc<dyn Destination>>, Failure> {
         let place = location.open(&location.address)?;
         let names = if self.cluster.is_some() {
             Vec::new()
         } else {
-            place.list(&tenants::folder("")).map_err(Failure::error)?.folders
+            place.list(&tenants::directory("")).map_err(Failure::error)?.directories
         };
         Ok(names
             .iter()
-            .map(|name| Arc::new(Subfolder::new(&place, &tenants::folder(name))) as Arc<dyn Place>)
+            .map(|name| Arc::new(Subdirectory::new(&place, &tenants::directory(name))) as Arc<dyn Destination>)
             .collect())
     }
 
@@ -127,8 +127,8 @@ impl Source {
 }
 
 /// The histories that `chosen` can mean, or all.
-pub fn histories(place: &Arc<dyn Place>, chosen: Option<&str>) -> Result<Vec<Found>, String> {
-    let is_meant = |name: &ShelfName| {
+pub fn histories(place: &Arc<dyn Destination>, chosen: Option<&str>) -> Result<Vec<Found>, BackupError> {
+    let is_meant = |name: &RepositoryName| {
         let (cluster, history) =
             (format!("{:x}", name.cluster), name.branch.map(|branch| format!("{:x}", branch.history)));
         chosen.is_none_or(|chosen| {
@@ -137,15 +137,15 @@ pub fn histories(place: &Arc<dyn Place>, chosen: Option<&str>) -> Result<Vec<Fou
         })
     };
     let (known, former): (Vec<_>, Vec<_>) =
-        Shelf::all(place)?.into_iter().filter(is_meant).partition(|name| name.branch.is_some());
+        Repository::all(place)?.into_iter().filter(is_meant).partition(|name| name.branch.is_some());
     let mut found = Vec::new();
     for name in known {
-        let shelf = Shelf::open(place, name)?;
-        found.push(Found { id: name.to_string(), backups: shelf.backups()?, segments: shelf.segments()?.whole, shelf });
+        let repository = Repository::open(place, name)?;
+        found.push(Found { id: name.to_string(), backups: repository.backups()?, segments: repository.segments()?.whole, repository });
     }
     for name in former {
-        let heirs: Vec<&Found> = found.iter().filter(|found| found.shelf.name.cluster == name.cluster).collect();
-        let others = without_history(&Shelf::new(place, name), &heirs)?;
+        let heirs: Vec<&Found> = found.iter().filter(|found| found.repository.name.cluster == name.cluster).collect();
+        let others = without_history(&Repository::new(place, name), &heirs)?;
         found.extend(others);
     }
     found.retain(|found| found.backups.names().next().is_some());
@@ -154,8 +154,8 @@ pub fn histories(place: &Arc<dyn Place>, chosen: Option<&str>) -> Result<Vec<Fou
 }
 
 /// What no history has inherited from a folder of an earlier version, divided where it cannot be of one history.
-fn without_history(shelf: &Shelf, heirs: &[&Found]) -> Result<Vec<Found>, String> {
-    let (Backups { mut good, mut unfinished }, segments) = (shelf.backups()?, shelf.segments()?.whole);
+fn without_history(repository: &Repository, heirs: &[&Found]) -> Result<Vec<Found>, BackupError> {
+    let (Backups { mut good, mut unfinished }, segments) = (repository.backups()?, repository.segments()?.whole);
     let mut inherited: BTreeSet<BackupName> = BTreeSet::new();
     for heir in heirs {
         let revisions = heir.backups.good.iter().map(|backup| backup.name.revision);
@@ -163,7 +163,7 @@ fn without_history(shelf: &Shelf, heirs: &[&Found]) -> Result<Vec<Found>, String
         // If a member of an earlier version has led since, the latest changes are only here.
         let further: BTreeSet<_> =
             segments.iter().filter(|name| name.last > last).map(|name| Some(name.timeline)).collect();
-        inherited.extend(heir.shelf.inherited.backups.iter().filter(|name| !further.contains(&name.timeline)));
+        inherited.extend(heir.repository.inherited.backups.iter().filter(|name| !further.contains(&name.timeline)));
     }
     good.retain(|backup| !inherited.contains(&backup.name));
     unfinished.retain(|(name, _)| !inherited.contains(name));
@@ -173,8 +173,8 @@ fn without_history(shelf: &Shelf, heirs: &[&Found]) -> Result<Vec<Found>, String
     }
     // With the time of its first backup, an ID never comes to mean another history.
     let found = |good: Vec<Backup>| Found {
-        id: format!("{}-old{}", shelf.name, good.first().map_or(0, |first| first.name.time)),
-        shelf: shelf.clone(),
+        id: format!("{}-old{}", repository.name, good.first().map_or(0, |first| first.name.time)),
+        repository: repository.clone(),
         backups: Backups { good, unfinished: std::mem::take(&mut unfinished) },
         segments: segments.clone(),
     };

@@ -1,11 +1,12 @@
 //! `backup verify`: reads backups and the changes after them, and checks them.
 
 use clap::Args;
+use kontiki_backups::verification::Verification;
 use kontiki_cli::Failure;
 use kontiki_cli::output::print_text;
-use kontiki_etcd_member::backup::plan::ranges;
-use kontiki_etcd_member::backup::shelf::Backup;
-use kontiki_etcd_member::backup::{save, segment};
+use kontiki_etcd_recovery::plan::ranges;
+use kontiki_etcd_recovery::repository::Backup;
+use kontiki_etcd_recovery::{BackupError, save, segment};
 
 use super::source::{Found, Source};
 
@@ -50,28 +51,29 @@ pub fn run(args: &VerifyArgs) -> Result<(), Failure> {
 }
 
 fn check(found: &Found, backups: &[Backup]) -> Result<usize, Failure> {
-    let mut problems = 0;
-    let mut report = |outcome: Result<String, String>| {
-        problems += usize::from(outcome.is_err());
-        print_text(&outcome.map_or_else(|problem| format!("FAILED: {problem}\n"), |what| format!("ok: {what}\n")))
-    };
-    let damage = |name| segment::read(&found.shelf, name).err();
-    // A running member soon replaces its newest notes, so they are read before the large files.
+    let repository = &found.repository;
+    let mut verification = Verification::default();
     let ranges = ranges(backups, &found.segments);
-    let damaged_notes: Vec<Vec<String>> =
-        ranges.iter().map(|range| range.notes.iter().filter_map(damage).collect()).collect();
+    // A running member soon replaces its newest notes, so they are read before the large files.
+    for notes in ranges.iter().filter_map(|range| range.notes) {
+        verification.file(segment::read(repository, &notes));
+    }
     for backup in backups {
-        report(save::verify(&found.shelf, backup).map(|()| save::shown(&found.shelf, &backup.name)))?;
-    }
-    for (range, damaged_notes) in ranges.iter().zip(damaged_notes) {
-        let damaged: Vec<String> = range.segments.iter().filter_map(damage).chain(damaged_notes).collect();
-        if damaged.is_empty() && !range.segments.is_empty() {
-            report(Ok(format!("the changes of revisions {} to {}", range.base.name.revision + 1, range.last())))?;
+        if verification.file(save::verify(repository, backup)).is_some() {
+            print_text(&format!("ok: {}\n", save::shown(repository, &backup.name)))?;
         }
-        damaged.into_iter().try_for_each(|problem| report(Err(problem)))?;
+    }
+    for range in &ranges {
+        let intact = range.segments.iter().filter_map(|name| verification.file(segment::read(repository, name))).count();
+        if intact > 0 && intact == range.segments.len() {
+            print_text(&format!("ok: the changes of revisions {} to {}\n", range.base.name.revision + 1, range.last()))?;
+        }
         if let Some(beyond) = range.beyond {
-            report(Err(format!("the changes of revisions {} to {} are missing", range.last() + 1, beyond.first - 1)))?;
+            verification.problems.push(BackupError::MissingChanges { first: range.last() + 1, last: beyond.first - 1 });
         }
     }
-    Ok(problems)
+    for problem in &verification.problems {
+        print_text(&format!("FAILED: {problem}\n"))?;
+    }
+    Ok(verification.problems.len())
 }

@@ -100,7 +100,7 @@ fn endless(first: u64, order: &Order) -> Result<Seeds, String> {
 }
 
 fn is_sharded(order: &Order) -> bool {
-    order.profile == shards::PROFILE || order.profile == shards::MISTAKES
+    [shards::PROFILE, shards::MISTAKES, shards::DISASTERS].contains(&order.profile.as_str())
 }
 
 /// Immediately reports a seed that fails, and how to run it again.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum, value_parser};
-use kontiki_backups::flags::PlaceArgs;
+use kontiki_backups::flags::DestinationArgs;
 use kontiki_backups::time;
 use kontiki_cli::goflags::duration;
 use kontiki_cli::output::Form;
@@ -286,7 +286,7 @@ pub(super) enum BackupsCommand {
         #[arg(long, value_name = "PLACE")]
         to: Option<String>,
         #[command(flatten)]
-        place: PlaceArgs,
+        place: DestinationArgs,
         /// Save everything again, and use nothing of earlier backups
         #[arg(long)]
         full: bool,
@@ -328,7 +328,7 @@ pub(super) struct SourceArgs {
     #[arg(long, value_name = "ID")]
     pub cluster: Option<u64>,
     #[command(flatten)]
-    pub place: PlaceArgs,
+    pub place: DestinationArgs,
 }
 
 /// What is restored. By default, the latest state.

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use kontiki_backups::Host;
 use kontiki_cli::Failure;
 use kontiki_cli::probe;
 use kontiki_shards::backup::{CaptureError, Captured};
@@ -17,6 +18,8 @@ use kontiki_shards::health::Health;
 pub use kontiki_shards::health::printable;
 use kontiki_shards::{Client, ClusterStatus, Error, Placement, RangeId, RangeInfo, Request, Response, Service as _};
 use kontiki_shards::{Setting, Span, Standing, Steer, StoreId, StoreState, StoreStatus, TxnError};
+use kontiki_shards_recovery::restore::RestoreError;
+use kontiki_shards_recovery::restore::cluster::Target;
 use kontiki_tikv::operator::findings::RESTORE_MARK;
 use kontiki_tikv::operator::keys::{self, Form};
 use kontiki_tikv::{Introduction, Remote};
@@ -26,6 +29,7 @@ use kontiki_world::{Entropy as _, RealClock};
 use tokio::time::{timeout, timeout_at};
 
 use super::args::{Connection, KeyFlags, SpanArgs};
+use super::progress::ProgressLine;
 
 /// When one endpoint has answered, the others have so much longer to show that they belong to another cluster.
 const OTHERS_TIMEOUT: Duration = Duration::from_millis(250);
@@ -214,6 +218,20 @@ impl Cluster {
         Ok(self.settings(restore_mark()).await?.pop().map(|setting| setting.value))
     }
 
+    /// This cluster as the target of a restore.
+    pub fn as_target(&self) -> Target {
+        let observer = Arc::new(ProgressLine::default());
+        Target { host: Host::real(), client: self.client.clone(), name: self.name.clone(), observer }
+    }
+
+    /// A restore's error, as the user sees it.
+    pub fn not_restored(&self, error: RestoreError) -> Failure {
+        match error {
+            RestoreError::Capture(error) => self.not_captured(error),
+            error => restore_failed(error),
+        }
+    }
+
     /// The form of the keys that the flags ask for. Without any flag, it is `usual`.
     pub fn form(&self, flags: &KeyFlags, usual: Form) -> Result<Form, Failure> {
         match &flags.keyspace {
@@ -313,4 +331,12 @@ pub fn failed(error: Error) -> Failure {
 /// The same for a transaction.
 pub fn txn_failed(error: TxnError) -> Failure {
     Failure::error(printable(&error.to_string()))
+}
+
+/// The same for backups and restores.
+pub fn restore_failed(error: impl Into<RestoreError>) -> Failure {
+    match error.into() {
+        RestoreError::Cluster(TxnError::Store(error)) => failed(error),
+        error => Failure::error(printable(&error.to_string())).advising(error.advice()),
+    }
 }

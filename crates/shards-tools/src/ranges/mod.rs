@@ -10,12 +10,13 @@ mod access;
 mod answer;
 mod args;
 mod backup;
+mod backups;
 mod cluster;
 mod data;
 mod doctor;
 mod keyspaces;
 mod locks;
-mod place;
+mod progress;
 mod recover;
 mod status;
 mod steer;
@@ -91,7 +92,7 @@ async fn answer(args: &RangesArgs) -> Result<Answer, Failure> {
         Command::Unlock { transaction: Some(start), force, .. } => locks::unlock(&open().await?, *start, *force).await,
         Command::Unlock { transaction: None, .. } => locks::unlock_expired(&open().await?).await,
         Command::Gc { keep, by_timestamps } => locks::collect_garbage(&open().await?, *keep, *by_timestamps).await,
-        Command::Backups(command) => place::run(command, &args.connection).await,
+        Command::Backups(command) => backups::run(command, &args.connection).await,
         Command::Backup { file } => backup::save(&open().await?, file).await,
         Command::Restore { file } => {
             let checked = backup::Checked::open(file)?;

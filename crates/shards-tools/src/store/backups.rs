@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use clap::Args;
-use kontiki_backups::flags::Schedule;
+use kontiki_backups::scheduler::Schedule;
 
 /// The flags for backups.
 #[derive(Args, Debug)]

@@ -26,7 +26,9 @@ pub use args::{RangeArgs, StoreArgs};
 pub(crate) use args::{keep, label};
 pub use inspect::{check_dir, dump_dir};
 use join::Contacts;
-use kontiki_backups::flags::Schedule;
+use kontiki_backups::Host;
+use kontiki_backups::scheduler::Schedule;
+use kontiki_shards_recovery::backup::service;
 pub use line::StoreLine;
 pub(crate) use line::{is_its_file, read_file};
 use ports::Ports;
@@ -145,8 +147,9 @@ async fn serve(args: &StoreArgs, schedule: Option<Schedule>) -> Result<(), Probl
         }
     };
     let client = kontiki_tikv::client(node.store().clone(), server.connector.clone());
-    let backups =
-        schedule.map(|schedule| tokio::spawn(crate::regular::service::run(node.store().clone(), client, schedule)));
+    let backup_host = Host::real();
+    let run_backups = |schedule| service::run(backup_host.clone(), node.store().clone(), client, schedule);
+    let backups = schedule.map(run_backups).map(tokio::spawn);
     let (close, closing) = oneshot::channel::<()>();
     let limits = Limits { connections_per_address_max: args.max_connections_per_address.get(), ..LIMITS };
     let mut serving =
@@ -170,6 +173,7 @@ async fn serve(args: &StoreArgs, schedule: Option<Schedule>) -> Result<(), Probl
             return Err(format!("clients can no longer be served at {address}{}", reason.unwrap_or_default()).into());
         }
     };
+    backup_host.stop();
     backups.inspect(tokio::task::JoinHandle::abort);
     if !matches!(outcome, Ok(()) | Err(NodeError::Removed { .. })) {
         // Nothing can be saved any more, and the store's threads may wait for the failed disk.

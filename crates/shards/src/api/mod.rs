@@ -2,6 +2,7 @@
 
 mod closure;
 mod cluster;
+mod discontinuity;
 mod error;
 mod extended;
 mod holds;
@@ -17,6 +18,7 @@ mod zones;
 
 pub use closure::{Closure, FOUNDING_MARK};
 pub use cluster::{ClusterStatus, Counters, Keyspace, StoreId, StoreInfo, StoreLoad, StoreState, StoreStatus};
+pub use discontinuity::{Discontinuity, DiscontinuityCause};
 pub use error::Error;
 pub use extended::{ChangesRequest, Claim, ExtendedRequest, ExtendedResponse, Page};
 pub(crate) use extended::{Position, Resolved};

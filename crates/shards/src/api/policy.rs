@@ -12,6 +12,7 @@ use bytes::Bytes;
 use kontiki_txn::Timestamp;
 
 use crate::api::cluster::{StoreId, StoreInfo, StoreState};
+use crate::api::discontinuity::Discontinuity;
 use crate::api::holds::Hold;
 use crate::api::request::Placement;
 use crate::api::response::Setting;
@@ -59,8 +60,10 @@ pub struct Policy {
     pub safe_points: BTreeMap<Scope, Timestamp>,
     /// The rights of each common name. If there are none, everybody may do everything.
     pub rights: BTreeMap<String, Arc<Rights>>,
-    /// When the cluster was filled from a backup, or zero.
+    /// When the cluster was filled from a backup, or found that its disks were put back to an earlier time. Otherwise zero.
     pub restored: Timestamp,
+    /// The events that end change feeds, the earliest first.
+    pub discontinuities: Vec<Discontinuity>,
     /// The encoded bounds of the keyspaces that need ranges of their own.
     bounds: BTreeSet<Bytes>,
 }
@@ -174,6 +177,7 @@ impl Policy {
         let (mut policy, mut scopes) = (Policy::default(), BTreeSet::new());
         for setting @ Setting { key, value, .. } in settings {
             scopes.extend(Hold::read_scoped(setting).map(|(scope, _)| scope));
+            policy.discontinuities.extend(Discontinuity::read(key, value));
             let Some(key) = key.strip_prefix(PREFIX.as_bytes()) else { continue };
             if let (Ok(key), Ok(value)) = (str::from_utf8(key), str::from_utf8(value)) {
                 policy.take(key, value);
@@ -216,6 +220,19 @@ impl Policy {
             _ => {}
         }
         Some(())
+    }
+
+    /// The latest event that ends a feed of these bounds that has all changes up to `after`.
+    #[must_use]
+    pub fn discontinuity_after(&self, after: Timestamp, span: &Span) -> Option<&Discontinuity> {
+        let mut later = self.discontinuities.iter().rev().take_while(|event| event.at > after);
+        later.find(|event| event.span.intersect(span).is_some())
+    }
+
+    /// The beginning of the present timeline. Changes from before it do not lead to the state after it.
+    #[must_use]
+    pub fn timeline_start(&self) -> Timestamp {
+        self.discontinuities.last().map_or(self.restored, |last| last.at.max(self.restored))
     }
 
     /// Where a store is.

@@ -1,4 +1,4 @@
-//! The bytes of the files in a place. Each is a header and some compressed blocks.
+//! The bytes of the files at a backup destination. Each is a header and some compressed blocks.
 
 use std::io::{self, ErrorKind, Read};
 
@@ -72,6 +72,11 @@ impl BlockWriter {
         self.bytes.extend_from_slice(packed);
     }
 
+    /// The checksum of everything so far.
+    pub fn checksum(&self) -> u32 {
+        self.checksum
+    }
+
     /// Returns the last bytes, and the checksum of the file.
     pub fn finish(mut self) -> (Vec<u8>, u32) {
         self.add(&Block::End);
@@ -79,29 +84,49 @@ impl BlockWriter {
     }
 }
 
-/// Reads a file. The texts of its errors follow the name of the file.
+/// Why a file cannot be used. The text follows the name of the file.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum FileError {
+    #[error("is damaged: {0}")]
+    Corrupt(String),
+    #[error("is incomplete")]
+    Incomplete,
+    #[error("cannot be read: {0}")]
+    Unreadable(String),
+    #[error("has a later format: use a newer kontiki")]
+    LaterFormat,
+    #[error("is not the manifest of a backup")]
+    NotManifest,
+    #[error("is another file than the one that the backup has written")]
+    Replaced,
+}
+
+fn damaged(what: &str) -> FileError {
+    FileError::Corrupt(what.to_owned())
+}
+
+/// Reads a file.
 pub struct BlockReader<'r> {
     input: &'r mut dyn Read,
     checksum: u32,
 }
 
 impl<'r> BlockReader<'r> {
-    pub fn new(input: &'r mut dyn Read) -> Result<BlockReader<'r>, String> {
+    pub fn new(input: &'r mut dyn Read) -> Result<BlockReader<'r>, FileError> {
         let (mut reader, mut header) = (BlockReader { input, checksum: 0 }, [0; 20]);
         reader.fill(&mut header)?;
         reader.checksum = crc32c::crc32c(&header);
         if !header.starts_with(MAGIC) || reader.number()? != reader.checksum {
-            return Err("is damaged: it does not begin like a file of a backup".to_owned());
+            return Err(damaged("it does not begin like a file of a backup"));
         }
         if !header.ends_with(&FORMAT.to_be_bytes()) {
-            return Err("has a later format: use a newer kontiki".to_owned());
+            return Err(FileError::LaterFormat);
         }
         Ok(reader)
     }
 
     /// `None` at the end of a file that is complete.
-    pub fn block(&mut self) -> Result<Option<Block>, String> {
-        let damaged = |what: &str| format!("is damaged: {what}");
+    pub fn block(&mut self) -> Result<Option<Block>, FileError> {
         let (length, stored) = (self.number()? as usize, self.number()?);
         if length > BLOCK_BYTES_MAX {
             return Err(damaged("a length is impossible"));
@@ -133,21 +158,21 @@ impl<'r> BlockReader<'r> {
         self.checksum
     }
 
-    fn number(&mut self) -> Result<u32, String> {
+    fn number(&mut self) -> Result<u32, FileError> {
         let mut bytes = [0; 4];
         self.fill(&mut bytes).map(|()| u32::from_be_bytes(bytes))
     }
 
-    fn fill(&mut self, bytes: &mut [u8]) -> Result<(), String> {
+    fn fill(&mut self, bytes: &mut [u8]) -> Result<(), FileError> {
         self.input.read_exact(bytes).map_err(unreadable)
     }
 }
 
-fn unreadable(error: io::Error) -> String {
+fn unreadable(error: io::Error) -> FileError {
     match error.kind() {
-        ErrorKind::UnexpectedEof => "is incomplete".to_owned(),
-        ErrorKind::InvalidData => format!("is damaged: {error}"),
-        _ => format!("cannot be read: {error}"),
+        ErrorKind::UnexpectedEof => FileError::Incomplete,
+        ErrorKind::InvalidData => FileError::Corrupt(error.to_string()),
+        _ => FileError::Unreadable(error.to_string()),
     }
 }
 
@@ -167,7 +192,7 @@ mod tests {
         }
     }
 
-    fn first_block(file: &[u8]) -> Result<Option<Block>, String> {
+    fn first_block(file: &[u8]) -> Result<Option<Block>, FileError> {
         BlockReader::new(&mut Small(file))?.block()
     }
 
@@ -178,7 +203,7 @@ mod tests {
         let (mut file, _) = writer.finish();
         assert_eq!(first_block(&file), Ok(None));
         file[length_at] ^= 0x08; // adds 128 MiB
-        assert_eq!(first_block(&file).unwrap_err(), "is incomplete");
+        assert_eq!(first_block(&file).unwrap_err(), FileError::Incomplete);
     }
 
     #[test]
@@ -187,6 +212,6 @@ mod tests {
         packed[3] ^= 0x08; // adds 128 MiB
         let mut writer = BlockWriter::default();
         writer.add_packed(&packed);
-        assert_eq!(first_block(&writer.bytes).unwrap_err(), "is damaged: a block cannot be unpacked");
+        assert_eq!(first_block(&writer.bytes).unwrap_err(), damaged("a block cannot be unpacked"));
     }
 }

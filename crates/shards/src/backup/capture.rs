@@ -11,7 +11,7 @@ use kontiki_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::api::{
-    Backup, Closure, Column, Descriptor, Error, Keyspace, Operation, Placement, Policy, RangeId, RangeInfo, Raw,
+    Backup, Closure, Column, Descriptor, Discontinuity, Error, Keyspace, Operation, Placement, Policy, RangeId, RangeInfo, Raw,
     Request, Response, Row, Setting, Space, Span, StoreId, StoreState,
 };
 use crate::client::{Client, TxnError, unexpected};
@@ -42,6 +42,16 @@ pub struct Head {
 }
 
 impl Head {
+    /// Fails unless rows that were captured before this head was read still had every version up to `at`.
+    fn check_versions(&self, at: Timestamp) -> Result<(), CaptureError> {
+        let policy = self.policy();
+        if let Some(event) = policy.discontinuity_after(at, &Span::default()) {
+            return Err(CaptureError::Discontinued(event.clone()));
+        }
+        let is_collected = policy.safe_points.into_values().chain([self.safe_point]).any(|collected| collected > at);
+        if is_collected { Err(CaptureError::Collected) } else { Ok(()) }
+    }
+
     /// The policy among its settings.
     pub fn policy(&self) -> Policy {
         let setting =
@@ -62,6 +72,8 @@ pub enum CaptureError {
     Unresolved,
     #[error("garbage was collected beyond the beginning of the backup: keep old versions for longer")]
     Collected,
+    #[error("no backup was made, because meanwhile {0}")]
+    Discontinued(Discontinuity),
     #[error(transparent)]
     Failed(#[from] TxnError),
 }
@@ -117,10 +129,7 @@ impl Captured {
         };
         client.within(timeout, resolved).await.ok_or(CaptureError::Unresolved)??;
         let captured = Captured::take(client, number).await?;
-        let is_whole = |head: &Head| {
-            head.policy().safe_points.into_values().chain([head.safe_point]).all(|collected| collected <= at)
-        };
-        match captured.head().await.and_then(|head| Some(head).filter(is_whole).ok_or(CaptureError::Collected)) {
+        match captured.head().await.and_then(|head| head.check_versions(at).map(|()| head)) {
             Ok(head) => Ok((captured, head)),
             Err(error) => {
                 captured.end().await;

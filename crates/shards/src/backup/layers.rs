@@ -1,26 +1,31 @@
-//! Saves the rows of a range that differ from an earlier backup, and puts them together again.
+//! Saves the rows of a range that differ from an earlier backup.
 //!
 //! Raw keys have no versions that would show what has changed, and a store that remembered it would forget it with each restart
 //! and move. So the layers begin with a digest of each row, and the next backup compares with these.
+//!
+//! The versions of one key cannot be split, so a range can be much larger than the memory of its store. A layer is therefore
+//! written as a stream, and the digests of the earlier layers are used only if they are few enough.
 
 use std::collections::BTreeMap;
 use std::io::Read;
 
 use bytes::Bytes;
-use kontiki_txn::{Change, Fault, KeyChange, Memory, Snapshot, Timestamp, key};
 use sha2::{Digest, Sha256};
 
-use crate::api::{Column, RangeId, Row, Span};
-use crate::backup::blocks::{Block, BlockReader, BlockWriter};
+use crate::api::{Column, RangeId, Row};
+use crate::backup::blocks::{Block, BlockReader, BlockWriter, FileError};
 use crate::backup::manifest::{Job, Layer, Piece};
 use crate::bug::{self, planted};
-use crate::raw_value::RawValue;
 
-/// A block is closed when it has so many bytes.
-const BLOCK_BYTES: usize = 1 << 20;
+/// A block is closed when it has this many bytes. Tests reach all these limits.
+const BLOCK_BYTES: usize = if cfg!(debug_assertions) { 1 << 10 } else { 1 << 20 };
+/// Changed rows wait in memory for the end of the digests up to this size. Beyond it, the range is read a second time.
+const BUFFERED_BYTES_MAX: usize = if cfg!(debug_assertions) { 2 << 10 } else { 8 << 20 };
+/// A range with more rows is saved whole. The digest of a row takes about 50 bytes of memory.
+const DIGESTS_MAX: usize = 1 << 20;
 /// A range is saved whole again when it has this many layers, or up to twice as many, so that not all do that at once.
 const LAYERS_MIN: u64 = 32;
-/// The same when its layers have so many rows for each one that still counts, beyond a few.
+/// The same when its layers have this many rows for each one that still counts, beyond a few.
 const ROWS_PER_ROW_MAX: usize = 3;
 const FEW_ROWS: usize = 1_024;
 
@@ -28,13 +33,45 @@ fn digest(value: &[u8]) -> u64 {
     u64::from_be_bytes(*Sha256::digest(value).first_chunk().expect("it has 32 bytes"))
 }
 
+/// Stands for a key in memory, however long that is.
+type KeyHash = [u8; 16];
+
+fn key_hash(column: Column, key: &[u8]) -> KeyHash {
+    *Sha256::new().chain_update([column as u8]).chain_update(key).finalize().first_chunk().expect("it has 32 bytes")
+}
+
+/// A row of the earlier backup.
+#[derive(Clone, Copy, Debug)]
+struct Earlier {
+    digest: u64,
+    /// True once the new layer has dealt with its key.
+    is_visited: bool,
+}
+
 /// The digests of the rows that a piece has.
 #[derive(Debug, Default)]
 pub struct Digests {
-    rows: BTreeMap<(Column, Bytes), u64>,
+    rows: BTreeMap<KeyHash, Earlier>,
     layers: Vec<Layer>,
     /// The number of digests that these layers have for its keys. The others are no waste: ranges that were split off use them.
     read: usize,
+    are_too_many: bool,
+}
+
+/// Passes on the digests of the rows that count in a layer, until `take` returns false.
+fn read_digests(
+    layer: &Layer,
+    file: &mut dyn Read,
+    mut take: impl FnMut(Column, Bytes, Option<u64>) -> bool,
+) -> Result<(), FileError> {
+    let mut reader = BlockReader::new(file)?;
+    while let Some(Block::Digests(digests)) = reader.block()? {
+        let mut own = digests.into_iter().filter(|(_, key, _)| layer.span.contains(key));
+        if !own.all(|(column, key, digest)| take(column, key, digest)) {
+            break;
+        }
+    }
+    Ok(())
 }
 
 impl Digests {
@@ -44,191 +81,175 @@ impl Digests {
     }
 
     /// Reads the beginning of the next layer.
-    pub fn add(&mut self, layer: &Layer, file: &mut dyn Read) -> Result<(), String> {
-        let mut reader = BlockReader::new(file)?;
-        while let Some(Block::Digests(digests)) = reader.block()? {
-            for (column, key, digest) in digests.into_iter().filter(|(_, key, _)| layer.span.contains(key)) {
-                self.read += 1;
-                match digest {
-                    Some(digest) => self.rows.insert((column, key), digest),
-                    None => self.rows.remove(&(column, key)),
-                };
-            }
-        }
+    pub fn add(&mut self, layer: &Layer, file: &mut dyn Read) -> Result<(), FileError> {
         self.layers.push(layer.clone());
-        Ok(())
+        read_digests(layer, file, |column, key, digest| {
+            self.read += 1;
+            match digest {
+                Some(digest) => self.rows.insert(key_hash(column, &key), Earlier { digest, is_visited: false }),
+                None => self.rows.remove(&key_hash(column, &key)),
+            };
+            self.are_too_many |= self.rows.len() > DIGESTS_MAX;
+            !self.are_too_many
+        })
     }
 }
 
-/// Makes the next layer of a range.
+type ChangedRow = (Column, Bytes, Option<Bytes>);
+
+/// Items that wait for their block to be full.
 #[derive(Debug)]
-pub struct LayerWriter {
-    /// The rows that have not come yet.
-    previous: Digests,
-    /// The rows of the open block, and their bytes.
-    open: (Vec<(Column, Bytes, Option<Bytes>)>, usize),
-    file: BlockWriter,
-    /// The packed blocks of rows, which wait for the end of the digests.
-    rows: Vec<Vec<u8>>,
-    digests: Vec<(Column, Bytes, Option<u64>)>,
-    bytes: u64,
+struct OpenBlock<T> {
+    items: Vec<T>,
+    bytes: usize,
 }
 
-/// A piece, and the file of its last layer if that is new.
+impl<T> Default for OpenBlock<T> {
+    fn default() -> OpenBlock<T> {
+        OpenBlock { items: Vec::new(), bytes: 0 }
+    }
+}
+
+impl<T> OpenBlock<T> {
+    /// Returns the items when they fill a block.
+    fn push(&mut self, item: T, bytes: usize) -> Option<Vec<T>> {
+        self.items.push(item);
+        self.bytes += bytes + size_of::<T>();
+        if self.bytes >= BLOCK_BYTES { self.close() } else { None }
+    }
+
+    fn close(&mut self) -> Option<Vec<T>> {
+        Some(std::mem::take(self).items).filter(|items| !items.is_empty())
+    }
+}
+
+/// Makes the next layer of a range. The caller takes the bytes as they arise.
+///
+/// A layer has all digests before all rows, so it takes two passes. Each pass gets every row of the range through
+/// [`LayerWriter::add`], and then the [earlier layers](LayerWriter::layers_with_removals) through [`LayerWriter::add_removals`].
+/// [`LayerWriter::end_pass`] tells if the second pass is needed.
 #[derive(Debug)]
-pub struct NewLayer {
-    pub piece: Piece,
-    pub file: Option<Vec<u8>>,
+pub struct LayerWriter {
+    previous: Digests,
+    is_second_pass: bool,
+    digests: OpenBlock<(Column, Bytes, Option<u64>)>,
+    rows: OpenBlock<ChangedRow>,
+    /// The packed blocks of rows during the first pass, with their total length. `None` once they were too many.
+    buffered: Option<(Vec<Vec<u8>>, usize)>,
+    file: BlockWriter,
+    /// The bytes of the keys and values that differ. `None` while no row does.
+    changed_bytes: Option<u64>,
 }
 
 impl LayerWriter {
     pub fn new(previous: Digests) -> LayerWriter {
         let is_lean = previous.read <= ROWS_PER_ROW_MAX * previous.rows.len() + FEW_ROWS;
-        let previous = if is_lean { previous } else { Digests::default() };
         LayerWriter {
-            previous,
-            open: Default::default(),
+            previous: if is_lean && !previous.are_too_many { previous } else { Digests::default() },
+            is_second_pass: false,
+            digests: OpenBlock::default(),
+            rows: OpenBlock::default(),
+            buffered: Some((Vec::new(), 0)),
             file: BlockWriter::default(),
-            rows: Vec::new(),
-            digests: Vec::new(),
-            bytes: 0,
+            changed_bytes: None,
         }
     }
 
-    /// Takes rows of the range. Each must come once.
+    /// Takes rows of the range. Each must come once in a pass.
     pub fn add(&mut self, rows: Vec<Row>) {
         for Row { column, key, value } in rows {
             let new = digest(&value);
-            if self.previous.rows.remove(&(column, key.clone())) != Some(new) {
-                self.push(column, key, Some((value, new)));
-            }
-        }
-    }
-
-    fn push(&mut self, column: Column, key: Bytes, row: Option<(Bytes, u64)>) {
-        let (value, digest) = row.unzip();
-        self.open.1 += key.len() + value.as_ref().map_or(0, Bytes::len);
-        self.digests.push((column, key.clone(), digest));
-        self.open.0.push((column, key, value));
-        if self.open.1 >= BLOCK_BYTES {
-            self.close_block();
-        }
-    }
-
-    fn close_block(&mut self) {
-        let (rows, bytes) = std::mem::take(&mut self.open);
-        if !rows.is_empty() {
-            self.file.add(&Block::Digests(std::mem::take(&mut self.digests)));
-            self.rows.push(Block::Rows(rows).pack());
-            self.bytes += bytes as u64;
-        }
-    }
-
-    pub fn finish(mut self, job: &Job, mark: Option<(RangeId, u64, u64)>) -> NewLayer {
-        let gone = std::mem::take(&mut self.previous.rows).into_keys().filter(|_| !planted(bug::LAYER_MISSES_REMOVAL));
-        gone.for_each(|(column, key)| self.push(column, key, None));
-        self.close_block();
-        let (span, mut layers) = (job.range.span.clone(), self.previous.layers);
-        let file = (!self.rows.is_empty()).then(|| {
-            self.rows.into_iter().for_each(|packed| self.file.add_packed(&packed));
-            let (file, checksum) = self.file.finish();
-            layers.push(Layer {
-                backup: job.backup,
-                range: job.range.id,
-                span: span.clone(),
-                checksum,
-                bytes: self.bytes,
+            let earlier = self.previous.rows.get_mut(&key_hash(column, &key));
+            let old = earlier.map(|earlier| {
+                earlier.is_visited = true;
+                earlier.digest
             });
-            file
-        });
-        NewLayer { piece: Piece { span, mark, layers }, file }
-    }
-}
-
-/// The rows of a piece.
-#[derive(Debug, Default)]
-pub struct Contents {
-    raw: BTreeMap<(Column, Bytes), Bytes>,
-    versions: Memory,
-}
-
-impl Contents {
-    /// Reads a whole layer, and checks that it is the one that is meant.
-    pub fn check(layer: &Layer, file: &mut dyn Read) -> Result<(), String> {
-        Contents::default().add(&Layer { span: Span::new("\0", "\0"), ..layer.clone() }, file)
-    }
-
-    /// Reads the next layer.
-    pub fn add(&mut self, layer: &Layer, file: &mut dyn Read) -> Result<(), String> {
-        let mut reader = BlockReader::new(file)?;
-        while let Some(block) = reader.block()? {
-            let Block::Rows(rows) = block else { continue };
-            for (column, key, value) in rows.into_iter().filter(|(_, key, _)| layer.span.contains(key)) {
-                let column = match column {
-                    Column::Plain | Column::Encoded => {
-                        match value {
-                            Some(value) => self.raw.insert((column, key), value),
-                            None => self.raw.remove(&(column, key)),
-                        };
-                        continue;
-                    }
-                    // What they become after the backup's timestamp is among the changes.
-                    Column::Lock => continue,
-                    Column::Write => kontiki_txn::Column::Write,
-                    Column::Data => kontiki_txn::Column::Data,
-                };
-                self.versions.apply(vec![Change { column, key, value }]);
+            if old != Some(new) {
+                self.push((column, key, Some(value)), Some(new));
             }
         }
-        if reader.checksum() != layer.checksum {
-            return Err("is another file than the one that the backup has written".to_owned());
+    }
+
+    /// The earlier layers, if they have rows that the range no longer has. Only they know the keys of these rows.
+    pub fn layers_with_removals(&self) -> Vec<Layer> {
+        let has_removals = self.previous.rows.values().any(|earlier| !earlier.is_visited);
+        if has_removals && !planted(bug::LAYER_MISSES_REMOVAL) { self.previous.layers.clone() } else { Vec::new() }
+    }
+
+    /// Records the removal of the rows of an earlier layer that have not come in this pass.
+    pub fn add_removals(&mut self, layer: &Layer, file: &mut dyn Read) -> Result<(), FileError> {
+        read_digests(layer, file, |column, key, _| {
+            let earlier = self.previous.rows.get_mut(&key_hash(column, &key));
+            if earlier.is_some_and(|earlier| !std::mem::replace(&mut earlier.is_visited, true)) {
+                self.push((column, key, None), None);
+            }
+            true
+        })
+    }
+
+    fn push(&mut self, row: ChangedRow, digest: Option<u64>) {
+        let (column, key, value) = &row;
+        let bytes = key.len() + value.as_ref().map_or(0, Bytes::len);
+        if !self.is_second_pass {
+            *self.changed_bytes.get_or_insert(0) += bytes as u64;
+            // A copy, because the key shares its memory with the values of a whole page.
+            if let Some(digests) = self.digests.push((*column, Bytes::copy_from_slice(key), digest), key.len()) {
+                self.file.add(&Block::Digests(digests));
+            }
         }
-        Ok(())
+        if self.is_second_pass || self.buffered.is_some() {
+            let full = self.rows.push(row, bytes);
+            self.emit_rows(full);
+        }
     }
 
-    /// The rows of raw keys.
-    pub fn raw_rows(&self) -> impl Iterator<Item = Row> {
-        self.raw.iter().map(|((column, key), value)| Row { column: *column, key: key.clone(), value: value.clone() })
+    fn emit_rows(&mut self, rows: Option<Vec<ChangedRow>>) {
+        let Some(packed) = rows.map(|rows| Block::Rows(rows).pack()) else { return };
+        if self.is_second_pass {
+            self.file.add_packed(&packed);
+        } else if let Some((blocks, bytes)) = &mut self.buffered {
+            *bytes += packed.len();
+            blocks.push(packed);
+            self.buffered.take_if(|(_, bytes)| *bytes > BUFFERED_BYTES_MAX);
+        }
     }
 
-    /// The raw keys of API version 2 that are alive in this second, with their values and the seconds that they have left.
-    pub fn raw_values(&self, now: u64) -> impl Iterator<Item = Result<(Bytes, Bytes, Option<u64>), Fault>> {
-        self.raw_rows().filter(|row| row.column == Column::Encoded).filter_map(move |row| {
-            let key = key::decode(&row.key).ok_or_else(|| Fault("a raw key has an unknown form".to_owned()));
-            let live =
-                key.and_then(|(key, _)| Ok(RawValue::live(Some(row.value), now)?.map(|live| (key.into(), live))));
-            Some(live.transpose()?.map(|(key, live)| (key, live.value, live.expires.map(|second| second - now))))
-        })
+    /// Returns true if the layer is complete, and false if a second pass must follow.
+    pub fn end_pass(&mut self) -> bool {
+        if let Some(digests) = self.digests.close() {
+            self.file.add(&Block::Digests(digests));
+        }
+        let rest = self.rows.close();
+        self.emit_rows(rest);
+        if let Some((blocks, _)) = self.buffered.take() {
+            blocks.iter().for_each(|packed| self.file.add_packed(packed));
+        } else if !self.is_second_pass {
+            self.is_second_pass = true;
+            self.previous.rows.values_mut().for_each(|earlier| earlier.is_visited = false);
+            return false;
+        }
+        self.file.add(&Block::End);
+        true
     }
 
-    /// The changes up to the backup's timestamp, by their keys, and for each key the newest first. Of later transactions the
-    /// rows may have only a part.
-    pub fn changes(&self, until: Timestamp) -> impl Iterator<Item = Result<KeyChange, Fault>> {
-        let until = if planted(bug::BACKUP_KEEPS_LATER_VERSIONS) { Timestamp::MAX } else { until };
-        self.versions.scan(kontiki_txn::Column::Write, &[], &[], false).filter_map(move |row| {
-            let read = |(key, content): (Bytes, Bytes)| match KeyChange::timestamp_of(&key) <= until {
-                true => KeyChange::read(&self.versions, &key, &content, false),
-                false => Ok(None),
-            };
-            row.and_then(read).transpose()
-        })
+    /// True as soon as a row differs. A range without such a row needs no file.
+    pub fn has_changes(&self) -> bool {
+        self.changed_bytes.is_some()
     }
 
-    /// The last of these changes of each key, unless that is a deletion.
-    pub fn values(&self, until: Timestamp) -> impl Iterator<Item = Result<KeyChange, Fault>> {
-        let mut last = None;
-        self.changes(until).filter(move |change| {
-            let Ok(change) = change else { return true };
-            let is_newest = last.replace(change.key.clone()).is_none_or(|last| last != change.key);
-            is_newest && change.value.is_some()
-        })
+    /// The next bytes of the file.
+    pub fn take_bytes(&mut self) -> Vec<u8> {
+        std::mem::take(&mut self.file.bytes)
     }
 
-    /// The rows that record a change.
-    pub fn rows_of(change: &KeyChange) -> impl Iterator<Item = Row> + use<> {
-        change
-            .rows()
-            .into_iter()
-            .filter_map(|Change { column, key, value }| Some(Row { column: column.into(), key, value: value? }))
+    /// The piece that consists of the earlier layers and this complete one.
+    pub fn piece(self, job: &Job, mark: Option<(RangeId, u64, u64)>) -> Piece {
+        let span = job.range.span.clone();
+        let checksum = self.file.checksum();
+        let mut layers = self.previous.layers;
+        if let Some(bytes) = self.changed_bytes {
+            layers.push(Layer { backup: job.backup, range: job.range.id, span: span.clone(), checksum, bytes });
+        }
+        Piece { span, mark, layers }
     }
 }

@@ -3,11 +3,11 @@
 use std::io::Read;
 
 use bytes::Bytes;
-use kontiki_txn::Timestamp;
+use kontiki_txn::{Fault, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::api::{Descriptor, RangeId, Span};
-use crate::backup::blocks::{Block, BlockReader, BlockWriter};
+use crate::backup::blocks::{Block, BlockReader, BlockWriter, FileError};
 use crate::backup::capture::Head;
 use crate::codec;
 
@@ -31,7 +31,8 @@ pub struct Layer {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Piece {
     pub span: Span,
-    /// The range, and term and index of its last entry. While these stay the same, so do the rows.
+    /// The range, a number for its leader's term in one process, and the index of its last entry. While these stay the same, so do
+    /// the rows.
     pub mark: Option<(RangeId, u64, u64)>,
     /// A later one counts over an earlier one.
     pub layers: Vec<Layer>,
@@ -68,12 +69,12 @@ impl Manifest {
         writer.finish().0
     }
 
-    pub fn read(input: &mut dyn Read) -> Result<Manifest, String> {
-        let (mut reader, other) = (BlockReader::new(input)?, || "is not the manifest of a backup".to_owned());
-        let Some(Block::Head(head, recipients)) = reader.block()? else { return Err(other()) };
+    pub fn read(input: &mut dyn Read) -> Result<Manifest, FileError> {
+        let mut reader = BlockReader::new(input)?;
+        let Some(Block::Head(head, recipients)) = reader.block()? else { return Err(FileError::NotManifest) };
         let mut pieces = Vec::new();
         while let Some(block) = reader.block()? {
-            let Block::Pieces(more) = block else { return Err(other()) };
+            let Block::Pieces(more) = block else { return Err(FileError::NotManifest) };
             pieces.extend(more);
         }
         Ok(Manifest { head, recipients, pieces })
@@ -107,6 +108,8 @@ pub enum Order {
     },
     /// Name the public keys for which you encrypt.
     Recipients,
+    /// Look for the probe file with this random number, which another store has just written.
+    Probe(u64),
 }
 
 /// What has become of an order.
@@ -118,6 +121,8 @@ pub enum Outcome {
     Saved(Piece),
     Made(Summary),
     Recipients(String),
+    /// Whether the probe file is there, and where the store has looked.
+    Probed { is_found: bool, destination: String },
 }
 
 /// A backup that was made.
@@ -138,8 +143,8 @@ impl Order {
         codec::encode(self)
     }
 
-    pub fn decode(bytes: &[u8]) -> Result<Order, String> {
-        codec::decode(bytes, "the order for a backup").map_err(|fault| fault.0)
+    pub fn decode(bytes: &[u8]) -> Result<Order, Fault> {
+        codec::decode(bytes, "the order for a backup")
     }
 }
 
@@ -148,7 +153,7 @@ impl Outcome {
         codec::encode(self)
     }
 
-    pub fn decode(bytes: &[u8]) -> Result<Outcome, String> {
-        codec::decode(bytes, "the response about a backup").map_err(|fault| fault.0)
+    pub fn decode(bytes: &[u8]) -> Result<Outcome, Fault> {
+        codec::decode(bytes, "the response about a backup")
     }
 }

@@ -6,15 +6,20 @@
 
 mod blocks;
 mod capture;
+mod contents;
 mod layers;
 mod manifest;
 
 use std::collections::BTreeMap;
 
-pub use blocks::{Block, BlockReader, BlockWriter};
+pub use blocks::{Block, BlockReader, BlockWriter, FileError};
 pub use capture::{CaptureError, Captured, Head};
-pub use layers::{Contents, Digests, LayerWriter, NewLayer};
+pub use contents::Contents;
+pub use layers::{Digests, LayerWriter};
 pub use manifest::{Job, Layer, Manifest, Order, Outcome, Piece, Summary};
+
+/// The service under whose name the change log holds back garbage collection. Its hold shows that there is a change log.
+pub const HOLD_SERVICE: &str = "kontiki-backups";
 
 /// The backups of a cluster, as one of its stores sees them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,4 +43,6 @@ pub enum Subject {
     Backups,
     Changes,
     Removal,
+    /// The check that all stores reach the same destination.
+    Sharing,
 }

@@ -20,5 +20,6 @@ pub use error::TxnError;
 pub(crate) use error::unexpected;
 pub use feed::{Changes, Feed};
 pub use raw::RawClient;
+pub(crate) use resolve::Progress;
 pub use router::Client;
 pub use transaction::{Transaction, TxnOptions};

@@ -14,8 +14,17 @@ use crate::api::{Error, Operation, Placement, Request, Response, Span};
 enum Verdict {
     /// It has committed at this timestamp, or it never will.
     Ended(Option<Timestamp>),
-    /// It lives. True if it will commit after the reader.
-    Lives(bool),
+    /// It lives. `is_passable` is true if it will commit after the reader, and it never commits before `min_commit`.
+    Lives { is_passable: bool, min_commit: Timestamp },
+}
+
+/// How far a transaction has come.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Progress {
+    /// It has committed at this timestamp, or it never will.
+    Ended(Option<Timestamp>),
+    /// It lives, and commits at this timestamp or later.
+    CommitsFrom(Timestamp),
 }
 
 /// What remains after an attempt to resolve locks.
@@ -120,9 +129,9 @@ impl Client {
         for ((start, _, pessimistic), (lock, mut keys)) in groups {
             keys.sort();
             keys.dedup();
-            match self.judge(lock, reader, now).await? {
-                Verdict::Lives(true) => remains.passable.push(start),
-                Verdict::Lives(false) => remains.blocking = Some(lock.clone()),
+            match self.judge(lock, reader, now, false).await? {
+                Verdict::Lives { is_passable: true, .. } => remains.passable.push(start),
+                Verdict::Lives { is_passable: false, .. } => remains.blocking = Some(lock.clone()),
                 Verdict::Ended(_) if pessimistic => self.release(&keys, start).await?,
                 Verdict::Ended(commit) => self.apply_fate(&keys, start, commit).await?,
             }
@@ -134,7 +143,7 @@ impl Client {
         self.finish_all(keys, &|keys| Write::Release { keys, start, for_update: Timestamp::MAX }).await
     }
 
-    pub(super) async fn apply_fate(
+    pub(crate) async fn apply_fate(
         &self,
         keys: &[Bytes],
         start: Timestamp,
@@ -143,8 +152,18 @@ impl Client {
         self.finish_all(keys, &|keys| Write::Resolve { keys, fates: vec![(start, commit)] }).await
     }
 
+    /// Makes the owner of a prewritten lock commit as late as it can bear. If it `is_overdue` and cannot be postponed, it is ended.
+    pub(crate) async fn hasten(&self, lock: &LockInfo, now: Timestamp, is_overdue: bool) -> Result<Progress, TxnError> {
+        // Every client that is alive has a commit timestamp after this one, so none of them notices.
+        let reader = Timestamp::of_millis(now.physical().saturating_sub(kontiki_txn::COMMIT_DELAY_MS_MAX));
+        Ok(match self.judge(lock, reader, now, is_overdue).await? {
+            Verdict::Ended(commit) => Progress::Ended(commit),
+            Verdict::Lives { min_commit, .. } => Progress::CommitsFrom(min_commit),
+        })
+    }
+
     /// Asks the primary key about the owner of a lock.
-    async fn judge(&self, lock: &LockInfo, reader: Timestamp, now: Timestamp) -> Result<Verdict, TxnError> {
+    async fn judge(&self, lock: &LockInfo, reader: Timestamp, now: Timestamp, is_overdue: bool) -> Result<Verdict, TxnError> {
         let (start, pessimistic) = (lock.start, lock.kind == Kind::Pessimistic);
         let mut check = CheckStatus {
             primary: lock.primary.clone(),
@@ -152,7 +171,7 @@ impl Client {
             reader,
             now,
             // The prewrite of the primary key may still be on its way.
-            rollback_if_missing: start.has_expired(lock.ttl, now),
+            rollback_if_missing: is_overdue || start.has_expired(lock.ttl, now),
             force_two_phases: false,
             // Without a rollback, a transaction that was ended by force could still commit.
             met_pessimistic: pessimistic && now != Timestamp::MAX,
@@ -163,7 +182,7 @@ impl Client {
                 Reply::Status(status) => status,
                 Reply::Refused(errors) => {
                     return match errors.first() {
-                        Some(KeyError::NotFound { .. }) => Ok(Verdict::Lives(false)),
+                        Some(KeyError::NotFound { .. }) => Ok(Verdict::Lives { is_passable: false, min_commit: Timestamp::ZERO }),
                         Some(KeyError::NotPrimary(_)) if pessimistic => Ok(Verdict::Ended(None)),
                         _ => Err(refusal(Reply::Refused(errors))),
                     };
@@ -179,8 +198,9 @@ impl Client {
                 | Status::Missing
                 | Status::MissingPessimistic => return Ok(Verdict::Ended(None)),
             };
-            if primary.secondaries.is_none() || check.force_two_phases || !start.has_expired(primary.ttl, now) {
-                return Ok(Verdict::Lives(pushed));
+            let may_be_ended = is_overdue || start.has_expired(primary.ttl, now);
+            if primary.secondaries.is_none() || check.force_two_phases || !may_be_ended {
+                return Ok(Verdict::Lives { is_passable: pushed, min_commit: primary.min_commit });
             }
             match self.finish_asynchronous(primary).await? {
                 Some(verdict) => return Ok(verdict),

@@ -36,6 +36,8 @@ pub struct Applying<'a, 's> {
     pub born: Vec<Arc<Replica>>,
     /// True if bounds, members or layout have changed.
     pub is_reshaped: bool,
+    /// True for a copy that is being [salvaged](crate::machine::salvage). Its splits and merges start nothing.
+    pub is_copy: bool,
 }
 
 /// What remains to be done after entries were applied.
@@ -59,7 +61,7 @@ impl Applying<'_, '_> {
         let record = state.record.take().ok_or_else(|| Fault("an empty replica has received entries".to_owned()))?;
         let (term_before, writer) = (record.applied.term, shared.storage.writer());
         let mut applying =
-            Applying { shared, id, state: &mut state, record, writer, born: Vec::new(), is_reshaped: false };
+            Applying { shared, id, state: &mut state, record, writer, born: Vec::new(), is_reshaped: false, is_copy: false };
         let outcome = entries.into_iter().try_for_each(|entry| applying.entry(entry, leader));
         let Applying { record, mut writer, born, is_reshaped, .. } = applying;
         let (last, generation) = (record.applied.index, writer.generation());
@@ -91,7 +93,7 @@ impl Applying<'_, '_> {
         Ok(applied)
     }
 
-    fn entry(&mut self, entry: Committed, leader: &mut Option<Box<Leader>>) -> Result<(), Fault> {
+    pub fn entry(&mut self, entry: Committed, leader: &mut Option<Box<Leader>>) -> Result<(), Fault> {
         let (term, own) = (entry.term.0, self.shared.id());
         debug_assert!(entry.index > self.record.applied.index, "an entry is applied once, and in order");
         if entry.term > self.record.applied.term {

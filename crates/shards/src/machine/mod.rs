@@ -2,6 +2,7 @@
 
 pub mod apply;
 mod reshape;
+pub mod salvage;
 pub mod snapshot;
 
 use std::sync::Arc;
@@ -156,7 +157,9 @@ impl Machine {
             return Some(Answer::Digests(digests.clone().into_iter().collect()));
         }
         let Question::Read(at, spans) = question else {
-            let wall_ms = self.shared.time().map(|time| time.earliest_ms);
+            // Without the time, the leader gives out no timestamps.
+            let is_taking_over = self.shared.is_taking_over.load(Relaxed);
+            let wall_ms = self.shared.time().map(|time| time.earliest_ms).filter(|_| !is_taking_over);
             return Some(self.leader.as_mut()?.answer(question, &self.shared.table(), now, wall_ms));
         };
         let mut state = self.replica.state();

@@ -75,7 +75,7 @@ impl Applying<'_, '_> {
         drop(state);
         let mut registry = self.shared.registry();
         let is_known = registry.replicas.contains_key(&id) || registry.removed.contains(&id);
-        if is_known || !child.configuration.is_voter(NodeId(own.0)) {
+        if is_known || self.is_copy || !child.configuration.is_voter(NodeId(own.0)) {
             return self.writer.discard(child.layout.all_pieces(&child.bounds.span));
         }
         registry.replicas.insert(id, Arc::clone(&replica));
@@ -106,7 +106,7 @@ impl Applying<'_, '_> {
             return Err(Error::Invalid(format!("range {} has changed too much for a merge: try again", self.id)));
         }
         self.record.bounds.frozen = true;
-        self.shared.frozen.add([self.id]);
+        self.shared.frozen.add((!self.is_copy).then_some(self.id));
         self.bounds_changed();
         Ok(Response::Done)
     }

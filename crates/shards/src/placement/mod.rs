@@ -12,4 +12,5 @@ mod ranges;
 pub mod spread;
 mod table;
 
-pub use table::Table;
+pub use oracle::WINDOW_MS;
+pub use table::{KEYSPACE_FLOOR, Table};

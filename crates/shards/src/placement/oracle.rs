@@ -12,7 +12,7 @@ use std::time::Duration;
 use kontiki_txn::Timestamp;
 
 /// The limit is raised by so many milliseconds at a time. A new leader is at most that far ahead of the old one.
-const WINDOW_MS: u64 = 1_000;
+pub const WINDOW_MS: u64 = 1_000;
 /// The same on slow disks.
 const WINDOW_MS_MAX: u64 = 15_000;
 /// Pause before another asker is told to raise the limit ahead of time.

@@ -23,6 +23,8 @@ const SETTING: u8 = b'v';
 
 /// The number of a keyspace has three bytes, and the one after it must have three as well.
 const KEYSPACE_MAX: u32 = (1 << 24) - 2;
+/// The key of a setting with the lowest number for new keyspaces, in decimal digits. A forced recovery raises it.
+pub const KEYSPACE_FLOOR: &[u8] = b"/kontiki/keyspace-floor";
 /// Limit for the keys and values of all settings, which every store has in memory.
 const SETTINGS_BYTES_MAX: usize = 8 << 20;
 
@@ -108,6 +110,17 @@ impl Table {
     pub fn keyspaces(&self) -> Vec<Keyspace> {
         let others = self.keyspaces.iter().map(|(id, name)| Keyspace { id: *id, name: name.clone() });
         [Keyspace { id: 0, name: "DEFAULT".to_owned() }].into_iter().chain(others).collect()
+    }
+
+    /// The number after that of the last keyspace.
+    pub fn after_last_keyspace(&self) -> u32 {
+        self.keyspaces.keys().next_back().map_or(1, |last| last.saturating_add(1))
+    }
+
+    /// The number for a new keyspace.
+    pub fn next_keyspace(&self) -> u32 {
+        let floor = self.settings.get(KEYSPACE_FLOOR).and_then(|floor| str::from_utf8(&floor.value).ok()?.parse().ok());
+        self.after_last_keyspace().max(floor.filter(|floor| *floor <= KEYSPACE_MAX).unwrap_or(0))
     }
 
     /// The scope of a transactional key.
@@ -291,7 +304,7 @@ impl Table {
         if let Some(known) = self.keyspaces().into_iter().find(|keyspace| keyspace.name == name) {
             return Ok(known.id.into());
         }
-        let id = self.keyspaces.keys().next_back().map_or(1, |last| last.saturating_add(1));
+        let id = self.after_last_keyspace();
         if id > KEYSPACE_MAX {
             return invalid("all numbers of keyspaces are used".to_owned());
         }

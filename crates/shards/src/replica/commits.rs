@@ -67,6 +67,16 @@ impl Commits {
         self.is_complete
     }
 
+    /// True if a reader has asked recently.
+    pub fn is_followed(&self) -> bool {
+        self.followed.is_some()
+    }
+
+    /// The latest version that this replica has applied or counted since it was opened.
+    pub fn newest(&self) -> Timestamp {
+        self.rows.last().map_or(self.floor, |(newest, _)| *newest)
+    }
+
     /// Forgets what readers that keep up have seen by this time of day.
     pub fn tidy(&mut self, now: Duration, millis: u64) {
         self.followed.take_if(|at| now >= *at + KEPT);
@@ -76,8 +86,7 @@ impl Commits {
 
     /// For a range that is split off from this one.
     pub fn for_part(&self) -> Commits {
-        let floor = self.rows.last().map_or(self.floor, |(newest, _)| *newest);
-        let floor = if planted(bug::FEED_MISSES_SPLIT) { Timestamp::ZERO } else { floor };
+        let floor = if planted(bug::FEED_MISSES_SPLIT) { Timestamp::ZERO } else { self.newest() };
         Commits { floor, is_complete: self.is_complete, ..Commits::default() }
     }
 

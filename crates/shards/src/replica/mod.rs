@@ -73,7 +73,9 @@ pub struct State {
     /// The newest resolved timestamp that this replica could use when it looked, and a later one that it may not have reached.
     pub resolved: [Option<Resolved>; 2],
     /// An applied entry, and how far the locks that it has left let the range be resolved.
-    pub resolved_by_locks: (u64, Timestamp),
+    pub resolved_by_locks: Option<(u64, Timestamp)>,
+    /// The destructions of spans that are under way here. Feeds wait for them.
+    pub destructions: u32,
     pub load: Load,
     /// About how many bytes were old versions at the last census here.
     pub old_bytes: u64,

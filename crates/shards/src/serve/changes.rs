@@ -41,7 +41,36 @@ impl Core {
                 Err(error) => Err(error),
             });
         }
+        self.check_continuity(request, &mut pages).await;
         pages
+    }
+
+    /// Fails the pages of readers that a discontinuity has cut off.
+    ///
+    /// A discontinuity is recorded before it affects any row. So a table that is refreshed after the pages were read has all that
+    /// matter for them.
+    async fn check_continuity(&self, request: &ChangesRequest, pages: &mut [Result<Page, Error>]) {
+        let advances = |page: &Result<Page, Error>, from: &Position| page.as_ref().is_ok_and(|page| page.next != *from);
+        if !pages.iter().zip(&request.parts).any(|(page, (_, _, position))| advances(page, position)) {
+            return;
+        }
+        let deadline = self.now() + 2 * self.settings.election_timeout();
+        let refreshed = match self.await_takeover(deadline).await {
+            Ok(()) => self.refresh_table(deadline).await,
+            Err(error) => Err(error),
+        };
+        let policy = self.policy();
+        for (page, (_, span, position)) in pages.iter_mut().zip(&request.parts) {
+            if let Some(event) = policy.discontinuity_after(position.resolved, span) {
+                *page = Err(Error::Invalid(format!(
+                    "the feed cannot continue from timestamp {}, because {event}. Read the keys again at a later timestamp, and \
+                     follow the changes from there",
+                    position.resolved
+                )));
+            } else if let Err(error) = &refreshed {
+                *page = Err(error.clone());
+            }
+        }
     }
 
     async fn page(
@@ -73,7 +102,7 @@ impl Core {
             }
             let resolved = state.resolved().map_or(Timestamp::ZERO, |resolved| resolved.at.min(request.until));
             let until = position.begun.as_ref().map_or(resolved, |(until, _)| *until);
-            if until > resolved || until <= after {
+            if until > resolved || until <= after || state.destructions > 0 {
                 return Ok(unchanged);
             }
             let listed = rest.as_ref().map_or(Some(Vec::new()), |rest| state.commits.between(after, until, rest));

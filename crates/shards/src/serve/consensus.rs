@@ -177,6 +177,19 @@ impl Core {
 
     /// Changes what placement knows. An update whose fate is unknown is repeated, unless that could undo a client's write.
     pub async fn update(&self, update: Update, deadline: Duration) -> Result<Response, Error> {
+        self.await_takeover(deadline).await?;
+        self.update_at_once(update, deadline).await
+    }
+
+    /// Waits while this store completes the forced recovery of placement.
+    pub async fn await_takeover(&self, deadline: Duration) -> Result<(), Error> {
+        let is_complete = || (!self.is_taking_over.load(Relaxed)).then_some(());
+        let late = || Error::Unavailable("the recovery of placement has not finished: run `kontiki ranges recover` again".to_owned());
+        self.wait_for(&self.table_changed, deadline, is_complete).await.ok_or_else(late)
+    }
+
+    /// Like [`Core::update`], but also during a takeover.
+    pub async fn update_at_once(&self, update: Update, deadline: Duration) -> Result<Response, Error> {
         let may_repeat = !matches!(update, Update::PutSetting(..) | Update::DeleteSettings(_));
         let (command, mut doubt) = (Command::Placement(update), None);
         loop {

@@ -36,6 +36,8 @@ pub struct Core {
     pub extended_requests: Gauge,
     /// Bytes of the proposals for which somebody waits.
     pub proposed_bytes: Gauge,
+    /// A random number that identifies this process.
+    pub boot: u64,
     /// It begins at a random number, so that entries from before a restart find nobody.
     tokens: AtomicU64,
     /// IDs that placement has given to this process.
@@ -62,6 +64,12 @@ pub struct Core {
     pub followed: PendingRanges,
     /// Notified after a round has raised resolved timestamps.
     pub resolved: Notify,
+    /// The transactions whose locks hold back feeds. No other lock may be taken while this one is held.
+    pub blockers: Mutex<crate::upkeep::blockers::Blockers>,
+    /// The client with which this store calls the others, once it has one. A strong reference could keep the store alive.
+    pub own_client: Mutex<std::sync::Weak<crate::client::Client>>,
+    /// Notified after [`StoreContext::is_taking_over`] was set.
+    pub takeover_begun: Notify,
     pub backup_handler: OnceLock<BackupHandler>,
     pub backup_status: Mutex<crate::backup::Status>,
     /// Only a store on a real disk has this.
@@ -119,14 +127,16 @@ impl Deref for Core {
 
 impl Core {
     pub fn new(shared: Arc<StoreContext>, orders: Orders<Machine>, placement: Arc<Replica>) -> Core {
+        let boot = shared.entropy.draw();
         Core {
+            boot,
             inbox: Arc::default(),
             orders,
             placement,
             requests: Gauge::default(),
             extended_requests: Gauge::default(),
             proposed_bytes: Gauge::default(),
-            tokens: AtomicU64::new(shared.entropy.draw()),
+            tokens: AtomicU64::new(boot),
             ids: Mutex::default(),
             newest_timestamp: AtomicU64::new(0),
             heard: Mutex::default(),
@@ -140,6 +150,9 @@ impl Core {
             has_seen_encoded_keys: AtomicBool::new(false),
             followed: PendingRanges::default(),
             resolved: Notify::new(),
+            blockers: Mutex::default(),
+            own_client: Mutex::default(),
+            takeover_begun: Notify::new(),
             backup_handler: OnceLock::new(),
             backup_status: Mutex::default(),
             are_files_gone: OnceLock::new(),
@@ -178,6 +191,16 @@ impl Core {
         self.after_save(then);
         self.orders.run(move || shared.save().map_err(stop(RangeId::PLACEMENT)));
         self.wake_engine();
+    }
+
+    /// Waits for a checkpoint with everything that was written so far.
+    pub async fn save_now(&self) -> Result<(), Error> {
+        let (sender, saved) = oneshot::channel();
+        self.save_then(move || {
+            let _ = sender.send(());
+        });
+        let late = || Error::Unknown(format!("store {} has not written a checkpoint in time", self.id()));
+        before(&*self.clock, self.deadline(), saved).await.and_then(Result::ok).ok_or_else(late)
     }
 
     /// Runs work that blocks, in turn with checkpoints. `None` if it has failed, which stops the engine.

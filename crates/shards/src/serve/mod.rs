@@ -8,6 +8,8 @@ mod census;
 mod changes;
 pub mod consensus;
 pub mod core;
+mod destruction;
+mod discontinuities;
 mod disks;
 mod placement;
 mod prefetch;

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use crate::api::{Error, Plan, RangeId, RangeInfo, Response, Steer, StoreId, StoreInfo, StoreState};
+use kontiki_txn::Timestamp;
+
+use crate::api::{Error, Keyspace, Plan, RangeId, RangeInfo, Response, Steer, StoreId, StoreInfo, StoreState};
 use crate::command::Update;
 use crate::serve::core::Core;
 
@@ -52,11 +54,32 @@ impl Core {
                         "the name of a keyspace has 1 to {NAME_BYTES_MAX} bytes, and no control characters"
                     ));
                 }
-                Update::CreateKeyspace(name)
+                return self.create_keyspace(name, deadline).await;
             }
             Steer::Restore { timestamp, safe_point, keyspaces } => Update::Restore { timestamp, safe_point, keyspaces },
         };
         self.update(update, deadline).await
+    }
+
+    async fn create_keyspace(&self, name: String, deadline: Duration) -> Result<Response, Error> {
+        self.await_takeover(deadline).await?;
+        self.refresh_table(deadline).await?;
+        let floor = {
+            let table = self.table();
+            let is_new = table.keyspaces().iter().all(|keyspace| keyspace.name != name);
+            Some(table.next_keyspace()).filter(|next| is_new && *next > table.after_last_keyspace())
+        };
+        // Replicas of earlier releases do not know the floor, so the first keyspace above it is added with its number. If another
+        // one is first, this is refused, and the keyspace gets the next number below.
+        if let Some(id) = floor {
+            let keyspaces = vec![Keyspace { id, name: name.clone() }];
+            let add = Update::Restore { timestamp: Timestamp::ZERO, safe_point: Timestamp::ZERO, keyspaces };
+            match self.update(add, deadline).await {
+                Ok(_) | Err(Error::Invalid(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        self.update(Update::CreateKeyspace(name), deadline).await
     }
 
     /// The others refuse a removed store at once, so placement must not need its vote any more.

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use kontiki_txn::{Acquire, Bounds, MutationKind, Outcome, Prewrite, Read, Reply, Timestamp, Write, key};
 use kontiki_world::before;
 
-use crate::api::{Column, Error, Response, Span};
+use crate::api::{Error, Response, Span};
 use crate::bug::{self, planted};
 use crate::command::Command;
 use crate::question::{Answer, Question};
@@ -315,12 +315,6 @@ impl Core {
                 return Ok(Response::Txn(refused));
             }
         }
-    }
-
-    pub(super) async fn destroy(&self, context: &RequestContext, span: &Span) -> Result<Response, Error> {
-        let command = Command::Clear(vec![Column::Lock, Column::Write, Column::Data], span.encoded());
-        self.check_readable(context, &command)?;
-        self.propose(context, &command, None).await
     }
 }
 

@@ -17,6 +17,8 @@ pub enum Kind {
     Incarnation = b'i',
     /// The lives of this store, and what it has seen of those of the others.
     Lives = b'l',
+    /// This store was told to force placement, and has not completed that.
+    Takeover = b'p',
     /// The bounds, members and layout of a replica.
     Shape = b'r',
     /// An area that receives a snapshot.
@@ -47,6 +49,10 @@ pub fn totals() -> Vec<u8> {
 
 pub fn lives() -> Vec<u8> {
     Kind::Lives.key(&[])
+}
+
+pub fn takeover() -> Vec<u8> {
+    Kind::Takeover.key(&[])
 }
 
 /// All of the store's own rows.

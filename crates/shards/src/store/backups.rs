@@ -33,6 +33,10 @@ impl Store {
         let mut backups = lock(&self.0.backups);
         let captured = backups.get_mut(&capture)?;
         captured.used = self.0.now();
-        captured.ranges.get(&range).filter(|it| it.rows.is_some()).map(|it| (range, it.term, it.index))
+        let captured = captured.ranges.get(&range).filter(|captured| captured.rows.is_some())?;
+        // After a forced recovery, or a return to older disks, the same term and index can stand for other rows. Within one replica
+        // in one process they cannot.
+        let replica = self.0.boot ^ captured.replica.incarnation.0;
+        Some((range, replica.wrapping_add(captured.term), captured.index))
     }
 }

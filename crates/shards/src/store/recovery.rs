@@ -10,6 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use kontiki_engine::{Committed, Engine, FIRST_STATE, Payload, decode_payload};
@@ -53,6 +54,7 @@ pub fn recover(
         let whole = (!row.is_empty()).then(|| decode::<Staged>(&row, "the record of a snapshot")).transpose()?;
         staged.push((Area(area as u32), whole));
     }
+    shared.is_taking_over.store(view.get(&meta::takeover())?.is_some(), Relaxed);
     drop(view);
 
     let ids: BTreeSet<u64> = logs.keys().map(|group| group.0).chain(records.keys().copied()).collect();
@@ -113,7 +115,7 @@ fn repeat_splits(shared: &StoreContext, log: &Log, orphans: &mut BTreeSet<RangeI
 }
 
 /// The entries after a position, as far as they can be read.
-fn entries_after(log: &Log, group: GroupId, position: LogPosition) -> Vec<Committed> {
+pub(super) fn entries_after(log: &Log, group: GroupId, position: LogPosition) -> Vec<Committed> {
     let (mut found, mut next) = (Vec::new(), position.index.next());
     // After a snapshot, the log may be one that does not continue the state.
     if log.term_at(group, position.index) != Some(position.term) {

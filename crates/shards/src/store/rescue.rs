@@ -1,20 +1,26 @@
-//! A store's part in a [rescue](crate::rescue). None of it needs placement, but for its own step.
+//! A store's part in a [rescue](crate::rescue). Only the steps that concern placement need it.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use kontiki_engine::{FIRST_STATE, Holding};
-use kontiki_raft::{GroupId, NodeId};
+use kontiki_raft::{GroupId, Index, NodeId};
+use kontiki_txn::Timestamp;
 use kontiki_world::before;
 use tokio::sync::oneshot;
 
-use crate::api::{Epoch, Error, RangeId, StoreId};
+use crate::api::{DiscontinuityCause, Epoch, Error, RangeId, Request, Span, StoreId, Target};
+use crate::backup::Captured;
 use crate::command::{Command, Update};
 use crate::machine::Machine;
+use crate::machine::salvage::{Source, salvage};
 use crate::record::{Bounds, FIRST_INCARNATION, Record, Usage, first_members};
 use crate::replica::Replica;
-use crate::rescue::{IDS_SKIPPED, Step, Survey, Survivor};
+use crate::rescue::{Step, Survey, Survivor};
 use crate::storage::Layout;
 use crate::store::Store;
+use crate::store::recovery::entries_after;
+use crate::upkeep::takeover;
 
 impl Store {
     /// What this store has, for [`rescue::plan`](crate::rescue::plan).
@@ -22,24 +28,49 @@ impl Store {
     /// # Errors
     /// If the store is stopping.
     pub async fn survey(&self) -> Result<Survey, Error> {
-        let (core, (sender, holdings)) = (&*self.0, oneshot::channel());
+        let core = &*self.0;
+        let (sender, holdings) = oneshot::channel::<Vec<Holding>>();
         core.orders.holdings(|holdings| drop(sender.send(holdings)));
-        core.wake_engine();
-        let holdings = before(&*core.clock, core.deadline(), holdings).await.and_then(Result::ok);
-        let survivor = |holding: Holding| {
-            let replica = core.replica(RangeId(holding.group.0)).filter(|_| !holding.is_damaged)?;
-            let record = replica.state().record.clone()?;
+        let holdings = self.engine_answer(holdings).await?;
+        let mut survey = Survey {
+            store: self.id(),
+            table: core.all_ranges(),
+            newest_timestamp: self.newest_timestamp_seen(),
+            ..Survey::default()
+        };
+        survey.next_id = core.table().globals.next_id;
+        for holding in holdings.into_iter().filter(|holding| !holding.is_damaged) {
+            let Some(replica) = core.replica(RangeId(holding.group.0)) else { continue };
+            let state = replica.state();
+            let Some(record) = &state.record else { continue };
+            let follows_leader = state.leader.is_some() && record.applied.term.0 == state.term;
+            if record.applied.index < holding.last.index && !follows_leader {
+                survey.unapplied.push(replica.id);
+            }
             let stores = |ids: &Vec<NodeId>| ids.iter().map(|id| StoreId(id.0)).collect();
-            Some(Survivor {
+            survey.replicas.push(Survivor {
                 descriptor: record.descriptor(replica.id),
                 next: record.bounds.next,
                 last: (holding.last.term.0, holding.last.index.0),
                 voters: [&holding.members.voters, &holding.members.outgoing].map(stores),
-            })
+            });
+        }
+        Ok(survey)
+    }
+
+    /// Waits for the answer to an order.
+    async fn engine_answer<T>(&self, answer: oneshot::Receiver<T>) -> Result<T, Error> {
+        self.0.wake_engine();
+        let answer = before(&*self.0.clock, self.0.deadline(), answer).await.and_then(Result::ok);
+        answer.ok_or_else(|| Error::Unavailable(format!("store {} is stopping", self.id())))
+    }
+
+    fn newest_timestamp_seen(&self) -> Timestamp {
+        let of_replica = |replica: &Arc<Replica>| {
+            let state = replica.state();
+            state.commits.newest().max(state.newest_read)
         };
-        let holdings = holdings.ok_or_else(|| Error::Unavailable(format!("store {} is stopping", self.id())))?;
-        let (replicas, next_id) = (holdings.into_iter().filter_map(survivor).collect(), core.table().globals.next_id);
-        Ok(Survey { store: self.id(), replicas, table: core.all_ranges(), next_id })
+        self.0.ranges().iter().map(of_replica).fold(Timestamp(self.0.newest_timestamp.load(Relaxed)), Timestamp::max)
     }
 
     /// Carries out a step of a rescue. **This can lose acknowledged writes.**
@@ -49,30 +80,60 @@ impl Store {
     pub async fn rescue(&self, step: Step) -> Result<(), Error> {
         let core = &*self.0;
         tracing::warn!(?step, "an operator recovers from a lost majority");
+        let bounds = |span, next, version| {
+            Bounds { span, epoch: Epoch { version, members: FIRST_STATE.index.0 }, next, frozen: false }
+        };
         match step {
-            Step::GoOnAlone { range, .. } => {
-                core.orders.go_on_alone(GroupId(range.0));
-                core.wake_engine();
-                if range == RangeId::PLACEMENT {
-                    core.update(Update::Allocate(IDS_SKIPPED), core.deadline()).await?;
-                }
+            Step::GoOnAlone { range: RangeId::PLACEMENT, .. } => {
+                takeover::begin(core, self.newest_timestamp_seen()).await?;
+                self.force(RangeId::PLACEMENT);
+                core.await_takeover(core.deadline()).await?;
             }
+            Step::GoOnAlone { range, .. } => self.force(range),
             Step::Fit { range, end, next, version } => {
                 let replica = core.replica(range).ok_or(Error::RangeNotFound { range })?;
                 let leader = replica.state().leader;
-                let context = core.own_context(&replica).ok_or(Error::NotLeader { range, leader })?;
+                let Some(context) = core.own_context(&replica) else {
+                    self.wake(range).await;
+                    return Err(Error::NotLeader { range, leader });
+                };
                 core.propose(&context, &Command::Fit { end, next, version }, None).await?;
             }
-            Step::Create { range, span, next, version } => {
-                let epoch = Epoch { version, members: FIRST_STATE.index.0 };
-                self.create_empty(range, Bounds { span, epoch, next, frozen: false }).await?;
+            Step::Create { range, span, next, version } => self.create_empty(range, bounds(span, next, version)).await?,
+            Step::Salvage { range, span, next, version, source } => {
+                self.salvage(range, bounds(span, next, version), source).await?;
             }
+            Step::Discard(range) => {
+                // The log of a range is needed to repeat its splits until a checkpoint has them.
+                core.save_now().await?;
+                core.orders.remove_unless_changed(GroupId(range.0), Index(u64::MAX));
+                core.wake_engine();
+            }
+            Step::Wake(range) => self.wake(range).await,
             Step::SkipIds(first) => {
                 let missing = first.saturating_sub(core.table().globals.next_id);
                 core.update(Update::Allocate(missing), core.deadline()).await?;
             }
+            Step::NoteTimestamp(newest) => drop(core.newest_timestamp.fetch_max(newest.0, Relaxed)),
+            Step::RecordDiscontinuity => {
+                core.record_discontinuity(Span::default(), DiscontinuityCause::ForcedRecovery, core.deadline()).await?;
+            }
         }
         Ok(())
+    }
+
+    fn force(&self, range: RangeId) {
+        self.0.orders.go_on_alone(GroupId(range.0));
+        self.0.wake_engine();
+    }
+
+    /// An idle range elects a leader only when it gets a request. Its outcome does not matter.
+    async fn wake(&self, range: RangeId) {
+        let record = self.0.replica(range).and_then(|replica| replica.state().record.clone());
+        let Some(descriptor) = record.map(|record| record.descriptor(range)) else { return };
+        let target = Target { range, version: descriptor.epoch.version, store: None, any_replica: true };
+        let read = self.0.call(Request::Range(target, Captured::touch(&descriptor)));
+        before(&*self.0.clock, self.0.now() + self.0.settings.election_timeout(), read).await;
     }
 
     async fn create_empty(&self, id: RangeId, bounds: Bounds) -> Result<(), Error> {
@@ -84,19 +145,61 @@ impl Store {
             configuration: Arc::new(first_members([NodeId(self.id().0)])),
             layout: Arc::new(Layout::new(core.storage.new_area().map_err(|fault| core.fail(fault))?)),
         };
-        let replica = Arc::new(Replica::new(id, FIRST_INCARNATION, Some(record.clone()), core.now()));
-        if !Arc::ptr_eq(core.registry().replicas.entry(id).or_insert_with(|| Arc::clone(&replica)), &replica) {
+        let replica = self.register(id)?;
+        record.save(id, &mut core.storage.writer());
+        self.start_range(replica, record).await
+    }
+
+    async fn salvage(&self, id: RangeId, bounds: Bounds, source: RangeId) -> Result<(), Error> {
+        let source = self.read_source(source).await?;
+        if !source.record.bounds.span.covers(&bounds.span) {
+            return Err(Error::Invalid("the replica to salvage has changed meanwhile: try again".to_owned()));
+        }
+        let replica = self.register(id)?;
+        // From here on nothing may wait, because a caller that gave up would leave the range registered and never started.
+        match salvage(&self.0.shared, source, id, bounds) {
+            Ok(record) => self.start_range(replica, record).await,
+            Err(fault) => {
+                self.0.registry().replicas.remove(&id);
+                Err(self.0.fail(fault))
+            }
+        }
+    }
+
+    /// Reads the state and the log of a replica within one turn of the engine, so that they fit together.
+    async fn read_source(&self, range: RangeId) -> Result<Source, Error> {
+        let replica = self.0.replica(range).ok_or(Error::RangeNotFound { range })?;
+        let shared = Arc::clone(&self.0.shared);
+        let (sender, source) = oneshot::channel();
+        self.0.orders.read_log(move |log| {
+            let state = replica.state();
+            let Some(record) = state.record.clone().filter(|_| !state.is_gone) else { return drop(sender.send(None)) };
+            let rows = record.rows(shared.storage.view());
+            drop(state);
+            let entries = entries_after(log, GroupId(range.0), record.applied);
+            drop(sender.send(Some(Source { record, rows, entries })));
+        });
+        self.engine_answer(source).await?.ok_or(Error::RangeNotFound { range })
+    }
+
+    /// Reserves the ID of a new range, so that a repeated step does not create it twice.
+    fn register(&self, id: RangeId) -> Result<Arc<Replica>, Error> {
+        let replica = Arc::new(Replica::new(id, FIRST_INCARNATION, None, self.0.now()));
+        let mut registry = self.0.registry();
+        if registry.replicas.contains_key(&id) || registry.removed.contains(&id) {
             return Err(Error::Invalid(format!("store {} has range {id} already", self.id())));
         }
-        record.save(id, &mut core.storage.writer());
+        registry.replicas.insert(id, Arc::clone(&replica));
+        Ok(replica)
+    }
+
+    async fn start_range(&self, replica: Arc<Replica>, record: Record) -> Result<(), Error> {
+        let core = &*self.0;
+        replica.state().record = Some(record);
         // No log of another range has this first state, so it must be durable before the group exists.
-        let (group, orders, (sender, saved)) =
-            (Machine::new_group(&core.shared, replica), core.orders.clone(), oneshot::channel());
-        core.save_then(move || {
-            orders.create(group);
-            let _ = sender.send(());
-        });
-        let late = || Error::Unknown(format!("store {} has not saved the new range in time", self.id()));
-        before(&*core.clock, core.deadline(), saved).await.and_then(Result::ok).ok_or_else(late)
+        let group = Machine::new_group(&core.shared, replica);
+        let orders = core.orders.clone();
+        core.save_then(move || orders.create(group));
+        core.save_now().await
     }
 }

@@ -1,6 +1,7 @@
 //! The tasks of a store that no client waits for. Each looks at the present state, does the next step, and looks again. So
 //! none of them has anything to remember when a leader changes or the process ends.
 
+pub mod blockers;
 mod collector;
 mod compaction;
 mod comparison;
@@ -14,6 +15,7 @@ mod reports;
 mod resolver;
 mod scheduler;
 mod sizes;
+pub mod takeover;
 mod versions;
 
 use std::pin::{Pin, pin};
@@ -22,6 +24,7 @@ use std::sync::Arc;
 use futures_util::future::{join3, select};
 
 use crate::client::Client;
+use crate::lock::lock;
 use crate::serve::core::Core;
 use crate::shared::PendingRanges;
 
@@ -44,6 +47,7 @@ pub fn tasks(core: &Arc<Core>) -> Vec<Task> {
         Box::pin(digests::propose(Arc::clone(core))),
         Box::pin(digests::compare(Arc::clone(core))),
         Box::pin(scheduler::run(Arc::clone(core))),
+        Box::pin(takeover::run(Arc::clone(core))),
     ]
 }
 
@@ -55,11 +59,13 @@ pub fn with_client(core: Arc<Core>, client: Client) -> Task {
                 core.pause(core.settings.report_interval).await;
             }
         };
+        let client = Arc::new(client);
+        *lock(&core.own_client) = Arc::downgrade(&client);
         let stuck = PendingRanges::default();
         let work = join3(
             collector::run(&core, &client),
             resolver::run(&core, &client, &stuck),
-            resolver::clear_locks(&core, &client, &stuck),
+            blockers::run(&core, &client, &stuck),
         );
         select(pin!(work), pin!(stopped)).await;
     })

@@ -15,16 +15,18 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
-use kontiki_txn::{Kind, Read, Reply, Timestamp};
+use kontiki_txn::Timestamp;
 use kontiki_world::before;
 
 use crate::api::{Claim, ExtendedRequest, ExtendedResponse, Resolved, Span, StoreId};
 use crate::bug::{self, planted};
 use crate::client::Client;
+use crate::lock::lock;
 use crate::replica::Replica;
 use crate::serve::core::Core;
 use crate::serve::routing::RequestContext;
 use crate::shared::PendingRanges;
+use crate::upkeep::blockers::STUCK_MS;
 
 /// Ranges that somebody follows get so many rounds in the time between two reports. All others get one,
 const ROUNDS_FOR_FEEDS: u32 = 5;
@@ -32,9 +34,6 @@ const ROUNDS_FOR_FEEDS: u32 = 5;
 const RANGES_PER_REPORT: usize = 5_000;
 /// Limit for the ranges that ask their followers at the same time.
 const BARRIERS_MAX: usize = 1_024;
-/// A lock that holds a feed back by so many milliseconds may belong to a client that has died.
-const STUCK_MS: u64 = 1_000;
-const LOCKS_AT_A_TIME: u32 = 1_024;
 
 /// A timestamp that is resolved if the leader was still current.
 struct Candidate {
@@ -90,12 +89,14 @@ fn look(core: &Core, replica: &Arc<Replica>, now: Timestamp) -> Option<Candidate
     let (index, followers) = (record.applied.index.0, record.other_voters(core.id()));
     let claim = Claim { range: replica.id, term: context.term, epoch: record.bounds.epoch, resolved: state.resolved() };
     let is_settled = state.is_settled && !record.configuration.is_joint();
-    let (known, mut by_locks) = state.resolved_by_locks;
-    let rows = (known != index).then(|| record.rows(core.storage.view()));
+    let known = state.resolved_by_locks.filter(|(known, _)| *known == index);
+    let rows = known.is_none().then(|| record.rows(core.storage.view()));
     drop(state);
+    let mut by_locks = known.map_or(Timestamp::ZERO, |(_, by_locks)| by_locks);
     if let Some(rows) = rows {
-        by_locks = kontiki_txn::resolved_by_locks(&rows).map_err(|fault| core.fail(fault)).ok()?;
-        replica.state().resolved_by_locks = (index, by_locks);
+        let min_commit = |start| lock(&core.blockers).get(&start).map_or(Timestamp::ZERO, |blocker| blocker.min_commit);
+        by_locks = kontiki_txn::resolved_by_bounded_locks(&rows, &min_commit).map_err(|fault| core.fail(fault)).ok()?;
+        replica.state().resolved_by_locks = Some((index, by_locks));
     }
     let at = now.min(announced.unwrap_or(now)).min(if planted(bug::RESOLVED_PAST_LOCK) { now } else { by_locks });
     let resolved = Resolved { version: context.version, index, at };
@@ -135,25 +136,5 @@ async fn conclude(core: &Core, candidate: &Candidate, is_followed: bool) {
     // If the other stores cannot confirm, only a reader is worth waking the range for.
     if is_confirmed || (is_followed || !candidate.is_settled) && core.barrier(&context).await.is_ok() {
         context.replica.state().resolve(candidate.resolved);
-    }
-}
-
-/// Ends the transactions that hold feeds back, if they are decided or have expired. Otherwise only a reader of their keys would.
-pub async fn clear_locks(core: &Core, client: &Client, stuck: &PendingRanges) {
-    loop {
-        core.pause(core.settings.report_interval).await;
-        for context in stuck.take().into_iter().filter_map(|id| core.own_context(&core.replica(id)?)) {
-            let Ok((rows, ())) = core.rows(&context, |_| ()) else { continue };
-            // These are the locks that keep the resolved timestamp where it is.
-            let Ok(until) = kontiki_txn::resolved_by_locks(&rows) else { continue };
-            let until = Timestamp(until.0.saturating_add(Timestamp::of_millis(STUCK_MS).0));
-            let read = Read::Locks { start: "".into(), end: "".into(), until, limit: LOCKS_AT_A_TIME };
-            let Ok(Reply::Locks(mut locks)) = kontiki_txn::read(&rows, &read, Timestamp::ZERO) else { continue };
-            drop(rows);
-            locks.retain(|lock| lock.kind != Kind::Pessimistic);
-            if let Err(error) = client.resolve(&locks, false).await {
-                tracing::debug!(range = context.replica.id.0, %error, "locks that hold a feed back could not be resolved");
-            }
-        }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use kontiki_engine::Event;
@@ -27,6 +28,10 @@ pub async fn run(core: Arc<Core>) {
     loop {
         let ranges = core.table().ranges.all().len();
         core.pause((interval / 10 * (1 + ranges / RANGES_PER_PAUSE) as u32).min(2 * interval)).await;
+        // Other stores become members of a forced placement only when it has skipped what the lost ones gave out.
+        if core.is_taking_over.load(Relaxed) {
+            continue;
+        }
         core.finish_founding().await;
         let led =
             core.placement.state().led_by(core.id()).map(|record| (record.configuration.clone(), record.applied.term));

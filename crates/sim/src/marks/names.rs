@@ -177,6 +177,28 @@ pub const ALL: &[(&str, &str)] = &[
     ("tenants: asked during repair", "a client read a tenant at a member that was repairing its replica"),
     ("tenants: asked after repair", "a client read a tenant at a member that had just repaired its replica"),
     ("tenants: asked after restart", "a client read a tenant at a member that had just started again"),
+    // Backups and disaster recovery.
+    ("backups: destination slow", "an operation of the backup destination took seconds"),
+    ("backups: destination hangs", "one took effect after its caller had given up"),
+    ("backups: operation fails", "one failed without an effect"),
+    ("backups: reply lost", "one took effect and was reported as failed"),
+    ("backups: file lost", "the destination lost a file"),
+    ("recovery: range forced", "a range without a quorum continued at one replica"),
+    ("recovery: placement forced", "placement did the same"),
+    ("recovery: range fitted", "a recovery changed the bounds of a range"),
+    ("recovery: keys salvaged", "a recovery copied keys from an outdated replica"),
+    ("recovery: keys given up", "a recovery created an empty range"),
+    ("recovery: acknowledged write lost", "a recovery lost a write in a span that it had announced"),
+    ("recovery: interrupted", "a recovery was interrupted"),
+    ("recovery: store lost during a recovery", "another store was lost before a recovery had finished"),
+    ("recovery: store replaced", "a new store joined after a recovery"),
+    ("recovery: feed ended", "a feed failed at a discontinuity"),
+    ("recovery: range deleted", "DeleteRange succeeded"),
+    ("recovery: locks abandoned", "a client died with locks that a feed cannot simply wait for"),
+    ("recovery: backup by a command", "a backup was made outside the schedule"),
+    ("recovery: earlier timeline restored", "a moment before a discontinuity was restored after it"),
+    ("recovery: keyspace restored", "a keyspace was restored into the cluster in use"),
+    ("recovery: cluster restored", "a new cluster was filled from the backups"),
 ];
 
 /// Marks with this prefix are required of the seeds of the profile `groups`, and of no others.

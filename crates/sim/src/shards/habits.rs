@@ -11,6 +11,8 @@ use crate::swarm::{Dice, Plan};
 #[derive(Clone, Copy, Debug)]
 pub struct Habits {
     pub seed: u64,
+    /// The ID of the cluster.
+    pub cluster: u64,
     pub stores: u64,
     pub settings: Settings,
     /// The only store whose disk may be damaged or lost.
@@ -65,6 +67,7 @@ impl Habits {
         let (dies_at, last_joins_at) = (sometime(25), sometime(30).unwrap_or_default());
         Habits {
             seed: plan.seed,
+            cluster: super::subject::CLUSTER,
             stores: plan.founders,
             settings,
             victim: plan.damageable.first().copied().map(StoreId),

@@ -15,6 +15,7 @@ mod hot_key;
 mod idle;
 mod machines;
 pub(crate) mod mistakes;
+pub(crate) mod recovery;
 mod scaling;
 mod site;
 mod stale;
@@ -56,6 +57,10 @@ pub const MISTAKES: &str = "shard-mistakes";
 /// A description of that profile in one line.
 pub const ABOUT_MISTAKES: &str =
     "a sharded cluster with a wrong clock, a second cluster, or a directory that is put back";
+/// The name of the profile with backups, restores and forced recovery.
+pub const DISASTERS: &str = "shard-recovery";
+/// A description of that profile in one line.
+pub const ABOUT_DISASTERS: &str = "a sharded cluster with all features that loses stores, is recovered, and is restored";
 
 /// Each of the last steps of a run must succeed within this time.
 const RECOVERY: Duration = Duration::from_secs(90);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use kontiki_shards::{Store, StoreId};
+use kontiki_shards::{RangeId, Store, StoreId};
 use kontiki_txn::Timestamp;
 
 use super::checks::isolation::Record;
@@ -12,6 +12,7 @@ use super::checks::layout::Replicas;
 use super::checks::timestamps::Timestamps;
 use super::habits::Habits;
 use super::machines::Machines;
+use super::recovery::Backups;
 use crate::executor::{Scope, Spawner};
 use crate::marks::SharedMarks;
 use crate::observation::Violation;
@@ -38,6 +39,12 @@ pub struct Stores {
     pub running: BTreeMap<StoreId, (Store, Scope)>,
     /// The store that never starts again.
     pub dead: Option<StoreId>,
+    /// The stores that a disaster has destroyed.
+    pub lost: BTreeSet<StoreId>,
+    /// The store that stays down until the next disaster.
+    pub absent: Option<StoreId>,
+    /// The settings of the stores for backups, if they make any.
+    pub backups: Option<Backups>,
     /// True when the faults have ended.
     pub healed: bool,
     pub machines: Machines,
@@ -86,6 +93,10 @@ pub struct State {
     pub pins: BTreeMap<u64, Timestamp>,
     /// The newest safe point that was asked for.
     pub safe_point: Timestamp,
+    /// True after a forced recovery, which can keep a transaction in one range and lose it in another.
+    pub may_be_torn: bool,
+    /// The ranges that the present recovery has created.
+    pub created: BTreeSet<RangeId>,
     pub violation: Option<Violation>,
     /// Lines of the trace that are not part of the fingerprint.
     pub notes: Vec<Line>,

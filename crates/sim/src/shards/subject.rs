@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use kontiki_backups::Host;
 use kontiki_raft::{GroupId, NodeId};
 use kontiki_shards::{Machine, Opened, Setup, Store, StoreId, StoreInfo};
 
@@ -18,13 +19,15 @@ use crate::marks::SharedMarks;
 use crate::observation::{End, Violation};
 use crate::subject::{Birth, Process, StartFailure, Subject};
 use crate::swarm::Plan;
+use crate::threads::SimThreads;
 use crate::trace::Journal;
 
 pub use super::site::FOUNDER;
 
 /// The data directory of each store.
 pub const DIR: &str = "/store";
-const CLUSTER: u64 = 7;
+/// The ID of the cluster, unless the habits have another.
+pub const CLUSTER: u64 = 7;
 /// The cluster that a machine founds by mistake.
 const SECOND_CLUSTER: u64 = 8;
 /// The numbers of the clients that stores have begin here.
@@ -96,8 +99,9 @@ impl Subject for Shards {
         let made = birth.disk.create_dir_all(&dir);
         let made = made.and_then(|()| machines::put_back(&*birth.disk, &copy.unwrap_or_default()));
         made.map_err(|error| StartFailure { member, reason: error.to_string(), damaged: false })?;
+        let host = Host::new(birth.clock.clone(), birth.entropy.clone(), SimThreads::new(&birth.spawner, birth.scope));
         let setup = Setup {
-            cluster: if is_stranger { SECOND_CLUSTER } else { CLUSTER },
+            cluster: if is_stranger { SECOND_CLUSTER } else { self.habits.cluster },
             store: StoreInfo { id: if is_stranger { FOUNDER } else { id }, token: id.0, ..info(at) },
             founder: id == FOUNDER || is_stranger,
             disk: birth.disk,
@@ -125,7 +129,13 @@ impl Subject for Shards {
             }
             stores.lock().running.insert(id, (store.clone(), scope));
             let Some(site) = stores.lock().site.upgrade() else { return };
-            store.tend(Worker::new(&site, FIRST_CLIENT + id.0).client).await;
+            let client = Worker::new(&site, FIRST_CLIENT + id.0).client;
+            let backups = stores.lock().backups.clone();
+            if let Some(backups) = backups {
+                let service = backups.run(site.spawner.clone(), host, store.clone(), client.clone());
+                site.spawner.spawn_in(scope, Box::pin(service));
+            }
+            store.tend(client).await;
         }));
         Ok(Process { engine, inbox, tasks, waits_for_space: None, log_written: None })
     }
@@ -181,7 +191,8 @@ impl Subject for Shards {
 
     fn stays_down(&self, member: NodeId) -> bool {
         let (stores, id) = (self.stores.lock(), Some(StoreId(member.0)));
-        stores.dead == id && stores.machines.estranged != id
+        let is_lost = stores.lost.contains(&StoreId(member.0)) || stores.absent == id;
+        is_lost || stores.dead == id && stores.machines.estranged != id
     }
 
     fn begin(&mut self, _spawner: &Spawner) {}

@@ -77,7 +77,8 @@ impl Wire {
         })
     }
 
-    async fn carry<Q: Debug + Send + 'static, R: Debug + Send + 'static>(
+    /// Has a store serve a request.
+    pub async fn carry<Q: Debug + Send + 'static, R: Debug + Send + 'static>(
         &self,
         id: StoreId,
         request: Q,

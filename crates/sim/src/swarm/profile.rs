@@ -164,7 +164,7 @@ impl FromStr for Profile {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "no profile is called `{0}`; there are default, calm, network, disk, clocks, membership, crashes, storm, leaders, \
-     follow-ups, groups, idle-groups, operator, shards, shard-mistakes and tenants"
+     follow-ups, groups, idle-groups, operator, shards, shard-mistakes, shard-recovery and tenants"
 )]
 pub struct UnknownProfile(String);
 

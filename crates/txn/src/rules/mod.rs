@@ -15,6 +15,8 @@ mod prewrite;
 mod read;
 mod status;
 
+pub use status::COMMIT_DELAY_MS_MAX;
+
 pub use garbage::find_garbage;
 pub use read::read;
 

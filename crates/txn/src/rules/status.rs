@@ -56,13 +56,30 @@ pub(super) fn check(batch: &mut Batch, entry: &Entry<'_>, request: &CheckStatus)
     }
 }
 
+/// A client sends its commit within this many milliseconds after it got the timestamp.
+pub const COMMIT_DELAY_MS_MAX: u64 = 10_000;
+
+fn end_of_millisecond(at: Timestamp) -> Timestamp {
+    Timestamp(at.0 | ((1 << Timestamp::LOGICAL_BITS) - 1))
+}
+
+/// False for a client that has set no lower bound. It could not handle the refusal of its commit, so its transaction gives way only
+/// to readers that are [`COMMIT_DELAY_MS_MAX`] old. The bound that it then gets is the end of a millisecond, which shows its origin.
+fn expects_push(lock: &Lock) -> bool {
+    lock.min_commit != Timestamp::ZERO && lock.min_commit != end_of_millisecond(lock.min_commit)
+}
+
 /// Makes a living transaction commit after the reader, so that the reader does not have to wait.
 fn push(batch: &mut Batch, entry: &Entry<'_>, mut lock: Lock, request: &CheckStatus) -> Status {
     let reader = request.reader;
-    // A client that has set no lower bound could not handle the refusal of its commit.
-    if reader != Timestamp::MAX && lock.min_commit != Timestamp::ZERO && lock.min_commit <= reader {
-        lock.min_commit = reader.next().max(request.now);
-        batch.lock(entry, &lock);
+    if reader != Timestamp::MAX && reader >= lock.start && lock.min_commit <= reader {
+        if expects_push(&lock) {
+            lock.min_commit = reader.next().max(request.now);
+            batch.lock(entry, &lock);
+        } else if reader.physical().saturating_add(COMMIT_DELAY_MS_MAX) <= request.now.physical() {
+            lock.min_commit = end_of_millisecond(reader.next());
+            batch.lock(entry, &lock);
+        }
     }
     // A reader of the latest value only needs to know that the transaction has not committed yet.
     let pushed = reader == Timestamp::MAX || (reader != Timestamp::ZERO && lock.min_commit > reader);

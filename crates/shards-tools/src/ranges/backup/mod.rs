@@ -10,5 +10,5 @@ mod restore;
 mod save;
 
 pub use checked::{Checked, check};
-pub use restore::{Restore, restore};
+pub use restore::{remark_on, restore};
 pub use save::save;

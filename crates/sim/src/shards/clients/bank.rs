@@ -77,7 +77,7 @@ pub async fn audit(worker: &Worker, options: TxnOptions, scans: bool) -> bool {
     if options.at.is_some() {
         worker.site.reach("shards: read of the past");
     }
-    if balances.iter().map(|(_, balance)| balance).sum::<i64>() != 0 {
+    if balances.iter().map(|(_, balance)| balance).sum::<i64>() != 0 && !worker.site.state().may_be_torn {
         let what = format!("the snapshot at {start} ({options:?}) has {balances:?}, whose sum should be zero");
         worker.site.fail("the total of the bank", what);
     }

@@ -1,5 +1,5 @@
 //! A client that builds a copy of all transactional keys from the change feed, and compares it with the store at each resolved
-//! timestamp. It also makes backups, and restores them to a moment with the changes after them.
+//! timestamp.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -8,16 +8,13 @@ use bytes::Bytes;
 use kontiki_shards::{Span, TxnOptions};
 use kontiki_txn::{KeyChange, Timestamp};
 
-use super::backups::Place;
 use super::bank;
 use super::worker::Worker;
 
 const COPY: &str = "the feed has every change";
-const RESTORE: &str = "a restore has its moment";
 /// So many resolved timestamps are kept. Followers hear of one later than the feed, and answer reads at it alone.
 const RECENT: usize = 4;
-/// A backup is made in one of so many rounds, and a long pause in one of so many.
-const BACKUPS: u64 = 12;
+/// A long pause is made in one of so many rounds.
 const PAUSES: u64 = 40;
 const LONG_PAUSE: Duration = Duration::from_secs(5);
 
@@ -45,10 +42,9 @@ pub async fn work(mut worker: Worker) {
     let mut feed = worker.client.feed(&Span::default(), Timestamp::ZERO);
     feed.include_previous();
     let (mut copy, mut recent) = (Versions::default(), VecDeque::from([Timestamp::ZERO]));
-    let (mut place, mut backup) = (Place::default(), None);
     loop {
         let (oldest, before) = (recent[0], feed.resolved());
-        worker.site.state().pins.insert(worker.number, backup.as_ref().map_or(oldest, |(at, _)| oldest.min(*at)));
+        worker.site.state().pins.insert(worker.number, oldest);
         let goes_on =
             if worker.random.one_in(PAUSES) { worker.pause(LONG_PAUSE).await } else { worker.goes_on().await };
         if !goes_on {
@@ -70,12 +66,6 @@ pub async fn work(mut worker: Worker) {
             }
             recent.push_back(resolved);
             recent.drain(..recent.len().saturating_sub(RECENT));
-        }
-        if let Some((at, versions)) = backup.take_if(|(at, _)| *at <= resolved) {
-            restore(&worker, &copy, (at, versions), resolved);
-        }
-        if backup.is_none() && worker.random.one_in(BACKUPS) {
-            backup = place.back_up(&mut worker).await;
         }
     }
 }
@@ -116,33 +106,5 @@ async fn compare(worker: &mut Worker, copy: &Versions, at: Timestamp) {
             None => worker.site.reach("shards: feed compared"),
         },
         Err(error) => worker.failed(at, &error),
-    }
-}
-
-/// Restores a backup alone, and with the changes up to each later commit that is `resolved`.
-fn restore(worker: &Worker, copy: &Versions, (backup, versions): (Timestamp, Vec<KeyChange>), resolved: Timestamp) {
-    let mut restored = Versions::default();
-    versions.into_iter().for_each(|change| restored.add(change));
-    let mut later: BTreeMap<Timestamp, Vec<(&Bytes, &Option<Bytes>)>> = BTreeMap::from([(backup, Vec::new())]);
-    for (key, versions) in &copy.0 {
-        let after = versions.range(backup.next()..).take_while(|(commit, _)| **commit <= resolved);
-        after.for_each(|(commit, value)| later.entry(*commit).or_default().push((key, value)));
-    }
-    for (moment, changes) in later {
-        changes
-            .into_iter()
-            .for_each(|(key, value)| _ = restored.0.entry(key.clone()).or_default().insert(moment, value.clone()));
-        // A client of the restored cluster reads the newest versions that are there.
-        let (values, copied) = (restored.at(Timestamp::MAX), copy.at(moment));
-        let (total, difference) = (bank::total(worker, &values), difference(&values, &copied));
-        if total != 0 || difference.is_some() {
-            return worker.site.fail(
-                RESTORE,
-                format!("backup {backup} at {moment} has the total {total}, and differs in {difference:?}"),
-            );
-        }
-        if moment > backup {
-            worker.site.reach("shards: restore to a moment");
-        }
     }
 }

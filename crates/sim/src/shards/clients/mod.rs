@@ -1,6 +1,5 @@
 //! The clients and the operator of a sharded cluster. All of them use the client that Rust programs use.
 
-mod backups;
 pub mod bank;
 pub mod feed;
 pub mod indexed;

@@ -15,7 +15,7 @@ const STEPS_MAX: u64 = 20;
 
 impl Worker {
     /// The options of a transaction that writes.
-    pub(super) fn draw_options(&mut self) -> TxnOptions {
+    pub fn draw_options(&mut self) -> TxnOptions {
         let random = &mut self.random;
         TxnOptions {
             pessimistic: random.one_in(3),
@@ -28,7 +28,7 @@ impl Worker {
 
     /// The options of a transaction that only reads, often in the past. A few ask for what may have been collected; they
     /// must be refused, or get the right values all the same.
-    pub(super) fn draw_reader(&mut self) -> TxnOptions {
+    pub fn draw_reader(&mut self) -> TxnOptions {
         let (state, random) = (self.site.state(), &mut self.random);
         let at = match random.below(8) {
             0 => state.past.get(random.below(state.past.len() as u64) as usize).copied(),
@@ -40,7 +40,7 @@ impl Worker {
     }
 
     /// Begins a transaction. Garbage collection stays behind it until [`Worker::unpin`].
-    pub(super) async fn begin(&self, options: TxnOptions) -> Option<Transaction> {
+    pub async fn begin(&self, options: TxnOptions) -> Option<Transaction> {
         let acknowledged = {
             let mut state = self.site.state();
             let oldest = options.at.unwrap_or(state.timestamps.newest());
@@ -62,12 +62,12 @@ impl Worker {
         Some(transaction)
     }
 
-    pub(super) fn unpin(&self) {
+    pub fn unpin(&self) {
         self.site.state().pins.remove(&self.number);
     }
 
     /// Takes note of the reason for which a transaction cannot go on.
-    pub(super) fn failed(&self, start: Timestamp, error: &TxnError) {
+    pub fn failed(&self, start: Timestamp, error: &TxnError) {
         self.say(format_args!("fails in {start}: {error}"));
         let TxnError::Key(error) = error else { return };
         match **error {
@@ -82,7 +82,7 @@ impl Worker {
     }
 
     /// Ends a transaction: commits it if its work has succeeded, unless the client changes its mind or dies.
-    pub(super) async fn end(&mut self, transaction: Transaction, work: Result<(), TxnError>) -> Fate {
+    pub async fn end(&mut self, transaction: Transaction, work: Result<(), TxnError>) -> Fate {
         let start = transaction.start();
         if let Err(error) = &work {
             self.failed(start, error);

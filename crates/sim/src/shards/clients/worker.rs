@@ -19,6 +19,7 @@ pub struct Worker {
     pub number: u64,
     pub site: Arc<Site>,
     pub client: Client,
+    pub wire: Arc<Wire>,
     pub random: Random,
 }
 
@@ -31,17 +32,17 @@ impl Worker {
     /// A client that cannot reach one store. So its requests do not get stuck at a leader there that has lost its quorum.
     pub fn partitioned_from(site: &Arc<Site>, number: u64, store: Option<StoreId>) -> Worker {
         let mut random = stream(site.habits.seed, purpose::CLIENTS, number);
-        let wire = Wire::new(site.clone(), Random::new(random.next_u64()), store);
+        let wire = Arc::new(Wire::new(site.clone(), Random::new(random.next_u64()), store));
         let clock = MemberClock::new(site.spawner.clone(), Duration::ZERO);
-        let client = Client::new(Arc::new(wire), Arc::new(clock));
+        let client = Client::new(wire.clone(), Arc::new(clock));
         let client = client.with_patience(REQUEST_TIMEOUT).with_lock_ttl(site.habits.lock_ttl);
-        Worker { number, site: site.clone(), client, random }
+        Worker { number, site: site.clone(), client, wire, random }
     }
 
     /// The same client, for another task.
     pub fn fork(&mut self) -> Worker {
         let random = Random::new(self.random.next_u64());
-        Worker { number: self.number, site: self.site.clone(), client: self.client.clone(), random }
+        Worker { number: self.number, site: self.site.clone(), client: self.client.clone(), wire: self.wire.clone(), random }
     }
 
     /// Waits for a random time up to this one. False if the client must not begin new work.

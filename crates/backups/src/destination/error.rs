@@ -1,0 +1,86 @@
+//! What can go wrong at a destination.
+
+use std::io;
+use std::sync::Arc;
+
+use super::s3::CredentialsError;
+use crate::host::Interrupted;
+
+/// Why a destination cannot do what was asked. Paths are complete, as people would type them.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum DestinationError {
+    #[error("cannot {action} {path}: {cause}")]
+    Failed { action: &'static str, path: String, cause: Cause },
+    #[error("{path} is encrypted: give its key with {flag}")]
+    NoKey { path: String, flag: String },
+    #[error("{path} is encrypted for another key: add that one to {flag}")]
+    OtherKey { path: String, flag: String },
+    #[error("{path} is damaged: it does not begin like a file of age")]
+    NotEncrypted { path: String },
+    #[error("{key_file} has none of the keys that it had at the start: put a former one beside the new one, and restart")]
+    KeysReplaced { key_file: String },
+    #[error(
+        "the backups in {destination} are encrypted: give their key with {flag}. To do without encryption, choose another place"
+    )]
+    WriterHasNoKey { destination: String, flag: String },
+    #[error(
+        "the backups in {destination} are encrypted for another key: add that one to {flag}, which is read at the start. If it is \
+         lost, or the only backup is damaged, choose another place"
+    )]
+    WriterHasOtherKey { destination: String, flag: String },
+}
+
+/// Why an operation has failed.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum Cause {
+    #[error(transparent)]
+    Io(Arc<io::Error>),
+    /// The explanation of a response or a connection failure, with advice.
+    #[error("{0}")]
+    Storage(String),
+    /// The object is in an archive tier, so repeating the request does not help.
+    #[error("{0}")]
+    Archived(String),
+    /// The explanation of a response that says that the object does not exist.
+    #[error("{0}")]
+    NoSuchObject(String),
+    #[error(transparent)]
+    Credentials(#[from] CredentialsError),
+    #[error(transparent)]
+    Interrupted(#[from] Interrupted),
+    #[error("earlier operations still hang: check that the file server is reachable")]
+    StillHanging,
+}
+
+impl From<io::Error> for Cause {
+    fn from(error: io::Error) -> Cause {
+        Cause::Io(Arc::new(error))
+    }
+}
+
+impl DestinationError {
+    pub fn failed(action: &'static str, path: impl ToString, cause: impl Into<Cause>) -> DestinationError {
+        DestinationError::Failed { action, path: path.to_string(), cause: cause.into() }
+    }
+
+    pub fn is_not_found(&self) -> bool {
+        match self {
+            DestinationError::Failed { cause: Cause::Io(error), .. } => error.kind() == io::ErrorKind::NotFound,
+            DestinationError::Failed { cause: Cause::NoSuchObject(_), .. } => true,
+            _ => false,
+        }
+    }
+
+    pub fn is_archived(&self) -> bool {
+        matches!(self, DestinationError::Failed { cause: Cause::Archived(_), .. })
+    }
+}
+
+/// A setting that is wrong.
+#[derive(Debug)]
+pub struct InvalidSetting {
+    /// Its flag without the prefix `backup-`. `None` means the address itself.
+    pub flag: Option<&'static str>,
+    /// What is wrong.
+    pub problem: String,
+}

@@ -1,0 +1,83 @@
+//! Who writes to a folder. A cluster whose directories were copied has the same history as its original, and at first
+//! the same state, so both would continue the same files. Each writer therefore leaves a claim, and writes only while
+//! its claim is the newest.
+//!
+//! A new leader's claim replaces that of the former leader, who no longer cares. If a member that is still responsible
+//! finds its claim replaced, a copy has done that. The member then claims the folder again and insists, and the copy
+//! moves to another folder. No claim is ever overwritten, because some buckets forbid that.
+
+use std::fmt;
+
+use crate::error::BackupError;
+use crate::repository::Repository;
+
+/// The name of a claim. The newest is the greatest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Claim {
+    /// Only claims with the same scope compete: zero for the leader, or the ID of a member that always makes backups.
+    scope: u64,
+    number: u32,
+    chance: u32,
+    insists: bool,
+}
+
+/// What has become of a claim.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    /// It is the newest.
+    Held,
+    /// Somebody else has taken over, or the claim was removed.
+    Replaced,
+    /// The writer before has taken the folder back.
+    Refused,
+}
+
+impl Claim {
+    /// Writes a claim that is newer than all others, and removes those.
+    pub fn make(repository: &Repository, scope: u64, insists: bool, chance: u32) -> Result<Claim, BackupError> {
+        let earlier = Claim::all(repository, scope)?;
+        let number = earlier.iter().map(|claim| claim.number).max().unwrap_or(0).saturating_add(1);
+        let claim = Claim { scope, number, chance, insists };
+        repository.destination.write(&claim.path(repository), b"\n")?;
+        for old in earlier {
+            let _ = repository.destination.remove(&old.path(repository)); // if it stays, it does no harm
+        }
+        Ok(claim)
+    }
+
+    /// Looks if it still holds.
+    pub fn standing(&self, repository: &Repository) -> Result<Standing, BackupError> {
+        Ok(match Claim::all(repository, self.scope)?.into_iter().max() {
+            Some(newest) if newest == *self => Standing::Held,
+            Some(newest) if newest > *self && newest.insists => Standing::Refused,
+            Some(_) | None => Standing::Replaced,
+        })
+    }
+
+    fn path(&self, repository: &Repository) -> String {
+        format!("{}/claims/{self}", repository.name)
+    }
+
+    fn all(repository: &Repository, scope: u64) -> Result<Vec<Claim>, BackupError> {
+        let files = repository.destination.list(&format!("{}/claims/", repository.name))?.files;
+        Ok(files.iter().filter_map(|(name, _)| Claim::read(name)).filter(|claim| claim.scope == scope).collect())
+    }
+
+    fn read(text: &str) -> Option<Claim> {
+        let mut parts = text.split('-');
+        let claim = Claim {
+            scope: u64::from_str_radix(parts.next()?, 16).ok()?,
+            number: parts.next()?.parse().ok()?,
+            chance: u32::from_str_radix(parts.next()?, 16).ok()?,
+            insists: parts.next().is_some(),
+        };
+        (claim.to_string() == text).then_some(claim)
+    }
+}
+
+impl fmt::Display for Claim {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let again = if self.insists { "-again" } else { "" };
+        write!(f, "{:x}-{:08}-{:08x}{again}", self.scope, self.number, self.chance)
+    }
+}

@@ -1,0 +1,45 @@
+//! Notices when those who write backups have different keys. The newest backups of a history show which keys it has. Those of `backup now`
+//! count only where there are no others, so that a command cannot stop the schedule.
+
+use crate::error::BackupError;
+use crate::shared::BackupState;
+use crate::repository::{Backup, RECEIPT, Repository};
+
+fn scheduled(backups: &[Backup]) -> Vec<Backup> {
+    backups.iter().filter(|backup| backup.name.timeline.is_some()).copied().collect()
+}
+
+fn check(repository: &Repository, backups: &[Backup]) -> Result<bool, BackupError> {
+    let mut receipts = backups.iter().rev().map(|backup| repository.backup_path(&backup.name, RECEIPT));
+    Ok(repository.destination.check_key(&mut receipts)?)
+}
+
+/// Refuses `backup now` if it cannot open the backups that are there.
+pub fn check_command(repository: &Repository) -> Result<(), BackupError> {
+    let backups = repository.backups()?.good;
+    let scheduled = scheduled(&backups);
+    check(repository, if scheduled.is_empty() { &backups } else { &scheduled }).map(drop)
+}
+
+/// The same for a member. All folders of its history count, because without the key it may not recognize its own.
+pub(crate) fn check_writer(shared: &BackupState, history: u64) -> Result<(), BackupError> {
+    let (place, mut found) = (&shared.schedule.destination, Vec::new());
+    for name in Repository::branches(place, shared.store.status().cluster_id, history)? {
+        let repository = Repository::open(place, name)?;
+        let backups = scheduled(&repository.backups()?.good);
+        found.extend(backups.iter().map(|backup| (backup.name.time, repository.backup_path(&backup.name, RECEIPT))));
+    }
+    found.sort_unstable();
+    place.check_key(&mut found.into_iter().rev().map(|(_, path)| path))?;
+    Ok(())
+}
+
+/// Compares this member's keys with what another one writes. Plain backups from before its start are from before it had a key.
+pub(crate) fn compare(shared: &BackupState, repository: &Repository, backups: &[Backup]) -> Result<(), BackupError> {
+    let backups = scheduled(backups);
+    let Some(last) = backups.last() else { return Ok(()) };
+    if check(repository, &backups)? || repository.destination.recipients().is_empty() || last.name.time <= shared.started_ms {
+        return Ok(());
+    }
+    Err(BackupError::UnencryptedWriter(last.name.member))
+}

@@ -1,0 +1,38 @@
+//! Backups of the etcd store, and the change log between them. `docs/etcd/backups.md` describes them for operators, and
+//! `docs/internals/formats/backups.md` the files. The commands are in the crate `etcd-tools`.
+//!
+//! - The [`repository`] of a history is its part of a backup destination. The [`names`] of the files tell all that is needed to
+//!   decide what to do next.
+//! - [`save`] writes and verifies a backup, and [`retention`] removes old ones. [`plan`] finds the files for a restore, and
+//!   [`replay`] reads the changes from them.
+//! - In a member, [`tail`] and [`notes`] keep the newest changes in memory, [`recorder`] writes them as [`segment`]s, and
+//!   [`schedule`] takes the backups. [`tenants`] takes those of the other tenants. [`service`] starts and stops them.
+//! - [`lineage`] finds a member's repository, and the files that it has [`inherited`] from an earlier version. A [`claim`] keeps
+//!   copies of the cluster out of it, and [`keys`] those who cannot open its files.
+//!
+//! All of it gets time, random numbers and threads from a [`Host`](kontiki_backups::Host).
+//!
+//! This crate is internal to the program `kontiki`: its items can change in any version.
+#![allow(missing_docs, rustdoc::private_intra_doc_links)]
+
+mod claim;
+mod error;
+mod inherited;
+pub mod keys;
+mod lineage;
+pub mod names;
+pub mod notes;
+pub mod plan;
+mod recorder;
+pub mod replay;
+pub mod repository;
+pub mod retention;
+pub mod save;
+mod schedule;
+pub mod segment;
+pub mod service;
+mod shared;
+mod tail;
+pub mod tenants;
+
+pub use error::BackupError;

@@ -1,0 +1,302 @@
+//! Finds out from the names of the files which moments can be restored, and with which files.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use kontiki_backups::time;
+
+use crate::names::{BackupName, SegmentName, Timeline};
+use crate::repository::Backup;
+
+/// By how many milliseconds the clocks of two members may differ.
+const SKEW: u64 = 60_000;
+
+/// What to restore.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// The newest state.
+    Latest,
+    /// The state at a moment.
+    Time(u64),
+    /// The state at a revision.
+    Revision(i64),
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Target::Latest => f.write_str("the latest state"),
+            Target::Time(moment) => write!(f, "the state at {}", time::show(*moment)),
+            Target::Revision(revision) => write!(f, "revision {revision}"),
+        }
+    }
+}
+
+/// Why a target cannot be restored.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unreachable {
+    #[error("there is no backup")]
+    NoBackup,
+    #[error("this is before the first backup that can be used, which has revision {} and is from {}", .0.revision, time::show(.0.time))]
+    TooEarly(BackupName),
+    #[error("the last revision that was saved is {last}, at {}", time::show(*.until))]
+    TooLate { last: i64, until: u64 },
+    #[error(
+        "there is a gap in the saved changes: they end with revision {last} at {}, and the next thing that was saved is revision \
+         {next}, at or before {}. To restore the last state before the gap, use --revision {last}. `kontiki backup list` shows \
+         what else can be restored",
+        time::show(*.until),
+        time::show(*.next_time)
+    )]
+    Gap { last: i64, until: u64, next: i64, next_time: u64 },
+    /// `earlier` is the number of the backup to use if the clock was behind afterwards.
+    #[error(
+        "a member's clock was wrong, so this time can mean two states. Revision {revision} was saved at {}, but the later revision \
+         {} at {}. {}If the clock was ahead before, add --backup {}. Or use --revision",
+        time::show(*.saved_at),
+        .base.revision,
+        time::show(.base.time),
+        .earlier.map(|number| format!("If it was behind afterwards, add --backup {number}. ")).unwrap_or_default(),
+        .base.number
+    )]
+    AmbiguousTime { revision: i64, saved_at: u64, base: BackupName, earlier: Option<u32> },
+}
+
+/// A backup, and the segments that follow it without a gap.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Chain {
+    /// The backup.
+    pub base: Backup,
+    /// The segments, in order. They can overlap, because two members may write while the leader changes.
+    pub segments: Vec<SegmentName>,
+    /// The newest file with notes that follow the last revision.
+    pub notes: Option<SegmentName>,
+    /// The first segment after a gap, if there is one.
+    pub beyond: Option<SegmentName>,
+}
+
+impl Chain {
+    /// `segments` are in the order of their names.
+    pub fn of(base: Backup, segments: &[SegmentName]) -> Chain {
+        Chain::along(base, base.name.timeline, segments)
+    }
+
+    /// The same, but a backup of `backup now` is followed by the changes of the scheduled backup before it.
+    pub fn reaching_furthest(base: Backup, backups: &[Backup], segments: &[SegmentName]) -> Chain {
+        let before = || backups.iter().rev().filter(|it| it.name < base.name).find_map(|it| it.name.timeline);
+        Chain::along(base, base.name.timeline.or_else(before), segments)
+    }
+
+    fn along(base: Backup, timeline: Option<Timeline>, segments: &[SegmentName]) -> Chain {
+        let mut chain = Chain { base, segments: Vec::new(), notes: None, beyond: None };
+        let all = segments.iter().filter(|segment| Some(segment.timeline) == timeline);
+        for segment in all.clone() {
+            if segment.first > chain.last() + 1 {
+                chain.beyond = Some(*segment);
+                break;
+            }
+            // The restore compares the last revision of a backup without a timeline with the saved one.
+            let is_proof = base.name.timeline.is_none() && chain.segments.is_empty() && segment.last == chain.last();
+            if !segment.is_of_notes() && (segment.last > chain.last() || is_proof) {
+                chain.segments.push(*segment);
+            }
+        }
+        chain.notes = all.filter(|name| name.is_of_notes() && name.last == chain.last()).max().copied();
+        chain
+    }
+
+    /// The last revision that can be restored.
+    pub fn last(&self) -> i64 {
+        self.segments.last().map_or(self.base.name.revision, |segment| segment.last)
+    }
+
+    /// The last moment that can be restored.
+    pub fn until(&self) -> u64 {
+        self.segments.last().into_iter().chain(&self.notes).map(|name| name.until).fold(self.base.name.time, u64::max)
+    }
+
+    /// The first revision after the chain of which there is a trace, with its time.
+    fn continued(&self, backups: &[Backup]) -> Option<(i64, u64)> {
+        let is_later = |name: &&BackupName| name.number > self.base.name.number && name.revision > self.last();
+        let later = backups.iter().map(|backup| &backup.name).find(is_later).map(|name| (name.revision, name.time));
+        self.beyond.map(|segment| (segment.first, segment.until)).into_iter().chain(later).min()
+    }
+}
+
+/// The ranges that can be restored, each as the chain from its first backup.
+pub fn ranges(backups: &[Backup], segments: &[SegmentName]) -> Vec<Chain> {
+    let mut ranges: Vec<Chain> = Vec::new();
+    for backup in backups {
+        let name = backup.name;
+        let contains = |range: &Chain| {
+            let base = range.base.name;
+            name.timeline.is_some()
+                && base.timeline == name.timeline
+                && (base.revision..=range.last()).contains(&name.revision)
+        };
+        if !ranges.iter().any(contains) {
+            ranges.push(Chain::of(*backup, segments));
+        }
+    }
+    ranges
+}
+
+/// Chooses the files for a target. `bases` are those of the `backups` that may be used, the oldest first.
+pub fn plan(target: Target, bases: &[Backup], backups: &[Backup], segments: &[SegmentName], now: u64) -> Result<Chain, Unreachable> {
+    let oldest = bases.first().ok_or(Unreachable::NoBackup)?.name;
+    let too_early = || Unreachable::TooEarly(oldest);
+    let chain = match target {
+        Target::Revision(revision) => {
+            let earlier = bases.iter().filter(|base| base.name.revision <= revision);
+            let mut chains = earlier.clone().rev().map(|base| Chain::reaching_furthest(*base, backups, segments));
+            let reaching = chains.find(|chain| chain.last() >= revision);
+            reaching.or_else(|| newest(earlier, backups, segments)).ok_or_else(too_early)?
+        }
+        Target::Time(time) => {
+            let chain = newest(bases.iter().filter(|base| base.name.time <= time), backups, segments);
+            let chain = chain.ok_or_else(too_early)?;
+            // With a single base, the operator has chosen.
+            if bases.len() > 1 {
+                check_clock(time, &chain.base.name, bases, segments, now)?;
+            }
+            chain
+        }
+        Target::Latest => newest(bases.iter(), backups, segments).ok_or_else(too_early)?,
+    };
+    let is_reached = match target {
+        Target::Revision(revision) => chain.last() >= revision,
+        Target::Time(time) => chain.until() >= time,
+        Target::Latest => false,
+    };
+    let last = chain.last();
+    let until = chain.until();
+    match (chain.continued(backups), target) {
+        _ if is_reached => Ok(chain),
+        (Some((next, next_time)), _) => Err(Unreachable::Gap { last, until, next, next_time }),
+        (None, Target::Revision(_)) => Err(Unreachable::TooLate { last, until }),
+        (None, Target::Time(_) | Target::Latest) => Ok(chain),
+    }
+}
+
+/// Refuses a moment that the members' clocks had passed before `base` was made. One clock was wrong, and the files cannot show which.
+fn check_clock(moment: u64, base: &BackupName, bases: &[Backup], segments: &[SegmentName], now: u64) -> Result<(), Unreachable> {
+    let saved =
+        bases.iter().map(|it| (it.name.revision, it.name.time)).chain(segments.iter().map(|it| (it.last, it.until)));
+    // A time that has not come yet is certainly the wrong one.
+    let later = moment.max(base.time + SKEW) + 1..=now;
+    let Some((revision, time)) = saved.filter(|(at, time)| *at < base.revision && later.contains(time)).min() else {
+        return Ok(());
+    };
+    let earlier = bases.iter().rfind(|it| it.name.revision <= revision && it.name.time <= moment);
+    Err(Unreachable::AmbiguousTime { revision, saved_at: time, base: *base, earlier: earlier.map(|it| it.name.number) })
+}
+
+/// The chain of the newest backup. Two backups that are taken at once can get their numbers in the wrong order.
+fn newest<'b>(bases: impl Iterator<Item = &'b Backup>, backups: &[Backup], segments: &[SegmentName]) -> Option<Chain> {
+    let base = bases.max_by_key(|base| (base.name.revision, base.name))?;
+    Some(Chain::reaching_furthest(*base, backups, segments))
+}
+
+/// Divides the backups of a folder without a history into those that can follow each other in one cluster's life.
+pub fn lines(backups: &[Backup], segments: &[SegmentName]) -> Vec<Vec<Backup>> {
+    let mut ends: BTreeMap<Timeline, (i64, u64)> = BTreeMap::new();
+    let scheduled = backups.iter().filter_map(|it| Some((it.name.timeline?, it.name.revision, it.name.time)));
+    for (timeline, revision, time) in scheduled.chain(segments.iter().map(|it| (it.timeline, it.last, it.until))) {
+        let end = ends.entry(timeline).or_default();
+        *end = (end.0.max(revision), end.1.max(time));
+    }
+    let can_follow = |earlier: &BackupName, name: &BackupName| match (earlier.timeline, name.timeline) {
+        // A cluster begins a timeline after its last one has ended.
+        (Some(old), Some(new)) => {
+            let (revision, time) = ends[&old];
+            name.revision >= revision && (old.founder == new.founder || name.time + SKEW >= time)
+        }
+        _ => name.revision >= earlier.revision || name.time <= earlier.time,
+    };
+    let mut lines: Vec<Vec<Backup>> = Vec::new();
+    for backup in backups {
+        let name = &backup.name;
+        let has_timeline =
+            |line: &Vec<Backup>| name.timeline.is_some() && line.iter().any(|it| it.name.timeline == name.timeline);
+        let leads_here = |line: &Vec<Backup>| line.iter().all(|it| can_follow(&it.name, name));
+        match lines.iter().position(has_timeline).or_else(|| lines.iter().rposition(leads_here)) {
+            Some(line) => lines[line].push(*backup),
+            None => lines.push(vec![*backup]),
+        }
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn plan(target: Target, bases: &[Backup], backups: &[Backup], segments: &[SegmentName]) -> Result<Chain, String> {
+        super::plan(target, bases, backups, segments, time::now()).map_err(|refusal| refusal.to_string())
+    }
+
+    /// Revision N is made at second N.
+    fn backup(number: u32, revision: i64, chance: Option<u32>) -> Backup {
+        let timeline = chance.map(|chance| Timeline { founder: 1, chance });
+        Backup { name: BackupName { number, time: revision as u64 * 1000, revision, member: 1, timeline }, bytes: 1, is_measured: true }
+    }
+
+    fn segments(ranges: &[(u32, i64, i64)]) -> Vec<SegmentName> {
+        let segment = |&(chance, first, last): &(u32, i64, i64)| SegmentName {
+            timeline: Timeline { founder: 1, chance },
+            first,
+            last,
+            until: last as u64 * 1000,
+            is_inherited: false,
+        };
+        ranges.iter().map(segment).collect()
+    }
+
+    #[test]
+    fn a_target_is_reached_from_the_nearest_backup_with_changes() {
+        let backups = [backup(1, 10, Some(1)), backup(2, 20, Some(1)), backup(3, 22, None)];
+        let segments = segments(&[(1, 8, 15), (1, 12, 14), (1, 14, 25), (1, 26, 30), (2, 31, 40)]);
+        let base = |target| plan(target, &backups, &backups, &segments).map(|chain| chain.base.name.number);
+        assert_eq!([19, 20, 22, 23].map(|revision| base(Target::Revision(revision)).unwrap()), [1, 2, 3, 3]);
+        assert_eq!([Target::Time(19_999), Target::Time(24_000), Target::Latest].map(|at| base(at).unwrap()), [1, 3, 3]);
+        assert!(base(Target::Revision(31)).unwrap_err().contains("the last revision that was saved is 30"));
+        assert!(base(Target::Time(9_000)).unwrap_err().contains("before the first backup"));
+        assert_eq!(ranges(&backups, &segments).iter().map(Chain::last).collect::<Vec<_>>(), [30, 22]);
+    }
+
+    #[test]
+    fn backups_are_divided_where_revisions_repeat() {
+        let first = [backup(1, 10, Some(1)), backup(2, 12, None), backup(3, 20, Some(2))];
+        let later = |number, revision, chance| {
+            let backup = backup(number, revision, chance);
+            Backup { name: BackupName { time: u64::from(number) * 100_000, ..backup.name }, ..backup }
+        };
+        let second = [later(4, 22, Some(3)), later(5, 23, None), later(6, 1, None)];
+        let lines = lines(&[first, second].concat(), &segments(&[(1, 11, 15), (2, 21, 25)]));
+        assert_eq!(lines, [&first[..], &second[..2], &second[2..]]);
+    }
+
+    #[test]
+    fn a_time_that_a_wrong_clock_has_passed_twice_is_refused() {
+        let mut backups = [backup(1, 1000, Some(1)), backup(2, 1010, Some(1)), backup(3, 1020, Some(1))];
+        let (segments, target) = (segments(&[(1, 1001, 1008), (1, 1009, 1020)]), Target::Time(1_005_000));
+        backups[2].name.time = 100_000;
+        let refusal = plan(target, &backups, &backups, &segments).unwrap_err();
+        assert!(refusal.contains("behind afterwards, add --backup 1. If the clock was ahead before, add --backup 3"));
+        assert_eq!(plan(target, &backups[..1], &backups, &segments).unwrap().base.name.number, 1);
+        (backups[1].name.time, backups[2].name.time) = (u64::MAX, 1_020_000);
+        assert_eq!(plan(Target::Time(1_030_000), &backups, &backups, &segments).unwrap().base.name.number, 3);
+    }
+
+    #[test]
+    fn a_target_in_a_gap_is_refused() {
+        let backups = [backup(1, 10, Some(1)), backup(2, 30, Some(2))];
+        let segments = segments(&[(1, 11, 15), (2, 31, 35), (2, 38, 40)]);
+        for target in [Target::Revision(16), Target::Time(20_000), Target::Revision(39), Target::Latest] {
+            let refusal = plan(target, &backups, &backups, &segments).unwrap_err();
+            assert!(refusal.contains("there is a gap"), "{target:?}: {refusal}");
+        }
+        assert!(plan(Target::Time(34_000), &backups, &backups, &segments).is_ok());
+    }
+}

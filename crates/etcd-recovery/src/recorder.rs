@@ -1,0 +1,309 @@
+//! Chooses the folder and the timeline, and saves the changes.
+//!
+//! A member that takes over continues where the files end, if it can show that they describe its own past and still has
+//! the revisions after them. Otherwise it begins a new timeline, which makes a backup due.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use kontiki_backups::scheduler::Backoff;
+
+use crate::error::BackupError;
+use crate::claim::{Claim, Standing};
+use crate::keys;
+use crate::lineage::{self, Fit, Past};
+use crate::names::{SegmentName, RepositoryName, Timeline};
+use crate::notes::Note;
+use crate::segment::{self, Encoded, Record};
+use crate::shared::{BackupState, Chosen, Duty, TICK};
+use crate::repository::Repository;
+use crate::tail::Next;
+
+/// The longest pause after a failure.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// A member that does not know its history for this long is in a cluster with members of an earlier version.
+const HISTORY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time for a copy of the cluster to finish a write that it began before its claim was refused.
+const LAST_WRITE: Duration = Duration::from_secs(1);
+/// Above this many notes on one revision, those on leases are replaced by a statement of all leases.
+const NOTES_MAX: usize = 4096;
+/// A file with notes replaces the one before it. This many stay, because a restore may be about to read one.
+const NOTE_FILES: usize = 16;
+
+struct Recorder<'s> {
+    shared: &'s BackupState,
+    /// The last revision that needs no saving.
+    saved: i64,
+    /// The revision and the time of the newest backup at the takeover, which can be ahead of that.
+    backed_up: (i64, u64),
+    /// The notes on the revision after `saved` that are saved.
+    notes: Vec<Note>,
+    /// Notes up to this index need no saving.
+    noted: u64,
+    /// The newest files with notes.
+    note_files: VecDeque<SegmentName>,
+    written: Duration,
+    /// When the claim was last found to hold.
+    checked: Duration,
+    /// The claim that no longer holds.
+    lost: Option<(Duty, RepositoryName, Standing)>,
+    /// Since when the member has had a duty, but no history.
+    without_history: Option<Duration>,
+}
+
+/// Works until the member stops, and then saves the last changes.
+pub fn run(shared: &BackupState) {
+    let mut recorder = Recorder {
+        shared,
+        saved: 0,
+        backed_up: (0, 0),
+        notes: Vec::new(),
+        noted: 0,
+        note_files: VecDeque::new(),
+        written: shared.host.now(),
+        checked: shared.host.now(),
+        lost: None,
+        without_history: None,
+    };
+    let mut backoff = Backoff::default();
+    while shared.pause(TICK) {
+        match shared.duty() {
+            Some(duty) if !backoff.is_waiting(shared.host.now()) => match recorder.step(duty) {
+                Ok(()) => backoff = Backoff::default(),
+                Err(_) if shared.duty() != Some(duty) => {} // the next leader takes over
+                Err(problem) => {
+                    // Until it has taken over, it does not know which changes wait, if any.
+                    if shared.schedule.changes_interval.is_some() && shared.current().is_none() {
+                        recorder.waits_since(shared.host.time_of_day_ms());
+                    }
+                    shared.failed("cannot save the changes for backups; trying again", &problem);
+                    backoff.fail(shared.host.now(), PAUSE_MAX);
+                }
+            },
+            Some(_) => {}
+            None => shared.store.backups().pending_since_ms.store(0, Relaxed),
+        }
+    }
+    if let Err(error) = recorder.finish() {
+        tracing::warn!(%error, "cannot save the last changes for backups; the next leader saves them");
+    }
+}
+
+impl Recorder<'_> {
+    fn age_of(&self, moment: Duration) -> Duration {
+        self.shared.host.now().saturating_sub(moment)
+    }
+
+    fn step(&mut self, duty: Duty) -> Result<(), BackupError> {
+        let Some(chosen) = self.shared.current() else { return self.take_over(duty) };
+        let interval = self.shared.schedule.changes_interval;
+        // An idle member looks, too. Otherwise a copy could take its folder, and remove its backups.
+        let look_every = interval.map_or(Duration::from_secs(60), |interval| interval.max(Duration::from_secs(1)));
+        if (self.shared.doubts_claim.swap(false, Relaxed) || self.age_of(self.checked) >= look_every)
+            && !self.holds(&chosen)?
+        {
+            return Ok(());
+        }
+        let Some(interval) = interval else { return Ok(()) };
+        while self.save(&chosen, self.age_of(self.written) >= interval)? && self.shared.duty() == Some(duty) {}
+        Ok(())
+    }
+
+    fn finish(&mut self) -> Result<(), BackupError> {
+        let last = self.shared.store.reader().revision();
+        let Some(chosen) = self.shared.current().filter(|_| self.shared.schedule.changes_interval.is_some()) else {
+            return Ok(());
+        };
+        let goes_on = || self.shared.current().is_some_and(|now| now.timeline == chosen.timeline);
+        while self.saved < last && goes_on() {
+            if !self.save(&chosen, true)? {
+                self.shared.host.sleep(TICK / 10)?; // the watch has not delivered everything yet
+            }
+        }
+        if goes_on() { self.save_notes(&chosen, true) } else { Ok(()) }
+    }
+
+    /// True if this member may still write to its folder. Otherwise it takes over again.
+    fn holds(&mut self, chosen: &Chosen) -> Result<bool, BackupError> {
+        let standing = chosen.standing()?;
+        self.checked = self.shared.host.now();
+        if standing != Standing::Held {
+            self.lost = Some((chosen.duty, chosen.repository.name, standing));
+            *self.shared.chosen() = None;
+        }
+        Ok(standing == Standing::Held)
+    }
+
+    /// Writes a segment if it is due or full. Returns true if more is waiting.
+    fn save(&mut self, chosen: &Chosen, is_due: bool) -> Result<bool, BackupError> {
+        // What is made up for ends a segment, so that a restore from that backup gets no note that was not known in time.
+        let (end, end_time) = Some(self.backed_up).filter(|(end, _)| self.saved < *end).unwrap_or((i64::MAX, u64::MAX));
+        let (records, is_full) = match self.shared.tail.after(self.saved) {
+            Next::Records(mut records, is_full) => {
+                let has_end = records.last().is_some_and(|last| last.revision >= end);
+                records.retain(|record| record.revision <= end);
+                (records, is_full || has_end)
+            }
+            Next::Missing(last, time) => {
+                match self.shared.past_records(self.saved + 1, last.min(end), time.min(end_time))? {
+                    Some(records) => (records.iter().map(Record::encoded).collect::<Vec<Encoded>>(), true),
+                    None => {
+                        let problem = BackupError::ChangesCompacted(self.saved);
+                        self.shared.failed("there is a gap in the saved changes; a new backup follows", &problem);
+                        return self.begin(chosen.duty, chosen.repository.clone(), chosen.claim).map(|()| false);
+                    }
+                }
+            }
+        };
+        let (Some(first), Some(last)) = (records.first(), records.last()) else {
+            return self.save_notes(chosen, is_due).map(|()| false);
+        };
+        self.waits_since(first.time);
+        if !(is_due || is_full) || !self.holds(chosen)? {
+            return Ok(false);
+        }
+        let notes = self.shared.journal.on(&self.shared.store, first.revision..=last.revision, &self.notes)?;
+        self.saved = segment::write(&chosen.repository, chosen.timeline, &records, notes)?.last;
+        self.shared.saved.store(self.saved, Relaxed);
+        self.notes.clear();
+        self.has_written();
+        Ok(is_full)
+    }
+
+    /// Writes the notes that no revision has followed yet, if there are new ones.
+    fn save_notes(&mut self, chosen: &Chosen, is_due: bool) -> Result<(), BackupError> {
+        let (shared, next) = (self.shared, self.saved + 1);
+        if shared.store.reader().revision() >= next {
+            return Ok(()); // they go with that revision
+        }
+        let Some(since) = shared.journal.first_after(&shared.store, self.noted, next)? else {
+            shared.store.backups().pending_since_ms.store(0, Relaxed);
+            return Ok(());
+        };
+        self.waits_since(since);
+        if !is_due || !self.holds(chosen)? {
+            return Ok(());
+        }
+        let mut notes = shared.journal.on(&shared.store, next..=next, &self.notes)?.notes;
+        notes.retain(|note| !note.made_revision);
+        let after = self.note_files.back().map_or(0, |name| name.until);
+        self.note_files.push_back(segment::write_notes(&chosen.repository, chosen.timeline, next, &notes, after)?);
+        self.noted = notes.iter().map(|note| note.index).fold(self.noted, u64::max);
+        self.notes = notes;
+        self.has_written();
+        if self.notes.iter().filter(|note| note.is_of_leases()).count() > NOTES_MAX {
+            self.notes.retain(|note| !note.is_of_leases());
+            shared.journal.restate();
+        }
+        // The last notes on an earlier revision are in a segment now.
+        if self.note_files.len() > NOTE_FILES
+            && let Some(old) = self.note_files.pop_front()
+        {
+            let _ = chosen.repository.destination.remove(&chosen.repository.segment_path(&old)); // if it stays, it expires
+        }
+        Ok(())
+    }
+
+    /// While writes fail, the oldest records leave the memory, and the time of the first one must not advance.
+    fn waits_since(&self, time: u64) {
+        let _ = self.shared.store.backups().pending_since_ms.compare_exchange(0, time, Relaxed, Relaxed);
+    }
+
+    fn has_written(&mut self) {
+        self.written = self.shared.host.now();
+        self.shared.store.backups().pending_since_ms.store(0, Relaxed);
+    }
+
+    fn take_over(&mut self, duty: Duty) -> Result<(), BackupError> {
+        let shared = self.shared;
+        *shared.chosen() = None;
+        // A leader that was deposed must not take its successor for a copy.
+        shared.catch_up()?;
+        if shared.duty() != Some(duty) {
+            return Ok(());
+        }
+        let Some(history) = shared.history() else { return self.take_over_without_history(duty) };
+        keys::check_writer(shared, history)?;
+        let lost = self.lost.filter(|(of, ..)| *of == duty).map(|(_, name, standing)| (name, standing));
+        let taken = lost.filter(|(_, standing)| *standing == Standing::Refused).map(|(name, _)| name);
+        let mut repository = lineage::branch(shared, history, taken)?;
+        let insists = lost == Some((repository.name, Standing::Replaced));
+        let scope = if shared.by_all { shared.store.status().member_id } else { 0 };
+        let claim = Claim::make(&repository, scope, insists, shared.chance())?;
+        if insists {
+            shared.host.sleep(LAST_WRITE)?;
+        }
+        lineage::inherit(shared, &mut repository)?;
+        // Only since the claim has the folder had no other writer.
+        let past = Past::of(shared, &repository)?;
+        if past.fit == Fit::Diverged {
+            return Err(BackupError::OtherWriter(repository.show()));
+        }
+        let number = repository.name.branch.map_or(0, |branch| branch.number);
+        if number > 1 && past.chain.is_none() {
+            tracing::warn!(
+                folder = repository.show(),
+                "the backups of this history do not lead to this member's state, because its directory was copied or \
+                 put back from an older time; they are kept, and this cluster's go to another folder"
+            );
+        }
+        shared.store.backups().branch.store(number, Relaxed);
+        (self.lost, self.checked) = (None, self.shared.host.now());
+        self.go_on(duty, repository, Some(claim), Some(past))
+    }
+
+    /// Members of an earlier version may lead again, so the files stay where they look for them.
+    fn take_over_without_history(&mut self, duty: Duty) -> Result<(), BackupError> {
+        let since = *self.without_history.get_or_insert(self.shared.host.now());
+        if self.age_of(since) < HISTORY_TIMEOUT {
+            return Ok(());
+        }
+        let (repository, past) = lineage::before_history(self.shared)?;
+        self.go_on(duty, repository, None, past)
+    }
+
+    fn go_on(&mut self, duty: Duty, repository: Repository, claim: Option<Claim>, past: Option<Past>) -> Result<(), BackupError> {
+        let has_all_notes = past.as_ref().is_some_and(|past| past.has_all_notes);
+        let (chain, unfinished) = past.map_or((None, None), |past| (past.chain, past.unfinished));
+        let Some((timeline, chain)) = chain.and_then(|chain| Some((chain.base.name.timeline?, chain))) else {
+            return self.begin(duty, repository, claim);
+        };
+        self.backed_up = (chain.base.name.revision, chain.base.name.time);
+        let chain = unfinished.unwrap_or(chain);
+        self.notes = match chain.notes.map(|name| segment::read(&repository, &name)) {
+            Some(Ok(records)) => records.into_iter().flat_map(|record| record.notes).collect(),
+            Some(Err(error)) => {
+                tracing::warn!(%error, "cannot continue the saved changes");
+                return self.begin(duty, repository, claim);
+            }
+            None => Vec::new(),
+        };
+        if !has_all_notes {
+            self.shared.journal.restate();
+        }
+        for (_, path) in repository.segments()?.unfinished.iter().filter(|(name, _)| name.timeline == timeline) {
+            let _ = repository.destination.remove(path); // if it stays, it expires with the other changes
+        }
+        self.saved = chain.last();
+        self.shared.saved.store(self.saved, Relaxed);
+        self.noted = self.notes.iter().map(|note| note.index).max().unwrap_or(0);
+        self.note_files = chain.notes.into_iter().collect();
+        *self.shared.chosen() = Some(Chosen { duty, repository, claim, timeline });
+        Ok(())
+    }
+
+    fn begin(&mut self, duty: Duty, mut repository: Repository, claim: Option<Claim>) -> Result<(), BackupError> {
+        let timeline = Timeline { founder: self.shared.incarnations()?[0], chance: self.shared.chance() };
+        Arc::make_mut(&mut repository.inherited).proven.insert(timeline);
+        // The backup that follows has all of this.
+        let reader = self.shared.store.reader();
+        (self.noted, self.saved) = (reader.applied().0, reader.revision());
+        self.shared.saved.store(self.saved, Relaxed);
+        self.notes.clear();
+        self.note_files.clear();
+        *self.shared.chosen() = Some(Chosen { duty, repository, claim, timeline });
+        Ok(())
+    }
+}

@@ -1,0 +1,183 @@
+//! The backups of the default tenant, as the [scheduler](kontiki_backups::scheduler) sees them.
+
+use std::cell::RefCell;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use kontiki_backups::retention::Retention;
+use kontiki_backups::scheduler::{Scheduler, Subject, Survey, Task};
+
+use crate::claim::Standing;
+use crate::error::BackupError;
+use crate::names::{BackupName, RepositoryName, Timeline};
+use crate::plan::Chain;
+use crate::repository::{Backup, Backups, Repository};
+use crate::retention::Expiry;
+use crate::save::Snapshot;
+use crate::shared::{BackupState, Chosen, TICK};
+use crate::{keys, lineage, retention, save};
+
+/// Works until the member stops.
+pub fn run(shared: &BackupState) {
+    let member = Member { shared, watched: RefCell::default() };
+    let mut scheduler = Scheduler::new(&shared.host, &shared.schedule);
+    while shared.pause(TICK) {
+        scheduler.poll(&member);
+    }
+}
+
+struct Member<'s> {
+    shared: &'s BackupState,
+    /// While another member makes the backups: the directories of the history, and this cluster's among them.
+    watched: RefCell<Option<(Vec<RepositoryName>, RepositoryName)>>,
+}
+
+#[derive(PartialEq)]
+struct Role {
+    has_caught_up: bool,
+    history: Option<u64>,
+    writes_to: Option<(RepositoryName, Timeline)>,
+}
+
+impl Subject for Member<'_> {
+    type Backup = (Chosen, Backup);
+    type Error = BackupError;
+    type Role = Role;
+
+    fn role(&self) -> Role {
+        let has_caught_up = *self.shared.store.caught_up().borrow();
+        let writes_to = self.shared.current().map(|chosen| (chosen.repository.name, chosen.timeline));
+        Role { has_caught_up, history: self.shared.history(), writes_to }
+    }
+
+    fn survey(&self) -> Result<Survey<Self::Backup>, BackupError> {
+        if !*self.shared.store.caught_up().borrow() {
+            return Ok(Survey::Standby);
+        }
+        let Some(chosen) = self.shared.current() else {
+            if let Err(error) = self.watch() {
+                tracing::warn!(%error, "cannot look at the backups");
+            }
+            return Ok(Survey::Standby);
+        };
+        let repository = &chosen.repository;
+        // The directory of a history gets a backup at once, so that it does not depend on what it has inherited.
+        let counts = |name: &BackupName| {
+            name.timeline == Some(chosen.timeline) && (repository.name.branch.is_none() || !repository.is_former(name))
+        };
+        let Some(last) = repository.newest_whole(&self.list(repository)?, counts) else { return Ok(Survey::NoBackup) };
+        // If the clock was set back, the last backup is in the future. The next one must not wait for that time.
+        let age = Duration::from_millis(last.name.time.abs_diff(self.shared.host.time_of_day_ms()));
+        Ok(Survey::Newest { backup: (chosen, last), age })
+    }
+
+    fn find_gap(&self, (chosen, newest): &Self::Backup) -> Result<Option<BackupError>, BackupError> {
+        // This is read before the files are listed, so they must reach it.
+        let saved = self.shared.saved.load(Relaxed);
+        let reached = Chain::of(*newest, &chosen.repository.segments()?.whole).last();
+        // `saved` may be that of another timeline by now.
+        let is_current = || self.shared.current().is_some_and(|now| now.timeline == chosen.timeline);
+        if reached >= saved || !self.holds(chosen)? || !is_current() {
+            return Ok(None);
+        }
+        Ok(Some(BackupError::ChangesGone { reached, repository: chosen.repository.show() }))
+    }
+
+    fn back_up(&self) -> Result<Option<Self::Backup>, BackupError> {
+        let shared = self.shared;
+        let Some(chosen) = shared.current() else { return Ok(None) };
+        if !self.holds(&chosen)? {
+            return Ok(None);
+        }
+        let began = shared.host.now();
+        // Its backup would count for the retention, and become the base of a restore.
+        shared.store.check_agreement().map_err(BackupError::Diverged)?;
+        let mut stream = shared.host.wait(shared.store.snapshot_stream())?.map_err(BackupError::NoSnapshot)?;
+        let header = *stream.header();
+        let snapshot = Snapshot {
+            header,
+            estimate: stream.estimated_bytes(),
+            timeline: Some(chosen.timeline),
+            last_change: shared.fingerprint(header.revision)?,
+        };
+        let backup = save::save(&chosen.repository, &snapshot, &mut shared.blobs(&mut stream))?;
+        drop(stream);
+        // If the member has moved to another directory meanwhile, this backup is among those of another cluster.
+        if shared.chosen().as_ref().is_some_and(|now| now.repository.name != chosen.repository.name) {
+            return save::remove(&chosen.repository, &backup.name).map(|()| None);
+        }
+        shared.store.backups().last_success_ms.store(backup.name.time, Relaxed);
+        tracing::info!(
+            file = save::shown(&chosen.repository, &backup.name),
+            revision = backup.name.revision,
+            bytes = backup.bytes,
+            took = ?shared.host.now().saturating_sub(began),
+            "saved and verified a backup"
+        );
+        Ok(Some((chosen, backup)))
+    }
+
+    fn expire(&self, rule: Retention, (chosen, newest): &Self::Backup) -> Result<(), BackupError> {
+        if !self.holds(chosen)? {
+            return Ok(()); // the next writer removes what has expired
+        }
+        let expiry = Expiry { rule, scheduled: true, by_all: self.shared.by_all };
+        let now = self.shared.host.time_of_day_ms();
+        if let removed @ 1.. = expiry.apply(&chosen.repository, &newest.name, &self.shared.other_writers(), now)? {
+            tracing::info!(removed, "removed old backups");
+        }
+        Ok(())
+    }
+
+    fn report(&self, task: Task, failure: Option<&BackupError>) {
+        let what = match task {
+            Task::Backup => "the backup failed; trying again",
+            Task::GapCheck => "there is a gap in the saved changes; a new backup follows",
+            Task::Expiry => "cannot remove old backups",
+        };
+        failure.inspect(|problem| self.shared.failed(what, problem));
+    }
+}
+
+impl Member<'_> {
+    /// Looks at the backups that another member makes.
+    fn watch(&self) -> Result<(), BackupError> {
+        let shared = self.shared;
+        let Some(history) = shared.history() else {
+            return self.list(&lineage::before_history(shared)?.0).map(drop);
+        };
+        let destination = &shared.schedule.destination;
+        let names = Repository::branches(destination, shared.store.status().cluster_id, history)?;
+        let own = match self.watched.take().filter(|(before, _)| *before == names) {
+            Some((_, own)) => own,
+            None => lineage::branch(shared, history, None)?.name,
+        };
+        // Until the leader has made a new directory, the choice can still change.
+        self.watched.replace(names.contains(&own).then_some((names, own)));
+        shared.store.backups().branch.store(own.branch.map_or(0, |branch| branch.number), Relaxed);
+        let repository = Repository::open(destination, own)?;
+        if let Err(problem) = keys::compare(shared, &repository, &self.list(&repository)?.good) {
+            shared.failed("this member's keys do not fit the backups", &problem);
+        }
+        Ok(())
+    }
+
+    /// Lists the backups, sets the metric, and removes what interruptions have left.
+    fn list(&self, repository: &Repository) -> Result<Backups, BackupError> {
+        let shared = self.shared;
+        let backups = repository.backups()?;
+        let newest = repository.newest_whole(&backups, |name| repository.owns(name));
+        shared.store.backups().last_success_ms.store(newest.map_or(0, |backup| backup.name.time), Relaxed);
+        let member = Some(shared.store.status().member_id);
+        if let Err(error) = retention::clean(repository, &backups, member, shared.host.time_of_day_ms()) {
+            tracing::warn!(%error, "cannot remove an unfinished backup");
+        }
+        Ok(backups)
+    }
+
+    fn holds(&self, chosen: &Chosen) -> Result<bool, BackupError> {
+        let holds = chosen.standing()? == Standing::Held;
+        self.shared.doubts_claim.fetch_or(!holds, Relaxed);
+        Ok(holds)
+    }
+}

@@ -1,0 +1,228 @@
+//! A segment is a file with the changes of consecutive revisions. `docs/internals/formats/backups.md` describes its bytes.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use kontiki_kv::{Event, EventKind, Failure, KeyValue, KvError, Reader};
+use kontiki_store::RecordedRevision;
+use prost::Message;
+use sha2::{Digest, Sha256};
+
+use crate::error::{BackupError, SegmentError};
+use crate::names::{SegmentName, Timeline};
+use crate::notes::{Found, Lease, Note};
+use crate::repository::Repository;
+
+const MAGIC: &[u8; 16] = b"kontiki-changes\n";
+const FORMAT: u32 = 1;
+/// A segment ends with the revision that makes it longer than this.
+pub const SEGMENT_BYTES: usize = 4 << 20;
+
+#[derive(Message)]
+struct Body {
+    #[prost(fixed64, tag = "1")]
+    cluster: u64,
+    #[prost(string, tag = "2")]
+    timeline: String,
+    /// Each is a [`Record`].
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    records: Vec<Bytes>,
+}
+
+/// One revision.
+#[derive(Clone, PartialEq, Message)]
+pub struct Record {
+    /// The revision.
+    #[prost(int64, tag = "1")]
+    pub revision: i64,
+    /// When the member saw it.
+    #[prost(uint64, tag = "2")]
+    pub time: u64,
+    /// True if the member read it later from its history. It was then made at some moment before `time`.
+    #[prost(bool, tag = "3")]
+    pub is_late: bool,
+    #[prost(message, repeated, tag = "4")]
+    changes: Vec<Change>,
+    #[prost(message, repeated, tag = "5")]
+    leases: Vec<Lease>,
+    #[prost(int64, tag = "6")]
+    compacted: i64,
+    /// The changes of users, roles and leases since the revision before.
+    #[prost(message, repeated, tag = "7")]
+    pub notes: Vec<Note>,
+    /// False if the member did not see them, or was of a version that saved none.
+    #[prost(bool, tag = "8")]
+    pub has_all_notes: bool,
+}
+
+/// A put, or a deletion if the version is zero.
+#[derive(Clone, PartialEq, Message)]
+struct Change {
+    #[prost(bytes = "bytes", tag = "1")]
+    key: Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    value: Bytes,
+    #[prost(int64, tag = "3")]
+    create_revision: i64,
+    #[prost(int64, tag = "4")]
+    version: i64,
+    #[prost(int64, tag = "5")]
+    lease: i64,
+}
+
+/// A record in bytes.
+#[derive(Clone, Debug)]
+pub struct Encoded {
+    /// Its revision.
+    pub revision: i64,
+    /// Its time.
+    pub time: u64,
+    /// Its bytes.
+    pub bytes: Bytes,
+}
+
+impl Record {
+    /// The records for events of whole revisions. The leases are looked up in `reader`.
+    pub fn all_of(events: &[&Event], reader: &Reader, time: u64, is_late: bool) -> Vec<Record> {
+        let compacted = reader.compacted().max(0);
+        let change = |event: &&Event| {
+            let KeyValue { key, value, create_revision, version, lease, .. } = event.kv.clone();
+            Change { key, value, create_revision, version, lease }
+        };
+        let record = |events: &[&Event]| {
+            let ids: BTreeSet<i64> = events.iter().map(|event| event.kv.lease).filter(|id| *id != 0).collect();
+            let leases = ids.into_iter().map(|id| Lease { id, ttl: reader.lease(id).ok().flatten() }).collect();
+            let (revision, changes) = (events[0].kv.mod_revision, events.iter().map(change).collect());
+            Record { revision, time, is_late, changes, leases, compacted, ..Record::default() }
+        };
+        events.chunk_by(|one, next| one.kv.mod_revision == next.kv.mod_revision).map(record).collect()
+    }
+
+    /// Revisions from a state's history, for at most one segment. None if the first one is no longer there.
+    pub fn of_history(reader: &Reader, first: i64, last: i64, time: u64) -> Result<Option<Vec<Record>>, KvError> {
+        let page = match reader.events(first, usize::try_from(last - first + 1).unwrap_or(1), SEGMENT_BYTES) {
+            Ok(page) => page,
+            Err(Failure::Operation(_)) => return Ok(None),
+            Err(Failure::Storage(error)) => return Err(error),
+        };
+        let events: Vec<&Event> = page.events.iter().collect();
+        let records = Record::all_of(&events, reader, time, true);
+        // A compaction may have removed some changes of its own revision.
+        let is_whole = first > reader.compacted()
+            && !records.is_empty()
+            && records.iter().zip(first..).all(|(record, revision)| record.revision == revision);
+        Ok(is_whole.then_some(records))
+    }
+
+    /// By how much it changes the number of keys.
+    pub fn growth(&self) -> i64 {
+        self.changes.iter().map(|change| i64::from(change.version == 1) - i64::from(change.version == 0)).sum()
+    }
+
+    /// False if it only carries notes, because its revision was not made yet.
+    pub fn is_revision(&self) -> bool {
+        !self.changes.is_empty()
+    }
+
+    /// Its bytes.
+    pub fn encoded(&self) -> Encoded {
+        Encoded { revision: self.revision, time: self.time, bytes: self.encode_to_vec().into() }
+    }
+
+    /// A digest of its changes, which does not depend on who recorded them and when.
+    pub fn fingerprint(&self) -> String {
+        let bare = Record { revision: self.revision, changes: self.changes.clone(), ..Record::default() };
+        Sha256::digest(bare.encode_to_vec()).iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+
+    /// The form that a restore needs.
+    pub fn recorded(self) -> RecordedRevision {
+        let Record { revision, changes, leases, compacted, .. } = self;
+        let event = |Change { key, value, create_revision, version, lease }| Event {
+            kind: if version == 0 { EventKind::Delete } else { EventKind::Put },
+            kv: KeyValue { key, create_revision, mod_revision: revision, version, value, lease },
+            prev_kv: None,
+        };
+        let leases = leases.into_iter().map(|lease| (lease.id, lease.ttl)).collect();
+        RecordedRevision { revision, events: changes.into_iter().map(event).collect(), leases, compacted }
+    }
+}
+
+/// Writes consecutive records, of which there is at least one, with the notes on them.
+pub fn write(repository: &Repository, timeline: Timeline, records: &[Encoded], found: Found) -> Result<SegmentName, BackupError> {
+    let until = records.iter().map(|record| record.time).max().unwrap_or(0);
+    let name = SegmentName {
+        timeline,
+        first: records[0].revision,
+        last: records[records.len() - 1].revision,
+        until,
+        is_inherited: false,
+    };
+    let mut notes = found.notes.into_iter().peekable();
+    let with_notes = |record: &Encoded| {
+        let notes = std::iter::from_fn(|| notes.next_if(|note| note.revision <= record.revision)).collect();
+        let more = Record { notes, has_all_notes: record.revision > found.unknown_until, ..Record::default() };
+        // In protobuf, the bytes of two messages together are one message with the fields of both.
+        Bytes::from([&record.bytes[..], &more.encode_to_vec()].concat())
+    };
+    let records = records.iter().map(with_notes).collect();
+    assert!(notes.next().is_none(), "every note is on one of the records");
+    write_file(repository, name, records)
+}
+
+/// Writes the notes on a revision that was not made yet. The file's name is later than the time `after`, whatever the
+/// clock has done, because the newest of these files counts.
+pub fn write_notes(
+    repository: &Repository,
+    timeline: Timeline,
+    revision: i64,
+    notes: &[Note],
+    after: u64,
+) -> Result<SegmentName, BackupError> {
+    let until = notes.iter().map(|note| note.time).fold(after + 1, u64::max);
+    let record = Record { revision, notes: notes.to_vec(), ..Record::default() };
+    write_file(
+        repository,
+        SegmentName { timeline, first: revision, last: revision - 1, until, is_inherited: false },
+        vec![record.encoded().bytes],
+    )
+}
+
+/// Writes a file and reads it back.
+fn write_file(repository: &Repository, name: SegmentName, records: Vec<Bytes>) -> Result<SegmentName, BackupError> {
+    let body = Body { cluster: repository.name.cluster, timeline: name.timeline.to_string(), records };
+    let mut file = [&MAGIC[..], &FORMAT.to_be_bytes(), &body.encode_to_vec()].concat();
+    file.extend_from_slice(&Sha256::digest(&file));
+    let path = repository.segment_path(&name);
+    repository.destination.write(&path, &file)?;
+    if repository.destination.read_all(&path)? != file {
+        repository.destination.remove(&path)?;
+        return Err(BackupError::Altered { path: repository.destination.show(&path) });
+    }
+    Ok(name)
+}
+
+/// Reads a segment, and checks that it is whole and contains what its name says.
+pub fn read(repository: &Repository, name: &SegmentName) -> Result<Vec<Record>, BackupError> {
+    let path = repository.segment_path(name);
+    let file = Bytes::from(repository.destination.read_all(&path)?);
+    decode(&file, repository.name.cluster, name).map_err(|problem| BackupError::Segment { path: repository.destination.show(&path), problem })
+}
+
+fn decode(file: &Bytes, cluster: u64, name: &SegmentName) -> Result<Vec<Record>, SegmentError> {
+    let (content, digest) = file.split_last_chunk::<32>().ok_or(SegmentError::Corrupt)?;
+    if Sha256::digest(content)[..] != digest[..] {
+        return Err(SegmentError::Corrupt);
+    }
+    let (format, body) = content.strip_prefix(MAGIC).and_then(<[u8]>::split_first_chunk).ok_or(SegmentError::Misnamed)?;
+    match u32::from_be_bytes(*format) {
+        FORMAT => {}
+        format => return Err(SegmentError::LaterFormat(format)),
+    }
+    let body = Body::decode(file.slice_ref(body)).map_err(|_| SegmentError::Misnamed)?;
+    let records: Result<Vec<Record>, _> = body.records.into_iter().map(Record::decode).collect();
+    let records = records.map_err(|_| SegmentError::Misnamed)?;
+    let fits = (body.cluster, body.timeline) == (cluster, name.timeline.to_string())
+        && records.iter().map(|record| record.revision).eq(name.first..=name.last.max(name.first));
+    if fits { Ok(records) } else { Err(SegmentError::Misnamed) }
+}

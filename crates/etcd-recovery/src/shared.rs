@@ -1,0 +1,177 @@
+//! What the threads that make a member's backups share.
+
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_backups::scheduler::Schedule;
+use kontiki_backups::{Host, Interrupted};
+use kontiki_store::{SnapshotStream, Store};
+use tokio::sync::watch;
+
+use crate::error::BackupError;
+use crate::claim::{Claim, Standing};
+use crate::names::Timeline;
+use crate::notes::Journal;
+use crate::segment::Record;
+use crate::service::BackupSettings;
+use crate::repository::Repository;
+use crate::tail::Tail;
+
+/// How often the threads look for work.
+pub const TICK: Duration = Duration::from_millis(100);
+
+/// The state of a member's backups.
+pub struct BackupState {
+    /// The member.
+    pub store: Store,
+    /// Its process.
+    pub host: Host,
+    pub schedule: Schedule,
+    /// True if the member also makes backups while it does not lead.
+    pub by_all: bool,
+    /// When it began to look after backups.
+    pub started_ms: u64,
+    /// The newest changes.
+    pub tail: Tail,
+    /// The newest changes of users, roles and leases.
+    pub journal: Journal,
+    /// Where this member adds its files.
+    pub chosen: Mutex<Option<Chosen>>,
+    /// The last revision that the files of the chosen timeline should reach.
+    pub saved: AtomicI64,
+    /// True if the claim should be checked at once.
+    pub doubts_claim: AtomicBool,
+    /// True when the member stops.
+    pub stopping: watch::Sender<bool>,
+}
+
+/// An unbroken time in which this member is responsible for the backups: its term as the leader, or zero for always.
+pub type Duty = u64;
+
+/// Where a member adds its files.
+#[derive(Clone)]
+pub struct Chosen {
+    /// The duty in which it was chosen.
+    pub duty: Duty,
+    /// The folder.
+    pub repository: Repository,
+    /// The claim to it. There is none to the folder without a history, which clusters share.
+    pub claim: Option<Claim>,
+    /// The timeline.
+    pub timeline: Timeline,
+}
+
+impl Chosen {
+    /// Looks if the member may still write there.
+    pub fn standing(&self) -> Result<Standing, BackupError> {
+        self.claim.map_or(Ok(Standing::Held), |claim| claim.standing(&self.repository))
+    }
+}
+
+impl BackupState {
+    pub fn new(host: Host, settings: &BackupSettings, store: &Store) -> BackupState {
+        BackupState {
+            store: store.clone(),
+            schedule: settings.schedule.clone(),
+            by_all: settings.by_all,
+            started_ms: host.time_of_day_ms(),
+            tail: Tail::new(&host),
+            journal: Journal::new(&host),
+            chosen: Mutex::default(),
+            saved: AtomicI64::default(),
+            doubts_claim: AtomicBool::default(),
+            stopping: watch::Sender::default(),
+            host,
+        }
+    }
+
+    /// A random number for a name.
+    pub fn chance(&self) -> u32 {
+        self.host.entropy.draw() as u32
+    }
+
+    /// The members whose backups this one must not remove. If all make backups, each has its own retention.
+    pub fn other_writers(&self) -> Vec<u64> {
+        let own = self.store.status().member_id;
+        self.store.members().into_iter().map(|member| member.id).filter(|id| self.by_all && *id != own).collect()
+    }
+
+    /// The ID of the cluster's history. None for a moment after a start, and while it has members of an earlier
+    /// version.
+    pub fn history(&self) -> Option<u64> {
+        self.store.history().map(|history| history.get())
+    }
+
+    /// The current duty, if this member has one.
+    pub fn duty(&self) -> Option<Duty> {
+        let leadership = *self.store.leadership().borrow();
+        let duty = if self.by_all { Some(0) } else { leadership.is_leader.then_some(leadership.term) };
+        duty.filter(|_| *self.store.caught_up().borrow())
+    }
+
+    /// The last choice.
+    pub fn chosen(&self) -> MutexGuard<'_, Option<Chosen>> {
+        self.chosen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The last choice, if it was made in this duty and for this history.
+    pub fn current(&self) -> Option<Chosen> {
+        let chosen = self.chosen().clone()?;
+        let history = chosen.repository.name.branch.map(|branch| branch.history);
+        (self.duty() == Some(chosen.duty) && self.history() == history).then_some(chosen)
+    }
+
+    /// Waits until the member has everything that the cluster has committed.
+    pub fn catch_up(&self) -> Result<(), BackupError> {
+        Ok(self.host.wait(self.store.read_barrier())??)
+    }
+
+    /// The random numbers of the members' data directories, beginning with this member's.
+    pub fn incarnations(&self) -> Result<Vec<u64>, BackupError> {
+        self.host.wait(self.store.incarnations())?.ok_or(BackupError::NotTakingPart)
+    }
+
+    /// Revisions that the member still has, for at most one segment. None if the first one is compacted.
+    pub fn past_records(&self, first: i64, last: i64, time: u64) -> Result<Option<Vec<Record>>, BackupError> {
+        Ok(Record::of_history(&self.store.reader(), first, last, time).inspect_err(|error| self.store.read_failed(error))?)
+    }
+
+    /// The fingerprint of a revision, unless it is compacted.
+    pub fn fingerprint(&self, revision: i64) -> Result<Option<String>, BackupError> {
+        if revision == 1 {
+            return Ok(Some(Record::default().fingerprint())); // every cluster begins with it, and it has no changes
+        }
+        Ok(self.past_records(revision, revision, 0)?.map(|records| records[0].fingerprint()))
+    }
+
+    /// The parts of a snapshot, until the member stops.
+    pub fn blobs<'a>(&'a self, stream: &'a mut SnapshotStream) -> impl FnMut() -> Result<Option<Bytes>, BackupError> + 'a {
+        move || match stream.next_blob() {
+            _ if self.is_stopping() => Err(Interrupted::Stopped.into()),
+            Ok(blob) => Ok(blob.map(|blob| blob.bytes)),
+            Err(error) => Err(BackupError::UnreadableSnapshot(error)),
+        }
+    }
+
+    /// True when the member stops.
+    pub fn is_stopping(&self) -> bool {
+        *self.stopping.borrow()
+    }
+
+    /// Waits for some time. Returns false, and at once, when the member stops.
+    pub fn pause(&self, time: Duration) -> bool {
+        let mut stopping = self.stopping.subscribe();
+        let stopped = async { drop(stopping.wait_for(|is_stopping| *is_stopping).await) };
+        self.host.wait(self.host.within(time, stopped)) == Ok(None)
+    }
+
+    /// Logs and counts a failure, unless the stop of the member caused it.
+    pub fn failed(&self, what: &str, problem: &dyn std::fmt::Display) {
+        if !self.is_stopping() {
+            self.store.backups().failures.fetch_add(1, Relaxed);
+            tracing::warn!(error = %problem, "{what}");
+        }
+    }
+}

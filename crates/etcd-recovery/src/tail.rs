@@ -1,0 +1,103 @@
+//! The newest changes in memory, with the times at which they were made. Every member keeps them, so that a new leader
+//! can save what the former one has not saved, even if the history was compacted meanwhile.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use kontiki_backups::Host;
+use kontiki_kv::{Event, KeyRange};
+use kontiki_store::{Store, WatchCreate, WatchKind};
+
+use crate::segment::{Encoded, Record, SEGMENT_BYTES};
+
+/// The oldest records are dropped above this many bytes.
+const TAIL_BYTES: usize = 32 << 20;
+/// The memory for a record, besides its bytes.
+const OVERHEAD: usize = 96;
+
+/// Consecutive records.
+#[derive(Debug)]
+pub struct Tail {
+    host: Host,
+    records: Mutex<Records>,
+}
+
+#[derive(Debug, Default)]
+struct Records {
+    /// The revision before the first record, and a time at which it had been made. None before the watch begins.
+    floor: Option<(i64, u64)>,
+    records: VecDeque<Encoded>,
+    bytes: usize,
+}
+
+/// What comes after a revision.
+pub enum Next {
+    /// These records, which may be none. The flag is true if they fill a segment.
+    Records(Vec<Encoded>, bool),
+    /// Revisions that are not in memory, up to this one. They were made before this time.
+    Missing(i64, u64),
+}
+
+impl Tail {
+    pub fn new(host: &Host) -> Tail {
+        Tail { host: host.clone(), records: Mutex::default() }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Records> {
+        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The records after a revision, for at most one segment.
+    pub fn after(&self, revision: i64) -> Next {
+        let tail = self.lock();
+        let Some((floor, time)) = tail.floor else { return Next::Records(Vec::new(), false) };
+        let Ok(skipped) = usize::try_from(revision - floor) else { return Next::Missing(floor, time) };
+        let mut bytes = 0;
+        let fits = |record: &&Encoded| {
+            let fits = bytes < SEGMENT_BYTES;
+            bytes += record.bytes.len() + OVERHEAD;
+            fits
+        };
+        let records = tail.records.range(skipped.min(tail.records.len())..).take_while(fits).cloned().collect();
+        Next::Records(records, bytes >= SEGMENT_BYTES)
+    }
+
+    fn push(&self, record: Encoded) {
+        let mut tail = self.lock();
+        tail.bytes += record.bytes.len() + OVERHEAD;
+        tail.records.push_back(record);
+        while tail.bytes > TAIL_BYTES
+            && tail.records.len() > 1
+            && let Some(old) = tail.records.pop_front()
+        {
+            tail.bytes -= old.bytes.len() + OVERHEAD;
+            tail.floor = Some((old.revision, old.time));
+        }
+    }
+
+    /// Watches all keys, and never returns.
+    pub async fn follow(&self, store: &Store) {
+        let _ = store.caught_up().wait_for(|caught_up| *caught_up).await; // after an error the member stops anyway
+        loop {
+            let mut stream = store.watch_stream();
+            let revision = store.reader().revision();
+            *self.lock() = Records { floor: Some((revision, self.host.time_of_day_ms())), ..Records::default() };
+            let range = KeyRange { key: "\0".into(), range_end: "\0".into() };
+            stream.create(WatchCreate { range, start_revision: revision + 1, ..WatchCreate::default() });
+            loop {
+                match stream.next().await.kind {
+                    WatchKind::Events(events) => {
+                        let events: Vec<&Event> = events.iter().map(|event| &**event).collect();
+                        let records = Record::all_of(&events, &store.reader(), self.host.time_of_day_ms(), false);
+                        records.iter().for_each(|record| self.push(record.encoded()));
+                        tokio::task::yield_now().await;
+                    }
+                    WatchKind::Created | WatchKind::Progress => {}
+                    // The recorder notices what is missing.
+                    WatchKind::Canceled { .. } | WatchKind::Rejected(_) => break,
+                }
+            }
+            self.host.pause(std::time::Duration::from_millis(100)).await;
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! The scheduled backups of tenants. Each has a directory `tenants/NAME`, which looks like the destination of a cluster. The leader
+//! of a tenant makes its backups, one tenant after the other. Changes between backups are not saved.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_backups::destination::{Destination, Subdirectory};
+use kontiki_backups::retention::Retention;
+use kontiki_backups::scheduler::{Schedule, Scheduler, Subject, Survey, Task};
+use kontiki_store::tenants::{Host, Record, State};
+
+use crate::error::BackupError;
+use crate::names::{BackupName, Branch, RepositoryName, Timeline};
+use crate::repository::{Backup, RECEIPT, Repository};
+use crate::retention::{self, Expiry};
+use crate::save::{self, Snapshot};
+use crate::shared::BackupState;
+
+/// How often the member goes through its tenants.
+const ROUND: Duration = Duration::from_secs(1);
+
+/// The directory of a tenant at a destination.
+pub fn directory(name: &str) -> String {
+    format!("tenants/{name}")
+}
+
+/// What this member remembers about the backups of a tenant.
+struct Known {
+    scheduler: Scheduler<bool>,
+    /// The position in its log up to which the last backup has everything, if this member has made that.
+    saved_index: Cell<Option<u64>>,
+}
+
+/// Works until the member stops.
+pub(crate) fn run(shared: &BackupState) {
+    let Some(tenants) = shared.store.tenants() else { return };
+    let schedule = Schedule { changes_interval: None, ..shared.schedule.clone() };
+    let mut known: BTreeMap<u64, Known> = BTreeMap::new();
+    while shared.pause(ROUND) {
+        let Some(host) = tenants.running() else { continue };
+        known.retain(|id, _| host.record(*id).is_some());
+        for record in host.records().into_iter().filter(|record| record.state == State::Serving) {
+            if shared.is_stopping() {
+                return;
+            }
+            let Known { scheduler, saved_index } = known.entry(record.id).or_insert_with(|| Known {
+                scheduler: Scheduler::new(&shared.host, &schedule).listing_rarely(),
+                saved_index: Cell::default(),
+            });
+            scheduler.poll(&Tenant { shared, host: &host, record, saved_index });
+        }
+    }
+}
+
+struct Tenant<'s> {
+    shared: &'s BackupState,
+    host: &'s Arc<Host>,
+    record: Arc<Record>,
+    saved_index: &'s Cell<Option<u64>>,
+}
+
+impl Tenant<'_> {
+    fn member(&self) -> u64 {
+        self.shared.store.status().member_id
+    }
+
+    fn repository(&self) -> Repository {
+        let own = Subdirectory::new(&self.shared.schedule.destination, &directory(&self.record.name));
+        let destination: Arc<dyn Destination> = Arc::new(own);
+        // The ID of a tenant is never used again, so it also names its one history.
+        let id = self.record.id;
+        Repository::new(&destination, RepositoryName { cluster: id, branch: Some(Branch { history: id, number: 1 }) })
+    }
+}
+
+impl Subject for Tenant<'_> {
+    type Backup = Backup;
+    type Error = BackupError;
+    /// True if this member makes the tenant's backups.
+    type Role = bool;
+
+    fn role(&self) -> bool {
+        self.shared.by_all || self.host.replica(self.record.id).leader == Some(self.member())
+    }
+
+    fn survey(&self) -> Result<Survey<Backup>, BackupError> {
+        if !self.role() {
+            return Ok(Survey::Standby);
+        }
+        let repository = self.repository();
+        let counts = |name: &BackupName| name.timeline.is_some() && (!self.shared.by_all || name.member == self.member());
+        let Some(backup) = repository.newest_whole(&repository.backups()?, counts) else { return Ok(Survey::NoBackup) };
+        let age = Duration::from_millis(backup.name.time.abs_diff(self.shared.host.time_of_day_ms()));
+        // A tenant in which nothing has happened is not woken. Its last backup stays, because only a new one lets it expire.
+        let applied = self.host.replica(self.record.id).last_command;
+        let is_unchanged = self.saved_index.get().is_some_and(|index| index >= applied);
+        let is_skipped = is_unchanged && age >= self.shared.schedule.interval;
+        Ok(Survey::Newest { backup, age: if is_skipped { Duration::ZERO } else { age } })
+    }
+
+    fn find_gap(&self, _: &Backup) -> Result<Option<BackupError>, BackupError> {
+        Ok(None)
+    }
+
+    fn back_up(&self) -> Result<Option<Backup>, BackupError> {
+        let shared = self.shared;
+        let repository = self.repository();
+        let backups = repository.backups()?;
+        let mut receipts = backups.good.iter().rev().map(|backup| repository.backup_path(&backup.name, RECEIPT));
+        repository.destination.check_key(&mut receipts)?;
+        retention::clean(&repository, &backups, Some(self.member()), shared.host.time_of_day_ms())?;
+
+        let open = shared.host.wait(self.host.visit(Arc::clone(&self.record)))?;
+        let open = open.map_err(|error| BackupError::Source(Box::new(error)))?;
+        open.store().check_agreement().map_err(BackupError::Diverged)?;
+        let mut stream = shared.host.wait(open.store().snapshot_stream())?.map_err(BackupError::NoSnapshot)?;
+        let header = *stream.header();
+        let timeline = Some(Timeline { founder: self.record.id, chance: 0 });
+        let snapshot = Snapshot { header, estimate: stream.estimated_bytes(), timeline, last_change: None };
+        let backup = save::save(&repository, &snapshot, &mut shared.blobs(&mut stream))?;
+        self.saved_index.set(Some(header.index));
+        let file = save::shown(&repository, &backup.name);
+        tracing::debug!(file, revision = header.revision, "saved and verified a backup");
+        Ok(Some(backup))
+    }
+
+    fn expire(&self, rule: Retention, newest: &Backup) -> Result<(), BackupError> {
+        let expiry = Expiry { rule, scheduled: true, by_all: self.shared.by_all };
+        let now = self.shared.host.time_of_day_ms();
+        expiry.apply(&self.repository(), &newest.name, &self.shared.other_writers(), now).map(drop)
+    }
+
+    fn report(&self, task: Task, failure: Option<&BackupError>) {
+        let Record { id, name, .. } = &*self.record;
+        // The backup of a tenant that was deleted meanwhile is missed by nobody.
+        let failure = failure.filter(|_| self.host.record(*id).is_some_and(|now| now.state == State::Serving));
+        if task == Task::Backup {
+            self.host.note_backup(*id, failure.map(ToString::to_string));
+        }
+        let what = match task {
+            Task::Backup | Task::GapCheck => "the backup of a tenant failed; trying again",
+            Task::Expiry => "cannot remove old backups of a tenant",
+        };
+        failure.inspect(|problem| self.shared.failed(what, &format_args!("{name}: {problem}")));
+    }
+}

@@ -1,0 +1,224 @@
+//! Makes one backup: captures the ranges, has each saved, and writes the manifest. This blocks.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use kontiki_backups::retention::Retention;
+use kontiki_shards::backup::{CaptureError, Captured, Job, Manifest, Order, Outcome, Piece, Summary};
+use kontiki_shards::{Client, StoreId};
+use kontiki_txn::Timestamp;
+
+use super::timeline::{self, Files};
+use super::{layers, orders, retention};
+use crate::error::BackupError;
+use crate::repository::{Backup, Repository};
+
+/// A backup waits this long for transactions that have begun to commit.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(300);
+/// Each store saves this many ranges at the same time.
+const RANGES_PER_STORE: usize = 2;
+/// A backup begins again at once if a store fails during it, up to this many times in all.
+const ATTEMPTS: u32 = 4;
+
+/// A backup checks about this many bytes of the files that it shares with earlier ones, and at least the part that follows. So
+/// corruption is found long before the backups expire that are older than it.
+const REREAD_BYTES: u64 = 1 << 30;
+const REREAD_ONE_IN: u64 = 24;
+
+/// How a backup is made, and how far it has come.
+#[derive(Debug, Default)]
+pub struct Plan {
+    pub is_scheduled: bool,
+    /// Use nothing of earlier backups.
+    pub is_full: bool,
+    /// The stores write the layers. Otherwise this process fetches the rows and does.
+    pub by_stores: bool,
+    pub saved_ranges: AtomicU64,
+    pub all_ranges: AtomicU64,
+}
+
+/// Makes a backup outside the schedule. With `keep`, only this many of its kind stay.
+pub fn now(repository: &Repository, client: &Client, plan: &Plan, keep: Option<u64>) -> Result<Summary, BackupError> {
+    let (_, made) = make(repository, client, plan)?;
+    let Some(keep) = keep else { return Ok(made) };
+    let rule = Retention::newest(usize::try_from(keep).unwrap_or(usize::MAX));
+    match retention::apply(repository, rule, false) {
+        Ok(removed) => Ok(Summary { removed, ..made }),
+        Err(cause) => Err(BackupError::NotExpired { file: made.file, cause: Box::new(cause) }),
+    }
+}
+
+pub fn make(repository: &Repository, client: &Client, plan: &Plan) -> Result<(Backup, Summary), BackupError> {
+    let mut attempts = 1;
+    loop {
+        match attempt(repository, client, plan) {
+            // A capture is lost with its store, and the raw keys of all ranges must be from one moment. The ranges of that store
+            // have new leaders by now.
+            Err(problem @ (BackupError::StoreLost { .. } | BackupError::Capture(CaptureError::Discontinued(_))))
+                if attempts < ATTEMPTS =>
+            {
+                tracing::warn!(%problem, "the backup begins again");
+                attempts += 1;
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+fn attempt(repository: &Repository, client: &Client, plan: &Plan) -> Result<(Backup, Summary), BackupError> {
+    let host = &repository.host;
+    let backups = repository.backups()?;
+    let (base, previous) = base(repository, &backups, plan)?;
+    let at = host.wait(client.timestamp())??;
+    // A restore takes the backup with the latest timestamp for the newest.
+    if let Some(newest) = backups.last().filter(|newest| newest.at >= at) {
+        return Err(BackupError::FilesFromTheFuture(newest.at));
+    }
+    let (captured, head) = host.wait(Captured::take_after(client, host.entropy.draw(), at, RESOLVE_TIMEOUT))??;
+    let saving = Saving { repository, client, plan, captured: &captured, at, previous: &previous };
+    let pieces = host.wait(saving.all_ranges())?;
+    host.wait(captured.end())?;
+
+    let backup = Backup { at, base, is_scheduled: plan.is_scheduled };
+    let recipients = repository.destination.recipients().to_owned();
+    let manifest = pieces.map(|pieces| Manifest { head, recipients, pieces });
+    match manifest.and_then(|manifest| prepare(repository, client, plan, &backup, manifest)) {
+        Ok((manifest, written)) => publish(repository, &backup, &manifest, written).map(|summary| (backup, summary)),
+        Err(problem) => {
+            remove_layers(repository, at);
+            Err(problem)
+        }
+    }
+}
+
+/// Otherwise attempts that fail again and again would fill the destination. What stays is removed by retention.
+fn remove_layers(repository: &Repository, backup: Timestamp) {
+    let files = repository.layers().unwrap_or_default();
+    let mut own = files.iter().filter(|(_, file)| file.backup == backup);
+    drop(own.try_for_each(|(path, _)| repository.destination.remove(path)));
+}
+
+/// The backup that the next one builds on, without the pieces of which a file is gone.
+///
+/// A scheduled backup builds only on its own kind, because `--keep` may remove the others at any moment. After a full one of a
+/// command it is full too, because people make those when a shared file is corrupt.
+pub(super) fn base(repository: &Repository, backups: &[Backup], plan: &Plan) -> Result<(Timestamp, Manifest), BackupError> {
+    repository.check_key(backups, plan.is_scheduled)?;
+    let is_of_usable_kind = |backup: &&Backup| backup.is_scheduled || !plan.is_scheduled;
+    let newest = backups.iter().rfind(|backup| is_of_usable_kind(backup) || backup.base == Timestamp::ZERO);
+    let Some(newest) = newest.filter(|newest| !plan.is_full && is_of_usable_kind(newest)) else {
+        return Ok(Default::default());
+    };
+    match repository.manifest(newest) {
+        // With other keys, the earlier layers are open to more people than they should be, or to fewer.
+        Ok(mut manifest) if manifest.recipients == repository.destination.recipients() => {
+            let files = repository.layers()?;
+            manifest.pieces.retain(|piece| repository.missing(&piece.layers, &files).is_none());
+            return Ok((newest.at, manifest));
+        }
+        Ok(_) => {}
+        Err(problem) => tracing::warn!(%problem, "the last backup cannot be read, so the next one saves everything"),
+    }
+    Ok(Default::default())
+}
+
+/// The ranges of one attempt, while they are saved.
+struct Saving<'a> {
+    repository: &'a Repository,
+    client: &'a Client,
+    plan: &'a Plan,
+    captured: &'a Captured,
+    at: Timestamp,
+    previous: &'a Manifest,
+}
+
+impl Saving<'_> {
+    async fn all_ranges(&self) -> Result<Vec<Piece>, BackupError> {
+        let ranges = &self.captured.ranges;
+        self.plan.saved_ranges.store(0, Relaxed);
+        self.plan.all_ranges.store(ranges.len() as u64, Relaxed);
+        let shared_bytes: u64 = self.previous.layers().map(|layer| layer.bytes).sum();
+        let reread_one_in = shared_bytes.div_ceil(REREAD_BYTES).clamp(1, REREAD_ONE_IN);
+        let of_store = |store: StoreId| {
+            let own = (0..ranges.len()).filter(move |place| ranges[*place].0 == store);
+            let saves = stream::iter(own).map(move |place| self.range(place, reread_one_in));
+            saves.buffer_unordered(RANGES_PER_STORE).try_collect::<Vec<Piece>>()
+        };
+        let stores: BTreeSet<StoreId> = ranges.iter().map(|(store, _)| *store).collect();
+        let mut pieces = Vec::new();
+        // The other stores finish even if one fails, so that they do not write files after these have been cleaned up.
+        for saved in join_all(stores.into_iter().map(of_store)).await {
+            pieces.extend(saved?);
+        }
+        pieces.sort_by(|one, other| one.span.start.cmp(&other.span.start));
+        Ok(pieces)
+    }
+
+    async fn range(&self, place: usize, reread_one_in: u64) -> Result<Piece, BackupError> {
+        let (store, range) = &self.captured.ranges[place];
+        let store = *store;
+        let job = Job {
+            capture: self.captured.number,
+            backup: self.at,
+            range: range.descriptor.clone(),
+            previous: self.previous.piece_for(&range.descriptor.span),
+            rereads: place as u64 % reread_one_in == self.captured.number % reread_one_in,
+            recipients: self.repository.destination.recipients().to_owned(),
+        };
+        let piece = if self.plan.by_stores {
+            match orders::give(&self.repository.host, self.client, store, &Order::Save(Box::new(job)), &drop).await? {
+                Outcome::Saved(piece) => piece,
+                _ => return Err(BackupError::UnexpectedResponse),
+            }
+        } else {
+            let client = self.client.clone();
+            self.repository.with(move |repository| layers::save(repository, &client, store, job, None)).await?
+        };
+        self.plan.saved_ranges.fetch_add(1, Relaxed);
+        Ok(piece)
+    }
+}
+
+/// Checks that all layers are there, and announces the backup. Also returns the bytes of its new layers.
+fn prepare(
+    repository: &Repository,
+    client: &Client,
+    plan: &Plan,
+    backup: &Backup,
+    manifest: Manifest,
+) -> Result<(Manifest, u64), BackupError> {
+    let files = repository.layers()?;
+    if let Some(missing) = repository.missing(manifest.layers(), &files) {
+        return Err(BackupError::LayerNotShared { path: repository.destination.show(&missing) });
+    }
+    let announced = repository.host.wait(timeline::announce(client, Files::Backups, backup.at))?;
+    // A command may lack the permission. At worst, the stores then begin a timeline that was not necessary.
+    if plan.by_stores {
+        announced?;
+    }
+    let written = files.values().filter(|file| file.backup == backup.at).map(|file| file.bytes).sum();
+    Ok((manifest, written))
+}
+
+/// Writes the manifest, with which the backup counts.
+fn publish(repository: &Repository, backup: &Backup, manifest: &Manifest, layer_bytes: u64) -> Result<Summary, BackupError> {
+    let path = repository.manifest_path(backup);
+    let file = repository.destination.show(&path);
+    let bytes = manifest.encode();
+    // A write that has failed may still take effect, so the layers must stay then.
+    repository.destination.write(&path, &bytes)?;
+    let problem = match repository.manifest(backup) {
+        Ok(read) if read == *manifest => {
+            let ranges = manifest.pieces.len() as u64;
+            return Ok(Summary { backup: backup.at, file, ranges, written: layer_bytes + bytes.len() as u64, removed: 0 });
+        }
+        Ok(_) => BackupError::Altered { path: file },
+        Err(problem) => problem,
+    };
+    // Its layers stay, because another backup may have begun to build on it.
+    drop(repository.destination.remove(&path));
+    Err(problem)
+}

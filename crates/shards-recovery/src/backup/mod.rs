@@ -1,0 +1,15 @@
+//! Writes backups and the change log.
+//!
+//! - [`make`] makes one backup, for which [`layers`] saves each range, and [`retention`] removes old ones.
+//! - [`recorder`] saves the changes in between, along one [`timeline`].
+//! - [`service`] does all that in a running store. The stores give each other [`orders`], and check with [`agreement`] that they
+//!   use the same destination and keys.
+
+mod agreement;
+mod layers;
+pub mod make;
+pub mod orders;
+mod recorder;
+mod retention;
+pub mod service;
+mod timeline;

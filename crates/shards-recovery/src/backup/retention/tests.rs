@@ -1,0 +1,233 @@
+//! Retention together with point-in-time recovery. Each seed draws a history of full and incremental backups, segments of the change
+//! log and retention runs, some of which meet errors. After every run, all that retention promises to keep must be restorable.
+#![allow(clippy::unwrap_used)]
+
+use std::collections::BTreeMap;
+use std::io::{Cursor, Read};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+
+use kontiki_backups::Host;
+use kontiki_backups::destination::{Destination, DestinationError, Listing};
+use kontiki_shards::backup::{Layer, Manifest};
+use kontiki_shards::{RangeId, Span};
+use kontiki_world::Random;
+
+use super::*;
+use crate::backup::make::{Plan, base};
+use crate::repository::Segment;
+
+const HOUR_MS: u64 = 3_600_000;
+/// The bounds of the ranges.
+const BOUNDS: [&str; 4] = ["", "g", "p", ""];
+
+/// A backup destination in memory.
+#[derive(Debug, Default)]
+struct Memory {
+    files: Mutex<BTreeMap<String, Vec<u8>>>,
+    /// One operation fails after this many more have succeeded.
+    fails_after: Mutex<Option<u64>>,
+}
+
+fn failure(text: &str) -> DestinationError {
+    DestinationError::failed("use", "memory", std::io::Error::other(text.to_owned()))
+}
+
+impl Memory {
+    fn count_operation(&self) -> Result<(), DestinationError> {
+        let mut fails_after = self.fails_after.lock().unwrap();
+        let is_due = *fails_after == Some(0);
+        *fails_after = fails_after.and_then(|left| left.checked_sub(1));
+        if is_due { Err(failure("injected error")) } else { Ok(()) }
+    }
+}
+
+impl Destination for Memory {
+    fn list(&self, folder: &str) -> Result<Listing, DestinationError> {
+        self.count_operation()?;
+        let files = self.files.lock().unwrap();
+        let inside = files.iter().filter_map(|(path, bytes)| Some((path.strip_prefix(folder)?, bytes.len() as u64)));
+        Ok(Listing { files: inside.map(|(name, length)| (name.to_owned(), length)).collect(), ..Listing::default() })
+    }
+
+    fn write_stream(&self, path: &str, from: &mut dyn Read, _: u64) -> Result<(), DestinationError> {
+        let mut bytes = Vec::new();
+        from.read_to_end(&mut bytes).unwrap();
+        self.files.lock().unwrap().insert(path.to_owned(), bytes);
+        Ok(())
+    }
+
+    fn read(&self, path: &str) -> Result<Box<dyn Read + '_>, DestinationError> {
+        self.count_operation()?;
+        let bytes = self.files.lock().unwrap().get(path).cloned().ok_or_else(|| failure("no such file"))?;
+        Ok(Box::new(Cursor::new(bytes)))
+    }
+
+    fn remove(&self, path: &str) -> Result<(), DestinationError> {
+        self.count_operation()?;
+        self.files.lock().unwrap().remove(path);
+        Ok(())
+    }
+
+    fn show(&self, path: &str) -> String {
+        path.to_owned()
+    }
+
+    fn local(&self, _: &str) -> Option<PathBuf> {
+        None
+    }
+}
+
+/// How often the histories have reached the situations in which retention can go wrong.
+#[derive(Debug, Default)]
+struct Coverage {
+    /// A segment began before the oldest scheduled backup that was kept, and ended after it.
+    straddling_segments: u64,
+    /// A backup that was kept used a layer of one that was removed.
+    inherited_layers: u64,
+    removed_segments: u64,
+    interrupted_runs: u64,
+}
+
+struct History<'a> {
+    seed: u64,
+    random: Random,
+    memory: Arc<Memory>,
+    repository: Repository,
+    now_ms: u64,
+    /// The end of the change log.
+    saved: Timestamp,
+    coverage: &'a mut Coverage,
+}
+
+impl History<'_> {
+    fn step(&mut self) {
+        let longest = if self.random.one_in(10) { 40 * HOUR_MS } else { 2 * HOUR_MS };
+        self.now_ms += 1 + self.random.below(longest);
+        match self.random.below(8) {
+            0..3 => self.save_changes(),
+            3..6 => self.back_up(),
+            _ => self.apply_retention(),
+        }
+    }
+
+    fn save_changes(&mut self) {
+        let until = Timestamp::of_millis(self.now_ms);
+        let after = match self.random.below(10) {
+            // A deposed leader has saved some of these changes too.
+            0 => Timestamp::of_millis(self.saved.physical() - self.random.below(3 * HOUR_MS)),
+            // Garbage collection has removed changes before they were saved.
+            1 => Timestamp::of_millis(self.saved.physical().midpoint(self.now_ms)),
+            _ => self.saved,
+        };
+        self.memory.write(&self.repository.segment_path(&Segment { after, until }), b"changes").unwrap();
+        self.saved = until;
+    }
+
+    fn back_up(&mut self) {
+        let at = Timestamp::of_millis(self.now_ms);
+        let is_scheduled = !self.random.one_in(4);
+        let plan = Plan { is_scheduled, is_full: self.random.one_in(8), ..Plan::default() };
+        let (base, previous) = base(&self.repository, &self.repository.backups().unwrap(), &plan).unwrap();
+        let mut manifest = Manifest::default();
+        for (range, bounds) in (1..).map(RangeId).zip(BOUNDS.windows(2)) {
+            let span = Span::new(bounds[0], bounds[1]);
+            let mut piece = previous.piece_for(&span);
+            if self.random.one_in(6) {
+                piece.layers.clear();
+            }
+            if piece.layers.is_empty() || self.random.one_in(2) {
+                self.memory.write(&self.repository.layer_path(at, range), b"rows").unwrap();
+                piece.layers.push(Layer { backup: at, range, span, checksum: 0, bytes: 4 });
+            }
+            manifest.pieces.push(piece);
+        }
+        // Retention also runs while a backup has written its layers, but not its manifest yet.
+        if self.random.one_in(4) {
+            self.apply_retention();
+        }
+        let backup = Backup { at, base, is_scheduled };
+        self.memory.write(&self.repository.manifest_path(&backup), &manifest.encode()).unwrap();
+        self.check_layers(&backup);
+        if self.random.one_in(6) {
+            self.save_changes(); // this segment ends exactly at the backup
+        }
+    }
+
+    fn apply_retention(&mut self) {
+        let scheduled = !self.random.one_in(4);
+        let age = if scheduled { self.random.below(20) * HOUR_MS } else { 0 };
+        let retention = Retention { age_ms: age, count: self.random.below(4) as usize };
+        let backups = self.repository.backups().unwrap();
+        let segments = self.repository.change_log().unwrap();
+
+        let fails_after = self.random.one_in(3).then(|| self.random.below(12));
+        *self.memory.fails_after.lock().unwrap() = fails_after;
+        let outcome = apply(&self.repository, retention, scheduled);
+        *self.memory.fails_after.lock().unwrap() = None;
+
+        let context = format!("seed {}, {retention:?}, {outcome:?}", self.seed);
+        let kept = self.repository.backups().unwrap();
+        let promised = promised(retention, scheduled, &backups);
+        if outcome.is_ok() {
+            assert_eq!(kept, promised, "{context}");
+        } else {
+            assert!(fails_after.is_some(), "{context}");
+            assert!(promised.iter().all(|backup| kept.contains(backup)), "{context}: only {kept:?} are left");
+            self.coverage.interrupted_runs += 1;
+        }
+        kept.iter().for_each(|backup| self.check_layers(backup));
+
+        // From the oldest scheduled backup on, every moment that could be restored still can. An older backup of a command is
+        // promised only its own moment.
+        let oldest = kept.iter().find(|backup| backup.is_scheduled).map_or(Timestamp::ZERO, |backup| backup.at);
+        let left = self.repository.change_log().unwrap();
+        for backup in kept.iter().filter(|backup| backup.at >= oldest) {
+            assert_eq!(left.reach(backup), segments.reach(backup), "{context}: the changes after {backup:?}");
+        }
+        if scheduled && outcome.is_ok_and(|removed| removed > 0) {
+            assert!(left.segments.iter().all(|segment| segment.until > oldest), "{context}: useless changes are kept");
+            self.coverage.removed_segments += (segments.segments.len() - left.segments.len()) as u64;
+            self.coverage.straddling_segments += left.segments.iter().filter(|segment| segment.after < oldest).count() as u64;
+        }
+    }
+
+    /// A backup that is listed must have all its files.
+    fn check_layers(&mut self, backup: &Backup) {
+        let manifest = self.repository.manifest(backup).unwrap();
+        let missing = self.repository.missing(manifest.layers(), &self.repository.layers().unwrap());
+        assert_eq!(missing, None, "seed {}: {backup:?} needs this layer", self.seed);
+        let listed = self.repository.backups().unwrap();
+        let is_inherited = |layer: &&Layer| listed.iter().all(|backup| backup.at != layer.backup);
+        self.coverage.inherited_layers += manifest.layers().filter(is_inherited).count() as u64;
+    }
+}
+
+/// The backups that must stay: those of the other kind, the newest of this kind, and those that are not old enough.
+fn promised(retention: Retention, scheduled: bool, backups: &[Backup]) -> Vec<Backup> {
+    let newest_ms = backups.last().map_or(0, |backup| backup.at.physical());
+    let must_stay = |backup: &&Backup| {
+        let newer = backups.iter().filter(|other| other.is_scheduled == backup.is_scheduled && other.at > backup.at);
+        backup.is_scheduled != scheduled
+            || newer.count() < retention.count.max(1)
+            || newest_ms - backup.at.physical() < retention.age_ms
+    };
+    backups.iter().filter(must_stay).copied().collect()
+}
+
+#[test]
+fn every_promised_moment_can_be_restored_after_any_retention() {
+    let mut coverage = Coverage::default();
+    for seed in 0..100 {
+        let memory = Arc::new(Memory::default());
+        let repository = Repository { host: Host::real(), destination: memory.clone(), cluster: 1 };
+        let now_ms = 1_000 * HOUR_MS;
+        let saved = Timestamp::of_millis(now_ms);
+        let mut history =
+            History { seed, random: Random::new(seed), memory, repository, now_ms, saved, coverage: &mut coverage };
+        (0..40).for_each(|_| history.step());
+    }
+    let Coverage { straddling_segments, inherited_layers, removed_segments, interrupted_runs } = coverage;
+    let counts = [straddling_segments, inherited_layers, removed_segments, interrupted_runs];
+    assert!(counts.iter().all(|count| *count >= 50), "{coverage:?}");
+}

@@ -1,0 +1,346 @@
+//! The backups of a running store. Each store saves its ranges when it is told to. The leader of placement also runs the schedule,
+//! and records the changes. The files decide what is due, so a new leader continues where they end.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_backups::retention::Retention;
+use kontiki_backups::scheduler::{self, Backoff, Schedule, Scheduler, Survey, Task};
+use kontiki_backups::time::milliseconds;
+use kontiki_backups::{Host, Interrupted};
+use kontiki_shards::backup::{Order, Outcome, Subject};
+use kontiki_shards::{Client, DiscontinuityCause, Error, Store};
+use kontiki_txn::Timestamp;
+use tokio::sync::watch;
+
+use super::make::{self, Plan};
+use super::recorder::{Context, LEADER_CHECK, READ_INTERVAL, Recorder, is_in_charge};
+use super::{agreement, layers, retention};
+use crate::bug::{self, planted};
+use crate::error::BackupError;
+use crate::repository::{Backup, Repository};
+
+/// The longest pause after the change log has failed.
+const LONGEST_RETRY: Duration = Duration::from_secs(60);
+/// A call waits this long for its order before it says that the work continues.
+const CALL: Duration = Duration::from_secs(1);
+/// The outcome of an order is kept this long, in case its response was lost.
+const OUTCOMES_KEPT: Duration = Duration::from_secs(60);
+
+/// An order that was begun.
+#[derive(Clone)]
+struct Work {
+    plan: Arc<Plan>,
+    outcome: watch::Receiver<Option<Outcome>>,
+    asked: Duration,
+}
+
+#[derive(Default)]
+struct Orders {
+    /// By the number of the capture or the order, and that of the range.
+    begun: BTreeMap<(u64, u64), Work>,
+    /// When the old ones are next forgotten. Doing that for every order would take quadratic time.
+    next_sweep: Duration,
+}
+
+/// How far this store has recorded the changes.
+#[derive(Clone, Copy)]
+struct Recording {
+    /// The changes continue without a gap from every backup at or after this timestamp.
+    since: Timestamp,
+    saved: Timestamp,
+}
+
+struct Service {
+    store: Store,
+    client: Client,
+    repository: Repository,
+    schedule: Schedule,
+    orders: Mutex<Orders>,
+    recording: Mutex<Option<Recording>>,
+}
+
+/// Stops the threads of a host when the future that owns it is dropped.
+struct StopOnDrop(Host);
+
+impl Drop for StopOnDrop {
+    fn drop(&mut self) {
+        self.0.stop();
+    }
+}
+
+/// Makes the backups until the future is dropped, which stops the host.
+pub async fn run(host: Host, store: Store, client: Client, schedule: Schedule) {
+    let _stop = StopOnDrop(host.clone());
+    store.backup_status().interval_ms = milliseconds(schedule.interval);
+    store.backup_status().recipients = schedule.destination.recipients().to_owned();
+    let repository = Repository { host: host.clone(), destination: schedule.destination.clone(), cluster: store.cluster() };
+    let service = Arc::new(Service {
+        store,
+        client,
+        repository,
+        schedule,
+        orders: Mutex::default(),
+        recording: Mutex::default(),
+    });
+    let weak = Arc::downgrade(&service);
+    service.store.handle_backups_with(move |order| {
+        let service = weak.upgrade().ok_or_else(|| Error::Unavailable("the store is stopping".to_owned()));
+        Box::pin(async move { service?.answer(&order).await })
+    });
+    let start = |name: &str, subject: Subject, work: fn(&Service)| {
+        let own = Arc::clone(&service);
+        if let Err(problem) = host.threads.spawn(name, Box::new(move || work(&own))) {
+            service.note(subject, Some(&problem.into()));
+        }
+    };
+    start("backup", Subject::Backups, |service| Scheduler::new(service.host(), &service.schedule).run(service));
+    start("backup-changes", Subject::Changes, |service| drop(service.keep_recording()));
+    std::future::pending::<()>().await;
+}
+
+impl Service {
+    fn host(&self) -> &Host {
+        &self.repository.host
+    }
+
+    fn context(&self) -> Context<'_> {
+        Context { store: &self.store, client: &self.client, repository: &self.repository }
+    }
+
+    fn recording(&self) -> MutexGuard<'_, Option<Recording>> {
+        self.recording.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Counts and logs a failure, or notes that there is none any more.
+    fn note(&self, subject: Subject, problem: Option<&BackupError>) {
+        let mut status = self.store.backup_status();
+        let Some(problem) = problem else { return drop(status.problems.remove(&subject)) };
+        if self.host().is_stopped() {
+            return;
+        }
+        let what = match subject {
+            Subject::Backups => "The backup has failed",
+            Subject::Changes => "The changes cannot be saved",
+            Subject::Removal => "Old backups cannot be removed",
+            Subject::Sharing => "The backup destination is not shared",
+        };
+        let problem = problem.to_string();
+        tracing::error!(problem, "{}", what.to_lowercase());
+        status.failures += 1;
+        status.problems.insert(subject, format!("{what}: {}.", problem.trim_end_matches(['.', ' '])));
+    }
+
+    async fn answer(self: Arc<Self>, order: &[u8]) -> Result<Bytes, Error> {
+        let begun = match Order::decode(order).map_err(|fault| Error::Invalid(fault.to_string()))? {
+            Order::Recipients => return Ok(Outcome::Recipients(self.repository.destination.recipients().to_owned()).encode()),
+            Order::Probe(number) => {
+                self.begin((number, 0), false, move |service, _| Ok(agreement::look_for_probe(&service.repository, number)?))
+            }
+            Order::Save(job) => {
+                // A store that has restarted no longer has the capture.
+                let range = job.range.id;
+                let mark = self.store.captured_mark(job.capture, range).ok_or(Error::RangeNotFound { range })?;
+                self.begin((job.capture, range.0), false, move |service, _| {
+                    let piece = layers::save(&service.repository, &service.client, service.store.id(), *job, Some(mark))?;
+                    Ok(Outcome::Saved(piece))
+                })
+            }
+            Order::Now { number, is_full, keep } => {
+                self.begin((number, 0), is_full, move |service, plan| service.make_now(plan, keep))
+            }
+        };
+        let Work { plan, mut outcome, .. } = begun.map_err(|problem| Error::Unavailable(problem.to_string()))?;
+        let ended = self.host().within(CALL, outcome.wait_for(Option::is_some)).await;
+        let working = || Outcome::Working(plan.saved_ranges.load(Relaxed), plan.all_ranges.load(Relaxed));
+        match ended {
+            None => Ok(working().encode()),
+            Some(Ok(ended)) => Ok(ended.clone().unwrap_or_else(working).encode()),
+            Some(Err(_)) => Err(Error::Unavailable("the store is stopping".to_owned())),
+        }
+    }
+
+    /// Begins an order on a thread of its own, unless that was done before.
+    fn begin(
+        self: &Arc<Self>,
+        key: (u64, u64),
+        is_full: bool,
+        task: impl FnOnce(&Service, &Plan) -> Result<Outcome, BackupError> + Send + 'static,
+    ) -> Result<Work, Interrupted> {
+        let now = self.host().now();
+        let mut orders = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
+        if now >= orders.next_sweep {
+            orders.begun.retain(|_, work| now < work.asked + OUTCOMES_KEPT || work.outcome.borrow().is_none());
+            orders.next_sweep = now + OUTCOMES_KEPT;
+        }
+        if let Some(work) = orders.begun.get_mut(&key) {
+            work.asked = now;
+            return Ok(work.clone());
+        }
+        let (ended, outcome) = watch::channel(None);
+        let work = Work { plan: Arc::new(Plan { is_full, by_stores: true, ..Plan::default() }), outcome, asked: now };
+        let service = Arc::clone(self);
+        let plan = Arc::clone(&work.plan);
+        let carry_out = move || {
+            let outcome = task(&service, &plan).unwrap_or_else(|problem| Outcome::Failed(problem.to_string()));
+            // The caller must find the store gone, and not its backup failed, so that it begins again without this store.
+            if !service.host().is_stopped() {
+                ended.send_replace(Some(outcome));
+            }
+        };
+        self.host().threads.spawn("backup-order", Box::new(carry_out))?;
+        orders.begun.insert(key, work.clone());
+        Ok(work)
+    }
+
+    fn make_now(&self, plan: &Plan, keep: Option<u64>) -> Result<Outcome, BackupError> {
+        agreement::compare_keys(self.context())?;
+        agreement::probe_destination(self.context())?;
+        let made = make::now(&self.repository, &self.client, plan, keep)?;
+        self.store.backup_status().last_success_ms = made.backup.physical();
+        Ok(Outcome::Made(made))
+    }
+
+    /// The earliest backup that counts for the schedule. `None` while that is not known.
+    fn earliest_backup(&self) -> Option<Timestamp> {
+        if self.schedule.changes_interval.is_some() {
+            return self.recording().map(|recording| recording.since);
+        }
+        // Without a change log, the destruction of a span is no reason for a backup.
+        let policy = self.store.policy();
+        let recovery = policy.discontinuities.iter().rfind(|event| event.cause == DiscontinuityCause::ForcedRecovery);
+        Some(recovery.map_or(policy.restored, |event| event.at.max(policy.restored)))
+    }
+
+    fn keep_recording(&self) -> Result<(), Interrupted> {
+        let Some(interval) = self.schedule.changes_interval else { return Ok(()) };
+        let mut backoff = Backoff::default();
+        let mut has_gap = false;
+        loop {
+            self.host().sleep(LEADER_CHECK)?;
+            if !is_in_charge(&self.store) {
+                self.note(Subject::Changes, None);
+                self.store.backup_status().saved_until_ms = 0;
+                backoff = Backoff::default();
+            } else if !backoff.is_waiting(self.host().now()) {
+                let Err(problem) = self.record(interval, &mut has_gap, &mut backoff);
+                *self.recording() = None;
+                if !matches!(problem, BackupError::NewTimeline | BackupError::Deposed) {
+                    has_gap |= matches!(problem, BackupError::ChangesCollected);
+                    self.note(Subject::Changes, Some(&problem));
+                    backoff.fail(self.host().now(), LONGEST_RETRY);
+                    if planted(bug::RECORDER_NEVER_RETRIES) {
+                        return Ok(());
+                    }
+                }
+            }
+        }
+    }
+
+    fn record(
+        &self,
+        interval: Duration,
+        has_gap: &mut bool,
+        backoff: &mut Backoff,
+    ) -> Result<std::convert::Infallible, BackupError> {
+        let context = self.context();
+        // This comes before everything that can fail, so that the changes wait and their age is reported.
+        let held = context.renew_hold()?;
+        if self.store.backup_status().saved_until_ms == 0 {
+            self.store.backup_status().saved_until_ms = held.physical();
+        }
+        agreement::compare_keys(context)?;
+        let start = context.find_start(held, *has_gap)?;
+        let mut recorder = Recorder::new(context, &start);
+        let publish = |recorder: &Recorder<'_>| {
+            self.store.backup_status().saved_until_ms = recorder.safe_until().physical();
+            *self.recording() = Some(Recording { since: start.since, saved: recorder.saved });
+        };
+        publish(&recorder);
+        loop {
+            let next_step = self.host().now() + interval.min(READ_INTERVAL);
+            recorder.step(interval)?;
+            publish(&recorder);
+            self.note(Subject::Changes, None);
+            *has_gap = false;
+            *backoff = Backoff::default();
+            context.wait(async {
+                self.host().clock.sleep_until(next_step).await;
+                Ok::<(), BackupError>(())
+            })?;
+        }
+    }
+}
+
+impl scheduler::Subject for Service {
+    type Backup = Backup;
+    type Error = BackupError;
+    type Role = (bool, Option<Timestamp>);
+
+    fn role(&self) -> Self::Role {
+        (is_in_charge(&self.store), self.earliest_backup())
+    }
+
+    fn survey(&self) -> Result<Survey<Backup>, BackupError> {
+        let backups = self.repository.backups()?;
+        let newest_ms = backups.last().map_or(0, |newest| newest.at.physical());
+        let before_ms = std::mem::replace(&mut self.store.backup_status().last_success_ms, newest_ms);
+        if before_ms > 0 && newest_ms == 0 {
+            self.note(Subject::Backups, Some(&BackupError::BackupsGone));
+        }
+        // The changes must begin before the backup, or they would not continue it. But if they fail, backups go on.
+        let earliest = self.earliest_backup();
+        let awaits_recorder = earliest.is_none() && !self.store.backup_status().problems.contains_key(&Subject::Changes);
+        if !is_in_charge(&self.store) || awaits_recorder {
+            self.note(Subject::Sharing, None);
+            return Ok(Survey::Standby);
+        }
+        let now = self.host().wait(self.client.timestamp())??;
+        let Some(last) = backups.iter().rfind(|backup| backup.is_scheduled && Some(backup.at) >= earliest) else {
+            return Ok(Survey::NoBackup);
+        };
+        Ok(Survey::Newest { backup: *last, age: Duration::from_millis(now.physical().abs_diff(last.at.physical())) })
+    }
+
+    /// Files can be deleted, or written while the destination was not mounted.
+    fn find_gap(&self, newest: &Backup) -> Result<Option<BackupError>, BackupError> {
+        // This is read before the files are listed, so they must reach it.
+        let Some(recording) = *self.recording() else { return Ok(None) };
+        if recording.saved <= newest.at || recording.since > newest.at {
+            return Ok(None);
+        }
+        let reached = self.repository.change_log()?.reach(newest);
+        Ok((reached < recording.saved).then_some(BackupError::ChangesGone(reached)))
+    }
+
+    fn back_up(&self) -> Result<Option<Backup>, BackupError> {
+        agreement::compare_keys(self.context())?;
+        match agreement::probe_destination(self.context()) {
+            // A backup in the directory of one store is better than none.
+            Err(problem @ BackupError::NotShared { .. }) => self.note(Subject::Sharing, Some(&problem)),
+            Err(problem) => return Err(problem),
+            Ok(()) => self.note(Subject::Sharing, None),
+        }
+        let plan = Plan { is_scheduled: true, by_stores: true, ..Plan::default() };
+        let (backup, made) = make::make(&self.repository, &self.client, &plan)?;
+        self.store.backup_status().last_success_ms = backup.at.physical();
+        tracing::info!(file = made.file, ranges = made.ranges, bytes = made.written, "saved and verified a backup");
+        Ok(Some(backup))
+    }
+
+    fn expire(&self, rule: Retention, _: &Backup) -> Result<(), BackupError> {
+        retention::apply(&self.repository, rule, true).map(drop)
+    }
+
+    fn report(&self, task: Task, failure: Option<&BackupError>) {
+        let subject = match task {
+            Task::Backup => Subject::Backups,
+            Task::GapCheck => Subject::Changes,
+            Task::Expiry => Subject::Removal,
+        };
+        self.note(subject, failure);
+    }
+}

@@ -1,0 +1,283 @@
+//! Forced recovery: continues without stores that are lost for good. [`kontiki_shards::rescue`] makes the plans that this carries
+//! out.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::{LocalBoxFuture, join_all};
+use kontiki_backups::Host;
+use kontiki_shards::rescue::{Plan, Step, Survey, plan};
+use kontiki_shards::{Client, Error, Placement, RangeId, Request, Response, Span, Steer, StoreId, StoreInfo, StoreState};
+
+use crate::bug::{self, planted};
+
+const LOOK_AGAIN: Duration = Duration::from_millis(200);
+/// The recovery gives up if its plan has stayed the same for this long.
+const STUCK: Duration = Duration::from_secs(30);
+/// The ranges get this many rounds for the reports that allow a lost store to be removed.
+const REMOVAL_ROUNDS: u32 = 15;
+
+/// Reaches single stores, whether or not placement works.
+pub trait Stores {
+    fn survey(&self, store: StoreId) -> LocalBoxFuture<'_, Result<Survey, Error>>;
+    fn rescue(&self, store: StoreId, step: Step) -> LocalBoxFuture<'_, Result<(), Error>>;
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum RecoveryError {
+    #[error("there is no store {0}: see `kontiki ranges stores`")]
+    NoSuchStore(StoreId),
+    #[error("store {store} refuses: {reason}")]
+    Refused { store: StoreId, reason: String },
+    #[error("store {0} answers, so it is not lost: leave it out")]
+    NotLost(StoreId),
+    #[error("store {store} does not answer: {cause}")]
+    Silent { store: StoreId, cause: Error },
+    #[error("store {store} is a member of range {range}, but the store that was asked has not heard of it")]
+    UnknownMember { store: StoreId, range: RangeId },
+    #[error("the recovery makes no progress{}", .0.as_ref().map(|cause| format!(": {cause}")).unwrap_or_default())]
+    Stuck(Option<Error>),
+    #[error(transparent)]
+    Cluster(#[from] Error),
+}
+
+impl RecoveryError {
+    /// What to do next.
+    pub fn advice(&self) -> Option<&'static str> {
+        match self {
+            RecoveryError::Refused { .. } => {
+                Some("It needs a certificate that may steer, if there are rights. If it runs an earlier release, upgrade it.")
+            }
+            RecoveryError::Silent { .. } => {
+                Some("It may have the newest data, so start it. If it is lost too, name it as well.")
+            }
+            RecoveryError::UnknownMember { .. } => {
+                Some("If it has survived, run this command with its address in --endpoints. If it is lost too, name it as well.")
+            }
+            RecoveryError::Stuck(_) => Some("Check the logs and the disks of the stores, and run the same command again."),
+            RecoveryError::NoSuchStore(_) | RecoveryError::NotLost(_) | RecoveryError::Cluster(_) => None,
+        }
+    }
+}
+
+/// What a step may lose. Spans are in the form of bounds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Loss {
+    /// The decisions of placement after an entry.
+    Decisions { store: StoreId, last: u64 },
+    /// The writes of a range after an entry.
+    LatestWrites { range: RangeId, span: Span, store: StoreId, last: u64 },
+    /// The writes since an outdated replica last had these keys.
+    Outdated { source: RangeId, span: Span, store: StoreId },
+    /// These keys with all their values.
+    Keys(Span),
+}
+
+impl Loss {
+    fn of(surveys: &[Survey], store: StoreId, step: &Step) -> Option<Loss> {
+        match step.clone() {
+            Step::GoOnAlone { range: RangeId::PLACEMENT, last } => Some(Loss::Decisions { store, last }),
+            Step::GoOnAlone { range, last } => Some(Loss::LatestWrites { range, span: span_of(surveys, range)?, store, last }),
+            Step::Salvage { .. } if planted(bug::LOSS_NOT_ANNOUNCED) => None,
+            Step::Salvage { span, source, .. } => Some(Loss::Outdated { source, span, store }),
+            Step::Create { span, .. } => Some(Loss::Keys(span)),
+            _ => None,
+        }
+    }
+
+    /// The keys that are affected.
+    pub fn span(&self) -> Option<&Span> {
+        match self {
+            Loss::Decisions { .. } => None,
+            Loss::LatestWrites { span, .. } | Loss::Outdated { span, .. } | Loss::Keys(span) => Some(span),
+        }
+    }
+}
+
+/// The voters that the surviving replicas know, each with its range.
+fn members(surveys: &[Survey]) -> impl Iterator<Item = (StoreId, RangeId)> {
+    let replicas = surveys.iter().flat_map(|survey| &survey.replicas);
+    replicas.flat_map(|replica| replica.voters.iter().flatten().map(|store| (*store, replica.descriptor.id)))
+}
+
+/// The latest bounds that any replica of a range has applied.
+fn span_of(surveys: &[Survey], range: RangeId) -> Option<Span> {
+    let descriptors = surveys.iter().flat_map(|survey| &survey.replicas).map(|replica| &replica.descriptor);
+    let latest = descriptors.filter(|descriptor| descriptor.id == range).max_by_key(|descriptor| descriptor.epoch);
+    Some(latest?.span.clone())
+}
+
+/// What remains to be done with the stores after a recovery.
+#[derive(Debug, Default)]
+pub struct Retirement {
+    /// Survivors that were draining, and serve again.
+    pub undrained: Vec<StoreId>,
+    /// Lost stores that ranges still name. They are draining, and can be removed once new stores have replaced them.
+    pub draining: Vec<StoreId>,
+}
+
+/// The recovery of one cluster.
+pub struct Recovery<'a> {
+    pub host: &'a Host,
+    pub client: &'a Client,
+    pub stores: &'a dyn Stores,
+    /// The stores of the cluster, as one of them knows them.
+    pub known: Vec<StoreInfo>,
+    pub lost: &'a BTreeSet<StoreId>,
+}
+
+impl Recovery<'_> {
+    /// What [`Recovery::carry_out`] may lose. A replica's log can still bring keys to light that this counts as lost.
+    pub async fn forecast(&self) -> Result<Vec<Loss>, RecoveryError> {
+        let surveys = self.surveys().await?;
+        let exists = |store: StoreId| self.knows(store) || members(&surveys).any(|(member, _)| member == store);
+        if let Some(store) = self.lost.iter().copied().find(|store| !exists(*store)) {
+            return Err(RecoveryError::NoSuchStore(store));
+        }
+        let steps = plan(&surveys, self.lost).stages.concat();
+        Ok(steps.iter().filter_map(|(store, step)| Loss::of(&surveys, *store, step)).collect())
+    }
+
+    /// Recovers the ranges and placement. Each loss is added before its step is taken, so `losses` is complete also after an error.
+    pub async fn carry_out(&self, losses: &mut Vec<Loss>) -> Result<(), RecoveryError> {
+        let mut before = Plan::default();
+        let mut unchanged_since = self.host.now();
+        let mut trouble = None;
+        loop {
+            let surveys = self.surveys().await?;
+            widen(losses, &surveys);
+            let now = plan(&surveys, self.lost);
+            let steps = match now.stages.iter().position(|steps| !steps.is_empty()) {
+                None if now.is_settled => return self.conclude(&surveys, losses).await,
+                // Stores do not answer at the same moment. A split or a move between two answers must not count as a gap.
+                Some(stage) if stage == 0 || now.is_settled && now.stages[stage] == before.stages[stage] => {
+                    &now.stages[stage][..]
+                }
+                None | Some(_) => &[],
+            };
+            trouble = self.take_steps(&surveys, &now, steps, losses).await.err().or(trouble);
+            if now != before {
+                before = now;
+                unchanged_since = self.host.now();
+            } else if self.host.now() > unchanged_since + STUCK {
+                return Err(RecoveryError::Stuck(trouble));
+            }
+            self.host.pause(LOOK_AGAIN).await;
+        }
+    }
+
+    async fn take_steps(
+        &self,
+        surveys: &[Survey],
+        plan: &Plan,
+        steps: &[(StoreId, Step)],
+        losses: &mut Vec<Loss>,
+    ) -> Result<(), Error> {
+        let expected: Vec<Loss> = steps.iter().filter_map(|(store, step)| Loss::of(surveys, *store, step)).collect();
+        let forces_placement = plan.stages[2].iter().any(|(_, step)| matches!(step, Step::GoOnAlone { .. }));
+        // Feeds and the change log must end before they can see a range that has lost writes. Without placement they stand still.
+        if !expected.is_empty() && !forces_placement {
+            self.record_discontinuity(surveys).await?;
+        }
+        for loss in expected {
+            if !losses.contains(&loss) {
+                losses.push(loss);
+            }
+        }
+        join_all(steps.iter().map(|(store, step)| self.take(*store, step))).await.into_iter().collect()
+    }
+
+    async fn take(&self, store: StoreId, step: &Step) -> Result<(), Error> {
+        match self.stores.rescue(store, step.clone()).await {
+            Err(Error::NotLeader { leader: Some(leader), .. }) => self.stores.rescue(leader, step.clone()).await,
+            done => done,
+        }
+    }
+
+    async fn record_discontinuity(&self, surveys: &[Survey]) -> Result<(), Error> {
+        match surveys.first().filter(|_| !planted(bug::RECOVERY_NOT_RECORDED)) {
+            Some(survey) => self.take(survey.store, &Step::RecordDiscontinuity).await,
+            None => Ok(()),
+        }
+    }
+
+    /// A feed that began during the recovery may have read from a range that then gave up its keys.
+    async fn conclude(&self, surveys: &[Survey], losses: &[Loss]) -> Result<(), RecoveryError> {
+        let has_forced_placement = losses.iter().any(|loss| matches!(loss, Loss::Decisions { .. }));
+        if !losses.is_empty() && !has_forced_placement {
+            self.record_discontinuity(surveys).await?;
+        }
+        Ok(())
+    }
+
+    /// Asks all stores. Exactly those that are not lost must answer.
+    async fn surveys(&self) -> Result<Vec<Survey>, RecoveryError> {
+        let ask = async |store: StoreId| match (self.stores.survey(store).await, self.lost.contains(&store)) {
+            (Ok(survey), false) => Ok(Some(survey)),
+            (Err(Error::Invalid(reason)), _) => Err(RecoveryError::Refused { store, reason }),
+            (Ok(_), true) => Err(RecoveryError::NotLost(store)),
+            (Err(_), true) => Ok(None),
+            (Err(cause), false) => Err(RecoveryError::Silent { store, cause }),
+        };
+        let present = self.known.iter().filter(|store| store.state != StoreState::Removed);
+        let answers = join_all(present.map(|store| ask(store.id))).await;
+        let surveys: Vec<Survey> = answers.into_iter().filter_map(Result::transpose).collect::<Result<_, _>>()?;
+
+        // The list of stores comes from one copy of placement, which may be old. A store that it lacks may have the newest data.
+        match members(&surveys).find(|(store, _)| !self.knows(*store) && !self.lost.contains(store)) {
+            Some((store, range)) => Err(RecoveryError::UnknownMember { store, range }),
+            None => Ok(surveys),
+        }
+    }
+
+    fn knows(&self, store: StoreId) -> bool {
+        self.known.iter().any(|known| known.id == store)
+    }
+
+    /// Drains the lost stores, and removes those that no range names any more.
+    pub async fn retire(&self) -> Result<Retirement, RecoveryError> {
+        let steer = |order| self.client.call(Request::Steer(order));
+        let Response::Cluster(status) = self.client.call(Request::Placement(Placement::Cluster)).await? else {
+            return Err(Error::Unknown("placement has given a response of the wrong kind".to_owned()).into());
+        };
+        let state_of = |id: StoreId| status.stores.iter().find(|store| store.info.id == id).map(|store| store.info.state);
+        let mut retirement = Retirement::default();
+        // The survivors are needed now, and the last store that serves could not be drained.
+        for store in status.stores.iter().map(|store| store.info.id).filter(|id| !self.lost.contains(id)) {
+            if state_of(store) == Some(StoreState::Draining) {
+                steer(Steer::Undrain(store)).await?;
+                retirement.undrained.push(store);
+            }
+        }
+        for store in self.lost.iter().copied().filter(|id| state_of(*id) != Some(StoreState::Removed)) {
+            // Placement has forgotten this store. A new one must not get its ID, and with it its votes in the ranges.
+            if state_of(store).is_none() {
+                let url = format!("lost-store-{store}.invalid:1");
+                let token = self.host.entropy.draw();
+                steer(Steer::Join { token, id: Some(store), client_url: url.clone(), peer_url: url }).await?;
+            }
+            steer(Steer::Drain(store)).await?;
+            retirement.draining.push(store);
+        }
+        for _ in 0..REMOVAL_ROUNDS {
+            let mut removed = join_all(retirement.draining.iter().map(|store| steer(Steer::Remove(*store)))).await.into_iter();
+            retirement.draining.retain(|_| removed.next().is_some_and(|removed| removed.is_err()));
+            if retirement.draining.is_empty() {
+                break;
+            }
+            self.host.pause(LOOK_AGAIN).await;
+        }
+        Ok(retirement)
+    }
+}
+
+/// A forced range applies the rest of its log, and can gain keys by a merge in it.
+fn widen(losses: &mut [Loss], surveys: &[Survey]) {
+    for loss in losses {
+        if let Loss::LatestWrites { range, span, .. } = loss
+            && let Some(wider) = span_of(surveys, *range).filter(|now| now.covers(span))
+        {
+            *span = wider;
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! `backups list` and `backups verify`.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use kontiki_backups::time::show;
+use kontiki_backups::verification::Verification;
+use kontiki_cli::Failure;
+use kontiki_cli::output::gotext::size;
+use kontiki_cli::output::table::Table;
+use kontiki_shards_recovery::repository::{Backup, LayerFile, Repository};
+use kontiki_shards_recovery::restore::{Catalog, Window};
+use kontiki_shards_recovery::{BackupError, verify};
+use kontiki_tikv::operator::findings::count;
+use kontiki_txn::Timestamp;
+use serde_json::{Value, json};
+
+use crate::ranges::answer::Answer;
+use crate::ranges::cluster::{printable, restore_failed};
+use crate::ranges::progress::ProgressLine;
+
+/// It reads only the names of files, and so needs no key.
+pub async fn list(all: Vec<Catalog>) -> Result<Answer, Failure> {
+    let (mut text, mut clusters) = (String::new(), Vec::new());
+    for found in all {
+        let mut added: BTreeMap<Timestamp, u64> = BTreeMap::new();
+        for LayerFile { backup, bytes, .. } in found.repository.with(Repository::layers).await.map_err(restore_failed)?.into_values() {
+            *added.entry(backup).or_default() += bytes;
+        }
+        let (added_by, by) = (
+            |backup: &Backup| added.get(&backup.at).copied().unwrap_or(0),
+            |it: &Backup| if it.is_scheduled { "schedule" } else { "backups now" },
+        );
+        let row = |it: &Backup| vec![it.at.to_string(), show(it.at.physical()), size(added_by(it)), by(it).to_owned()];
+        let table = Table::new(&["backup", "time", "added", "made by"], found.backups.iter().map(row).collect()).draw();
+        let (cluster, folder, bytes) =
+            (found.repository.cluster, found.repository.destination.show(&found.repository.directory()), added.values().sum());
+        let _ = write!(text, "Cluster {cluster} in {}, with {} of rows:\n{table}", printable(&folder), size(bytes));
+        let _ = writeln!(text, "It can be restored {}.\n", Window::describe_all(&found.windows()));
+        let moment = |at: Timestamp| json!({ "timestamp": at.to_string(), "time": show(at.physical()) });
+        let backup = |it: &Backup| json!({ "backup": it.at.to_string(), "time": show(it.at.physical()), "bytes": added_by(it), "scheduled": it.is_scheduled });
+        clusters.push(json!({
+            "cluster": cluster.to_string(),
+            "folder": folder,
+            "bytes": bytes,
+            "backups": found.backups.iter().map(backup).collect::<Value>(),
+            "restorable": found.windows().into_iter().map(|Window { from, until: to }| json!({ "from": moment(from), "to": moment(to) })).collect::<Value>(),
+        }));
+    }
+    Ok(Answer::new(text.trim_end(), json!({ "clusters": clusters })))
+}
+
+pub async fn verify(all: Vec<Catalog>, reads_all: bool) -> Result<Answer, Failure> {
+    let (mut text, mut clusters, mut is_intact) = (String::new(), Vec::new(), true);
+    for found in all {
+        let (cluster, times) = (found.repository.cluster, Window::describe_all(&found.windows()));
+        let host = found.repository.host.clone();
+        let read = move || Ok::<_, BackupError>(verify::verify(&found, reads_all, &ProgressLine::default()));
+        let Verification { files, problems } = host.unblock(read).await.map_err(restore_failed)?;
+        let problems: Vec<String> = problems.iter().map(ToString::to_string).collect();
+        problems.iter().for_each(|problem| _ = writeln!(text, "PROBLEM {}", printable(problem)));
+        let verdict =
+            if problems.is_empty() { "all intact".to_owned() } else { count(problems.len() as u64, "problem") };
+        let _ = writeln!(text, "Cluster {cluster}: {} read, {verdict}.", count(files, "file"));
+        if problems.is_empty() {
+            // No file shows that later ones are gone, but whoever reads the time can see it.
+            let _ = writeln!(text, "It can be restored {times}.");
+        }
+        is_intact &= problems.is_empty();
+        clusters.push(json!({ "cluster": cluster.to_string(), "files": files, "problems": problems }));
+    }
+    let advice = "The lines above say why. If a key is missing, give it. If a file is damaged or gone, run `kontiki ranges backups now --full`, \
+ because later backups share the files of earlier ones. That protects the times after it: the problem is shown with --all \
+ until the backups before it expire. If the cluster is lost, `kontiki ranges backups restore` says what can still be restored.";
+    let failure =
+        (!is_intact).then(|| Failure::error("not everything can be restored").advising(Some(advice.to_owned())));
+    Ok(Answer::new(text, json!({ "intact": is_intact, "clusters": clusters })).failing(failure))
+}

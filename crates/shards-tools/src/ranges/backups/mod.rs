@@ -1,0 +1,49 @@
+//! `backups`: the commands for the backups at a destination. They are those of `kontiki backup`, for the sharded store.
+
+mod inspect;
+mod now;
+mod restore;
+mod source;
+
+use kontiki_cli::Failure;
+use kontiki_shards_recovery::restore::Moment;
+use kontiki_txn::Timestamp;
+
+use super::answer::Answer;
+use super::args::{BackupsCommand as Command, Connection};
+use super::cluster::{Cluster, restore_failed};
+
+pub async fn run(command: &Command, connection: &Connection) -> Result<Answer, Failure> {
+    match command {
+        Command::Now { to, place, full, keep } => {
+            if to.is_none() && place.options(&|_| String::new()) != Default::default() {
+                return Err(Failure::arguments(
+                    "without --to, the stores use their own settings for S3 and for encryption",
+                ));
+            }
+            let to = to.as_deref().map(|to| (to, place.options(&|key| connection.setting(key))));
+            now::run(&Cluster::open(connection).await?, to, *full, *keep).await
+        }
+        Command::List { source } => inspect::list(source::survey(source, connection).await?).await,
+        Command::Verify { source, all } => inspect::verify(source::survey(source, connection).await?, *all).await,
+        Command::Restore { source, moment, keyspace } => {
+            if keyspace.replace && moment.time.is_none() && moment.backup.is_none() {
+                let advice =
+                    "The latest state is what the keyspace has now, also if an earlier restore has emptied it."
+                        .to_owned();
+                return Err(Failure::arguments("--replace needs --time or --backup").advising(Some(advice)));
+            }
+            let moment = Moment { backup: moment.backup.map(Timestamp), time: moment.time };
+            let mut chosen = source::choose(source, moment, connection).await?;
+            let cluster = Cluster::open(connection).await?;
+            if let Some(name) = &keyspace.keyspace {
+                return restore::keyspace(&cluster, &chosen, name, keyspace).await;
+            }
+            let unfinished = cluster.as_target().unfinished(chosen.repository.cluster).await;
+            if let Some(begun) = unfinished.map_err(restore_failed)?.filter(|_| moment == Moment::default()) {
+                chosen = source::choose(source, begun, connection).await?;
+            }
+            restore::cluster(&cluster, &chosen).await
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! `backups restore`.
+
+use kontiki_cli::Failure;
+use kontiki_shards_recovery::restore::keyspace::KeyspaceRestore;
+use kontiki_shards_recovery::restore::{self, Chosen};
+use kontiki_tikv::operator::keys::quote;
+use serde_json::json;
+
+use crate::ranges::answer::{Answer, time};
+use crate::ranges::args::RestoredKeyspace;
+use crate::ranges::backup::remark_on;
+use crate::ranges::cluster::Cluster;
+
+pub async fn cluster(cluster: &Cluster, chosen: &Chosen) -> Result<Answer, Failure> {
+    let restored = restore::cluster::restore(&cluster.as_target(), chosen).await;
+    let permissions = restored.map_err(|error| cluster.not_restored(error))?;
+    let json = json!({
+        "cluster": chosen.manifest.head.cluster.to_string(),
+        "backup": chosen.backup.at.to_string(),
+        "timestamp": chosen.at.to_string(),
+        "time": time(chosen.at),
+    });
+    Ok(Answer::new(format!("Restored {}{}", chosen.describe(), remark_on(&permissions)), json))
+}
+
+pub async fn keyspace(cluster: &Cluster, chosen: &Chosen, name: &str, args: &RestoredKeyspace) -> Result<Answer, Failure> {
+    let target = cluster.as_target();
+    let into = args.into.as_deref().unwrap_or(name);
+    let restore = KeyspaceRestore::prepare(&target, chosen, name, into, args.replace).await;
+    let restore = restore.map_err(|error| cluster.not_restored(error))?;
+    let shown = quote(into.as_bytes());
+    eprintln!("Filling the keyspace {shown}. If this is interrupted, repeat it with {}.", restore.flags());
+    restore.run().await.map_err(|error| cluster.not_restored(error))?;
+    let text = format!("The keyspace {shown} now has {} of {}", quote(name.as_bytes()), chosen.describe());
+    let json = json!({ "keyspace": into, "id": restore.into.id, "timestamp": chosen.at.to_string(), "time": time(chosen.at) });
+    Ok(Answer::new(text, json))
+}

@@ -1,0 +1,33 @@
+//! Shows the progress of a restore or a verification.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use kontiki_cli::progress::Progress;
+use kontiki_shards_recovery::{Observer, Stage};
+
+/// The line of the present stage.
+#[derive(Default)]
+pub struct ProgressLine(Mutex<Option<Progress>>);
+
+impl ProgressLine {
+    fn line(&self) -> MutexGuard<'_, Option<Progress>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Observer for ProgressLine {
+    fn begin(&self, stage: Stage) {
+        *self.line() = Some(match stage {
+            Stage::Reading => Progress::of_steps("Files read:"),
+            Stage::Splitting => Progress::of_steps("Ranges created:"),
+            Stage::Deleting => Progress::of_steps("Keys deleted:"),
+            Stage::Writing(bytes) => Progress::of_bytes("Restoring", bytes),
+        });
+    }
+
+    fn advance(&self, amount: u64) {
+        if let Some(line) = &*self.line() {
+            line.advance(amount);
+        }
+    }
+}

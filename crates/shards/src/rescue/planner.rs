@@ -1,0 +1,188 @@
+//! Turns the [claims](super::claims) of the surviving replicas into steps.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::claims::{self, Claim, Group, Part, has_majority};
+use super::{IDS_SKIPPED, Plan, Step, Survey};
+use crate::api::{Descriptor, RangeId, Span, StoreId};
+use crate::bug::{self, planted};
+
+/// A range of the recovered cluster.
+struct Successor<'s> {
+    id: RangeId,
+    span: Span,
+    next: Option<RangeId>,
+    origin: Origin<'s>,
+}
+
+enum Origin<'s> {
+    /// A surviving range continues.
+    Kept(Group<'s>),
+    /// The keys are copied from a replica that cannot continue.
+    Salvaged(Claim<'s>),
+    Empty,
+}
+
+/// What the survivors know together.
+struct Knowledge<'s> {
+    surveys: &'s [Survey],
+    /// The ranges that any copy of placement describes, without repetitions.
+    table: Vec<&'s Descriptor>,
+    /// Higher than that of any range.
+    version: u64,
+    /// One more than the highest ID of a range.
+    used_ids: u64,
+    first_new_id: u64,
+}
+
+impl<'s> Knowledge<'s> {
+    fn of(surveys: &'s [Survey]) -> Knowledge<'s> {
+        let mut table: Vec<&Descriptor> =
+            surveys.iter().flat_map(|survey| &survey.table).map(|range| &range.descriptor).collect();
+        table.sort_by_key(|range| (range.id, range.epoch, range.frozen));
+        table.dedup();
+        let replicas = surveys.iter().flat_map(|survey| &survey.replicas).map(|replica| &replica.descriptor);
+        let described = || replicas.clone().chain(table.iter().copied());
+        let version = described().map(|range| range.epoch.version).max().unwrap_or(0) + 1;
+        let used_ids = described().map(|range| range.id.0 + 1).max().unwrap_or(0);
+        let next_id = surveys.iter().map(|survey| survey.next_id).max().unwrap_or(0);
+        Knowledge { surveys, table, version, used_ids, first_new_id: next_id.max(used_ids) + IDS_SKIPPED }
+    }
+
+    /// True if placement would reject the reports of a range with these keys, and have its replicas removed.
+    fn outranks(&self, own: &Descriptor, span: &Span) -> bool {
+        self.table.iter().any(|known| match known.id == own.id {
+            true => (known.epoch, known.frozen) > (own.epoch, own.frozen),
+            false => known.epoch.version >= own.epoch.version && known.span.intersect(span).is_some(),
+        })
+    }
+}
+
+/// The steps for the stores of `surveys`, if those in `lost` never return.
+#[must_use]
+pub fn plan(surveys: &[Survey], lost: &BTreeSet<StoreId>) -> Plan {
+    let knowledge = Knowledge::of(surveys);
+    let mut groups = claims::groups(surveys, lost);
+    let placement = groups.remove(&RangeId::PLACEMENT);
+    let successors = successors(claims::divide(surveys, &groups), &knowledge);
+
+    let mut forcing = Vec::new();
+    let mut is_settled = true;
+    for successor in &successors {
+        let Origin::Kept(group) = &successor.origin else { continue };
+        // A frozen range never changes again, so its log cannot bring anything to light.
+        let is_current = group.newest.is_applied || group.descriptor().frozen;
+        if !group.has_quorum {
+            forcing.push(force(group));
+        } else if !is_current {
+            forcing.push((group.newest.store, Step::Wake(successor.id)));
+        }
+        is_settled &= is_current && has_majority(&group.newest.replica.descriptor.voters, lost);
+    }
+    let mut fitting = fitting(&successors, &knowledge);
+    fitting.extend(discarding(&successors, &groups));
+    let mut last = Vec::new();
+    match placement {
+        Some(placement) if !placement.has_quorum => {
+            fitting.extend(noting_timestamp(surveys, placement.newest.store));
+            last.push(force(&placement));
+        }
+        Some(placement) if surveys.iter().all(|survey| survey.next_id < knowledge.used_ids) => {
+            last.push((placement.newest.store, Step::SkipIds(knowledge.used_ids)));
+        }
+        Some(_) | None => {}
+    }
+    Plan { stages: [forcing, fitting, last], is_settled }
+}
+
+fn force(group: &Group<'_>) -> (StoreId, Step) {
+    let replica = group.newest.replica;
+    (group.newest.store, Step::GoOnAlone { range: replica.descriptor.id, last: replica.last.1 })
+}
+
+/// Decides for each part whether its range can continue. That can depend on the range after it, so this works backwards.
+fn successors<'s>(parts: Vec<Part<'s>>, knowledge: &Knowledge<'s>) -> Vec<Successor<'s>> {
+    let mut successors: Vec<Successor<'s>> = Vec::new();
+    for (place, Part { span, claim }) in parts.into_iter().enumerate().rev() {
+        let next = successors.last().map(|next| next.id);
+        let can_continue = |group: &Group<'_>| {
+            let own = group.descriptor();
+            // A frozen range takes no command, and its merge would bring all its former keys into the range before it.
+            let fits = own.span == span && group.furthest.next == next && (group.has_quorum || !knowledge.outranks(own, &span));
+            // A range never changes its start.
+            own.span.start == span.start && (!own.frozen || fits || planted(bug::FROZEN_REPLICA_KEEPS_BOUNDS))
+        };
+        let new_id = RangeId(knowledge.first_new_id + place as u64);
+        let (id, origin) = match claim.map(|claim| (claim, claim.group.filter(can_continue))) {
+            Some((_, Some(group))) => (group.descriptor().id, Origin::Kept(group)),
+            Some((claim, None)) => (new_id, Origin::Salvaged(claim)),
+            None => (new_id, Origin::Empty),
+        };
+        successors.push(Successor { id, span, next, origin });
+    }
+    successors.reverse();
+    successors
+}
+
+/// The steps that give the successors their bounds. Some must wait for others, and appear in a later plan.
+fn fitting(successors: &[Successor<'_>], knowledge: &Knowledge<'_>) -> Vec<(StoreId, Step)> {
+    let mut sources = BTreeSet::new();
+    let mut frozen_sources = BTreeSet::new();
+    for successor in successors {
+        if let Origin::Salvaged(claim) = &successor.origin {
+            sources.insert((claim.store, claim.descriptor.id));
+            frozen_sources.extend(claim.descriptor.frozen.then_some(claim.descriptor.id));
+        }
+    }
+    // If a range could still absorb a frozen source, its keys would end up in two ranges.
+    let may_absorb_source = successors.iter().any(|successor| match &successor.origin {
+        Origin::Kept(group) => group.has_quorum && group.furthest.next.is_some_and(|next| frozen_sources.contains(&next)),
+        Origin::Salvaged(_) | Origin::Empty => false,
+    });
+    let waits = |source: &Descriptor| source.frozen && may_absorb_source;
+
+    let version = knowledge.version;
+    let mut steps = Vec::new();
+    for (place, Successor { id, span, next, origin }) in successors.iter().enumerate() {
+        let (range, span, next) = (*id, span.clone(), *next);
+        match origin {
+            Origin::Kept(group) => {
+                let own = group.descriptor();
+                let differs = own.span != span || group.furthest.next != next || knowledge.outranks(own, &span);
+                // Fitting discards the rows beyond the new end, so those that are needed must be copied first.
+                let is_source = sources.contains(&(group.newest.store, range));
+                if differs && !own.frozen && !is_source {
+                    steps.push((group.newest.store, Step::Fit { range, end: span.end, next, version }));
+                }
+            }
+            Origin::Salvaged(claim) if waits(claim.descriptor) => {}
+            Origin::Salvaged(claim) => {
+                steps.push((claim.store, Step::Salvage { range, span, next, version, source: claim.descriptor.id }));
+            }
+            Origin::Empty => {
+                let survey = knowledge.surveys.get(place % knowledge.surveys.len().max(1));
+                steps.extend(survey.map(|survey| (survey.store, Step::Create { range, span, next, version })));
+            }
+        }
+    }
+    steps
+}
+
+/// A range that was forced before a newer one came to light would go on serving clients that still know it.
+fn discarding(successors: &[Successor<'_>], groups: &BTreeMap<RangeId, Group<'_>>) -> Vec<(StoreId, Step)> {
+    let in_use = successors.iter().map(|successor| match &successor.origin {
+        Origin::Salvaged(claim) => claim.descriptor.id,
+        Origin::Kept(_) | Origin::Empty => successor.id,
+    });
+    let in_use: BTreeSet<RangeId> = in_use.collect();
+    let serves_alone = |group: &Group<'_>| group.newest.replica.voters[0] == [group.newest.store] && !group.descriptor().frozen;
+    let superseded = groups.iter().filter(|(id, group)| !in_use.contains(id) && serves_alone(group));
+    superseded.map(|(id, group)| (group.newest.store, Step::Discard(*id))).collect()
+}
+
+/// Tells the store at which placement will be forced about timestamps that only others have seen.
+fn noting_timestamp(surveys: &[Survey], store: StoreId) -> Option<(StoreId, Step)> {
+    let newest = surveys.iter().map(|survey| survey.newest_timestamp).max()?;
+    let own = surveys.iter().find(|survey| survey.store == store)?.newest_timestamp;
+    (own < newest).then_some((store, Step::NoteTimestamp(newest)))
+}

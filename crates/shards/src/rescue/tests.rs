@@ -1,0 +1,121 @@
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::api::Epoch;
+
+fn replica(id: u64, keys: [&'static str; 2], version: u64, next: u64, voters: &[u64], last: u64) -> Survivor {
+    let voters: Vec<_> = voters.iter().copied().map(StoreId).collect();
+    let (span, epoch) = (Span::new(keys[0], keys[1]), Epoch { version, members: 1 });
+    let descriptor = Descriptor { id: RangeId(id), span, epoch, voters: voters.clone(), ..Descriptor::default() };
+    Survivor {
+        descriptor,
+        next: (next > 0).then_some(RangeId(next)),
+        last: (1, last),
+        voters: [voters, Vec::new()],
+    }
+}
+
+fn stages(stores: &[&[Survivor]]) -> [Vec<(StoreId, Step)>; 3] {
+    let survey = |(id, replicas): (u64, &&[Survivor])| Survey {
+        store: StoreId(id),
+        replicas: replicas.to_vec(),
+        next_id: 100,
+        ..Survey::default()
+    };
+    plan(&(1..).zip(stores).map(survey).collect::<Vec<_>>(), &BTreeSet::from([7, 8, 9].map(StoreId))).stages
+}
+
+#[test]
+fn only_a_range_without_a_majority_goes_on_alone_and_at_its_newest_replica() {
+    let (kept, five) = (replica(2, ["", "m"], 2, 3, &[1, 2, 7], 5), [1, 2, 7, 8, 9]);
+    let found = stages(&[
+        &[kept.clone(), replica(3, ["m", ""], 2, 0, &five, 5)],
+        &[kept, replica(3, ["m", ""], 2, 0, &five, 6)],
+    ]);
+    assert_eq!(found, [vec![(StoreId(2), Step::GoOnAlone { range: RangeId(3), last: 6 })], vec![], vec![]]);
+}
+
+#[test]
+fn a_replica_that_has_missed_splits_gives_way_and_a_gap_becomes_a_range() {
+    let found = stages(&[&[replica(2, ["", "p"], 1, 0, &[1], 5)], &[replica(3, ["g", "p"], 3, 4, &[2], 5)]]);
+    let new = RangeId(100 + IDS_SKIPPED + 2);
+    let expected = [
+        (StoreId(1), Step::Fit { range: RangeId(2), end: "g".into(), next: Some(RangeId(3)), version: 4 }),
+        (StoreId(2), Step::Fit { range: RangeId(3), end: "p".into(), next: Some(new), version: 4 }),
+        (StoreId(1), Step::Create { range: new, span: Span::new("p", ""), next: None, version: 4 }),
+    ];
+    assert_eq!(found[1], expected);
+}
+
+#[test]
+fn a_range_that_was_merged_away_stays_down() {
+    let found = stages(&[&[replica(2, ["", ""], 3, 0, &[1], 5)], &[replica(3, ["m", ""], 2, 0, &[2, 7, 8], 5)]]);
+    assert!(found.iter().all(Vec::is_empty), "{found:?}");
+}
+
+fn frozen(mut replica: Survivor) -> Survivor {
+    replica.descriptor.frozen = true;
+    replica
+}
+
+fn new_range(place: u64) -> RangeId {
+    RangeId(100 + IDS_SKIPPED + place)
+}
+
+#[test]
+fn keys_that_only_an_outdated_replica_of_a_range_has_are_salvaged() {
+    let found = stages(&[&[replica(2, ["", ""], 1, 0, &[1, 7, 8], 5)], &[replica(2, ["", "g"], 2, 3, &[2], 9)]]);
+    let (range, source) = (new_range(1), RangeId(2));
+    let expected = [
+        (StoreId(2), Step::Fit { range: source, end: "g".into(), next: Some(range), version: 3 }),
+        (StoreId(1), Step::Salvage { range, span: Span::new("g", ""), next: None, version: 3, source }),
+    ];
+    assert_eq!(found, [vec![], expected.to_vec(), vec![]]);
+}
+
+#[test]
+fn a_range_keeps_its_end_until_the_keys_beyond_a_newer_range_are_salvaged() {
+    let found = stages(&[&[replica(2, ["", ""], 1, 0, &[1], 5)], &[replica(3, ["g", "p"], 3, 4, &[2], 5)]]);
+    let (range, source) = (new_range(2), RangeId(2));
+    let expected = [
+        (StoreId(2), Step::Fit { range: RangeId(3), end: "p".into(), next: Some(range), version: 4 }),
+        (StoreId(1), Step::Salvage { range, span: Span::new("p", ""), next: None, version: 4, source }),
+    ];
+    assert_eq!(found[1], expected);
+}
+
+#[test]
+fn a_frozen_replica_from_before_a_merge_and_a_split_is_never_merged_again() {
+    let stale = frozen(replica(3, ["b", ""], 2, 0, &[1, 7, 8], 5));
+    let healthy = replica(4, ["g", ""], 4, 0, &[2, 3, 7], 5);
+    let found = stages(&[&[stale], std::slice::from_ref(&healthy), std::slice::from_ref(&healthy)]);
+    let (range, source, next) = (new_range(1), RangeId(3), Some(RangeId(4)));
+    let expected = [
+        (StoreId(1), Step::Create { range: new_range(0), span: Span::new("", "b"), next: Some(range), version: 5 }),
+        (StoreId(1), Step::Salvage { range, span: Span::new("b", "g"), next, version: 5, source }),
+    ];
+    assert_eq!(found, [vec![], expected.to_vec(), vec![]]);
+}
+
+#[test]
+fn a_frozen_replica_is_salvaged_only_when_no_range_can_absorb_it() {
+    let stale = frozen(replica(3, ["b", ""], 2, 0, &[1, 7, 8], 5));
+    let healthy = replica(4, ["g", ""], 4, 0, &[2], 5);
+    let found = stages(&[&[replica(2, ["", "b"], 2, 3, &[1], 5), stale], &[healthy]]);
+    let fit = Step::Fit { range: RangeId(2), end: "b".into(), next: Some(new_range(1)), version: 5 };
+    assert_eq!(found[1], [(StoreId(1), fit)]);
+}
+
+#[test]
+fn a_range_with_its_quorum_keeps_its_keys_against_a_forced_one_with_a_higher_version() {
+    let healthy = replica(4, ["g", ""], 4, 0, &[2, 3, 7], 5);
+    let found = stages(&[&[replica(2, ["", ""], 9, 0, &[1], 5)], std::slice::from_ref(&healthy), std::slice::from_ref(&healthy)]);
+    let fit = Step::Fit { range: RangeId(2), end: "g".into(), next: Some(RangeId(4)), version: 10 };
+    assert!(found[1].contains(&(StoreId(1), fit)), "{found:?}");
+}
+
+#[test]
+fn a_forced_range_whose_keys_all_belong_to_another_is_discarded() {
+    let found = stages(&[&[replica(2, ["", ""], 3, 0, &[1], 5)], &[replica(3, ["m", ""], 2, 0, &[2], 5)]]);
+    assert_eq!(found[1], [(StoreId(2), Step::Discard(RangeId(3)))]);
+}

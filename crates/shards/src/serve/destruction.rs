@@ -1,0 +1,154 @@
+//! Deletes a span of transactional keys (`DeleteRange`).
+//!
+//! The quick way drops the rows with all their versions, and frees their space at once. No feed can report that, so it is recorded
+//! as a [discontinuity](crate::Discontinuity). While a change log or a feed depends on the range, the keys are deleted by ordinary
+//! transactions instead. Every reader then sees the deletions, and each moment before and after them can be restored.
+
+use bytes::Bytes;
+use kontiki_txn::{Isolation, LockInfo, Read, Reply, Timestamp, View};
+
+use crate::api::{Column, DiscontinuityCause, Error, Hold, Response, Scope, Span};
+use crate::backup::HOLD_SERVICE;
+use crate::bug::{self, planted};
+use crate::client::{Client, TxnError, TxnOptions};
+use crate::command::Command;
+use crate::lock::lock;
+use crate::replica::Replica;
+use crate::serve::core::Core;
+use crate::serve::routing::RequestContext;
+
+const COLUMNS: [Column; 3] = [Column::Lock, Column::Write, Column::Data];
+/// The keys that one transaction deletes.
+const KEYS_AT_A_TIME: u32 = if cfg!(debug_assertions) { 4 } else { 2_048 };
+/// A transaction is repeated this often if clients write to its keys.
+const CONFLICTS_MAX: u32 = 20;
+
+/// Holds back the feeds of a replica until it is dropped.
+struct FeedsPaused<'r>(&'r Replica);
+
+impl<'r> FeedsPaused<'r> {
+    fn at(replica: &'r Replica) -> FeedsPaused<'r> {
+        replica.state().destructions += 1;
+        FeedsPaused(replica)
+    }
+}
+
+impl Drop for FeedsPaused<'_> {
+    fn drop(&mut self) {
+        self.0.state().destructions -= 1;
+    }
+}
+
+impl Core {
+    pub(super) async fn destroy(&self, context: &RequestContext, span: &Span) -> Result<Response, Error> {
+        let client = lock(&self.own_client).upgrade();
+        // Without free space the versions could not be written, and whoever deletes then needs the space at once.
+        let has_space = self.full_disk_warning().is_none() && self.check_quota(context).is_ok();
+        if let Some(client) = client.filter(|_| has_space && self.has_readers_of_changes(context)) {
+            match self.delete_keys(context, &client, span).await {
+                // Dropping the rows is the only way to get rid of corrupt ones.
+                Err(Error::Storage(_)) => {}
+                deleted => return deleted.map(|()| Response::Done),
+            }
+        }
+        self.drop_rows(context, span).await
+    }
+
+    fn has_readers_of_changes(&self, context: &RequestContext) -> bool {
+        let now = Timestamp::of_millis(self.time().map_or(0, |time| time.earliest_ms));
+        let hold = self.table().settings.get(&Hold::key(Scope::All, HOLD_SERVICE.as_bytes())).and_then(Hold::read_scoped);
+        let has_change_log = hold.is_some_and(|(_, hold)| hold.seconds_left(now) >= 0);
+        has_change_log || context.replica.state().commits.is_followed()
+    }
+
+    async fn drop_rows(&self, context: &RequestContext, span: &Span) -> Result<Response, Error> {
+        self.barrier(context).await?;
+        let Some(bounds) = span.encoded().intersect(&context.span) else { return Ok(Response::Done) };
+        let command = Command::Clear(COLUMNS.to_vec(), bounds.clone());
+        self.check_readable(context, &command)?;
+        let (rows, ()) = self.rows(context, |_| ())?;
+        if COLUMNS.iter().all(|column| rows.rows(*column, &bounds, false).next().is_none()) {
+            return Ok(Response::Done);
+        }
+        drop(rows);
+        if planted(bug::DESTRUCTION_NOT_RECORDED) {
+            return self.propose(context, &command, None).await;
+        }
+        // The first record counts even if this store crashes. The second is for readers that begin in between.
+        let _paused = FeedsPaused::at(&context.replica);
+        let record = || self.record_discontinuity(bounds.clone(), DiscontinuityCause::Destruction, self.deadline());
+        record().await?;
+        let cleared = self.propose(&self.renewed(context), &command, None).await;
+        record().await?;
+        cleared
+    }
+
+    /// Deletes the keys of this range in a span. An attempt that fails leaves less work for the next one.
+    async fn delete_keys(&self, context: &RequestContext, client: &Client, span: &Span) -> Result<(), Error> {
+        let mut start = span.start.clone();
+        loop {
+            let locks = self.first_locks(context, &start, &span.end).await?;
+            let Some(last) = locks.last() else { break };
+            start = Span::only(&last.key).end;
+            // A lock may belong to a transaction that has committed, so its key must be there before it is deleted.
+            client.resolve(&locks, true).await.map_err(store_error)?;
+        }
+        let mut start = span.start.clone();
+        loop {
+            let keys = self.first_keys(context, &start, &span.end).await?;
+            let Some(last) = keys.last() else { return Ok(()) };
+            start = Span::only(last).end;
+            delete(client, &keys).await.map_err(store_error)?;
+        }
+    }
+
+    async fn first_locks(&self, context: &RequestContext, start: &Bytes, end: &Bytes) -> Result<Vec<LockInfo>, Error> {
+        let read = Read::Locks { start: start.clone(), end: end.clone(), until: Timestamp::MAX, limit: KEYS_AT_A_TIME };
+        match self.read_latest(context, &read).await? {
+            Reply::Locks(locks) => Ok(locks),
+            other => unreachable!("a read of locks gives locks, not {other:?}"),
+        }
+    }
+
+    async fn first_keys(&self, context: &RequestContext, start: &Bytes, end: &Bytes) -> Result<Vec<Bytes>, Error> {
+        let view = View { at: Timestamp::MAX, isolation: Isolation::ReadCommitted, ..View::default() };
+        let read = Read::Scan {
+            start: start.clone(),
+            end: end.clone(),
+            limit: KEYS_AT_A_TIME,
+            reverse: false,
+            keys_only: true,
+            view,
+        };
+        match self.read_latest(context, &read).await? {
+            Reply::Pairs(pairs) => Ok(pairs.into_iter().map(|pair| pair.key).collect()),
+            other => unreachable!("a scan of the latest committed state meets no lock and no safe point: {other:?}"),
+        }
+    }
+
+    /// Reads with a deadline of its own, because a large range takes many steps.
+    async fn read_latest(&self, context: &RequestContext, read: &Read) -> Result<Reply, Error> {
+        self.barrier(&self.renewed(context)).await?;
+        let (rows, ()) = self.rows(context, |_| ())?;
+        kontiki_txn::read(&rows, read, Timestamp::ZERO).map_err(|fault| self.fail(fault))
+    }
+}
+
+async fn delete(client: &Client, keys: &[Bytes]) -> Result<(), TxnError> {
+    let mut conflicts = 0;
+    loop {
+        let mut transaction = client.begin(TxnOptions { one_phase: true, ..TxnOptions::default() }).await?;
+        for key in keys {
+            transaction.delete(key).await?;
+        }
+        match transaction.commit().await {
+            Err(error) if error.is_conflict() && conflicts < CONFLICTS_MAX => conflicts += 1,
+            committed => return committed.map(drop),
+        }
+    }
+}
+
+/// Some keys may be deleted by now, and repeating the request is safe.
+fn store_error(error: TxnError) -> Error {
+    Error::Unknown(format!("the span is not completely deleted, so try again: {error}"))
+}

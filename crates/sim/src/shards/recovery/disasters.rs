@@ -1,0 +1,261 @@
+//! Stores are lost for good, and the operator follows the runbook: recover, then add new stores.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::LocalBoxFuture;
+use kontiki_backups::Host;
+use kontiki_shards::rescue::{Step, Survey};
+use kontiki_shards::{Descriptor, Error, Placement, RangeId, Request, Response, Span, Steer, StoreId};
+use kontiki_shards_recovery::forced::{Loss, Recovery, RecoveryError, Stores};
+
+use super::Scene;
+use super::clients::{ONLY_ANNOUNCED, check_ledger};
+use super::truth::has_key;
+use crate::observation::Violation;
+use crate::script::{Action, Target};
+use crate::shards::RECOVERY;
+use crate::shards::clients::operator::steer;
+use crate::shards::clients::worker::Worker;
+use crate::shards::site::{FOUNDER, Site};
+use crate::shards::subject::info;
+use crate::shards::wire::Wire;
+
+const KEEPS_QUORUM: &str = "a range that keeps its quorum is left alone";
+const KEEPS_SURVIVORS: &str = "a recovery keeps the keys that a survivor has";
+/// The faults end if a recovery has not succeeded after this many attempts.
+const ATTEMPTS_WITH_FAULTS: u32 = 3;
+const ATTEMPTS_MAX: u32 = 8;
+/// No command may take longer.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
+
+fn members(site: &Site) -> Vec<StoreId> {
+    let joined = site.state().joined.clone();
+    let lost = site.stores.lock().lost.clone();
+    [FOUNDER].into_iter().chain(joined).filter(|store| !lost.contains(store)).collect()
+}
+
+/// One disaster, from the loss of the stores to their replacement.
+pub fn strike(scene: &mut Scene<'_, '_>) -> Result<(), Violation> {
+    let site = scene.driver.site.clone();
+    let mut survivors = members(&site);
+    if survivors.len() < 2 {
+        return Ok(());
+    }
+    // A survivor that was down for a while has replicas from before splits, merges and moves.
+    let absent = survivors.swap_remove(scene.random.below(survivors.len() as u64) as usize);
+    if !scene.random.one_in(3) {
+        site.stores.lock().absent = Some(absent);
+        scene.driver.cluster.act(&Action::Kill(Target::Member(absent.0)))?;
+        scene.pass(500, 12_000)?;
+    }
+    let mut victims = BTreeSet::new();
+    for _ in 0..=scene.random.below(survivors.len() as u64) {
+        victims.insert(survivors.swap_remove(scene.random.below(survivors.len() as u64) as usize));
+    }
+    scene.truth.lock().upheavals += 1;
+    site.state().may_be_torn = true;
+    let mut healthy = ranges_that_keep_their_quorum(&site, &victims);
+    lose(scene, &victims)?;
+
+    let mut losses = Vec::new();
+    let mut attempts = 0;
+    while let Err(problem) = attempt_recovery(scene, &mut losses)? {
+        attempts += 1;
+        site.journal.say("operator", format!("the recovery has failed: {problem}"));
+        if attempts == ATTEMPTS_MAX {
+            return Err(scene.driver.violation("liveness", format!("the recovery fails again and again: {problem}")));
+        } else if attempts == ATTEMPTS_WITH_FAULTS {
+            scene.heal()?;
+        } else if let Some(next) = survivors.pop().filter(|_| scene.random.one_in(3)) {
+            site.reach("recovery: store lost during a recovery");
+            healthy.clear();
+            lose(scene, &BTreeSet::from([next]))?;
+        }
+        scene.pass(500, 3_000)?;
+    }
+    check_losses(scene, &losses, &healthy)?;
+    add_stores(scene)
+}
+
+fn lose(scene: &mut Scene<'_, '_>, victims: &BTreeSet<StoreId>) -> Result<(), Violation> {
+    let site = scene.driver.site.clone();
+    site.journal.say("operator", format!("the stores {victims:?} are lost"));
+    site.stores.lock().lost.extend(victims);
+    site.stores.lock().absent = None;
+    victims.iter().try_for_each(|store| scene.driver.cluster.act(&Action::Crash(Target::Member(store.0))))
+}
+
+/// The ranges that are at rest, and whose surviving voters are a majority.
+fn ranges_that_keep_their_quorum(site: &Site, victims: &BTreeSet<StoreId>) -> Vec<Descriptor> {
+    let mut copies: BTreeMap<RangeId, Vec<(StoreId, Descriptor)>> = BTreeMap::new();
+    for (store, replicas) in site.stores.replicas() {
+        for replica in replicas {
+            copies.entry(replica.descriptor.id).or_default().push((store, replica.descriptor));
+        }
+    }
+    let mut healthy = Vec::new();
+    for copies in copies.values() {
+        let range = &copies[0].1;
+        // With all its voters running and equal, no replica that is down can know of a change.
+        let is_at_rest = copies.iter().all(|(_, other)| other == range)
+            && copies.iter().map(|(store, _)| store).eq(&range.voters)
+            && range.learners.is_empty()
+            && !range.frozen;
+        let surviving = range.voters.iter().filter(|store| !victims.contains(store)).count();
+        if is_at_rest && 2 * surviving > range.voters.len() {
+            healthy.push(range.clone());
+        }
+    }
+    healthy
+}
+
+/// Runs `kontiki ranges recover --accept-loss`, and sometimes interrupts it. The inner error says why it has not succeeded.
+fn attempt_recovery(scene: &mut Scene<'_, '_>, losses: &mut Vec<Loss>) -> Result<Result<(), String>, Violation> {
+    let site = scene.driver.site.clone();
+    scene.driver.cluster.act(&Action::StartAll)?;
+    scene.pass(100, 3_000)?;
+    let is_interrupted = scene.random.one_in(3) && !site.stores.lock().healed;
+    let (host, outcome) = scene.terminal.run(|host, worker| {
+        let mut losses = Vec::new();
+        let outcome = host.wait(recover(host, &worker, &mut losses));
+        (losses, outcome)
+    });
+    if is_interrupted {
+        scene.pass(100, 1_500)?;
+        host.stop();
+    }
+    let until = scene.driver.cluster.now() + COMMAND_TIMEOUT;
+    let Some((announced, outcome)) = scene.driver.wait(outcome, until)? else {
+        return Err(scene.driver.violation("liveness", "the recovery does not end".to_owned()));
+    };
+    site.journal.say("operator", format!("the recovery announces {announced:?}"));
+    losses.extend(announced);
+    Ok(match outcome {
+        Ok(outcome) => outcome.map_err(|error| error.to_string()),
+        Err(_) => {
+            site.reach("recovery: interrupted");
+            Err("it was interrupted".to_owned())
+        }
+    })
+}
+
+async fn recover(host: &Host, worker: &Worker, losses: &mut Vec<Loss>) -> Result<(), RecoveryError> {
+    let mut lost = worker.site.stores.lock().lost.clone();
+    let stores = Watched { wire: &worker.wire, site: &worker.site };
+    let mut endpoints = members(&worker.site).into_iter().peekable();
+    while let Some(endpoint) = endpoints.next() {
+        let known = match worker.client.call_store(endpoint, Request::Placement(Placement::Cluster)).await {
+            Ok(Response::Cluster(status)) => status.stores.into_iter().map(|store| store.info).collect::<Vec<_>>(),
+            Ok(other) => unreachable!("placement responds with its status, not {other:?}"),
+            Err(_) if endpoints.peek().is_some() => continue,
+            Err(error) => return Err(error.into()),
+        };
+        // The operator follows the advice of the command.
+        let forecast = loop {
+            let recovery = Recovery { host, client: &worker.client, stores: &stores, known: known.clone(), lost: &lost };
+            match recovery.forecast().await {
+                Err(RecoveryError::NoSuchStore(store)) => lost.remove(&store),
+                forecast => break forecast,
+            };
+        };
+        if matches!(forecast, Err(RecoveryError::UnknownMember { .. })) && endpoints.peek().is_some() {
+            continue;
+        }
+        forecast?;
+        let recovery = Recovery { host, client: &worker.client, stores: &stores, known, lost: &lost };
+        recovery.carry_out(losses).await?;
+        return recovery.retire().await.map(drop);
+    }
+    unreachable!("a store survives")
+}
+
+/// Passes the steps of a recovery on, and checks them.
+struct Watched<'w> {
+    wire: &'w Wire,
+    site: &'w Site,
+}
+
+impl Watched<'_> {
+    fn check_nothing_survives(&self, span: &Span) {
+        let ids = self.site.state().created.clone();
+        for (store, replicas) in self.site.stores.replicas() {
+            let mut others = replicas.iter().map(|replica| &replica.descriptor).filter(|range| !ids.contains(&range.id));
+            if let Some(range) = others.find(|range| range.span.intersect(span).is_some()) {
+                self.site.fail(KEEPS_SURVIVORS, format!("the keys {span:?} are given up, but store {store} has {range:?}"));
+            }
+        }
+    }
+}
+
+impl Stores for Watched<'_> {
+    fn survey(&self, store: StoreId) -> LocalBoxFuture<'_, Result<Survey, Error>> {
+        Box::pin(self.wire.carry(store, (), |store, ()| Box::pin(store.survey())))
+    }
+
+    fn rescue(&self, store: StoreId, step: Step) -> LocalBoxFuture<'_, Result<(), Error>> {
+        self.site.journal.say("operator", format!("tells store {store} {step:?}"));
+        if let Step::Create { range, .. } | Step::Salvage { range, .. } = &step {
+            self.site.state().created.insert(*range);
+        }
+        match &step {
+            Step::GoOnAlone { range: RangeId::PLACEMENT, .. } => self.site.reach("recovery: placement forced"),
+            Step::GoOnAlone { .. } => self.site.reach("recovery: range forced"),
+            Step::Fit { .. } => self.site.reach("recovery: range fitted"),
+            Step::Salvage { .. } => self.site.reach("recovery: keys salvaged"),
+            Step::Create { span, .. } => {
+                self.site.reach("recovery: keys given up");
+                self.check_nothing_survives(span);
+            }
+            _ => {}
+        }
+        Box::pin(self.wire.carry(store, step, |store, step| Box::pin(store.rescue(step))))
+    }
+}
+
+fn check_losses(scene: &mut Scene<'_, '_>, losses: &[Loss], healthy: &[Descriptor]) -> Result<(), Violation> {
+    check_ledger(scene)?;
+    for range in healthy {
+        let concerns = |loss: &&Loss| match loss {
+            Loss::LatestWrites { range: forced, .. } => *forced == range.id,
+            Loss::Keys(span) => span.intersect(&range.span).is_some(),
+            Loss::Decisions { .. } | Loss::Outdated { .. } => false,
+        };
+        if let Some(loss) = losses.iter().find(concerns) {
+            return Err(scene.driver.violation(KEEPS_QUORUM, format!("{range:?} has its quorum, and suffers {loss:?}")));
+        }
+    }
+    let setbacks = std::mem::take(&mut scene.truth.lock().setbacks);
+    for (key, what) in setbacks {
+        scene.driver.site.reach("recovery: acknowledged write lost");
+        if let Some(range) = healthy.iter().find(|range| has_key(&range.span, &key)) {
+            return Err(scene.driver.violation(KEEPS_QUORUM, format!("{range:?} has its quorum, but {what}")));
+        }
+        if !losses.iter().filter_map(Loss::span).any(|span| has_key(span, &key)) {
+            return Err(scene.driver.violation(ONLY_ANNOUNCED, format!("{what}, and the recovery announced {losses:?}")));
+        }
+    }
+    scene.driver.site.state().created.clear();
+    scene.truth.lock().upheavals += 1;
+    Ok(())
+}
+
+/// Brings the cluster back to three stores, while machines are left.
+fn add_stores(scene: &mut Scene<'_, '_>) -> Result<(), Violation> {
+    let site = scene.driver.site.clone();
+    while members(&site).len() < 3 {
+        let id = StoreId(site.state().joined.last().map_or(FOUNDER.0, |last| last.0) + 1);
+        if id.0 > scene.driver.cluster.plan().founders {
+            break;
+        }
+        scene.driver.until("liveness", RECOVERY, move |worker: Arc<Worker>| async move {
+            let store = info(id);
+            let join = Steer::Join { token: store.token, id: Some(id), client_url: store.client_url, peer_url: store.peer_url };
+            steer(&worker, join).await.map_err(|error| format!("store {id} cannot join: {error}"))
+        })?;
+        site.state().joined.insert(id);
+        site.reach("recovery: store replaced");
+    }
+    Ok(())
+}

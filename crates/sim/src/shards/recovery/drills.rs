@@ -1,0 +1,208 @@
+//! The operator restores backups, and compares them with what the clients saw.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kontiki_backups::Host;
+use kontiki_shards::{Client, Scope, Space, Span};
+use kontiki_shards_recovery::backup::make::{self, Plan};
+use kontiki_shards_recovery::repository::Repository;
+use kontiki_shards_recovery::restore::cluster::{self, Target};
+use kontiki_shards_recovery::restore::keyspace::KeyspaceRestore;
+use kontiki_shards_recovery::restore::{Catalog, Chosen, Moment, RestoreError};
+use kontiki_shards_recovery::{BackupError, Silent, verify};
+use kontiki_txn::{KeyChange, Timestamp};
+use tokio::sync::oneshot;
+
+use super::truth::{self, ABANDONED, SharedTruth, State, difference};
+use super::{Scene, Terminal};
+use crate::marks::SharedMarks;
+use crate::object_store::ObjectStore;
+use crate::observation::Violation;
+use crate::shards::clients::worker::Worker;
+use crate::shards::driver::Driver;
+use crate::shards::habits::Habits;
+use crate::shards::{RECOVERY, subject};
+
+const RESTORE: &str = "a restore has its moment";
+const CATCH_UP: &str = "backups catch up";
+/// An idle change log writes a segment each minute, a lock can hold it back for half of one, and its retries pause for up to one.
+const CATCH_UP_TIME: Duration = Duration::from_secs(180);
+
+type RawKeys = Vec<(Bytes, Bytes)>;
+
+fn repository(host: &Host, worker: &Worker, storage: &ObjectStore) -> Repository {
+    let destination = storage.connect(&worker.site.spawner, &host.threads);
+    Repository { host: host.clone(), destination, cluster: subject::CLUSTER }
+}
+
+fn target(host: &Host, worker: &Worker) -> Target {
+    Target { host: host.clone(), client: worker.client.clone(), name: None, observer: Arc::new(Silent) }
+}
+
+/// Starts drills that continue until the clients must rest.
+pub fn start(scene: &mut Scene<'_, '_>) -> oneshot::Receiver<()> {
+    let truth = scene.truth.clone();
+    let storage = scene.storage.clone();
+    let drills = move |host: &Host, mut worker: Worker| {
+        let repository = repository(host, &worker, &storage);
+        while host.wait(worker.pause(Duration::from_secs(4))) == Ok(true) {
+            if let Err(problem) = drill(&repository, &mut worker, &truth) {
+                worker.say(format_args!("cannot restore: {}", problem.to_string().split(':').next().unwrap_or_default()));
+            }
+        }
+    };
+    scene.terminal.run(drills).1
+}
+
+fn drill(repository: &Repository, worker: &mut Worker, truth: &SharedTruth) -> Result<(), RestoreError> {
+    if worker.random.one_in(10) {
+        let plan = Plan { is_full: worker.random.one_in(3), ..Plan::default() };
+        make::now(repository, &worker.client, &plan, Some(2))?;
+        worker.site.reach("recovery: backup by a command");
+        return Ok(());
+    }
+    let catalog = Catalog::read(repository)?;
+    let moments: Vec<Timestamp> = truth.lock().snapshots.keys().rev().take(30).copied().collect();
+    let Some(time) = worker.pick(&moments).copied() else { return Ok(()) };
+    let earlier: Vec<Timestamp> = catalog.backups.iter().map(|backup| backup.at).filter(|at| *at <= time).collect();
+    let backup = worker.pick(&earlier).copied().filter(|_| worker.random.one_in(2));
+    let chosen = catalog.choose(Moment { backup, time: Some(time) })?;
+    let Some(expected) = truth.lock().snapshots.get(&chosen.at).cloned() else { return Ok(()) };
+    if let Some(difference) = difference(&read_files(&chosen)?, &expected) {
+        worker.site.fail(RESTORE, format!("in backup {} at {}, {difference}", chosen.backup.at, chosen.at));
+    }
+    worker.site.reach("shards: restore to a moment");
+    if chosen.manifest.pieces.iter().any(|piece| piece.layers.len() > 1) {
+        worker.site.reach("shards: backup on top of another");
+    }
+    if catalog.log.timelines.iter().any(|start| *start > chosen.at) {
+        worker.site.reach("recovery: earlier timeline restored");
+    }
+    if worker.random.one_in(3) {
+        repository.host.wait(restore_keyspace(&repository.host, worker, truth, &chosen, &expected))??;
+    }
+    Ok(())
+}
+
+/// The transactional keys that the files give for a moment.
+fn read_files(chosen: &Chosen) -> Result<State, BackupError> {
+    let mut state = State::new();
+    let mut apply = |change: KeyChange| match change.value {
+        Some(value) => state.insert(change.key, value),
+        None => state.remove(&change.key),
+    };
+    for contents in chosen.contents(&Span::default()) {
+        for value in contents?.values(chosen.backup.at) {
+            apply(value.map_err(BackupError::Row)?);
+        }
+    }
+    chosen.changes(&mut |changes| {
+        changes.into_iter().for_each(|change| drop(apply(change)));
+        true
+    })?;
+    state.split_off(ABANDONED.as_bytes());
+    Ok(state)
+}
+
+/// Restores a keyspace beside the original, in the cluster that is in use.
+async fn restore_keyspace(
+    host: &Host,
+    worker: &mut Worker,
+    truth: &SharedTruth,
+    chosen: &Chosen,
+    expected: &State,
+) -> Result<(), RestoreError> {
+    let upheavals = truth.lock().upheavals;
+    let keyspaces = truth.lock().keyspaces.clone();
+    let Some(source) = worker.pick(&keyspaces) else { return Ok(()) };
+    let target = target(host, worker);
+    let restore = KeyspaceRestore::prepare(&target, chosen, &source.name, "copy", true).await?;
+    restore.run().await?;
+    let client = worker.client.clone().with_keyspace(restore.into.id)?;
+    let restored = truth::read(&client, worker.client.timestamp().await?).await?;
+    let prefix = Scope::span(Scope::TRANSACTIONAL, source.id).start;
+    let own = |(key, value): (&Bytes, &Bytes)| Some((Bytes::copy_from_slice(key.strip_prefix(&prefix[..])?), value.clone()));
+    let is_undisturbed = upheavals % 2 == 0 && truth.lock().upheavals == upheavals;
+    if let Some(difference) = difference(&restored, &expected.iter().filter_map(own).collect()).filter(|_| is_undisturbed) {
+        worker.site.fail(RESTORE, format!("in the copy of {} at {}, {difference}", source.name, chosen.at));
+    }
+    worker.site.reach("recovery: keyspace restored");
+    Ok(())
+}
+
+async fn raw_keys(client: &Client) -> Result<RawKeys, String> {
+    client.raw(Space::Encoded).scan(Span::default(), u32::MAX).await.map_err(|error| error.to_string())
+}
+
+/// The clients rest. Without any help, the backups must reach the present state, and a new cluster must get exactly that.
+pub fn restore_last_state(scene: &mut Scene<'_, '_>) -> Result<(), Violation> {
+    // Requests that clients have given up may still arrive.
+    scene.pass(9_000, 10_000)?;
+    let truth = scene.truth.clone();
+    let (at, state, raw) = scene.driver.until("liveness", RECOVERY, move |worker: Arc<Worker>| {
+        let truth = truth.clone();
+        async move {
+            let at = worker.client.timestamp().await.map_err(|error| error.to_string())?;
+            let state = truth.record(&worker.client, at).await.map_err(|error| error.to_string())?;
+            Ok((at, state.ok_or("the state is still being rewritten")?, raw_keys(&worker.client).await?))
+        }
+    })?;
+    let storage = scene.storage.clone();
+    let (_, caught_up) = scene.terminal.run(move |host, worker| await_backup(&repository(host, &worker, &storage), at));
+    let until = scene.driver.cluster.now() + CATCH_UP_TIME + RECOVERY;
+    if let Some(problem) = scene.driver.wait(caught_up, until)?.unwrap_or(Some("the destination hangs".to_owned())) {
+        let stores = scene.driver.site.stores.lock().running.clone();
+        let problems: Vec<_> = stores.values().map(|(store, _)| store.backup_status().problems.clone()).collect();
+        let what = format!("after {CATCH_UP_TIME:?} without faults, {problem}. The stores report {problems:?}");
+        return Err(scene.driver.violation(CATCH_UP, what));
+    }
+    let (restored, restored_raw) = restore_into_new_cluster(scene)?;
+    let raw_difference = difference(&restored_raw.into_iter().collect(), &raw.into_iter().collect());
+    match difference(&restored, &state).or(raw_difference) {
+        Some(difference) => Err(scene.driver.violation(RESTORE, format!("in the restored cluster, {difference}"))),
+        None => Ok(()),
+    }
+}
+
+/// Waits for an intact backup after a timestamp, and for changes after that backup. Returns what is missing otherwise.
+fn await_backup(repository: &Repository, after: Timestamp) -> Option<String> {
+    let until = repository.host.now() + CATCH_UP_TIME;
+    loop {
+        let missing = match Catalog::read(repository) {
+            Ok(catalog) if catalog.backups.last().is_none_or(|newest| newest.at <= after) => "there is no new backup".to_owned(),
+            Ok(catalog) if catalog.log.end() <= Some(after) => "the change log stands still".to_owned(),
+            Ok(catalog) => verify::verify(&catalog, false, &Silent).problems.first()?.to_string(),
+            Err(problem) => problem.to_string(),
+        };
+        if repository.host.now() >= until || repository.host.sleep(Duration::from_secs(2)).is_err() {
+            return Some(missing);
+        }
+    }
+}
+
+/// The time of the old cluster stands still meanwhile.
+fn restore_into_new_cluster(scene: &mut Scene<'_, '_>) -> Result<(State, RawKeys), Violation> {
+    let old = scene.driver.site.habits;
+    let mut plan = crate::swarm::Plan::calm(old.seed, 1);
+    plan.settings = old.settings.engine;
+    let habits = Habits { cluster: subject::CLUSTER + 100, ..Habits::calm(&plan, old.settings) };
+    let (cluster, site) = subject::start(plan, habits, &SharedMarks::default())?;
+    let mut driver = Driver::new(cluster, site.clone(), None);
+    let storage = scene.storage.clone();
+    let mut terminal = Terminal { site, random: kontiki_world::Random::new(scene.random.next_u64()) };
+    let (_, restored) = terminal.run(move |host, worker| {
+        let restore = || {
+            let chosen = Catalog::read(&repository(host, &worker, &storage))?.choose(Moment::default())?;
+            host.wait(cluster::restore(&target(host, &worker), &chosen))??;
+            let at = host.wait(worker.client.timestamp())??;
+            Ok::<_, RestoreError>(host.wait(truth::read(&worker.client, at))??)
+        };
+        let state = restore().map_err(|error| error.to_string())?;
+        Ok::<_, String>((state, host.wait(raw_keys(&worker.client)).map_err(|error| error.to_string())??))
+    });
+    let restored = driver.wait(restored, RECOVERY)?.unwrap_or(Err("it does not end".to_owned()));
+    scene.driver.site.reach("recovery: cluster restored");
+    restored.map_err(|problem| scene.driver.violation(CATCH_UP, format!("the restore of the latest state fails: {problem}")))
+}

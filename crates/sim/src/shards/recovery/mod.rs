@@ -1,0 +1,197 @@
+//! Disaster recovery of a sharded cluster, with all its features at once.
+//!
+//! The stores run the production code for scheduled backups, the change log and retention, against an
+//! [object store](crate::object_store) with faults. Meanwhile ranges split, merge and move, garbage is collected, and [`clients`]
+//! use keyspaces, quotas and range deletions, and die holding locks. An operator loses stores for good and runs the production
+//! code for forced recovery ([`disasters`]), and restores keyspaces and whole clusters ([`drills`]). The properties:
+//!
+//! - A restore yields a state that the cluster had at the reported time, or it fails.
+//! - A forced recovery loses only what it announces, and leaves alone the ranges that have kept their quorum.
+//! - What is acknowledged after a recovery is lost neither by a later recovery nor by a restore.
+//! - When the faults have ended, backups and feeds catch up by themselves.
+
+mod clients;
+mod disasters;
+mod drills;
+mod truth;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_backups::retention::Retention;
+use kontiki_backups::scheduler::Schedule;
+use kontiki_backups::{Host, Threads};
+use kontiki_shards::{Client, Store};
+use kontiki_world::{Clock, Entropy, Random, SeededEntropy};
+use tokio::sync::oneshot;
+
+use self::truth::SharedTruth;
+use super::clients::worker::Worker;
+use super::clients::{bank, operator};
+use super::driver::{Driver, OnLine};
+use super::habits::Habits;
+use super::site::Site;
+use super::{RECOVERY, ending, subject};
+use crate::clock::MemberClock;
+use crate::executor::{Scope, Spawner};
+use crate::marks::SharedMarks;
+use crate::object_store::ObjectStore;
+use crate::observation::Violation;
+use crate::order::Report;
+use crate::random::{purpose, stream};
+use crate::swarm::{Dice, Plan};
+use crate::threads::SimThreads;
+
+/// The numbers of the clients of this profile begin here.
+const FIRST_CLIENT: u64 = 1 << 21;
+
+/// The backup settings of all stores.
+#[derive(Clone)]
+pub struct Backups {
+    storage: ObjectStore,
+    interval: Duration,
+    changes_interval: Duration,
+    retention: Retention,
+}
+
+impl Backups {
+    fn draw(dice: &mut Dice<'_>, storage_random: Random, marks: &SharedMarks) -> Backups {
+        let interval = dice.millis(3_000, 15_000);
+        Backups {
+            storage: ObjectStore::new(storage_random, dice.percent(30), marks),
+            interval,
+            changes_interval: dice.millis(500, 7_000),
+            retention: Schedule::retention_for(interval * dice.between(1, 6) as u32, interval),
+        }
+    }
+
+    /// What `kontiki store --backup-to` runs in a process.
+    pub async fn run(self, spawner: Spawner, host: Host, store: Store, client: Client) {
+        let schedule = Schedule {
+            destination: self.storage.connect(&spawner, &host.threads),
+            interval: self.interval,
+            retention: Some(self.retention),
+            changes_interval: Some(self.changes_interval),
+        };
+        kontiki_shards_recovery::backup::service::run(host, store, client, schedule).await;
+    }
+}
+
+/// The machine of the operator, on which commands run.
+struct Terminal {
+    site: Arc<Site>,
+    random: Random,
+}
+
+impl Terminal {
+    /// Starts a command. Stopping the host that this returns interrupts it.
+    fn run<T: Send + 'static>(
+        &mut self,
+        command: impl FnOnce(&Host, Worker) -> T + Send + 'static,
+    ) -> (Host, oneshot::Receiver<T>) {
+        let spawner = &self.site.spawner;
+        let clock: Arc<dyn Clock> = Arc::new(MemberClock::new(spawner.clone(), Duration::ZERO));
+        let entropy: Arc<dyn Entropy> = Arc::new(SeededEntropy::new(self.random.next_u64()));
+        let threads: Arc<dyn Threads> = SimThreads::new(spawner, Scope::RUN);
+        let host = Host::new(clock, entropy, threads);
+        let worker = Worker::new(&self.site, 2 * FIRST_CLIENT + self.site.serial());
+        let (sender, outcome) = oneshot::channel();
+        let own = host.clone();
+        let started = host.threads.spawn("command", Box::new(move || drop(sender.send(command(&own, worker)))));
+        started.expect("the run has not ended");
+        (host, outcome)
+    }
+}
+
+/// Everything that the operator works with.
+struct Scene<'d, 'a> {
+    driver: &'d mut Driver<'a>,
+    terminal: Terminal,
+    truth: SharedTruth,
+    storage: ObjectStore,
+    random: Random,
+}
+
+impl Scene<'_, '_> {
+    /// Lets between so many milliseconds pass.
+    fn pass(&mut self, least: u64, most: u64) -> Result<(), Violation> {
+        let until = self.driver.cluster.now() + Duration::from_millis(least + self.random.below(most - least));
+        while self.driver.cluster.now() < until {
+            self.driver.step()?;
+        }
+        Ok(())
+    }
+
+    /// Ends all faults. Stores that are lost stay down.
+    fn heal(&mut self) -> Result<(), Violation> {
+        self.storage.set_faults(0);
+        self.driver.site.stores.lock().healed = true;
+        self.driver.cluster.heal_all()
+    }
+}
+
+/// Makes a run.
+pub(crate) fn run(plan: Plan, on_line: OnLine<'_>) -> (Report, Result<(), Violation>) {
+    let marks = SharedMarks::default();
+    let mut random = stream(plan.seed, purpose::CLIENTS, FIRST_CLIENT);
+    let storage_random = Random::new(random.next_u64());
+    let mut dice = Dice(&mut random);
+    let backups = Backups::draw(&mut dice, storage_random, &marks);
+    let faults_one_in = if dice.percent(80) { dice.any_size(30, 1_000) } else { 0 };
+    let habits = Habits {
+        // The other machines replace the stores that are lost.
+        stores: dice.between(3, 5),
+        dies_at: None,
+        rots_every: None,
+        cuts_every: None,
+        last_joins_at: Duration::ZERO,
+        plain_bounds: false,
+        has_zones: false,
+        ..Habits::draw(&plan)
+    };
+    let mut report = Report { members: plan.founders, ..Report::default() };
+    let outcome = subject::start(plan, habits, &marks).and_then(|(cluster, site)| {
+        site.stores.lock().backups = Some(backups.clone());
+        let mut driver = Driver::new(cluster, site.clone(), on_line);
+        let terminal = Terminal { site: site.clone(), random: Random::new(random.next_u64()) };
+        let mut scene = Scene { driver: &mut driver, terminal, truth: SharedTruth::default(), storage: backups.storage, random };
+        let outcome = play(&mut scene, faults_one_in);
+        report.note(&driver.cluster, site.state().calls);
+        outcome
+    });
+    report.note_marks(&marks);
+    (report, outcome)
+}
+
+fn play(scene: &mut Scene<'_, '_>, faults_one_in: u64) -> Result<(), Violation> {
+    let site = scene.driver.site.clone();
+    let mut numbers = FIRST_CLIENT + 1..;
+    let mut worker = || Worker::new(&site, numbers.next().expect("numbers do not end"));
+    site.spawner.spawn(operator::admit(worker()));
+    scene.driver.until("a new cluster replicates itself", Plan::FOUNDING, ending::replicate)?;
+    let mut running = vec![
+        scene.driver.spawn(operator::work(worker())),
+        scene.driver.spawn(operator::collect_garbage(worker())),
+        scene.driver.spawn(bank::work(worker())),
+        scene.driver.spawn(bank::work(worker())),
+    ];
+    running.extend(clients::all(&scene.truth, &mut worker).into_iter().map(|client| scene.driver.spawn(client)));
+    running.push(drills::start(scene));
+    scene.storage.set_faults(faults_one_in);
+
+    while scene.driver.cluster.now() < scene.driver.cluster.plan().duration {
+        scene.pass(8_000, 25_000)?;
+        disasters::strike(scene)?;
+    }
+    scene.heal()?;
+    scene.pass(3_000, 6_000)?;
+    site.state().rests = true;
+    let until = scene.driver.cluster.now() + RECOVERY;
+    for (place, client) in running.into_iter().enumerate() {
+        if scene.driver.wait(client, until)?.is_none() {
+            return Err(scene.driver.violation("liveness", format!("client {} does not end its work", place + 1)));
+        }
+    }
+    clients::check_ledger(scene)?;
+    drills::restore_last_state(scene)
+}

@@ -1,0 +1,67 @@
+//! What the clients have seen, independently of feeds and backups.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use kontiki_shards::{Client, Keyspace, Span, TxnError, TxnOptions};
+use kontiki_txn::{Timestamp, key};
+
+/// Transactional keys with their values. Those of keyspaces have their prefixes.
+pub type State = BTreeMap<Bytes, Bytes>;
+
+/// Keys from here on are locked by clients that have died, and would keep a reader waiting. They never get a value.
+pub const ABANDONED: &str = "zz-abandoned/";
+
+#[derive(Default)]
+pub struct Truth {
+    /// The state of the cluster at some timestamps.
+    pub snapshots: BTreeMap<Timestamp, State>,
+    /// The last acknowledged value of each key of the ledger. Its values only grow.
+    pub acknowledged: BTreeMap<Bytes, i64>,
+    /// Counts the beginnings and the ends of disasters, so it is odd during one.
+    pub upheavals: u64,
+    /// The keys of the ledger that have gone back during the present disaster, with a description.
+    pub setbacks: Vec<(Bytes, String)>,
+    pub keyspaces: Vec<Keyspace>,
+}
+
+#[derive(Clone, Default)]
+pub struct SharedTruth(Arc<Mutex<Truth>>);
+
+impl SharedTruth {
+    pub fn lock(&self) -> MutexGuard<'_, Truth> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Reads the state at a timestamp, and remembers it. `None` if that state may have been rewritten before it was read.
+    pub async fn record(&self, client: &Client, at: Timestamp) -> Result<Option<State>, TxnError> {
+        let upheavals = self.lock().upheavals;
+        let state = read(client, at).await?;
+        let is_rewritten = client.policy().await?.discontinuity_after(at, &Span::default()).is_some();
+        let mut truth = self.lock();
+        if is_rewritten || upheavals != truth.upheavals || upheavals % 2 == 1 {
+            return Ok(None);
+        }
+        truth.snapshots.insert(at, state.clone());
+        Ok(Some(state))
+    }
+}
+
+/// The state of a client's keys at a timestamp.
+pub async fn read(client: &Client, at: Timestamp) -> Result<State, TxnError> {
+    let mut reader = client.begin(TxnOptions { at: Some(at), ..TxnOptions::default() }).await?;
+    Ok(reader.scan(Span::new("", ABANDONED), u32::MAX).await?.into_iter().collect())
+}
+
+/// True if bounds of ranges contain a transactional key.
+pub fn has_key(bounds: &Span, key: &[u8]) -> bool {
+    bounds.contains(&key::encode(key))
+}
+
+/// The first key that has not the same value in both, in words.
+pub fn difference(found: &State, expected: &State) -> Option<String> {
+    let key = found.keys().chain(expected.keys()).find(|key| found.get(*key) != expected.get(*key))?;
+    let show = |state: &State| state.get(key).map(|value| value.trim_ascii().escape_ascii().to_string());
+    Some(format!("the key {key:?} is {:?} instead of {:?}", show(found), show(expected)))
+}
