@@ -31,6 +31,11 @@ impl Failure {
         Failure::new(text, ERROR)
     }
 
+    /// An operation failed, and `error` explains why.
+    pub fn caused_by(error: impl std::error::Error) -> Failure {
+        Failure::error(error.to_string())
+    }
+
     /// No endpoint could be reached.
     pub fn connection(text: impl Into<String>) -> Failure {
         Failure::new(text, BAD_CONNECTION)

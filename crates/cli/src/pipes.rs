@@ -2,23 +2,27 @@
 //! check all of it before they use any of it.
 
 use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, Cursor, IsTerminal as _, Read};
+use std::io::{self, BufReader, Cursor, IsTerminal as _, Read};
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 
 use flate2::read::MultiGzDecoder;
 use kontiki_world::platform::{self, is_descriptor_path};
-use ruzstd::decoding::{FrameDecoder, StreamingDecoder};
 
 use crate::Failure;
 use crate::file_kinds::{STORE_COMMANDS, is_store_dir};
 use crate::spool::SpoolFile;
 
+mod zstd;
+
 /// So many bytes show how a file is packed.
 const HEAD_BYTES: usize = 512;
 /// A file may be compressed again on its way, but not without end.
 const LAYERS_MAX: usize = 3;
+
+/// The beginnings of a file of age: binary, and with ASCII armour.
+const AGE_HEADERS: [&[u8]; 2] = [b"age-encryption.org/", b"-----BEGIN AGE ENCRYPTED FILE-----"];
 
 /// What to do if the bytes cannot be unpacked.
 const INCOMPLETE: &str = "It may be cut short or damaged: copy it again from where it was saved.";
@@ -28,6 +32,10 @@ const INCOMPLETE: &str = "It may be cut short or damaged: copy it again from whe
 enum Packing {
     Gzip,
     Zstd,
+    /// It has no bytes at all.
+    Empty,
+    /// It is encrypted with age, as Kontiki's own backups may be.
+    Age,
     /// In a way that needs another program: the name of the format, and the command that unpacks it.
     Other(&'static str, &'static str),
 }
@@ -36,7 +44,10 @@ impl Packing {
     fn of(head: &[u8]) -> Option<Packing> {
         Some(match head {
             [0x1f, 0x8b, ..] => Packing::Gzip,
-            [0x28, 0xb5, 0x2f, 0xfd, ..] => Packing::Zstd,
+            _ if zstd::begins_stream(head) => Packing::Zstd,
+            [] => Packing::Empty,
+            _ if AGE_HEADERS.iter().any(|header| head.starts_with(header)) => Packing::Age,
+            _ if head.starts_with(b"-----BEGIN PGP MESSAGE-----") => Packing::Other("GnuPG", "gpg --decrypt"),
             [0xfd, b'7', b'z', b'X', b'Z', ..] => Packing::Other("xz", "xz -dc"),
             [b'B', b'Z', b'h', ..] => Packing::Other("bzip2", "bzip2 -dc"),
             [0x04, 0x22, 0x4d, 0x18, ..] => Packing::Other("lz4", "lz4 -dc"),
@@ -130,7 +141,16 @@ fn unpack(mut source: Box<dyn Read>) -> io::Result<Box<dyn Read>> {
         source = match peek(source)? {
             (None, plain) => return Ok(plain),
             (Some(Packing::Gzip), packed) => Box::new(MultiGzDecoder::new(packed)),
-            (Some(Packing::Zstd), packed) => Box::new(Zstd::begin(BufReader::new(packed))?),
+            (Some(Packing::Zstd), packed) => Box::new(zstd::Decoder::new(packed)?),
+            (Some(Packing::Empty), _) => {
+                return Err(io::Error::other("it is empty. Check that the command that wrote it has succeeded"));
+            }
+            (Some(Packing::Age), _) => {
+                return Err(io::Error::other(
+                    "it is encrypted with age. Write `age --decrypt -i KEY_FILE FILE |` before this command and - in the \
+                     place of the file. The commands that take --from decrypt scheduled backups themselves, with --age-key-file",
+                ));
+            }
             (Some(Packing::Other(format, command)), _) => {
                 return Err(io::Error::other(format!(
                     "it is packed with {format}. Unpack it, or write `{command} FILE |` before this command and - in \
@@ -140,35 +160,6 @@ fn unpack(mut source: Box<dyn Read>) -> io::Result<Box<dyn Read>> {
         };
     }
     Ok(source)
-}
-
-type Packed = BufReader<Box<dyn Read>>;
-
-/// Reads all frames of zstd, one after another. None after the last one.
-struct Zstd(Option<StreamingDecoder<Packed, FrameDecoder>>);
-
-impl Zstd {
-    fn begin(mut packed: Packed) -> io::Result<Zstd> {
-        if packed.fill_buf()?.is_empty() {
-            return Ok(Zstd(None));
-        }
-        Ok(Zstd(Some(StreamingDecoder::new(packed).map_err(io::Error::other)?)))
-    }
-}
-
-impl Read for Zstd {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while let Some(frame) = &mut self.0 {
-            let length = frame.read(buffer)?;
-            if length > 0 || buffer.is_empty() {
-                return Ok(length);
-            }
-            if let Some(ended) = self.0.take() {
-                *self = Zstd::begin(ended.into_inner())?;
-            }
-        }
-        Ok(0)
-    }
 }
 
 /// True if a path is a pipe, a device or an open file of this process. No other file may be renamed to it.

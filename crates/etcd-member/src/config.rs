@@ -18,8 +18,8 @@ use crate::traces::TraceSettings;
 
 mod addresses;
 pub mod auth;
-pub mod backups;
-mod check;
+mod backups;
+pub mod check;
 pub mod compaction;
 pub mod features;
 pub mod report;

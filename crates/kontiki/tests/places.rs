@@ -63,6 +63,10 @@ async fn snapshots_go_through_pipes_and_may_be_compressed() {
         (gzip(&plain[..plain.len() - 1]), "wrong: snapshot missing hash"),
         (gzip(&archive.into_inner().unwrap()), "tar -xOf FILE |"),
         (b"\xfd7zXZ\0".to_vec(), "xz -dc FILE |"),
+        (b"age-encryption.org/v1\n-> X25519".to_vec(), "encrypted with age"),
+        (zstd(b"-----BEGIN AGE ENCRYPTED FILE-----\n"), "encrypted with age"),
+        (Vec::new(), "it is empty"),
+        (gzip(b""), "it is empty"),
     ] {
         fs::write(dir.join("wrong"), bytes).unwrap();
         let error = refused(dir, &["snapshot", "restore", "wrong", "--data-dir=none"]);

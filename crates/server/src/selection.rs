@@ -77,8 +77,13 @@ impl Selection {
                 None => None,
             };
             let host = host.ok_or_else(|| self.unknown())?;
-            let record = self.record(&host).await?;
-            let tenant = host.enter(record).await.map_err(errors::tenant)?;
+            let tenant = loop {
+                let record = self.record(&host).await?;
+                match host.enter(Arc::clone(&record)).await {
+                    Err(_) if host.is_superseded(&record) => {}
+                    entered => break entered.map_err(errors::tenant)?,
+                }
+            };
             let server = default.for_tenant(host, tenant, self.way);
             let scope = server.tenant.as_ref().expect("it is the server of a tenant");
             let share = &scope.share;

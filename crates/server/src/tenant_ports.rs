@@ -70,9 +70,9 @@ impl Ports {
             changes.borrow_and_update();
             let (mut wanted, mut failing) = (BTreeSet::new(), BTreeMap::new());
             for (position, id) in host.ports() {
-                match self.range.clone().and_then(|mut range| range.nth(position.into())) {
+                match host.port_number(position) {
                     Some(port) => _ = wanted.insert((port, id)),
-                    None => drop(failing.insert(id, "its port is beyond this member's --tenant-ports".to_owned())),
+                    None => drop(failing.insert(id, "its port is outside this member's --tenant-ports".to_owned())),
                 }
             }
             // A port that goes to another tenant must be closed before it is opened again.

@@ -224,7 +224,8 @@ impl Recovery<'_> {
         let surveys: Vec<Survey> = answers.into_iter().filter_map(Result::transpose).collect::<Result<_, _>>()?;
 
         // The list of stores comes from one copy of placement, which may be old. A store that it lacks may have the newest data.
-        match members(&surveys).find(|(store, _)| !self.knows(*store) && !self.lost.contains(store)) {
+        let unknown = members(&surveys).find(|(store, _)| !self.knows(*store) && !self.lost.contains(store));
+        match unknown {
             Some((store, range)) => Err(RecoveryError::UnknownMember { store, range }),
             None => Ok(surveys),
         }

@@ -99,7 +99,7 @@ mod tests {
     use kontiki_world::RealClock;
 
     use super::*;
-    use crate::operator::findings::RESTORE_MARK;
+    use crate::RESTORE_MARK;
 
     #[tokio::test]
     async fn a_restore_continues_if_the_cluster_has_made_one_of_its_splits_first() {

@@ -14,11 +14,12 @@ use std::time::Duration;
 
 use crate::observation::{Checker, Observation, Violation};
 
-pub use names::{ALL, ASLEEP, FOLLOW_UP, NOT_REQUIRED, SHARDS, TENANTS};
+pub use names::{ALL, ASLEEP, BACKUPS, FOLLOW_UP, NOT_REQUIRED, RECOVERY, SHARDS, TENANTS};
 
 /// The marks that a large number of runs must reach together, as in CI.
 pub fn required() -> impl Iterator<Item = &'static str> {
-    let is_of_store = |name: &&str| [ASLEEP, FOLLOW_UP, SHARDS, TENANTS].iter().all(|prefix| !name.starts_with(prefix));
+    let of_other_profiles = [ASLEEP, BACKUPS, FOLLOW_UP, RECOVERY, SHARDS, TENANTS];
+    let is_of_store = move |name: &&str| of_other_profiles.iter().all(|prefix| !name.starts_with(prefix));
     let of_store = ALL.iter().map(|(name, _)| *name).filter(is_of_store);
     of_store.filter(|name| NOT_REQUIRED.iter().all(|(other, _)| other != name))
 }
@@ -31,6 +32,11 @@ pub fn required_of_groups() -> impl Iterator<Item = &'static str> {
 /// The marks that a number of runs of a sharded cluster must reach together.
 pub fn required_of_shards() -> impl Iterator<Item = &'static str> {
     ALL.iter().map(|(name, _)| *name).filter(|name| name.starts_with(SHARDS) || name.starts_with(FOLLOW_UP))
+}
+
+/// The marks that a number of runs of the profile `shard-recovery` must reach together.
+pub fn required_of_shard_recovery() -> impl Iterator<Item = &'static str> {
+    ALL.iter().map(|(name, _)| *name).filter(|name| name.starts_with(RECOVERY) || name.starts_with(BACKUPS))
 }
 
 /// The marks that a number of runs of the profile `follow-ups` must reach together.

@@ -39,6 +39,52 @@ pub struct Record {
     pub(crate) founders: Vec<(u64, Option<u64>)>,
     /// True if its first state is a snapshot, which only its one founder has.
     pub(crate) is_restored: bool,
+    /// Grows with each change that takes access away. The tenant serves no member whose record has an epoch below its fence.
+    #[serde(default)]
+    pub epoch: u64,
+}
+
+/// Asks all members to raise the fence of a tenant.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FenceRequest {
+    pub epoch: u64,
+    /// The fence is committed in the tenant's log.
+    pub is_recorded: bool,
+    /// The members that have tried in vain, because the tenant had no leader there.
+    pub leaderless_at: BTreeSet<u64>,
+}
+
+/// How a member maps the positions of tenants to its ports. Positions wrap around, so the highest ones lie below the origin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PortLayout {
+    /// The port of position 0. It stays when the range is resized.
+    pub origin: u16,
+    pub first: u16,
+    pub last: u16,
+}
+
+impl PortLayout {
+    pub fn starting_at_first(range: &RangeInclusive<u16>) -> PortLayout {
+        PortLayout { origin: *range.start(), first: *range.start(), last: *range.end() }
+    }
+
+    pub fn port(self, position: u16) -> Option<u16> {
+        Some(self.origin.wrapping_add(position)).filter(|port| (self.first..=self.last).contains(port))
+    }
+
+    pub fn position(self, port: u16) -> Option<u16> {
+        (self.first..=self.last).contains(&port).then(|| port.wrapping_sub(self.origin))
+    }
+
+    pub fn positions(&self) -> impl Iterator<Item = u16> + use<> {
+        let origin = self.origin;
+        (self.first..=self.last).map(move |port| port.wrapping_sub(origin))
+    }
+
+    /// The number of ports that it shares with a range.
+    pub fn overlap(self, range: &RangeInclusive<u16>) -> usize {
+        (self.first.max(*range.start())..=self.last.min(*range.end())).len()
+    }
 }
 
 /// Whether a tenant is served. Times are in milliseconds since 1970.
@@ -137,6 +183,14 @@ pub(crate) enum Key {
     Ports(u64),
     /// A member that is about to be removed.
     Leaving(u64),
+    /// A member's [`PortLayout`].
+    PortLayout(u64),
+    /// The [`FenceRequest`] of a tenant.
+    Fence(u64),
+    /// A member has run a version that can read fences.
+    ReadsFences(u64),
+    /// All members have.
+    HasFences,
 }
 
 impl Key {
@@ -148,6 +202,10 @@ impl Key {
             Key::LastPort => "last-port/".to_owned(),
             Key::Ports(member) => format!("ports/{member:x}"),
             Key::Leaving(member) => format!("leaving/{member:x}"),
+            Key::PortLayout(member) => format!("port-layout/{member:x}"),
+            Key::Fence(id) => format!("fence/{id:x}"),
+            Key::ReadsFences(member) => format!("reads-fences/{member:x}"),
+            Key::HasFences => "has-fences/".to_owned(),
         })
     }
 
@@ -162,6 +220,10 @@ impl Key {
             "last-port" => Some(Key::LastPort),
             "ports" => id().map(Key::Ports),
             "leaving" => id().map(Key::Leaving),
+            "port-layout" => id().map(Key::PortLayout),
+            "fence" => id().map(Key::Fence),
+            "reads-fences" => id().map(Key::ReadsFences),
+            "has-fences" => Some(Key::HasFences),
             _ => None,
         }
     }
@@ -178,7 +240,12 @@ pub(crate) struct Catalog {
     pub ports: BTreeMap<u16, u64>,
     pub last_port: Option<u16>,
     pub port_ranges: BTreeMap<u64, RangeInclusive<u16>>,
+    pub port_layouts: BTreeMap<u64, PortLayout>,
     pub leaving: BTreeSet<u64>,
+    /// With the revision of their last change.
+    pub fences: BTreeMap<u64, (FenceRequest, i64)>,
+    pub reads_fences: BTreeSet<u64>,
+    pub has_fences: bool,
 }
 
 impl Catalog {
@@ -212,7 +279,24 @@ impl Catalog {
             Key::Ports(member) => set(&mut self.port_ranges, member, read(value).map(|(first, last)| first..=last)),
             Key::Leaving(member) if value.is_some() => drop(self.leaving.insert(member)),
             Key::Leaving(member) => drop(self.leaving.remove(&member)),
+            Key::PortLayout(member) => set(&mut self.port_layouts, member, read(value)),
+            Key::Fence(id) => set(&mut self.fences, id, read(value).map(|request| (request, revision))),
+            Key::ReadsFences(member) => self.reads_fences.extend(value.map(|_| member)),
+            Key::HasFences => self.has_fences = value.is_some(),
         }
+    }
+
+    /// The layout of a member that has a range of ports.
+    pub fn port_layout(&self, member: u64) -> Option<PortLayout> {
+        let plain = PortLayout::starting_at_first(self.port_ranges.get(&member)?);
+        // Release 0.1.2 announces only the range.
+        let is_current = |layout: &PortLayout| (layout.first, layout.last) == (plain.first, plain.last);
+        Some(self.port_layouts.get(&member).copied().filter(is_current).unwrap_or(plain))
+    }
+
+    /// The same, or else the layout that the member had when it last had a range.
+    pub fn last_port_layout(&self, member: u64) -> Option<PortLayout> {
+        self.port_layout(member).or_else(|| self.port_layouts.get(&member).copied())
     }
 
     pub fn has(&self, id: u64) -> bool {

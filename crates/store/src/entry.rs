@@ -2,13 +2,13 @@
 //!
 //! In front of the command are the engine's tag, the member where a client waits for the result, a token for that
 //! client, and the proposer: the user in whose name the command is. While authentication is off, the proposer takes no
-//! bytes.
+//! bytes. In a tenant that has been [fenced](crate::fence), the client's epoch precedes the proposer.
 
 use bytes::{Buf, BufMut, Bytes};
 use kontiki_engine::COMMAND;
 use kontiki_kv::{Command, DecodeError, Proposer, Subject};
 
-use crate::founding;
+use crate::{fence, founding};
 
 /// The one Raft group of a store.
 pub const GROUP: kontiki_raft::GroupId = kontiki_raft::GroupId(1);
@@ -19,23 +19,40 @@ pub(crate) const HEADER_BYTES: usize = 17;
 /// The payload of an entry. `cost` is the command's [cost](kontiki_kv::cost), which is about its length.
 #[must_use]
 pub fn encode_entry(member: u64, token: u64, proposer: &Proposer, command: &Command, cost: u64) -> Bytes {
+    encode_entry_in(0, member, token, proposer, command, cost)
+}
+
+/// The same for a client that was admitted in an epoch of its tenant.
+pub(crate) fn encode_entry_in(
+    epoch: u64,
+    member: u64,
+    token: u64,
+    proposer: &Proposer,
+    command: &Command,
+    cost: u64,
+) -> Bytes {
     let mut out = Vec::with_capacity(HEADER_BYTES + cost as usize);
     out.put_u8(COMMAND);
     out.put_u64_le(member);
     out.put_u64_le(token);
+    if epoch > 0 {
+        out.put_u8(EPOCH);
+        out.put_u64_le(epoch);
+    }
     write_proposer(&mut out, proposer);
     command.append_to(&mut out);
     Bytes::from(out)
 }
 
 /// Reads the payload of an entry: the member and the token of the client that waits for the result, and the command.
-/// None for Raft's own entries, and for the one that founds the tenants.
+/// None for Raft's own entries, for the one that founds the tenants, and for fences.
 ///
 /// # Errors If the bytes are not a command of this version.
 pub fn decode_entry(payload: &Bytes) -> Result<Option<(u64, u64, Command)>, DecodeError> {
     if payload.first() != Some(&COMMAND)
         || payload.len() < HEADER_BYTES
         || founding::decode_entry(&payload[1..]).is_some()
+        || fence::decode_entry(&payload[1..]).is_some()
     {
         return Ok(None);
     }
@@ -49,6 +66,8 @@ pub(crate) struct Proposal {
     pub member: u64,
     /// Identifies that client.
     pub token: u64,
+    /// The epoch in which that client was admitted to its tenant.
+    pub epoch: u64,
     pub proposer: Proposer,
     pub command: Command,
 }
@@ -60,11 +79,18 @@ impl Proposal {
             return Err(DecodeError::Length { offset: bytes.len() });
         }
         let (member, token) = (bytes.get_u64_le(), bytes.get_u64_le());
+        let mut epoch = 0;
+        if bytes.first() == Some(&EPOCH) {
+            bytes.advance(1);
+            epoch = bytes.try_get_u64_le().map_err(|_| DecodeError::Length { offset: HEADER_BYTES })?;
+        }
         let (proposer, command) = read_body(&bytes)?;
-        Ok(Proposal { member, token, proposer, command })
+        Ok(Proposal { member, token, epoch, proposer, command })
     }
 }
 
+/// Begins an epoch, where a command would begin with its version.
+const EPOCH: u8 = 0x83;
 /// Begins a proposer, where a command would begin with its version.
 const PROPOSER: u8 = 0x80;
 const MEMBER: u8 = 1;

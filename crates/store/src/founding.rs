@@ -48,6 +48,7 @@ pub(crate) fn encode_checkpoint(configuration: &Configuration, founders: Option<
 
 /// The configuration and the founders. None if the bytes are malformed.
 pub(crate) fn decode_checkpoint(bytes: &[u8]) -> Option<(Configuration, Option<Arc<Configuration>>)> {
+    let (bytes, _) = crate::fence::split_checkpoint(bytes);
     let Some(bytes) = bytes.strip_suffix(MAGIC) else { return Some((decode_configuration(bytes)?, None)) };
     let (both, begin) = bytes.split_last_chunk()?;
     let (configuration, founders) = both.split_at_checked(usize::try_from(u64::from_le_bytes(*begin)).ok()?)?;

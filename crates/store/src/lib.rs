@@ -52,6 +52,7 @@ mod data_dir;
 mod digests;
 mod entry;
 mod error;
+mod fence;
 mod founding;
 mod inspect;
 mod leases;

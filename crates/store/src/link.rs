@@ -96,6 +96,8 @@ pub struct Link {
     pub configuration: watch::Sender<Arc<Configuration>>,
     /// The first members of the directory of tenants, once the cluster has one.
     pub founders: watch::Sender<Option<Arc<Configuration>>>,
+    /// The highest [fence](crate::fence) that was applied here.
+    pub fence: watch::Sender<u64>,
     /// Why the member must stop. None as long as it need not.
     pub stop_reason: watch::Sender<Option<StopReason>>,
     /// True if the next checkpoint should rewrite the state file, to make it as small as possible.
@@ -189,6 +191,7 @@ impl Link {
             caught_up: watch::Sender::new(false),
             configuration: watch::Sender::new(configuration),
             founders: watch::Sender::new(None),
+            fence: watch::Sender::new(0),
             stop_reason: watch::Sender::new(None),
             shrink_wanted: AtomicBool::new(false),
             stateless: AtomicBool::new(false),

@@ -31,6 +31,7 @@ use crate::digests::CorruptionCheck;
 use crate::entry::{GROUP, Proposal, encode_entry};
 use crate::error::{StopReason, StoreError};
 use crate::leases::{LeaseAnswer, LeaseClock};
+use crate::fence;
 use crate::link::Link;
 use crate::status::{Counters, Leadership};
 use crate::watch::WatchBacklog;
@@ -99,6 +100,8 @@ pub struct StoreMachine {
     published: i64,
     /// The first members of the directory of tenants, if the applied entries have founded one.
     founders: Option<Arc<Configuration>>,
+    /// The highest [fence] among the applied entries.
+    fence: u64,
 }
 
 /// The result of a finished checkpoint.
@@ -179,9 +182,10 @@ impl StoreMachine {
             shown: None,
             published,
             founders: None,
+            fence: 0,
         };
         machine.follow_alarms();
-        machine.read_founders();
+        machine.read_checkpoint_metadata();
         Ok(machine)
     }
 
@@ -198,10 +202,19 @@ impl StoreMachine {
         self.link.hub.backlog()
     }
 
-    /// Takes the founders from the last checkpoint, when the state is that checkpoint.
-    fn read_founders(&mut self) {
+    /// Takes the founders and the fence from the last checkpoint, when the state is that checkpoint.
+    fn read_checkpoint_metadata(&mut self) {
         self.founders = founding::decode_checkpoint(&self.kv.opaque()).and_then(|(_, founders)| founders);
         self.publish_founders();
+        (_, self.fence) = fence::split_checkpoint(&self.kv.opaque());
+        self.publish_fence();
+    }
+
+    /// A state that is being repaired has a lower fence for a while, which must not let clients back in.
+    fn publish_fence(&self) {
+        if self.fence > *self.link.fence.borrow() {
+            self.link.fence.send_replace(self.fence);
+        }
     }
 
     /// A state that is being repaired has none for a while, but they never change.
@@ -271,6 +284,7 @@ impl StateMachine for StoreMachine {
         log: InLog<'_>,
     ) -> Option<CheckpointJob<Done>> {
         let opaque = founding::encode_checkpoint(configuration, self.founders.as_deref());
+        let opaque = fence::append_to_checkpoint(opaque, self.fence);
         let meta = SnapshotMeta { position: at, configuration: Arc::clone(configuration) };
         if self.link.shrink_wanted.swap(false, Relaxed) {
             let salt = self.options.entropy.draw();
@@ -342,6 +356,7 @@ impl StateMachine for StoreMachine {
         self.corruption.replaced(&self.kv);
         self.checkpointed = meta_of(&self.kv)?;
         (self.lost, self.shown, self.founders) = (true, Some(shown), None);
+        self.fence = 0;
         (self.leading, self.unreadable) = (false, None);
         self.clock.follow();
         self.scrub = Arc::new(Mutex::new(self.kv.scrub()));
@@ -417,7 +432,7 @@ impl StateMachine for StoreMachine {
         }
         self.corruption.replaced(&self.kv);
         self.link.configuration.send_replace(meta.configuration.clone());
-        self.read_founders();
+        self.read_checkpoint_metadata();
         self.follow_alarms();
         if self.catches_up() {
             self.link.replace_reader(self.kv.reader());
@@ -481,7 +496,9 @@ impl StateMachine for StoreMachine {
     }
 
     fn accepts(&self, command: &Bytes) -> bool {
-        Proposal::read(command.clone()).is_ok() || founding::decode_entry(command).is_some()
+        Proposal::read(command.clone()).is_ok()
+            || founding::decode_entry(command).is_some()
+            || fence::decode_entry(command).is_some()
     }
 
     fn takes_space(&self, command: &Bytes) -> bool {

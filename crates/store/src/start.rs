@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use kontiki_engine::{Engine, EngineError, Event, GroupStart, Inbox, Runtime, StateMachine, Timings};
-use kontiki_kv::{Kv, Options as KvOptions, Proposer};
+use kontiki_kv::{Kv, Options as KvOptions};
 use kontiki_log::{Finding, Log};
 use kontiki_raft::{Configuration, NodeId};
 use kontiki_transport::{Identity as PeerIdentity, Options as TransportOptions, Received, Tend, Transport};
@@ -333,7 +333,7 @@ impl Opened {
             identity,
             surroundings,
         };
-        let store = Store(Arc::new(parts), Proposer::Member);
+        let store = Store::of(Arc::new(parts));
         let mut tasks = upkeep::tasks(&store, options.upkeep, options.advertise_client_urls);
         if let Some(marker) = marker {
             tasks.push(Box::pin(marker.make_in_time(store.clone())));
@@ -381,7 +381,7 @@ impl Opened {
         tasks.push(Box::pin(etcd_probe::yield_to_etcd(store.clone(), founders, dialing)));
         let told = Arc::downgrade(&store.0); // weak, because the store holds the transport
         let tell =
-            move || told.upgrade().map(|parts| Store(parts, Proposer::Member).tell_members()).unwrap_or_default();
+            move || told.upgrade().map(|parts| Store::of(parts).tell_members()).unwrap_or_default();
         transport.answer_with(Arc::new(tell));
         let (tended, calls) = (Arc::clone(&inbox), Arc::clone(&stopped));
         transport.tend_with(Tend { turn: Box::new(move || tended.turn()), gathers: Box::new(move || calls.is_busy()) });

@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 use crate::auth::Settings;
 use crate::calls::Call;
 use crate::data_dir::{Identity, StateDir};
-use crate::entry::{HEADER_BYTES, encode_entry};
+use crate::entry::{HEADER_BYTES, encode_entry_in};
 use crate::error::{StopReason, StoreError};
 use crate::link::{Applied, Link, Waiter};
 use crate::machine::StoreMachine;
@@ -30,6 +30,7 @@ use crate::watch::{OnError, WatchStream};
 
 mod auth;
 mod downgrade;
+mod fencing;
 mod leadership;
 mod leases;
 mod members;
@@ -132,9 +133,19 @@ impl Drop for SpaceWaits {
 
 /// The handle of a member's store. It is cheap to clone. All clones use the same store and propose as the same user.
 #[derive(Clone, Debug)]
-pub struct Store(pub(crate) Arc<Parts>, pub(crate) Proposer);
+pub struct Store(
+    pub(crate) Arc<Parts>,
+    pub(crate) Proposer,
+    /// For the client of a tenant, the epoch in which it was admitted.
+    Option<u64>,
+);
 
 impl Store {
+    /// A handle for the member's own work.
+    pub(crate) fn of(parts: Arc<Parts>) -> Store {
+        Store(parts, Proposer::Member, None)
+    }
+
     /// Replicates a command and waits until this member has applied it.
     ///
     /// # Errors
@@ -145,7 +156,7 @@ impl Store {
         let cost = kontiki_kv::cost(&command);
         self.check_space(cost).await?;
         let token = parts.link.token();
-        let payload = encode_entry(parts.identity.member_id, token, &self.1, &command, cost);
+        let payload = encode_entry_in(self.epoch(), parts.identity.member_id, token, &self.1, &command, cost);
         let bytes = payload.len() - HEADER_BYTES;
         if bytes > parts.request_bytes_max {
             return Err(StoreError::RequestTooLarge);
@@ -215,7 +226,8 @@ impl Store {
             }
             inbox.turn();
         }
-        answer.await.unwrap_or(Err(StoreError::Stopped))
+        answer.await.unwrap_or(Err(StoreError::Stopped))?;
+        self.check_fence()
     }
 
     /// Reports an error from a [`Reader`]. If the state is damaged, the member repairs it, and readers need not wait

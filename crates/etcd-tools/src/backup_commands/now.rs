@@ -79,10 +79,10 @@ pub fn run(args: NowArgs) -> Result<(), Failure> {
         let blob = next.map_err(|status| BackupError::Source(connection.failure(&status).in_one_line().into()))?.map(|next| next.blob);
         Ok(blob.inspect(|blob| progress.advance(blob.len() as u64)))
     };
-    let repository = repository_for(&place, &header, &headers).map_err(Failure::error)?;
-    keys::check_command(&repository).map_err(Failure::error)?;
+    let repository = repository_for(&place, &header, &headers).map_err(Failure::caused_by)?;
+    keys::check_command(&repository).map_err(Failure::caused_by)?;
     let snapshot = Snapshot { header, estimate, timeline: None, last_change: None };
-    let backup = save::save(&repository, &snapshot, &mut source).map_err(Failure::error)?;
+    let backup = save::save(&repository, &snapshot, &mut source).map_err(Failure::caused_by)?;
     drop(progress);
     let file = save::shown(&repository, &backup.name);
     if as_json {

@@ -60,7 +60,7 @@ impl Source {
         if let Some(folder) = folder.as_ref().filter(|folder| !folder.is_dir()) {
             return Err(Failure::error(format!("--from: there is no folder {}", folder.display())));
         }
-        let found = histories(&place, self.cluster.as_deref()).map_err(Failure::error)?;
+        let found = histories(&place, self.cluster.as_deref()).map_err(Failure::caused_by)?;
         // People also name the folder of a history, or one in it.
         let whole = folder.and_then(|folder| folder.canonicalize().ok()?.into_os_string().into_string().ok());
         let address = whole.as_deref().unwrap_or(&location.address).trim().trim_end_matches('/');
@@ -68,9 +68,9 @@ impl Source {
         match address.rsplit_once('/').filter(|(around, _)| found.is_empty() && !around.ends_with('/')) {
             Some((around, name)) if name.len() > 8 && RepositoryName::read(name).is_some() => {
                 let around = location.open(&format!("{around}/"))?;
-                let mut named = histories(&around, Some(name)).map_err(Failure::error)?;
+                let mut named = histories(&around, Some(name)).map_err(Failure::caused_by)?;
                 if let Some(cluster) = &self.cluster {
-                    let chosen = histories(&around, Some(cluster)).map_err(Failure::error)?;
+                    let chosen = histories(&around, Some(cluster)).map_err(Failure::caused_by)?;
                     named.retain(|named| chosen.iter().any(|chosen| chosen.id == named.id));
                     if named.is_empty() {
                         return Err(Failure::error(format!(
@@ -91,7 +91,7 @@ impl Source {
         let names = if self.cluster.is_some() {
             Vec::new()
         } else {
-            place.list(&tenants::directory("")).map_err(Failure::error)?.directories
+            place.list(&tenants::directory("")).map_err(Failure::caused_by)?.directories
         };
         Ok(names
             .iter()

@@ -29,7 +29,7 @@ pub fn run(args: &VerifyArgs) -> Result<(), Failure> {
     let mut histories = args.source.with_backups(&location, args.backup.as_deref())?;
     if args.all {
         for place in args.source.tenants(&location)? {
-            histories.extend(super::source::histories(&place, None).map_err(Failure::error)?);
+            histories.extend(super::source::histories(&place, None).map_err(Failure::caused_by)?);
         }
     } else {
         args.source.mention_tenants(&location)?;

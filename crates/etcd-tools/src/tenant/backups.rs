@@ -29,9 +29,9 @@ pub fn choose(
     let is_named = |it: &Backup| chosen == Some(&it.name.to_string());
     let is_meant = |it: &Backup| is_named(it) || chosen.is_none_or(|text| text.parse() == Ok(it.name.number));
     let mut found = Vec::new();
-    for folder in Repository::all(&place).map_err(Failure::error)? {
-        let repository = Repository::open(&place, folder).map_err(Failure::error)?;
-        let backups = repository.backups().map_err(Failure::error)?;
+    for folder in Repository::all(&place).map_err(Failure::caused_by)? {
+        let repository = Repository::open(&place, folder).map_err(Failure::caused_by)?;
+        let backups = repository.backups().map_err(Failure::caused_by)?;
         let newest = backups.good.into_iter().rfind(is_meant);
         let is_later = |name: &BackupName| chosen.is_none() && newest.is_none_or(|newest| *name > newest.name);
         if let Some((_, path)) = backups.unfinished.iter().rfind(|(name, _)| is_later(name)) {
@@ -73,7 +73,7 @@ pub fn with_file<T>(
     read: impl FnOnce(&Path) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
     let advice = || Some("An earlier backup can be chosen with --backup NUMBER".to_owned());
-    save::verify(repository, backup).map_err(|problem| Failure::error(problem).advising(advice()))?;
+    save::verify(repository, backup).map_err(|problem| Failure::caused_by(problem).advising(advice()))?;
     let path = repository.backup_path(&backup.name, SNAPSHOT);
     if let Some(local) = repository.destination.local(&path) {
         return read(&local);
@@ -82,6 +82,6 @@ pub fn with_file<T>(
         Failure::io(format!("cannot copy {} to a temporary file: {error}. Set TMPDIR", repository.destination.show(&path)))
     };
     let copy = SpoolFile::create_in(&std::env::temp_dir()).map_err(failed)?;
-    io::copy(&mut repository.destination.read(&path).map_err(Failure::error)?, &mut copy.file()).map_err(failed)?;
+    io::copy(&mut repository.destination.read(&path).map_err(Failure::caused_by)?, &mut copy.file()).map_err(failed)?;
     read(copy.path())
 }

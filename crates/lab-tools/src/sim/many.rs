@@ -154,7 +154,8 @@ fn conclude(args: &SimArgs, order: &Order, summary: &Summary, took: Duration) ->
     text += &list("faults", &summary.faults);
     text += &list("marks", &summary.marks);
     let is_sharded = is_sharded(order);
-    let names = marks::ALL.iter().map(|(name, _)| *name).filter(|name| name.starts_with(marks::SHARDS) == is_sharded);
+    let is_of_shards = |name: &str| name.starts_with(marks::SHARDS) || name.starts_with(marks::RECOVERY);
+    let names = marks::ALL.iter().map(|(name, _)| *name).filter(|name| is_of_shards(name) == is_sharded);
     let missed: Vec<&str> = names.filter(|name| !summary.marks.contains_key(*name)).collect();
     if !missed.is_empty() && order.profile != mistakes::PROFILE {
         text += &format!("not reached: {}\n", missed.join(", "));
@@ -169,6 +170,7 @@ fn conclude(args: &SimArgs, order: &Order, summary: &Summary, took: Duration) ->
     let mut held = summary.failures.is_empty();
     let required: Vec<&str> = match GroupsProfile::named(&order.profile) {
         Some(_) => marks::required_of_groups().collect(),
+        None if order.profile == shards::DISASTERS => marks::required_of_shard_recovery().collect(),
         None if is_sharded => marks::required_of_shards().collect(),
         None if order.profile == tenants::PROFILE => marks::required_of_tenants().collect(),
         None if order.profile == kontiki_sim::etcd::FOLLOW_UPS => marks::required_of_follow_ups().collect(),

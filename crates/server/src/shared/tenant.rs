@@ -176,6 +176,6 @@ pub(crate) fn name_urls(member: &Member, tenant: &str) -> Vec<String> {
 
 /// Where a member serves the tenant that has this position in the ranges of ports.
 pub(crate) fn port_urls(host: &Host, member: &Member, position: u16) -> Vec<String> {
-    let port = host.port_range(member.id).and_then(|mut ports| ports.nth(position.into()));
+    let port = host.port_number_at(member.id, position);
     replace(member, |host, _| Some((host.to_owned(), port?.to_string())))
 }

@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
@@ -20,7 +19,6 @@ use kontiki_shards::{Client, ClusterStatus, Error, Placement, RangeId, RangeInfo
 use kontiki_shards::{Setting, Span, Standing, Steer, StoreId, StoreState, StoreStatus, TxnError};
 use kontiki_shards_recovery::restore::RestoreError;
 use kontiki_shards_recovery::restore::cluster::Target;
-use kontiki_tikv::operator::findings::RESTORE_MARK;
 use kontiki_tikv::operator::keys::{self, Form};
 use kontiki_tikv::{Introduction, Remote};
 use kontiki_tls::{Connector, ConnectorFiles};
@@ -213,11 +211,6 @@ impl Cluster {
         }
     }
 
-    /// The name of the backup whose restore has not finished, if there is one.
-    pub async fn unfinished_restore(&self) -> Result<Option<Bytes>, Failure> {
-        Ok(self.settings(restore_mark()).await?.pop().map(|setting| setting.value))
-    }
-
     /// This cluster as the target of a restore.
     pub fn as_target(&self) -> Target {
         let observer = Arc::new(ProgressLine::default());
@@ -241,11 +234,6 @@ impl Cluster {
             None => Ok(usual),
         }
     }
-}
-
-/// The span of just the setting that marks an unfinished restore.
-pub fn restore_mark() -> Span {
-    Span::only(RESTORE_MARK)
 }
 
 impl Connection {

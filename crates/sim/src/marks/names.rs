@@ -160,8 +160,6 @@ pub const ALL: &[(&str, &str)] = &[
     ("shards: digests compared", "a replica had compared its digest with those of a majority"),
     ("shards: feed compared", "a copy from the change feed was equal to the store at a resolved timestamp"),
     ("shards: past read without the leader", "a replica answered a read at a resolved timestamp alone"),
-    ("shards: backup on top of another", "a range was restored from the layers of several backups"),
-    ("shards: restore to a moment", "a backup and the changes after it gave the keys of a later moment"),
     (
         "shards: deposed leader asked",
         "a client read at a leader that did not know of its successor, after a write there",
@@ -176,6 +174,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("tenants: deposed leader asked", "a client read a tenant at one of two members that both believed to lead it"),
     ("tenants: asked during repair", "a client read a tenant at a member that was repairing its replica"),
     ("tenants: asked after repair", "a client read a tenant at a member that had just repaired its replica"),
+    ("tenants: asked after deletion", "a client asked for a tenant that had just been deleted at another member"),
     ("tenants: asked after restart", "a client read a tenant at a member that had just started again"),
     // Backups and disaster recovery.
     ("backups: destination slow", "an operation of the backup destination took seconds"),
@@ -183,6 +182,8 @@ pub const ALL: &[(&str, &str)] = &[
     ("backups: operation fails", "one failed without an effect"),
     ("backups: reply lost", "one took effect and was reported as failed"),
     ("backups: file lost", "the destination lost a file"),
+    ("recovery: backup on top of another", "a range was restored from the layers of several backups"),
+    ("recovery: restore to a moment", "a backup and the changes after it gave the keys of a later moment"),
     ("recovery: range forced", "a range without a quorum continued at one replica"),
     ("recovery: placement forced", "placement did the same"),
     ("recovery: range fitted", "a recovery changed the bounds of a range"),
@@ -206,6 +207,12 @@ pub const ASLEEP: &str = "asleep: ";
 
 /// Marks with this prefix are required of the seeds of the profile `shards`, and of no others.
 pub const SHARDS: &str = "shards: ";
+
+/// Marks with this prefix are required of the seeds of the profile `shard-recovery`, and of no others.
+pub const RECOVERY: &str = "recovery: ";
+
+/// Marks with this prefix are required of the seeds of every profile that makes backups.
+pub const BACKUPS: &str = "backups: ";
 
 /// Marks with this prefix are required of the seeds of the profile `tenants`, and of no others.
 pub const TENANTS: &str = "tenants: ";

@@ -128,7 +128,7 @@ impl Visit {
             }
             8..10 if number >= LASTING => {
                 self.world.lock().doomed.insert(name.clone());
-                self.host.delete(&name, Duration::from_secs(self.random.below(3) * 5), Which::Latest).await.ok()?;
+                self.delete(name).await?;
             }
             8..12 => drop(self.host.undelete(&name, &name).await.ok()?),
             30..38 => self.read_serializable(&name).await?,
@@ -145,6 +145,34 @@ impl Visit {
             }
         }
         Some(())
+    }
+
+    /// Deletes a tenant, and at once sends clients to the other members, which may not have heard of it.
+    async fn delete(&mut self, name: String) -> Option<()> {
+        let is_fenced = self.host.has_fences();
+        let keep = Duration::from_secs(self.random.below(3) * 5);
+        let served = self.host.find(&name).await.ok();
+        let deleted = self.host.delete(&name, keep, Which::Latest).await.ok()?;
+        // A tenant without a quorum is deleted before it is fenced.
+        let served = served.filter(|served| served.id == deleted.id && is_fenced && !self.host.is_fence_pending(served.id))?;
+        self.world.lock().ended.insert(served.id, (served.epoch + 1, self.now()));
+        let others: Vec<NodeId> = self.world.lock().hosts().map(|(id, _)| id).filter(|id| *id != self.member).collect();
+        for member in others {
+            let errand = Errand::Read { name: name.clone(), mark: "tenants: asked after deletion" };
+            visit(&self.world, &self.spawner, member, self.random.next_u64(), errand);
+        }
+        Some(())
+    }
+
+    /// Records the result of a linearizable request.
+    fn complete(&self, tenant: &Tenant, number: usize, output: RegisterOutput<String>) {
+        let mut world = self.world.lock();
+        world.history[number].result = Return::Done { time: self.now(), output };
+        let Record { id, epoch, .. } = *tenant.record;
+        let began = world.history[number].invoke;
+        if world.ended.get(&id).is_some_and(|&(fence, acknowledged)| epoch < fence && began > acknowledged) {
+            world.served_after_end = Some(format!("member {} has served {id:x} after its deletion", self.member));
+        }
     }
 
     async fn write_then_probe(&mut self, name: String, reader: NodeId, mark: &'static str) -> Option<()> {
@@ -205,7 +233,7 @@ impl Visit {
         let put = PutRequest { key: KEY.into(), value: value.into(), ..PutRequest::default() };
         let applied = tenant.store().propose(Command::Put(put)).await.ok()?;
         self.note_shown(tenant, applied.revision);
-        self.world.lock().history[number].result = Return::Done { time: self.now(), output: RegisterOutput::Written };
+        self.complete(tenant, number, RegisterOutput::Written);
         Some(())
     }
 
@@ -219,7 +247,7 @@ impl Visit {
         };
         self.note_shown(tenant, revision);
         let output = RegisterOutput::Read(found.kvs.first().map(|row| self.seen(&tenant.record, &row.value)));
-        self.world.lock().history[number].result = Return::Done { time: self.now(), output };
+        self.complete(tenant, number, output);
         Some(())
     }
 

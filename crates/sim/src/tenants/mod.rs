@@ -119,6 +119,9 @@ fn step(cluster: &mut Cluster<Tenants>) -> Result<(), Violation> {
     if let Some(what) = cluster.subject().world().went_back.take() {
         return Err(Violation { property: "a member never shows an older state", at: cluster.now(), what });
     }
+    if let Some(what) = cluster.subject().world().served_after_end.take() {
+        return Err(Violation { property: "a deleted tenant is not served", at: cluster.now(), what });
+    }
     let crossed = cluster.subject().world().crossed.take();
     crossed.map_or(Ok(()), |what| Err(Violation { property: "tenants are separate", at: cluster.now(), what }))
 }

@@ -51,6 +51,10 @@ pub struct World {
     pub created: BTreeMap<u64, String>,
     /// Names that somebody has tried to delete.
     pub doomed: BTreeSet<String>,
+    /// For tenants whose deletion was acknowledged: the epoch of the deletion, and the time of the acknowledgement in microseconds.
+    pub ended: BTreeMap<u64, (u64, u64)>,
+    /// A request that a member has served for such a tenant.
+    pub served_after_end: Option<String>,
     /// Tokens that were issued, with the ID of their tenant.
     pub tokens: Vec<(u64, TokenText)>,
     /// What a client has seen of another tenant.

@@ -10,7 +10,7 @@ use kontiki_raft::{Configuration, NodeId};
 
 use super::record::{DumpRecord, DumpValue};
 use crate::entry::Proposal;
-use crate::founding;
+use crate::{fence, founding};
 
 /// The content of an entry, or the reason why it cannot be read.
 pub(super) fn payload(payload: &Bytes) -> Result<DumpRecord, String> {
@@ -21,6 +21,9 @@ pub(super) fn payload(payload: &Bytes) -> Result<DumpRecord, String> {
             if let Some(founders) = founding::decode_entry(&bytes) {
                 let voters = DumpValue::Ids(founders.voters.iter().map(|node| node.0).collect());
                 return Ok(DumpRecord::new("tenants").with("founders", voters));
+            }
+            if let Some(epoch) = fence::decode_entry(&bytes) {
+                return Ok(DumpRecord::new("fence").with("epoch", epoch));
             }
             let Proposal { member, proposer, command, .. } =
                 Proposal::read(bytes).map_err(|error| error.to_string())?;

@@ -11,7 +11,7 @@ use super::{StoreMachine, failure, kv_failure};
 use crate::digests::CorruptionCheck;
 use crate::entry::Proposal;
 use crate::error::StoreError;
-use crate::founding;
+use crate::{fence, founding};
 use crate::link::Applied;
 use crate::status::Counters;
 
@@ -35,6 +35,10 @@ struct Batch {
     failed: Option<MachineError>,
     /// One of the entries has founded the tenants.
     has_founded: bool,
+    /// One of the entries was a fence.
+    has_fenced: bool,
+    /// The tokens of this member's clients whose commands the fence has rejected.
+    fenced_out: Vec<u64>,
 }
 
 impl StoreMachine {
@@ -42,7 +46,10 @@ impl StoreMachine {
         if let Some(error) = self.unreadable.take() {
             return Err(kv_failure(error));
         }
-        let Batch { mut executed, configuration, failed, has_founded } = self.execute(entries)?;
+        let Batch { mut executed, configuration, failed, has_founded, has_fenced, fenced_out } = self.execute(entries)?;
+        if has_fenced {
+            self.publish_fence();
+        }
         if has_founded {
             self.publish_founders();
         }
@@ -56,6 +63,9 @@ impl StoreMachine {
         }
         self.publish(&mut executed);
         self.answer(executed);
+        if !fenced_out.is_empty() {
+            self.link.answer_proposals(fenced_out.into_iter().map(|token| (token, Err(StoreError::Stopped))));
+        }
         failed.map_or(Ok(()), Err)
     }
 
@@ -85,9 +95,20 @@ impl StoreMachine {
                 done.has_founded = true;
                 continue;
             }
-            let Proposal { member, token, proposer, command } = Proposal::read(command)
+            if let Some(epoch) = fence::decode_entry(&command) {
+                self.fence = self.fence.max(epoch);
+                batch.skip(index.0, term.0);
+                done.has_fenced = true;
+                continue;
+            }
+            let Proposal { member, token, epoch, proposer, command } = Proposal::read(command)
                 .map_err(|error| failure(format_args!("entry {index}: {error}; was it written by a newer version?")))?;
             let awaited = member == self.options.member_id;
+            if fence::rejects(self.fence, epoch, &command) {
+                batch.skip(index.0, term.0);
+                done.fenced_out.extend(awaited.then_some(token));
+                continue;
+            }
             let outcome = match batch.apply_as(index.0, term.0, &proposer, &command, awaited) {
                 Ok(outcome) => outcome,
                 Err(error) => {

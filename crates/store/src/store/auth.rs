@@ -63,7 +63,7 @@ impl Store {
     /// The same store, but its proposals are made in the name of this user.
     #[must_use]
     pub fn acting_for(&self, proposer: Proposer) -> Store {
-        Store(Arc::clone(&self.0), proposer)
+        Store(Arc::clone(&self.0), proposer, self.2)
     }
 
     /// The user in whose name this handle proposes.

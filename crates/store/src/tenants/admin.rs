@@ -1,16 +1,10 @@
-//! Creates, changes and deletes tenants. Each change is planned with this member's catalog, and made by a transaction in the
-//! directory that fails if the catalog was stale. It is then planned again.
+//! Creates, changes, deletes and restores tenants.
 
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_kv::{
-    Command, Compare, CompareResult, CompareTarget, DeleteRangeRequest, KeyRange, PutRequest, Reply, RequestOp,
-    TxnRequest,
-};
 use kontiki_world::before;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -18,6 +12,7 @@ use tokio::sync::oneshot;
 use super::error::{TenantError, check_name};
 use super::follower::UPLOAD;
 use super::host::Host;
+use super::plan::Plan;
 use crate::catalog::{Catalog, Key, Limits, Record, State, lineage, successor};
 use crate::error::StoreError;
 use crate::snapshot_file::{SnapshotError, SnapshotFile};
@@ -103,37 +98,7 @@ impl Which {
     }
 }
 
-/// A transaction in the directory.
-#[derive(Default)]
-struct Plan(TxnRequest);
-
 impl Plan {
-    /// The key must have this revision. Zero means that it does not exist.
-    fn expect(&mut self, key: &Key, revision: i64) {
-        let range = KeyRange { key: key.bytes(), ..KeyRange::default() };
-        self.0.compare.push(Compare {
-            range,
-            result: CompareResult::Equal,
-            target: CompareTarget::ModRevision(revision),
-        });
-    }
-
-    fn put(&mut self, key: &Key, value: &impl Serialize) {
-        let value = serde_json::to_vec(value).expect("these are numbers and texts").into();
-        self.0.success.push(RequestOp::Put(PutRequest { key: key.bytes(), value, ..PutRequest::default() }));
-    }
-
-    fn delete(&mut self, key: &Key) {
-        let range = KeyRange { key: key.bytes(), ..KeyRange::default() };
-        self.0.success.push(RequestOp::DeleteRange(DeleteRangeRequest { range, prev_kv: false }));
-    }
-
-    /// Writes a record that had this revision.
-    fn write(&mut self, record: &Record, revision: i64) {
-        self.expect(&Key::Tenant(record.id), revision);
-        self.put(&Key::Tenant(record.id), record);
-    }
-
     /// Serves a tenant under its name, which must be free.
     fn claim_name(&mut self, catalog: &Catalog, record: &Record) -> Result<(), TenantError> {
         if catalog.names.contains_key(&record.name) {
@@ -205,26 +170,6 @@ impl Host {
         State::Deleted { since_ms: self.time_of_day_ms(Duration::ZERO), until_ms: self.time_of_day_ms(keep) }
     }
 
-    /// Plans and makes a change until it succeeds. Returns when the catalog shows it.
-    async fn transact<T>(
-        &self,
-        plan: impl Fn(&Catalog, &mut Plan) -> Result<T, TenantError>,
-    ) -> Result<T, TenantError> {
-        let deadline = self.site.now() + self.site.template.request_timeout;
-        loop {
-            self.catch_up().await?;
-            let mut planned = Plan::default();
-            let result = plan(&self.catalog(), &mut planned)?;
-            let applied = self.directory().await?.store.propose(Command::Txn(planned.0)).await?;
-            if matches!(applied.reply, Reply::Txn(reply) if reply.succeeded) {
-                return self.until_seen(applied.revision).await.map(|()| result);
-            }
-            if self.site.now() > deadline {
-                return Err(StoreError::Timeout.into());
-            }
-        }
-    }
-
     fn new_record(&self, name: &str, founders: Vec<(u64, Option<u64>)>) -> Result<Record, TenantError> {
         check_name(name)?;
         if self.catalog().records.len() >= TENANTS_MAX {
@@ -244,6 +189,7 @@ impl Host {
             limits: Limits::default(),
             founders,
             is_restored: false,
+            epoch: 0,
         })
     }
 
@@ -272,89 +218,7 @@ impl Host {
             }
             record.admits.clone_from(admits);
         }
-        let wanted = match change.port {
-            None => record.port,
-            Some(Port::Any(false)) => None,
-            Some(Port::Any(true)) => Some(record.port.map_or_else(|| self.free_port(catalog), Ok)?),
-            Some(Port::Number(number)) => Some(self.position_of(number, catalog)?),
-        };
-        if wanted == record.port {
-            return Ok(());
-        }
-        record.port.into_iter().for_each(|port| plan.delete(&Key::Port(port)));
-        record.port = wanted;
-        let Some(port) = wanted else { return Ok(()) };
-        match catalog.ports.get(&port).and_then(|id| catalog.records.get(id)) {
-            None => plan.expect(&Key::Port(port), 0),
-            Some((holder, _)) if holder.state == State::Serving => {
-                return Err(TenantError::Invalid(format!(
-                    "the tenant {:?} has this port: delete it, or give it --port false",
-                    holder.name
-                )));
-            }
-            Some((deleted, revision)) => plan.write(&Record { port: None, ..Record::clone(deleted) }, *revision),
-        }
-        plan.put(&Key::Port(port), &record.id);
-        if catalog.last_port.is_none_or(|last| last < port) || change.port == Some(Port::Any(true)) {
-            plan.put(&Key::LastPort, &port);
-        }
-        Ok(())
-    }
-
-    /// Number of ports that every voter has.
-    fn port_count(&self, catalog: &Catalog) -> Result<usize, TenantError> {
-        let voters = self.roster.borrow().configuration.voters.clone();
-        let count = |id: &kontiki_raft::NodeId| catalog.port_ranges.get(&id.0).map_or(0, |ports| ports.len());
-        let what = "a tenant can have a port only if every member has a range of them: start all with --tenant-ports FIRST-LAST";
-        voters.iter().map(count).min().filter(|count| *count > 0).ok_or_else(|| TenantError::Invalid(what.to_owned()))
-    }
-
-    fn position_of(&self, number: u16, catalog: &Catalog) -> Result<u16, TenantError> {
-        let (count, own) = (self.port_count(catalog)?, catalog.port_ranges.get(&self.site.identity.member_id));
-        let range = own.into_iter().chain(catalog.port_ranges.values()).find(|range| range.contains(&number));
-        let position = range.map(|range| number - range.start()).filter(|position| usize::from(*position) < count);
-        position.ok_or_else(|| TenantError::Invalid(format!("the port {number} is not in the members' --tenant-ports")))
-    }
-
-    /// Ports are given out in turn, so that a forgotten client of a former tenant does not soon reach a new one.
-    fn free_port(&self, catalog: &Catalog) -> Result<u16, TenantError> {
-        let count = self.port_count(catalog)?;
-        let first = catalog.last_port.map_or(0, |last| usize::from(last) + 1);
-        let mut ports = (first..first + count).filter_map(|port| u16::try_from(port % count).ok());
-        let full =
-            || TenantError::Invalid(format!("all {count} ports of --tenant-ports are taken, by deleted tenants too"));
-        ports.find(|port| !catalog.ports.contains_key(port)).ok_or_else(full)
-    }
-
-    /// Announces this member's range of ports.
-    ///
-    /// # Errors
-    /// If the directory has no quorum.
-    pub async fn announce_ports(&self, ports: Option<RangeInclusive<u16>>) -> Result<(), TenantError> {
-        let own = self.site.identity.member_id;
-        self.catch_up().await?;
-        if self.port_range(own) == ports {
-            return Ok(());
-        }
-        self.transact(|_, plan| {
-            match &ports {
-                Some(ports) => plan.put(&Key::Ports(own), &(ports.start(), ports.end())),
-                None => plan.delete(&Key::Ports(own)),
-            }
-            Ok(())
-        })
-        .await
-    }
-
-    /// Right after the founding, the members have not announced their ports yet.
-    async fn await_ports(&self, change: &Change) -> Option<tokio::sync::MutexGuard<'_, ()>> {
-        change.port.filter(|wanted| *wanted != Port::Any(false))?;
-        let turn = self.port_turn.lock().await;
-        let deadline = self.site.now() + 2 * self.site.template.election_timeout;
-        while self.port_count(&self.catalog()).is_err() && self.site.now() < deadline {
-            self.site.sleep(POLL).await;
-        }
-        Some(turn)
+        change.port.map_or(Ok(()), |wanted| self.change_port(record, wanted, catalog, plan))
     }
 
     /// Creates a tenant. Returns when it has a leader, or should have had one.
@@ -572,6 +436,7 @@ impl Host {
                 for (record, revision) in catalog.records.values().filter(|(record, _)| is_over(record)).take(1_000) {
                     plan.expect(&Key::Tenant(record.id), *revision);
                     plan.delete(&Key::Tenant(record.id));
+                    plan.delete(&Key::Fence(record.id));
                     record.port.into_iter().for_each(|port| plan.delete(&Key::Port(port)));
                 }
                 Ok(())

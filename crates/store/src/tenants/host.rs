@@ -2,7 +2,6 @@
 
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
@@ -101,6 +100,8 @@ pub struct Host {
     requests: AtomicU64,
     /// Changes that concern the ports take turns.
     pub(super) port_turn: tokio::sync::Mutex<()>,
+    /// So do the clients that find a tenant behind an abandoned fence.
+    pub(super) epoch_turn: tokio::sync::Mutex<()>,
 }
 
 /// Totals of all tenants at a member.
@@ -178,6 +179,7 @@ impl Tenant {
         tokio::select! {
             biased;
             _ = closed.wait_for(|closed| *closed) => {}
+            () = self.store().until_fence(before.epoch + 1) => {}
             _ = record.wait_for(|now| !now.as_deref().is_some_and(is_same)) => {}
         }
     }
@@ -289,6 +291,7 @@ impl Host {
             revision: watch::Sender::new(0),
             requests: AtomicU64::new(0),
             port_turn: tokio::sync::Mutex::default(),
+            epoch_turn: tokio::sync::Mutex::default(),
         });
         host.ensure_replica(DIRECTORY, &founders, false);
         let mut tasks: Vec<Task> = vec![
@@ -297,6 +300,8 @@ impl Host {
             Box::pin(Arc::clone(&host).follow_members()),
             Box::pin(Arc::clone(&host).spread_leaders()),
             Box::pin(Arc::clone(&host).purge()),
+            Box::pin(Arc::clone(&host).enable_fences()),
+            Box::pin(Arc::clone(&host).serve_fence_requests()),
         ];
         tasks.extend((!has_started).then(|| Box::pin(Arc::clone(&host).mark_started(member_dir)) as Task));
         Ok(HostParts { host, engine, inbox, tasks, waits: SpaceWaits(space) })
@@ -391,18 +396,6 @@ impl Host {
         self.catalog().ports.clone()
     }
 
-    /// The port in this position at this member.
-    #[must_use]
-    pub fn port_number(&self, position: u16) -> Option<u16> {
-        self.port_range(self.site.identity.member_id)?.nth(position.into())
-    }
-
-    /// The range of ports that a member has announced.
-    #[must_use]
-    pub fn port_range(&self, member: u64) -> Option<RangeInclusive<u16>> {
-        self.catalog().port_ranges.get(&member).cloned()
-    }
-
     /// Opens a tenant for a call.
     ///
     /// # Errors
@@ -432,7 +425,22 @@ impl Host {
         let namesake = planted(bug::NAMESAKE_SERVED).then(|| self.records().into_iter().find(is_namesake)).flatten();
         let slot = self.slot(namesake.map_or(record.id, |other| other.id)).filter(|_| record.state == State::Serving);
         let slot = slot.ok_or_else(|| TenantError::NotFound(record.name.clone()))?;
-        Ok(Tenant { record, session: slot.session(keep).await?, slot })
+        let mut session = slot.session(keep).await?;
+        let fence = session.store.fence();
+        if record.epoch < fence {
+            Box::pin(self.pass_fence(record.id, fence)).await?;
+            // The caller has admitted its client according to the former record.
+            return Err(TenantError::Unavailable("the tenant has just changed".to_owned()));
+        }
+        session.store = session.store.admitted_in(record.epoch);
+        Ok(Tenant { record, session, slot })
+    }
+
+    /// Whether a record has been replaced by one that may admit other clients. If opening the tenant has failed, the caller should
+    /// then look for it again.
+    #[must_use]
+    pub fn is_superseded(&self, record: &Record) -> bool {
+        self.record(record.id).is_none_or(|current| current.epoch > record.epoch)
     }
 
     /// What this member has of a tenant. This does not open it.

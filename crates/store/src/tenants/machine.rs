@@ -23,6 +23,7 @@ use super::slot::{Active, Slot};
 use crate::bug;
 use crate::calls::Call;
 use crate::entry::Proposal;
+use crate::fence;
 use crate::link::{Link, lock};
 use crate::machine::receiving::Receiving;
 use crate::machine::{Done, StoreMachine, failure};
@@ -353,7 +354,7 @@ impl StateMachine for TenantMachine {
     }
 
     fn accepts(&self, command: &Bytes) -> bool {
-        Proposal::read(command.clone()).is_ok()
+        Proposal::read(command.clone()).is_ok() || fence::decode_entry(command).is_some()
     }
 
     fn takes_space(&self, command: &Bytes) -> bool {

@@ -7,7 +7,10 @@
 //! |---|---|
 //! | `tenancy` | joins all this to a real member: the founding, the threads, the connections |
 //! | `host` | opens the tenants' engine, and finds a tenant for a client |
-//! | `admin` | creates, changes and deletes tenants, by transactions in the directory |
+//! | `admin` | creates, changes and deletes tenants |
+//! | `plan` | the transactions in the directory that do so |
+//! | `fences` | ends a tenant's service in its own log, before a change takes access away |
+//! | `ports` | assigns ports, and keeps them when a member's range changes |
 //! | `follower` | follows the directory, and creates and removes replicas as it says |
 //! | `membership` | gives every group the members of the cluster |
 //! | `housekeeping` | the one timer of all tenants, and their budget of memory |
@@ -21,6 +24,7 @@
 
 mod admin;
 mod error;
+mod fences;
 mod files;
 mod follower;
 mod host;
@@ -28,6 +32,8 @@ mod housekeeping;
 mod leaders;
 mod machine;
 mod membership;
+mod plan;
+mod ports;
 mod site;
 mod slot;
 mod tenancy;

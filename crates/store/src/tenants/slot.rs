@@ -8,7 +8,6 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use kontiki_engine::StateMachine;
-use kontiki_kv::Proposer;
 use kontiki_raft::{Configuration, GroupId, NodeId};
 use kontiki_transport::PeerStatistics;
 use kontiki_world::before;
@@ -285,7 +284,7 @@ impl Slot {
             logged: None,
             running: Mutex::new(None),
         };
-        Store(Arc::new(parts), Proposer::Member)
+        Store::of(Arc::new(parts))
     }
 
     /// Runs the tasks of a store until it is closed.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use kontiki_kv::{Alarm, Command, Proposer};
+use kontiki_kv::{Alarm, Command};
 
 use crate::store::Store;
 
@@ -20,7 +20,7 @@ pub(super) fn lower_alarms(store: &Store) -> impl Future<Output = ()> + Send + '
         loop {
             clock.sleep_until(clock.now() + LOOKS_EVERY).await;
             let Some(parts) = parts.upgrade() else { return };
-            let store = Store(parts, Proposer::Member);
+            let store = Store::of(parts);
             let member = store.0.identity.member_id;
             if !can_lower_alarm(&store) {
                 continue;

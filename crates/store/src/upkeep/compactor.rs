@@ -9,7 +9,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_kv::{OperationError, Proposer};
+use kontiki_kv::{OperationError};
 
 use self::periodic::Periodic;
 use self::revisions::Revisions;
@@ -73,7 +73,7 @@ pub(crate) fn run(store: &Store, auto: AutoCompaction) -> impl Future<Output = (
         loop {
             clock.sleep_until(clock.now() + rule.pause()).await;
             let Some(parts) = parts.upgrade() else { return };
-            let store = Store(parts, Proposer::Member);
+            let store = Store::of(parts);
             let leads = store.0.link.leadership.borrow().is_leader;
             let due = rule.due(clock.now(), store.reader().revision()).filter(|_| leads);
             if let Some(revision) = due {

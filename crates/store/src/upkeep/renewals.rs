@@ -3,7 +3,6 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use kontiki_kv::Proposer;
 
 use crate::calls::Call;
 use crate::leases::{LeaseAnswer, Renewal};
@@ -16,7 +15,7 @@ pub fn carry(store: &Store) -> impl Future<Output = ()> + Send + 'static {
         loop {
             let batch = link.renewals.take().await;
             let Some(parts) = parts.upgrade() else { return };
-            answer(&Store(parts, Proposer::Member), batch).await;
+            answer(&Store::of(parts), batch).await;
         }
     }
 }

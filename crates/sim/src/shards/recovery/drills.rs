@@ -73,9 +73,9 @@ fn drill(repository: &Repository, worker: &mut Worker, truth: &SharedTruth) -> R
     if let Some(difference) = difference(&read_files(&chosen)?, &expected) {
         worker.site.fail(RESTORE, format!("in backup {} at {}, {difference}", chosen.backup.at, chosen.at));
     }
-    worker.site.reach("shards: restore to a moment");
+    worker.site.reach("recovery: restore to a moment");
     if chosen.manifest.pieces.iter().any(|piece| piece.layers.len() > 1) {
-        worker.site.reach("shards: backup on top of another");
+        worker.site.reach("recovery: backup on top of another");
     }
     if catalog.log.timelines.iter().any(|start| *start > chosen.at) {
         worker.site.reach("recovery: earlier timeline restored");
