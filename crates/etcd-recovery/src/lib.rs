@@ -3,7 +3,8 @@
 //!
 //! - The [`repository`] of a history is its part of a backup destination. The [`names`] of the files tell all that is needed to
 //!   decide what to do next.
-//! - [`save`] writes and verifies a backup, and [`retention`] removes old ones. [`plan`] finds the files for a restore, and
+//! - [`save`] writes and verifies a backup, and [`retention`] removes old ones. For a restore, [`histories`] lists the
+//!   files, [`plan`] chooses among them, and
 //!   [`replay`] reads the changes from them.
 //! - In a member, [`tail`] and [`notes`] keep the newest changes in memory, [`recorder`] writes them as [`segment`]s, and
 //!   [`schedule`] takes the backups. [`tenants`] takes those of the other tenants. [`service`] starts and stops them.
@@ -15,8 +16,10 @@
 //! This crate is internal to the program `kontiki`: its items can change in any version.
 #![allow(missing_docs, rustdoc::private_intra_doc_links)]
 
+mod bug;
 mod claim;
 mod error;
+pub mod histories;
 mod inherited;
 pub mod keys;
 mod lineage;

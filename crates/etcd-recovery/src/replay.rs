@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::fmt::Write as _;
 
 use kontiki_backups::time;
+use crate::bug::{self, planted};
 use crate::error::BackupError;
 use crate::names::SegmentName;
 use crate::notes::Note;
@@ -97,7 +98,8 @@ impl<'c> Changes<'c> {
             return self.add(notes);
         }
         let (after, before): (Vec<Note>, Vec<Note>) = notes.into_iter().partition(|note| note.made_revision);
-        let is_later = matches!(self.target, Target::Time(moment) if record.time > moment);
+        let is_later = matches!(self.target, Target::Time(moment) if record.time > moment)
+            && !planted(bug::RESTORE_PASSES_ITS_TIME);
         if is_reached || is_later || !record.is_revision() {
             self.next = (is_later && record.is_revision()).then_some((record.time, record.is_late));
             self.has_ended = true;
@@ -139,7 +141,7 @@ impl<'c> Changes<'c> {
     /// Adds those of the notes after the last revision that belong to the target.
     fn add_last(&mut self, mut notes: Vec<Note>) -> Result<(), BackupError> {
         notes.retain(|note| self.is_new(note));
-        if notes.is_empty() {
+        if notes.is_empty() || planted(bug::RESTORE_OMITS_LAST_NOTES) {
             return Ok(());
         }
         let last = match (self.until_index, self.target) {

@@ -61,6 +61,18 @@ fn write(repository: &Repository, name: BackupName, snapshot: &Snapshot, source:
     Ok(backup)
 }
 
+/// The parts of a snapshot, until the member stops.
+pub(crate) fn blobs<'a>(
+    stream: &'a mut kontiki_store::SnapshotStream,
+    is_stopping: &'a dyn Fn() -> bool,
+) -> impl FnMut() -> Result<Option<Bytes>, BackupError> + 'a {
+    move || match stream.next_blob() {
+        _ if is_stopping() => Err(kontiki_backups::Interrupted::Stopped.into()),
+        Ok(blob) => Ok(blob.map(|blob| blob.bytes)),
+        Err(error) => Err(BackupError::UnreadableSnapshot(error)),
+    }
+}
+
 /// Removes a backup. The receipt goes first, so that what an interruption leaves does not count.
 pub fn remove(repository: &Repository, name: &BackupName) -> Result<(), BackupError> {
     for extension in [RECEIPT, SNAPSHOT] {

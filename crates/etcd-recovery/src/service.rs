@@ -49,7 +49,7 @@ impl BackupService {
         };
         spawn("backup-changes", recorder::run)?;
         spawn("backup", schedule::run)?;
-        spawn("backup-tenants", tenants::run)?;
+        spawn("backup-tenants", |shared| tenants::run(shared))?;
         tracing::info!(to = schedule.destination.show(""), interval = ?schedule.interval, "backups are on");
         Ok(service)
     }

@@ -1,13 +1,12 @@
 //! What the threads that make a member's backups share.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use kontiki_backups::scheduler::Schedule;
-use kontiki_backups::{Host, Interrupted};
-use kontiki_store::{SnapshotStream, Store};
+use kontiki_backups::Host;
+use kontiki_store::Store;
 use tokio::sync::watch;
 
 use crate::error::BackupError;
@@ -146,15 +145,6 @@ impl BackupState {
         Ok(self.past_records(revision, revision, 0)?.map(|records| records[0].fingerprint()))
     }
 
-    /// The parts of a snapshot, until the member stops.
-    pub fn blobs<'a>(&'a self, stream: &'a mut SnapshotStream) -> impl FnMut() -> Result<Option<Bytes>, BackupError> + 'a {
-        move || match stream.next_blob() {
-            _ if self.is_stopping() => Err(Interrupted::Stopped.into()),
-            Ok(blob) => Ok(blob.map(|blob| blob.bytes)),
-            Err(error) => Err(BackupError::UnreadableSnapshot(error)),
-        }
-    }
-
     /// True when the member stops.
     pub fn is_stopping(&self) -> bool {
         *self.stopping.borrow()
@@ -173,5 +163,43 @@ impl BackupState {
             self.store.backups().failures.fetch_add(1, Relaxed);
             tracing::warn!(error = %problem, "{what}");
         }
+    }
+}
+
+impl crate::tenants::Member for BackupState {
+    fn id(&self) -> u64 {
+        self.store.status().member_id
+    }
+
+    fn process(&self) -> &Host {
+        &self.host
+    }
+
+    fn schedule(&self) -> &Schedule {
+        &self.schedule
+    }
+
+    fn tenants(&self) -> Option<Arc<kontiki_store::tenants::Host>> {
+        self.store.tenants()?.running()
+    }
+
+    fn by_all(&self) -> bool {
+        self.by_all
+    }
+
+    fn other_writers(&self) -> Vec<u64> {
+        BackupState::other_writers(self)
+    }
+
+    fn is_stopping(&self) -> bool {
+        BackupState::is_stopping(self)
+    }
+
+    fn pause(&self, time: Duration) -> bool {
+        BackupState::pause(self, time)
+    }
+
+    fn failed(&self, what: &str, problem: &dyn std::fmt::Display) {
+        BackupState::failed(self, what, problem);
     }
 }

@@ -11,12 +11,16 @@ use kontiki_backups::retention::Retention;
 use kontiki_backups::scheduler::{Schedule, Scheduler, Subject, Survey, Task};
 use kontiki_store::tenants::{Host, Record, State};
 
+use crate::bug::{self, planted};
 use crate::error::BackupError;
 use crate::names::{BackupName, Branch, RepositoryName, Timeline};
 use crate::repository::{Backup, RECEIPT, Repository};
 use crate::retention::{self, Expiry};
 use crate::save::{self, Snapshot};
-use crate::shared::BackupState;
+
+mod choice;
+
+pub use choice::{ChoiceError, choose, newest_backups};
 
 /// How often the member goes through its tenants.
 const ROUND: Duration = Duration::from_secs(1);
@@ -24,6 +28,24 @@ const ROUND: Duration = Duration::from_secs(1);
 /// The directory of a tenant at a destination.
 pub fn directory(name: &str) -> String {
     format!("tenants/{name}")
+}
+
+/// The member in which the backups of tenants are made.
+pub trait Member {
+    fn id(&self) -> u64;
+    fn process(&self) -> &kontiki_backups::Host;
+    fn schedule(&self) -> &Schedule;
+    /// None until the cluster has tenants.
+    fn tenants(&self) -> Option<Arc<Host>>;
+    /// True if the member also makes the backups of tenants that it does not lead.
+    fn by_all(&self) -> bool;
+    /// The members whose backups this one must not remove.
+    fn other_writers(&self) -> Vec<u64>;
+    fn is_stopping(&self) -> bool;
+    /// Waits for some time. Returns false, and at once, when the member stops.
+    fn pause(&self, time: Duration) -> bool;
+    /// Logs and counts a failure.
+    fn failed(&self, what: &str, problem: &dyn std::fmt::Display);
 }
 
 /// What this member remembers about the backups of a tenant.
@@ -34,40 +56,35 @@ struct Known {
 }
 
 /// Works until the member stops.
-pub(crate) fn run(shared: &BackupState) {
-    let Some(tenants) = shared.store.tenants() else { return };
-    let schedule = Schedule { changes_interval: None, ..shared.schedule.clone() };
+pub fn run(member: &dyn Member) {
+    let schedule = Schedule { changes_interval: None, ..member.schedule().clone() };
     let mut known: BTreeMap<u64, Known> = BTreeMap::new();
-    while shared.pause(ROUND) {
-        let Some(host) = tenants.running() else { continue };
+    while member.pause(ROUND) {
+        let Some(host) = member.tenants() else { continue };
         known.retain(|id, _| host.record(*id).is_some());
         for record in host.records().into_iter().filter(|record| record.state == State::Serving) {
-            if shared.is_stopping() {
+            if member.is_stopping() {
                 return;
             }
             let Known { scheduler, saved_index } = known.entry(record.id).or_insert_with(|| Known {
-                scheduler: Scheduler::new(&shared.host, &schedule).listing_rarely(),
+                scheduler: Scheduler::new(member.process(), &schedule).listing_rarely(),
                 saved_index: Cell::default(),
             });
-            scheduler.poll(&Tenant { shared, host: &host, record, saved_index });
+            scheduler.poll(&Tenant { member, host: &host, record, saved_index });
         }
     }
 }
 
 struct Tenant<'s> {
-    shared: &'s BackupState,
+    member: &'s dyn Member,
     host: &'s Arc<Host>,
     record: Arc<Record>,
     saved_index: &'s Cell<Option<u64>>,
 }
 
 impl Tenant<'_> {
-    fn member(&self) -> u64 {
-        self.shared.store.status().member_id
-    }
-
     fn repository(&self) -> Repository {
-        let own = Subdirectory::new(&self.shared.schedule.destination, &directory(&self.record.name));
+        let own = Subdirectory::new(&self.member.schedule().destination, &directory(&self.record.name));
         let destination: Arc<dyn Destination> = Arc::new(own);
         // The ID of a tenant is never used again, so it also names its one history.
         let id = self.record.id;
@@ -82,7 +99,7 @@ impl Subject for Tenant<'_> {
     type Role = bool;
 
     fn role(&self) -> bool {
-        self.shared.by_all || self.host.replica(self.record.id).leader == Some(self.member())
+        self.member.by_all() || self.host.replica(self.record.id).leader == Some(self.member.id())
     }
 
     fn survey(&self) -> Result<Survey<Backup>, BackupError> {
@@ -90,13 +107,13 @@ impl Subject for Tenant<'_> {
             return Ok(Survey::Standby);
         }
         let repository = self.repository();
-        let counts = |name: &BackupName| name.timeline.is_some() && (!self.shared.by_all || name.member == self.member());
+        let counts = |name: &BackupName| name.timeline.is_some() && (!self.member.by_all() || name.member == self.member.id());
         let Some(backup) = repository.newest_whole(&repository.backups()?, counts) else { return Ok(Survey::NoBackup) };
-        let age = Duration::from_millis(backup.name.time.abs_diff(self.shared.host.time_of_day_ms()));
+        let age = Duration::from_millis(backup.name.time.abs_diff(self.member.process().time_of_day_ms()));
         // A tenant in which nothing has happened is not woken. Its last backup stays, because only a new one lets it expire.
         let applied = self.host.replica(self.record.id).last_command;
-        let is_unchanged = self.saved_index.get().is_some_and(|index| index >= applied);
-        let is_skipped = is_unchanged && age >= self.shared.schedule.interval;
+        let is_unchanged = self.saved_index.get().is_some_and(|index| index >= applied || planted(bug::CHANGED_TENANT_NOT_BACKED_UP));
+        let is_skipped = is_unchanged && age >= self.member.schedule().interval;
         Ok(Survey::Newest { backup, age: if is_skipped { Duration::ZERO } else { age } })
     }
 
@@ -105,21 +122,21 @@ impl Subject for Tenant<'_> {
     }
 
     fn back_up(&self) -> Result<Option<Backup>, BackupError> {
-        let shared = self.shared;
+        let member = self.member;
         let repository = self.repository();
         let backups = repository.backups()?;
         let mut receipts = backups.good.iter().rev().map(|backup| repository.backup_path(&backup.name, RECEIPT));
         repository.destination.check_key(&mut receipts)?;
-        retention::clean(&repository, &backups, Some(self.member()), shared.host.time_of_day_ms())?;
+        retention::clean(&repository, &backups, Some(self.member.id()), member.process().time_of_day_ms())?;
 
-        let open = shared.host.wait(self.host.visit(Arc::clone(&self.record)))?;
+        let open = member.process().wait(self.host.visit(Arc::clone(&self.record)))?;
         let open = open.map_err(|error| BackupError::Source(Box::new(error)))?;
         open.store().check_agreement().map_err(BackupError::Diverged)?;
-        let mut stream = shared.host.wait(open.store().snapshot_stream())?.map_err(BackupError::NoSnapshot)?;
+        let mut stream = member.process().wait(open.store().snapshot_stream())?.map_err(BackupError::NoSnapshot)?;
         let header = *stream.header();
         let timeline = Some(Timeline { founder: self.record.id, chance: 0 });
         let snapshot = Snapshot { header, estimate: stream.estimated_bytes(), timeline, last_change: None };
-        let backup = save::save(&repository, &snapshot, &mut shared.blobs(&mut stream))?;
+        let backup = save::save(&repository, &snapshot, &mut save::blobs(&mut stream, &|| member.is_stopping()))?;
         self.saved_index.set(Some(header.index));
         let file = save::shown(&repository, &backup.name);
         tracing::debug!(file, revision = header.revision, "saved and verified a backup");
@@ -127,9 +144,9 @@ impl Subject for Tenant<'_> {
     }
 
     fn expire(&self, rule: Retention, newest: &Backup) -> Result<(), BackupError> {
-        let expiry = Expiry { rule, scheduled: true, by_all: self.shared.by_all };
-        let now = self.shared.host.time_of_day_ms();
-        expiry.apply(&self.repository(), &newest.name, &self.shared.other_writers(), now).map(drop)
+        let expiry = Expiry { rule, scheduled: true, by_all: self.member.by_all() };
+        let now = self.member.process().time_of_day_ms();
+        expiry.apply(&self.repository(), &newest.name, &self.member.other_writers(), now).map(drop)
     }
 
     fn report(&self, task: Task, failure: Option<&BackupError>) {
@@ -143,6 +160,6 @@ impl Subject for Tenant<'_> {
             Task::Backup | Task::GapCheck => "the backup of a tenant failed; trying again",
             Task::Expiry => "cannot remove old backups of a tenant",
         };
-        failure.inspect(|problem| self.shared.failed(what, &format_args!("{name}: {problem}")));
+        failure.inspect(|problem| self.member.failed(what, &format_args!("{name}: {problem}")));
     }
 }

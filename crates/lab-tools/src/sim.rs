@@ -97,6 +97,8 @@ pub fn run(args: &SimArgs) -> ExitCode {
             (shards::MISTAKES, shards::ABOUT_MISTAKES),
             (shards::DISASTERS, shards::ABOUT_DISASTERS),
             (tenants::PROFILE, tenants::ABOUT),
+            (tenants::RECOVERY_PROFILE, tenants::ABOUT_RECOVERY),
+            (kontiki_sim::etcd::recovery::PROFILE, kontiki_sim::etcd::recovery::ABOUT),
             (kontiki_sim::etcd::FOLLOW_UPS, kontiki_sim::etcd::ABOUT_FOLLOW_UPS),
         ];
         let all = of_store.iter().chain(GroupsProfile::NAMES).chain(&others);

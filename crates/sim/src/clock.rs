@@ -81,6 +81,11 @@ impl State {
     }
 }
 
+/// What a correct clock shows at this time of the run.
+pub fn true_time_of_day_ms(now: Duration) -> u64 {
+    DAY_ONE_MS + now.as_millis() as u64
+}
+
 fn nanos(time: Duration) -> u64 {
     time.as_nanos() as u64
 }
@@ -170,8 +175,7 @@ impl Clock for MemberClock {
     }
 
     fn time_of_day_ms(&self) -> u64 {
-        let true_ms = DAY_ONE_MS + self.spawner.now().as_millis() as u64;
-        true_ms.saturating_add_signed(self.lock().wall_ahead_ms)
+        true_time_of_day_ms(self.spawner.now()).saturating_add_signed(self.lock().wall_ahead_ms)
     }
 }
 

@@ -40,6 +40,8 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+#[cfg(feature = "etcd")]
+mod backups;
 pub mod checkers;
 mod clock;
 mod cluster;

@@ -14,11 +14,11 @@ use std::time::Duration;
 
 use crate::observation::{Checker, Observation, Violation};
 
-pub use names::{ALL, ASLEEP, BACKUPS, FOLLOW_UP, NOT_REQUIRED, RECOVERY, SHARDS, TENANTS};
+pub use names::{ALL, ASLEEP, BACKUPS, FOLLOW_UP, NOT_REQUIRED, RECOVERY, RESTORES, SHARDS, TENANT_RESTORES, TENANTS};
 
 /// The marks that a large number of runs must reach together, as in CI.
 pub fn required() -> impl Iterator<Item = &'static str> {
-    let of_other_profiles = [ASLEEP, BACKUPS, FOLLOW_UP, RECOVERY, SHARDS, TENANTS];
+    let of_other_profiles = [ASLEEP, BACKUPS, FOLLOW_UP, RECOVERY, RESTORES, SHARDS, TENANT_RESTORES, TENANTS];
     let is_of_store = move |name: &&str| of_other_profiles.iter().all(|prefix| !name.starts_with(prefix));
     let of_store = ALL.iter().map(|(name, _)| *name).filter(is_of_store);
     of_store.filter(|name| NOT_REQUIRED.iter().all(|(other, _)| other != name))
@@ -34,9 +34,9 @@ pub fn required_of_shards() -> impl Iterator<Item = &'static str> {
     ALL.iter().map(|(name, _)| *name).filter(|name| name.starts_with(SHARDS) || name.starts_with(FOLLOW_UP))
 }
 
-/// The marks that a number of runs of the profile `shard-recovery` must reach together.
-pub fn required_of_shard_recovery() -> impl Iterator<Item = &'static str> {
-    ALL.iter().map(|(name, _)| *name).filter(|name| name.starts_with(RECOVERY) || name.starts_with(BACKUPS))
+/// The marks that a number of runs with backups must reach together, if the profile's own marks have this prefix.
+pub fn required_with_backups(prefix: &'static str) -> impl Iterator<Item = &'static str> {
+    ALL.iter().map(|(name, _)| *name).filter(move |name| name.starts_with(prefix) || name.starts_with(BACKUPS))
 }
 
 /// The marks that a number of runs of the profile `follow-ups` must reach together.

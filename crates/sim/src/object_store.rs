@@ -60,9 +60,18 @@ impl ObjectStore {
     pub fn connect(&self, spawner: &Spawner, threads: &Arc<dyn Threads>) -> Arc<dyn Destination> {
         let connection = Connection { store: self.clone(), spawner: spawner.clone(), threads: Arc::clone(threads) };
         let watched = Arc::new(Watchdog::new(Arc::new(connection), Arc::clone(threads), TIMEOUT));
+        self.encrypted(watched)
+    }
+
+    /// The storage without faults and delays, for checks.
+    pub fn inspect(&self) -> Arc<dyn Destination> {
+        self.encrypted(Arc::new(self.files.clone()))
+    }
+
+    fn encrypted(&self, plain: Arc<dyn Destination>) -> Arc<dyn Destination> {
         match &self.key {
-            Some(key) => Arc::new(Encrypted::with_key(watched, key)),
-            None => watched,
+            Some(key) => Arc::new(Encrypted::with_key(plain, key)),
+            None => plain,
         }
     }
 

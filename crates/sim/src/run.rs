@@ -10,6 +10,7 @@ use kontiki_store::GROUP;
 
 use crate::checkers;
 use crate::cluster::Cluster;
+use crate::etcd::recovery;
 use crate::etcd::checks::{self, Limits};
 use crate::etcd::{EtcdSubject, EtcdWitness, FOLLOW_UPS, History, LEASE_ERROR, Mix, Replay};
 use crate::many;
@@ -69,6 +70,8 @@ fn plan(order: &Order) -> Result<Plan, OrderError> {
         None if order.profile == shards::PROFILE => Plan::draw_for_shards(order.seed),
         None if order.profile == shards::DISASTERS => Plan::draw_for_shard_recovery(order.seed),
         None if order.profile == tenants::PROFILE => Plan::draw_for_tenants(order.seed),
+        None if order.profile == tenants::RECOVERY_PROFILE => Plan::draw_for_tenants(order.seed).with_correct_clocks(),
+        None if order.profile == recovery::PROFILE => Plan::draw_for_etcd_recovery(order.seed),
         None if order.profile == mistakes::PROFILE => mistakes::plan(order.seed),
         None if order.profile == shards::MISTAKES => {
             Plan { script: Script::default(), ..Plan::draw_for_shards(order.seed) }
@@ -111,8 +114,12 @@ pub fn run(order: &Order, on_line: Option<&mut dyn FnMut(&Line)>) -> Result<Repo
         let ((report, outcome), profile) = (run(plan, on_line), order.profile.clone());
         return Ok(Report { seed: order.seed, profile, failure: outcome.err().map(failure), ..report });
     }
-    if order.profile == tenants::PROFILE {
-        let ((report, outcome), profile) = (tenants::run(plan, on_line), order.profile.clone());
+    if [tenants::PROFILE, tenants::RECOVERY_PROFILE, recovery::PROFILE].contains(&order.profile.as_str()) {
+        let (report, outcome) = match order.profile.as_str() {
+            recovery::PROFILE => recovery::run(plan, on_line),
+            profile => tenants::run(plan, profile == tenants::RECOVERY_PROFILE, on_line),
+        };
+        let profile = order.profile.clone();
         return Ok(Report { seed: order.seed, profile, failure: outcome.err().map(failure), ..report });
     }
     if order.profile == mistakes::PROFILE {

@@ -9,11 +9,12 @@ use kontiki_cli::Failure;
 use kontiki_cli::output::Form;
 use kontiki_cli::output::print_text;
 use kontiki_cli::output::table::Table;
+use kontiki_etcd_recovery::histories::History;
 use kontiki_etcd_recovery::plan::{Chain, ranges};
 use kontiki_etcd_recovery::repository::Backup;
 use serde_json::{Value, json};
 
-use super::source::{Found, Source};
+use super::source::Source;
 
 /// The flags of `backup list`.
 #[derive(Args, Debug)]
@@ -37,16 +38,16 @@ pub fn run(args: &ListArgs) -> Result<(), Failure> {
     })
 }
 
-fn unfinished(found: &Found) -> usize {
+fn unfinished(found: &History) -> usize {
     found.backups.unfinished.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len()
 }
 
-fn restorable(found: &Found) -> Vec<Chain> {
+fn restorable(found: &History) -> Vec<Chain> {
     let whole: Vec<Backup> = found.backups.good.iter().copied().filter(|backup| !backup.is_cut()).collect();
     ranges(&whole, &found.segments)
 }
 
-fn text(found: &Found) -> String {
+fn text(found: &History) -> String {
     let row = |Backup { name, bytes, .. }: &Backup| {
         let by = if name.timeline.is_some() { format!("member {:x}", name.member) } else { "backup now".to_owned() };
         vec![name.number.to_string(), show(name.time), name.revision.to_string(), bytes.to_string(), by]
@@ -101,7 +102,7 @@ pub fn backup_json(Backup { name, bytes, .. }: &Backup) -> Value {
     })
 }
 
-fn cluster_json(found: &Found) -> Value {
+fn cluster_json(found: &History) -> Value {
     let range = |range: &Chain| {
         json!({
             "from_revision": range.base.name.revision,

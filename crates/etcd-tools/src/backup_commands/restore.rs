@@ -10,6 +10,7 @@ use kontiki_backups::time;
 use kontiki_cli::Failure;
 use kontiki_cli::output::print_text;
 use kontiki_cli::progress::Progress;
+use kontiki_etcd_recovery::histories::History;
 use kontiki_etcd_recovery::plan::{Chain, Target, plan};
 use kontiki_etcd_recovery::replay::Changes;
 use kontiki_etcd_recovery::{BackupError, save};
@@ -20,7 +21,7 @@ use kontiki_store::{SnapshotFile, restore_and_replay};
 use kontiki_world::data_dir::directory_of;
 
 use super::location::Location;
-use super::source::{Found, Source};
+use super::source::Source;
 use crate::new_member::{MemberFlags, report};
 
 /// The flags of `backup restore`.
@@ -58,7 +59,7 @@ impl RestoreArgs {
         .map_err(|problem| Failure::arguments(format!("--time: {problem}")))
     }
 
-    fn history(&self, location: &Location) -> Result<Found, Failure> {
+    fn history(&self, location: &Location) -> Result<History, Failure> {
         let mut found = self.source.with_backups(location, self.backup.as_deref())?;
         if found.len() > 1 {
             found.sort_by_key(|found| found.backups.good.first().map(|backup| backup.name.time));
@@ -75,7 +76,7 @@ impl RestoreArgs {
 }
 
 /// The times, revisions and keys of a history that has a good backup.
-fn summary(found: &Found) -> String {
+fn summary(found: &History) -> String {
     let good = &found.backups.good;
     let (first, last) = (good[0].name, Chain::reaching_furthest(good[good.len() - 1], good, &found.segments));
     let keys =

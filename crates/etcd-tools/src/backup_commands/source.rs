@@ -1,16 +1,14 @@
-//! Finds the histories in a place, and their files.
+//! The flags that choose the backups to read.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use clap::Args;
 use kontiki_backups::destination::Destination;
 use kontiki_backups::destination::Subdirectory;
 use kontiki_cli::Failure;
-use kontiki_etcd_recovery::names::{BackupName, SegmentName, RepositoryName};
-use kontiki_etcd_recovery::plan::lines;
-use kontiki_etcd_recovery::repository::{Backup, Backups, Repository};
-use kontiki_etcd_recovery::{BackupError, tenants};
+use kontiki_etcd_recovery::histories::{History, histories};
+use kontiki_etcd_recovery::names::RepositoryName;
+use kontiki_etcd_recovery::tenants;
 
 use super::location::{Location, PlaceFlags};
 
@@ -35,18 +33,6 @@ fn choice(text: &str) -> Result<String, &'static str> {
     Ok(format!("{id:x}{rest}"))
 }
 
-/// The files of one history.
-pub struct Found {
-    /// The value of `--cluster` that means this history alone.
-    pub id: String,
-    /// Where the files are.
-    pub repository: Repository,
-    /// Its backups.
-    pub backups: Backups,
-    /// Its segments, and perhaps those of other timelines.
-    pub segments: Vec<SegmentName>,
-}
-
 impl Source {
     /// Joins the flags and the settings file.
     pub fn location(&self) -> Result<Location, Failure> {
@@ -54,7 +40,7 @@ impl Source {
     }
 
     /// Lists the files of all chosen histories.
-    pub fn survey(&self, location: &Location) -> Result<Vec<Found>, Failure> {
+    pub fn survey(&self, location: &Location) -> Result<Vec<History>, Failure> {
         let place = location.open(&location.address)?;
         let folder = place.local("");
         if let Some(folder) = folder.as_ref().filter(|folder| !folder.is_dir()) {
@@ -111,7 +97,7 @@ impl Source {
     }
 
     /// The histories that have a good backup, or the named one. There is at least one.
-    pub fn with_backups(&self, location: &Location, named: Option<&str>) -> Result<Vec<Found>, Failure> {
+    pub fn with_backups(&self, location: &Location, named: Option<&str>) -> Result<Vec<History>, Failure> {
         let mut found = self.survey(location)?;
         found.retain(|found| !found.named(named).is_empty());
         if found.is_empty() {
@@ -123,71 +109,5 @@ impl Source {
             )));
         }
         Ok(found)
-    }
-}
-
-/// The histories that `chosen` can mean, or all.
-pub fn histories(place: &Arc<dyn Destination>, chosen: Option<&str>) -> Result<Vec<Found>, BackupError> {
-    let is_meant = |name: &RepositoryName| {
-        let (cluster, history) =
-            (format!("{:x}", name.cluster), name.branch.map(|branch| format!("{:x}", branch.history)));
-        chosen.is_none_or(|chosen| {
-            [Some(name.to_string()), history].contains(&Some(chosen.to_owned()))
-                || chosen.split("-old").next() == Some(&cluster)
-        })
-    };
-    let (known, former): (Vec<_>, Vec<_>) =
-        Repository::all(place)?.into_iter().filter(is_meant).partition(|name| name.branch.is_some());
-    let mut found = Vec::new();
-    for name in known {
-        let repository = Repository::open(place, name)?;
-        found.push(Found { id: name.to_string(), backups: repository.backups()?, segments: repository.segments()?.whole, repository });
-    }
-    for name in former {
-        let heirs: Vec<&Found> = found.iter().filter(|found| found.repository.name.cluster == name.cluster).collect();
-        let others = without_history(&Repository::new(place, name), &heirs)?;
-        found.extend(others);
-    }
-    found.retain(|found| found.backups.names().next().is_some());
-    found.retain(|found| chosen.is_none_or(|chosen| !chosen.contains("-old") || chosen == found.id));
-    Ok(found)
-}
-
-/// What no history has inherited from a folder of an earlier version, divided where it cannot be of one history.
-fn without_history(repository: &Repository, heirs: &[&Found]) -> Result<Vec<Found>, BackupError> {
-    let (Backups { mut good, mut unfinished }, segments) = (repository.backups()?, repository.segments()?.whole);
-    let mut inherited: BTreeSet<BackupName> = BTreeSet::new();
-    for heir in heirs {
-        let revisions = heir.backups.good.iter().map(|backup| backup.name.revision);
-        let last = revisions.chain(heir.segments.iter().map(|name| name.last)).max().unwrap_or(0);
-        // If a member of an earlier version has led since, the latest changes are only here.
-        let further: BTreeSet<_> =
-            segments.iter().filter(|name| name.last > last).map(|name| Some(name.timeline)).collect();
-        inherited.extend(heir.repository.inherited.backups.iter().filter(|name| !further.contains(&name.timeline)));
-    }
-    good.retain(|backup| !inherited.contains(&backup.name));
-    unfinished.retain(|(name, _)| !inherited.contains(name));
-    let mut lines = lines(&good, &segments);
-    if lines.is_empty() {
-        lines.push(Vec::new());
-    }
-    // With the time of its first backup, an ID never comes to mean another history.
-    let found = |good: Vec<Backup>| Found {
-        id: format!("{}-old{}", repository.name, good.first().map_or(0, |first| first.name.time)),
-        repository: repository.clone(),
-        backups: Backups { good, unfinished: std::mem::take(&mut unfinished) },
-        segments: segments.clone(),
-    };
-    Ok(lines.into_iter().map(found).collect())
-}
-
-impl Found {
-    /// The backups with this name, number or path. Without one, all backups.
-    pub fn named(&self, text: Option<&str>) -> Vec<Backup> {
-        let text = text.map(|text| text.trim().rsplit('/').next().unwrap_or_default().trim_end_matches(".db"));
-        let is_meant = |backup: &Backup| {
-            text.is_none_or(|text| text.parse() == Ok(backup.name.number) || text == backup.name.to_string())
-        };
-        self.backups.good.iter().copied().filter(is_meant).collect()
     }
 }

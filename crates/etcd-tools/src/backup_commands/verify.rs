@@ -4,11 +4,12 @@ use clap::Args;
 use kontiki_backups::verification::Verification;
 use kontiki_cli::Failure;
 use kontiki_cli::output::print_text;
+use kontiki_etcd_recovery::histories::History;
 use kontiki_etcd_recovery::plan::ranges;
 use kontiki_etcd_recovery::repository::Backup;
 use kontiki_etcd_recovery::{BackupError, save, segment};
 
-use super::source::{Found, Source};
+use super::source::Source;
 
 /// The flags of `backup verify`.
 #[derive(Args, Debug)]
@@ -29,7 +30,7 @@ pub fn run(args: &VerifyArgs) -> Result<(), Failure> {
     let mut histories = args.source.with_backups(&location, args.backup.as_deref())?;
     if args.all {
         for place in args.source.tenants(&location)? {
-            histories.extend(super::source::histories(&place, None).map_err(Failure::caused_by)?);
+            histories.extend(kontiki_etcd_recovery::histories::histories(&place, None).map_err(Failure::caused_by)?);
         }
     } else {
         args.source.mention_tenants(&location)?;
@@ -50,7 +51,7 @@ pub fn run(args: &VerifyArgs) -> Result<(), Failure> {
     }
 }
 
-fn check(found: &Found, backups: &[Backup]) -> Result<usize, Failure> {
+fn check(found: &History, backups: &[Backup]) -> Result<usize, Failure> {
     let repository = &found.repository;
     let mut verification = Verification::default();
     let ranges = ranges(backups, &found.segments);

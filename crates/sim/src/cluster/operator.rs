@@ -73,7 +73,7 @@ impl<S: Subject> Cluster<S> {
     }
 
     /// Cancels all orders.
-    pub(super) fn stop_orders(&mut self) {
+    pub(crate) fn stop_orders(&mut self) {
         self.operator.orders.clear();
     }
 

@@ -33,6 +33,19 @@ impl<S: Subject> Cluster<S> {
         self.start(place)
     }
 
+    /// The number of processes that a member has had.
+    #[cfg(feature = "etcd")]
+    pub(crate) fn lives(&self, id: NodeId) -> u64 {
+        self.place_of(id).map_or(0, |place| self.members[place].life)
+    }
+
+    /// True if a member runs, and has synced all entries that it has applied.
+    #[cfg(feature = "etcd")]
+    pub(crate) fn has_synced(&self, id: NodeId) -> bool {
+        let process = self.place_of(id).and_then(|place| self.members[place].process.as_ref());
+        process.is_some_and(|process| !process.paused && process.log_jobs.jobs.is_empty())
+    }
+
     /// True if the last start of a member was refused.
     pub(crate) fn refuses_to_start(&self, id: NodeId) -> bool {
         self.place_of(id).is_some_and(|place| self.members[place].refusals > 0)

@@ -106,7 +106,7 @@ impl Past {
     }
 }
 
-fn keys_at(reader: &Reader, revision: i64) -> Result<u64, Failure> {
+pub(super) fn keys_at(reader: &Reader, revision: i64) -> Result<u64, Failure> {
     let (found, _) = reader.range(&RangeRequest { revision, ..read(every()) })?;
     let mut sum = Fingerprint::default();
     sum.fold(found.count.cast_unsigned());

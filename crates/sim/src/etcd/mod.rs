@@ -11,6 +11,7 @@ mod history;
 mod matching;
 mod model;
 mod probe;
+pub mod recovery;
 mod replay;
 mod requests;
 pub(crate) mod subject;

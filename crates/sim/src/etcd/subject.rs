@@ -27,6 +27,8 @@ use crate::observation::{End, Violation};
 use crate::subject::{Birth, Process, StartFailure, Subject};
 use crate::trace::Journal;
 
+/// The data directory of every member.
+pub(super) const DATA_DIR: &str = "/kontiki";
 /// The list of initial members always has this many, so that all clusters have the same id.
 const MEMBERS_MAX: u64 = 16;
 /// Maximum size of a request: 1.5 MiB, as in etcd by default.
@@ -303,7 +305,7 @@ pub(crate) fn options(birth: &Birth, watch: WatchBounds) -> Options {
     Options {
         name: name(birth.member.0),
         given: Given::default(),
-        data_dir: "/kontiki".into(),
+        data_dir: DATA_DIR.into(),
         wal_dir: None,
         initial_cluster: (1..=MEMBERS_MAX).map(initial_member).collect(),
         initial_cluster_token: "simulated".into(),
@@ -335,16 +337,16 @@ pub(crate) fn options(birth: &Birth, watch: WatchBounds) -> Options {
     }
 }
 
-fn name(member: u64) -> String {
+pub(super) fn name(member: u64) -> String {
     format!("m{member}")
 }
 
-fn initial_member(member: u64) -> InitialMember {
+pub(super) fn initial_member(member: u64) -> InitialMember {
     InitialMember { name: name(member), peer_urls: vec![format!("sim://peer/{member}")] }
 }
 
 /// The number of a member in the simulator.
-fn number(name: &str) -> u64 {
+pub(super) fn number(name: &str) -> u64 {
     name.trim_start_matches('m').parse().unwrap_or(0)
 }
 

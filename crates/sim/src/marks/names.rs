@@ -182,6 +182,11 @@ pub const ALL: &[(&str, &str)] = &[
     ("backups: operation fails", "one failed without an effect"),
     ("backups: reply lost", "one took effect and was reported as failed"),
     ("backups: file lost", "the destination lost a file"),
+    ("restores: point in time", "the etcd store was restored to a time"),
+    ("restores: refused", "a restore of the etcd store failed with a reason"),
+    ("restores: cluster forced", "one member continued alone"),
+    ("restores: cluster replaced", "a new cluster started from restored volumes"),
+    ("tenant restores: replaced", "a tenant was replaced by its backup"),
     ("recovery: backup on top of another", "a range was restored from the layers of several backups"),
     ("recovery: restore to a moment", "a backup and the changes after it gave the keys of a later moment"),
     ("recovery: range forced", "a range without a quorum continued at one replica"),
@@ -210,6 +215,12 @@ pub const SHARDS: &str = "shards: ";
 
 /// Marks with this prefix are required of the seeds of the profile `shard-recovery`, and of no others.
 pub const RECOVERY: &str = "recovery: ";
+
+/// Marks with this prefix are required of the seeds of the profile `etcd-recovery`, and of no others.
+pub const RESTORES: &str = "restores: ";
+
+/// Marks with this prefix are required of the seeds of the profile `tenant-recovery`, and of no others.
+pub const TENANT_RESTORES: &str = "tenant restores: ";
 
 /// Marks with this prefix are required of the seeds of every profile that makes backups.
 pub const BACKUPS: &str = "backups: ";

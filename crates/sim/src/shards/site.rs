@@ -12,7 +12,7 @@ use super::checks::layout::Replicas;
 use super::checks::timestamps::Timestamps;
 use super::habits::Habits;
 use super::machines::Machines;
-use super::recovery::Backups;
+use crate::backups::Backups;
 use crate::executor::{Scope, Spawner};
 use crate::marks::SharedMarks;
 use crate::observation::Violation;

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use kontiki_backups::Host;
 use kontiki_raft::{GroupId, NodeId};
 use kontiki_shards::{Machine, Opened, Setup, Store, StoreId, StoreInfo};
 
@@ -19,7 +18,7 @@ use crate::marks::SharedMarks;
 use crate::observation::{End, Violation};
 use crate::subject::{Birth, Process, StartFailure, Subject};
 use crate::swarm::Plan;
-use crate::threads::SimThreads;
+use crate::backups::host_of;
 use crate::trace::Journal;
 
 pub use super::site::FOUNDER;
@@ -99,7 +98,7 @@ impl Subject for Shards {
         let made = birth.disk.create_dir_all(&dir);
         let made = made.and_then(|()| machines::put_back(&*birth.disk, &copy.unwrap_or_default()));
         made.map_err(|error| StartFailure { member, reason: error.to_string(), damaged: false })?;
-        let host = Host::new(birth.clock.clone(), birth.entropy.clone(), SimThreads::new(&birth.spawner, birth.scope));
+        let host = host_of(&birth);
         let setup = Setup {
             cluster: if is_stranger { SECOND_CLUSTER } else { self.habits.cluster },
             store: StoreInfo { id: if is_stranger { FOUNDER } else { id }, token: id.0, ..info(at) },
@@ -132,7 +131,7 @@ impl Subject for Shards {
             let client = Worker::new(&site, FIRST_CLIENT + id.0).client;
             let backups = stores.lock().backups.clone();
             if let Some(backups) = backups {
-                let service = backups.run(site.spawner.clone(), host, store.clone(), client.clone());
+                let service = super::recovery::run_backups(backups, site.spawner.clone(), host, store.clone(), client.clone());
                 site.spawner.spawn_in(scope, Box::pin(service));
             }
             store.tend(client).await;

@@ -8,6 +8,8 @@ mod faults;
 mod groups;
 mod profile;
 #[cfg(feature = "etcd")]
+mod recovery;
+#[cfg(feature = "etcd")]
 mod shards;
 mod storage;
 

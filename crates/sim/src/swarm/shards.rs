@@ -59,13 +59,7 @@ impl Plan {
         let mut random = stream(seed, purpose::PLAN, Profile::ALL.len() as u64 + 100);
         let duration = Duration::from_secs(Dice(&mut random).between(25, 60));
         let mut plan = Plan { founders: 8, damageable: Vec::new(), duration, ..Plan::draw_for_shards(seed) };
-        let is_wanted = |(family, _): &(Family, u64)| {
-            use Family::{BadLinks, Crash, CrashAll, CrashInWork, Kill, Partition, Pause, Reset, SlowDisk};
-            matches!(family, Crash | CrashAll | CrashInWork | Kill | Pause | Partition | BadLinks | Reset | SlowDisk)
-        };
-        let families: Vec<_> = Profile::Default.families().filter(is_wanted).collect();
-        plan.script = faults::script_of(&plan, &families, false, None);
-        plan.script.lines.retain(|line| !matches!(line.action, Action::Members(_)));
+        plan.draw_faults_beside_disasters();
         let shift = Plan::FOUNDING - faults::QUIET;
         plan.script.lines.iter_mut().for_each(|line| line.at += shift);
         plan.duration += shift;

@@ -9,11 +9,12 @@ use kontiki_lincheck::{
     Checker, History, Operation, Register, RegisterCall, RegisterInput, RegisterOutput, Return, Verdict,
 };
 use kontiki_raft::NodeId;
-use kontiki_store::tenants::{Change, Host, Record, State, Tenant, Which};
+use kontiki_store::tenants::{Change, Host, Record, Replace, State, Tenant, Which, lineage};
 use kontiki_store::{Caller, TokenText, WatchCreate, WatchKind};
 use kontiki_world::Random;
 use sha2::{Digest as _, Sha256};
 
+use super::backups;
 use super::subject::{SharedWorld, World};
 use crate::etcd::front::answer;
 use crate::etcd::{self, Answer};
@@ -120,8 +121,11 @@ impl Visit {
         let (kind, any) = (self.random.below(100), self.random.below(NAMES));
         let number = if kind < 12 { any } else { self.random.below(among) };
         let name = format!("t{number}");
+        let has_backups = self.world.lock().backups.is_some();
         match kind {
             _ if rests => {}
+            94..97 if has_backups && number >= LASTING => self.restore(name).await?,
+            97.. if has_backups => self.change_settings(&name, format!("t{any}")).await?,
             0..8 => {
                 let record = self.host.create(&name, &Change::default()).await.ok()?;
                 self.world.lock().created.insert(record.id, name);
@@ -147,21 +151,60 @@ impl Visit {
         Some(())
     }
 
-    /// Deletes a tenant, and at once sends clients to the other members, which may not have heard of it.
     async fn delete(&mut self, name: String) -> Option<()> {
         let is_fenced = self.host.has_fences();
         let keep = Duration::from_secs(self.random.below(3) * 5);
         let served = self.host.find(&name).await.ok();
         let deleted = self.host.delete(&name, keep, Which::Latest).await.ok()?;
+        self.note_end(&*served.filter(|served| served.id == deleted.id && is_fenced)?)
+    }
+
+    /// Records that a tenant is served no longer, and sends clients to the other members, which may not have heard of it.
+    fn note_end(&mut self, former: &Record) -> Option<()> {
         // A tenant without a quorum is deleted before it is fenced.
-        let served = served.filter(|served| served.id == deleted.id && is_fenced && !self.host.is_fence_pending(served.id))?;
-        self.world.lock().ended.insert(served.id, (served.epoch + 1, self.now()));
+        if self.host.is_fence_pending(former.id) {
+            return None;
+        }
+        self.world.lock().ended.insert(former.id, (former.epoch + 1, self.now()));
         let others: Vec<NodeId> = self.world.lock().hosts().map(|(id, _)| id).filter(|id| *id != self.member).collect();
         for member in others {
-            let errand = Errand::Read { name: name.clone(), mark: "tenants: asked after deletion" };
+            let errand = Errand::Read { name: former.name.clone(), mark: "tenants: asked after deletion" };
             visit(&self.world, &self.spawner, member, self.random.next_u64(), errand);
         }
         Some(())
+    }
+
+    /// Replaces a tenant by its newest backup.
+    async fn restore(&mut self, name: String) -> Option<()> {
+        let former = self.host.find(&name).await.ok()?;
+        let snapshot = backups::fetch(&self.world, &self.spawner, self.random.next_u64(), &former).await?;
+        let header = *snapshot.header();
+        // Otherwise this would be the operator's mistake of restoring one customer's data for another.
+        self.host.find(&name).await.ok().filter(|now| now.id == former.id)?;
+        self.world.lock().doomed.insert(name.clone());
+        let is_fenced = self.host.has_fences();
+        let replace = Replace::Keeping(Duration::from_secs(self.random.below(3) * 5));
+        let restored = self.host.restore_from(&name, move || Ok(snapshot), 0, replace).await.ok()?;
+        self.world.lock().marks.lock().reach("tenant restores: replaced");
+        if is_fenced && self.host.is_superseded(&former) {
+            self.note_end(&former);
+        }
+        let tenant = self.host.enter(restored).await.ok()?;
+        let (found, _) = tenant.store().reader().range(&RangeRequest { range: range(), revision: header.revision, ..RangeRequest::default() }).ok()?;
+        let value = found.kvs.first().map(|row| String::from_utf8_lossy(&row.value).into_owned());
+        let mut world = self.world.lock();
+        if let Some(written) = world.written.get(&(header.cluster_id, header.revision)).filter(|written| Some(*written) != value.as_ref()) {
+            world.restored_wrongly = Some(format!("{:x} had {written:?} at {}, and is restored with {value:?}", header.cluster_id, header.revision));
+        }
+        Some(())
+    }
+
+    /// Gives a tenant another quota, and admits another tenant or none.
+    async fn change_settings(&mut self, name: &str, other: String) -> Option<()> {
+        let admits = BTreeSet::from_iter(self.random.one_in(2).then_some(other));
+        let quota_bytes = if self.random.one_in(5) { 1 } else { 1 << 30 };
+        let change = Change { admits: Some(admits), quota_bytes: Some(quota_bytes), ..Change::default() };
+        self.host.set(name, &change).await.ok().map(drop)
     }
 
     /// Records the result of a linearizable request.
@@ -230,9 +273,10 @@ impl Visit {
     async fn write(&mut self, tenant: &Tenant) -> Option<()> {
         let value = format!("{}{:x}", owner_mark(tenant.record.id), self.random.next_u64());
         let number = self.begin(tenant, RegisterCall::Write(value.clone()));
-        let put = PutRequest { key: KEY.into(), value: value.into(), ..PutRequest::default() };
+        let put = PutRequest { key: KEY.into(), value: value.clone().into(), ..PutRequest::default() };
         let applied = tenant.store().propose(Command::Put(put)).await.ok()?;
         self.note_shown(tenant, applied.revision);
+        self.world.lock().written.insert((tenant.record.id, applied.revision), value);
         self.complete(tenant, number, RegisterOutput::Written);
         Some(())
     }
@@ -246,14 +290,16 @@ impl Visit {
             return None;
         };
         self.note_shown(tenant, revision);
-        let output = RegisterOutput::Read(found.kvs.first().map(|row| self.seen(&tenant.record, &row.value)));
+        let value = found.kvs.first().map(|row| self.seen(&tenant.record, &row.value));
+        // What a restored tenant has inherited counts as its initial value.
+        let output = RegisterOutput::Read(value.filter(|value| value.starts_with(&owner_mark(tenant.record.id))));
         self.complete(tenant, number, output);
         Some(())
     }
 
     fn seen(&self, record: &Record, value: &[u8]) -> String {
         let value = String::from_utf8_lossy(value).into_owned();
-        if !value.starts_with(&owner_mark(record.id)) {
+        if !value.starts_with(&format!("{MARK}{:08x}", lineage(record.id))) {
             self.world.lock().crossed =
                 Some(format!("a client of {:x} at {} has seen {value:?}", record.id, self.member));
         }
@@ -287,7 +333,7 @@ impl Visit {
 
     /// Shows the newest token of another tenant.
     async fn show_token(&self, tenant: &Tenant) -> Option<()> {
-        let (issuer, token) = self.world.lock().tokens.iter().rfind(|(issuer, _)| *issuer != tenant.record.id)?.clone();
+        let (issuer, token) = self.world.lock().tokens.iter().rfind(|(issuer, _)| lineage(*issuer) != lineage(tenant.record.id))?.clone();
         tenant.store().recognize(&Caller { token: Some(token), ..Caller::default() }).await.ok()?;
         self.world.lock().crossed =
             Some(format!("{:x} at {} has accepted a token of {issuer:x}", tenant.record.id, self.member));

@@ -2,7 +2,11 @@
 //! requests. Meanwhile one member joins and one leaves. Each tenant must be linearizable, and show nothing of another one.
 //!
 //! The members run the real host of tenants. The default tenant, which only tells it the members, is left out.
+//!
+//! In the profile `tenant-recovery`, the members also run the production code for [`backups`], and the administrator replaces
+//! tenants by restores, and changes their quotas and admissions.
 
+mod backups;
 mod clients;
 mod stale;
 mod subject;
@@ -12,11 +16,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kontiki_raft::NodeId;
-use kontiki_store::tenants::{Host, Replica};
+use kontiki_store::tenants::{Host, Replica, lineage};
 use kontiki_world::data_dir::read_file;
 
 use self::subject::{Tenants, World};
 
+use crate::backups::Backups;
 use crate::cluster::Cluster;
 use crate::marks::SharedMarks;
 use crate::observation::Violation;
@@ -32,15 +37,25 @@ pub const PROFILE: &str = "tenants";
 /// What it does.
 pub const ABOUT: &str = "tenants of the etcd store that come, sleep and go, under faults, while a member is replaced";
 
+/// The name of the profile with backups and restores.
+pub const RECOVERY_PROFILE: &str = "tenant-recovery";
+/// What that does.
+pub const ABOUT_RECOVERY: &str = "the same with scheduled backups, restores that replace tenants, quotas and admissions";
+
 const POLL: Duration = Duration::from_millis(100);
 /// When the faults have ended, everything must come to rest within this time.
 const RECOVERY: Duration = Duration::from_secs(180);
 
 /// Makes a run.
-pub(crate) fn run(plan: Plan, on_line: Option<&mut dyn FnMut(&Line)>) -> (Report, Result<(), Violation>) {
+pub(crate) fn run(plan: Plan, has_backups: bool, on_line: Option<&mut dyn FnMut(&Line)>) -> (Report, Result<(), Violation>) {
     let mut report = Report { members: plan.founders, ..Report::default() };
     let marks = SharedMarks::default();
     let subject = Tenants::new(&plan, marks.clone());
+    if has_backups {
+        let backups = Backups::draw(&mut stream(plan.seed, purpose::CLIENTS, 2), &marks);
+        backups.storage.set_faults(backups.faults_one_in);
+        subject.world().backups = Some(backups);
+    }
     let outcome = Cluster::new(plan, subject, Vec::new()).and_then(|mut cluster| {
         cluster.tell_marks(marks.clone());
         cluster.enable_follow_ups();
@@ -79,6 +94,7 @@ fn phases(cluster: &mut Cluster<Tenants>) -> Result<bool, Violation> {
         }
         step(cluster)?;
     }
+    cluster.subject().world().backups.iter().for_each(|backups| backups.storage.set_faults(0));
     cluster.heal_all()?;
     cluster.act(&spare)?;
     // After an error of its disk, a replica stays stopped until its member is restarted. The files of a removed tenant also
@@ -97,6 +113,7 @@ fn phases(cluster: &mut Cluster<Tenants>) -> Result<bool, Violation> {
     wait(cluster, |world| (world.working() == 0).then_some(()).ok_or("requests do not end".to_owned()))?;
     cluster.subject().world().is_closing = true;
     wait(cluster, World::is_read_everywhere)?;
+    wait(cluster, backups::have_caught_up)?;
     wait(cluster, is_at_rest)?;
     check_files(cluster)?;
     let checked = cluster.subject().world().check();
@@ -121,6 +138,9 @@ fn step(cluster: &mut Cluster<Tenants>) -> Result<(), Violation> {
     }
     if let Some(what) = cluster.subject().world().served_after_end.take() {
         return Err(Violation { property: "a deleted tenant is not served", at: cluster.now(), what });
+    }
+    if let Some(what) = cluster.subject().world().restored_wrongly.take() {
+        return Err(Violation { property: "a restore yields a state that existed", at: cluster.now(), what });
     }
     let crossed = cluster.subject().world().crossed.take();
     crossed.map_or(Ok(()), |what| Err(Violation { property: "tenants are separate", at: cluster.now(), what }))
@@ -177,12 +197,14 @@ fn check_files(cluster: &mut Cluster<Tenants>) -> Result<(), Violation> {
 /// A file that belongs to another tenant than these, or contains a value of one.
 fn left_over(cluster: &Cluster<Tenants>, member: NodeId, kept: &BTreeSet<u64>) -> Option<PathBuf> {
     let is_removed = |id: &str| u64::from_str_radix(id, 16).is_ok_and(|id| !kept.contains(&id));
+    // A restored tenant has the values of those that it has replaced.
+    let has_no_heir = |id: &str| u64::from_str_radix(id, 16).is_ok_and(|id| kept.iter().all(|it| lineage(*it) != lineage(id)));
     let disk = cluster.disk(member)?;
     let has_remains = |path: &PathBuf| {
         let bytes = read_file(disk, path, u64::MAX).unwrap_or_default();
         let (text, dir) = (String::from_utf8_lossy(&bytes), path.parent().and_then(Path::file_name));
         let mut owners = text.split(clients::MARK).skip(1).filter_map(|value| value.get(..16));
-        dir.and_then(|dir| dir.to_str()).is_some_and(is_removed) || owners.any(is_removed)
+        dir.and_then(|dir| dir.to_str()).is_some_and(is_removed) || owners.any(has_no_heir)
     };
     disk.files().into_iter().map(|(path, _)| path).find(has_remains)
 }

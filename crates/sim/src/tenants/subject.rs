@@ -13,7 +13,8 @@ use kontiki_world::DirectoryLock;
 use tokio::sync::watch;
 
 use super::clients::{self, Request};
-use super::stale;
+use super::{backups, stale};
+use crate::backups::Backups;
 use crate::etcd::subject::{options, refusal, surroundings};
 use crate::executor::{Scope, Spawner};
 use crate::marks::SharedMarks;
@@ -55,6 +56,12 @@ pub struct World {
     pub ended: BTreeMap<u64, (u64, u64)>,
     /// A request that a member has served for such a tenant.
     pub served_after_end: Option<String>,
+    /// The settings of the backups, if the members make any.
+    pub backups: Option<Backups>,
+    /// The values of acknowledged writes, by their tenant and their revision.
+    pub written: BTreeMap<(u64, i64), String>,
+    /// How a restored tenant differs from the one that was backed up.
+    pub restored_wrongly: Option<String>,
     /// Tokens that were issued, with the ID of their tenant.
     pub tokens: Vec<(u64, TokenText)>,
     /// What a client has seen of another tenant.
@@ -176,7 +183,9 @@ impl Subject for Tenants {
             surroundings: surroundings(&birth),
             spawn: Arc::new(move |task| spawner.spawn_in(scope, task)),
         };
-        let parts = Host::open(options).map_err(|error| refusal(member, &error))?;
+        let mut parts = Host::open(options).map_err(|error| refusal(member, &error))?;
+        let settings = self.world().backups.clone();
+        parts.tasks.extend(settings.map(|settings| backups::task(&settings, &birth, &parts.host)));
         let waits_for_space = Some(Box::new(parts.hold()) as Box<dyn Fn(bool) + Send>);
         let former =
             self.world().residents.insert(member, Resident { host: parts.host, scope, working: 0, _lock: lock });

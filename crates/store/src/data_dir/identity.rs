@@ -112,7 +112,7 @@ impl Identity {
         Identity::numbered(own, initial, token, incarnation, |member| member_id(&member.peer_urls, token))
     }
 
-    fn numbered(
+    pub(crate) fn numbered(
         own: &str,
         initial: &[InitialMember],
         token: &str,

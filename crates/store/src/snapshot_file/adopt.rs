@@ -7,7 +7,7 @@ use kontiki_raft::{Configuration, Incarnation, NodeId};
 use kontiki_world::entropy;
 
 use super::error::SnapshotError;
-use super::restore::{Contents, write_member};
+use super::restore::{Contents, Volume, write_member};
 use crate::data_dir::{FirstMember, Identity, Places, keep_etcd_out};
 
 /// Who a member is, and who the others are.
@@ -55,7 +55,7 @@ pub fn adopt(
         logged_urls: Vec::new(),
     };
     let places = Places::at(dir.to_owned(), wal_dir.map(Path::to_owned));
-    write_member(Contents::State(Box::new(state)), &mut identity, &configuration, 0, &places, progress)?;
+    write_member(Contents::State(Box::new(state)), &mut identity, &configuration, 0, &Volume::real(&places), progress)?;
     if wal_dir.is_none() {
         keep_etcd_out(&places); // a directory that is shared with etcd's log gets this file at the first start
     }

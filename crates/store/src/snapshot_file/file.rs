@@ -1,7 +1,7 @@
 //! Reads snapshot files. The digest of the whole file is checked before anything in it is used.
 
 use std::fs::File;
-use std::io::{self, BufReader, Read, Seek, SeekFrom};
+use std::io::{self, BufReader, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
@@ -23,10 +23,47 @@ const PIECE_BYTES_MAX: u32 = 0x7fff_ffff;
 /// A complete snapshot file.
 #[derive(Debug)]
 pub struct SnapshotFile {
-    file: File,
+    file: Content,
     path: PathBuf,
     header: SnapshotHeader,
     bytes: u64,
+}
+
+/// Where the bytes of a snapshot are.
+#[derive(Debug)]
+enum Content {
+    File(File),
+    Memory(Bytes),
+}
+
+impl Content {
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        match self {
+            Content::File(file) => file.read_at(buffer, offset),
+            Content::Memory(bytes) => {
+                let rest = usize::try_from(offset).ok().and_then(|offset| bytes.get(offset..));
+                rest.unwrap_or_default().read(buffer)
+            }
+        }
+    }
+
+    fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        Reading { content: self, offset }.read_exact(buffer)
+    }
+}
+
+/// Reads a snapshot from an offset on.
+struct Reading<'c> {
+    content: &'c Content,
+    offset: u64,
+}
+
+impl Read for Reading<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.content.read_at(buffer, self.offset)?;
+        self.offset += length as u64;
+        Ok(length)
+    }
 }
 
 /// The content of a snapshot file in figures.
@@ -51,8 +88,27 @@ impl SnapshotFile {
     pub fn open(path: &Path, check_digest: bool, progress: &mut dyn FnMut(u64)) -> Result<SnapshotFile, SnapshotError> {
         let io = |action| move |source| SnapshotError::Io { action, path: path.to_owned(), source };
         let file = File::open(path).map_err(io("open"))?;
-        let metadata = file.metadata().map_err(io("open"))?;
-        let bytes = metadata.len();
+        let bytes = file.metadata().map_err(io("open"))?.len();
+        SnapshotFile::check(Content::File(file), bytes, path, check_digest, progress)
+    }
+
+    /// The same for a snapshot in memory. `path` is for error messages.
+    ///
+    /// # Errors
+    /// If it is not a snapshot, or is damaged.
+    pub fn in_memory(content: Bytes, path: &Path) -> Result<SnapshotFile, SnapshotError> {
+        let bytes = content.len() as u64;
+        SnapshotFile::check(Content::Memory(content), bytes, path, true, &mut |_| ())
+    }
+
+    fn check(
+        file: Content,
+        bytes: u64,
+        path: &Path,
+        check_digest: bool,
+        progress: &mut dyn FnMut(u64),
+    ) -> Result<SnapshotFile, SnapshotError> {
+        let io = |action| move |source| SnapshotError::Io { action, path: path.to_owned(), source };
         let mut first = [0; HEADER_BYTES];
         let wrong = |problem| SnapshotError::Header { path: path.to_owned(), problem };
         match file.read_exact_at(&mut first, 0) {
@@ -101,9 +157,8 @@ impl SnapshotFile {
     pub fn pieces(&self, each: &mut dyn FnMut(u64, Bytes) -> Result<(), SnapshotError>) -> Result<(), SnapshotError> {
         let io = |source| SnapshotError::Io { action: "read", path: self.path.clone(), source };
         let end = self.bytes - DIGEST_BYTES as u64;
-        let mut reader = BufReader::with_capacity(BUFFER_BYTES, &self.file);
         let mut at = HEADER_BYTES as u64;
-        reader.seek(SeekFrom::Start(at)).map_err(io)?;
+        let mut reader = BufReader::with_capacity(BUFFER_BYTES, Reading { content: &self.file, offset: at });
         loop {
             let mut length = [0; 4];
             if at + 4 > end {
@@ -150,7 +205,7 @@ impl SnapshotFile {
 }
 
 /// The digest at the end of a file, and the computed one.
-fn digests(file: &File, bytes: u64, progress: &mut dyn FnMut(u64)) -> io::Result<[[u8; DIGEST_BYTES]; 2]> {
+fn digests(file: &Content, bytes: u64, progress: &mut dyn FnMut(u64)) -> io::Result<[[u8; DIGEST_BYTES]; 2]> {
     let end = bytes - DIGEST_BYTES as u64;
     let mut digest = Sha256::new();
     let most = usize::try_from(end).unwrap_or(READ_BYTES).min(READ_BYTES);

@@ -25,7 +25,7 @@ pub use header::{SnapshotHeader, SnapshotOrigin};
 pub use offline::offline_snapshot;
 pub use replay::{RecordedChange, RecordedRevision};
 pub(crate) use restore::unpack;
-pub use restore::{RestoreOptions, Restored, restore, restore_and_replay, restore_state};
+pub use restore::{RestoreOptions, Restored, restore, restore_and_replay, restore_in_place, restore_state};
 pub use revisions::{RecordedRevisions, restore_with_changes};
 pub(crate) use stream::Hold;
 pub use stream::{SnapshotBlob, SnapshotStream};

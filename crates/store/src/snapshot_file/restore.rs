@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use kontiki_engine::encode_configuration;
-use kontiki_kv::{Founded, Kv, KvError, Refounding, SnapshotSink, SnapshotSource, refound};
+use kontiki_kv::{Founded, Kv, KvError, Reader, Refounding, SnapshotSink, SnapshotSource, refound};
 use kontiki_log::{Log, Options as LogOptions, Write};
 use kontiki_raft::{Configuration, HardState, Incarnation, Index, LogPosition, Term, Ticket};
-use kontiki_world::{DirectoryLock, Disk, OpenMode, RealDisk, entropy};
+use kontiki_world::{DirectoryLock, Disk, Entropy, OpenMode, RealDisk, RealEntropy, entropy};
 use sha2::{Digest, Sha256};
 
 use super::error::SnapshotError;
@@ -34,6 +34,19 @@ pub(super) enum Contents<'f> {
     File(&'f SnapshotFile, Option<RecordedRevisions<'f>>),
     /// A state that is open.
     State(Box<SnapshotSource>),
+}
+
+/// Where the files of a new member are written.
+pub(super) struct Volume<'v> {
+    pub disk: Arc<dyn Disk>,
+    pub entropy: &'v dyn Entropy,
+    pub places: &'v Places,
+}
+
+impl Volume<'_> {
+    pub fn real(places: &Places) -> Volume<'_> {
+        Volume { disk: Arc::new(RealDisk), entropy: &RealEntropy, places }
+    }
 }
 
 /// Options of [`restore`], named after etcdutl's flags.
@@ -156,24 +169,51 @@ fn build(
     }
     places.make_private(&options.data_dir)?;
     let configuration = identity.configuration();
-    let (revision, lock) = write_member(contents, identity, &configuration, options.bump_revision, &places, progress)?;
-    write_origin(&places, &lock)?;
+    let volume = Volume::real(&places);
+    let (revision, lock) = write_member(contents, identity, &configuration, options.bump_revision, &volume, progress)?;
+    write_origin(&volume, &lock)?;
     let member = options.data_dir.join("member");
     RealDisk.rename(&places.member, &member).map_err(io("rename", &places.member))?;
     RealDisk.sync_dir(&options.data_dir).map_err(io("sync", &options.data_dir))?;
     Ok(revision)
 }
 
+/// As [`restore_and_replay`], for the simulator. Its disks cannot rename a directory, so the member is written in its final place.
+/// `number` gives a member's ID by its name.
+///
+/// # Errors
+/// As [`restore_and_replay`], but unfinished files stay.
+#[doc(hidden)]
+pub fn restore_in_place(
+    disk: Arc<dyn Disk>,
+    entropy: &dyn Entropy,
+    number: fn(&str) -> u64,
+    snapshot: &SnapshotFile,
+    changes: RecordedRevisions<'_>,
+    options: &RestoreOptions,
+) -> Result<(), SnapshotError> {
+    let incarnation = Incarnation(entropy.draw().max(1));
+    let (name, token) = (&options.name, &options.initial_cluster_token);
+    let mut identity = Identity::numbered(name, &options.initial_cluster, token, incarnation, |it| number(&it.name))?;
+    let configuration = identity.configuration();
+    let places = Places::at(options.data_dir.join("member"), options.wal_dir.clone());
+    let volume = Volume { disk, entropy, places: &places };
+    let contents = Contents::File(snapshot, Some(&mut |state: &Reader| changes(state)));
+    let (_, lock) = write_member(contents, &mut identity, &configuration, options.bump_revision, &volume, &mut |_| ())?;
+    write_origin(&volume, &lock)
+}
+
 /// Records with which state the new member begins. The cluster's ID does not show that, so members that were restored from
 /// different states would otherwise take each other for equal.
-fn write_origin(places: &Places, lock: &Arc<DirectoryLock>) -> Result<(), SnapshotError> {
-    let state = StateDir::open(Arc::new(RealDisk), &places.state, lock.clone()).map_err(io("open", &places.state))?;
+fn write_origin(volume: &Volume<'_>, lock: &Arc<DirectoryLock>) -> Result<(), SnapshotError> {
+    let Volume { disk, places, .. } = volume;
+    let state = StateDir::open(disk.clone(), &places.state, lock.clone()).map_err(io("open", &places.state))?;
     let file = state.open_current().map_err(io("open", &state.current()))?;
     let kv = Kv::open(file, kontiki_kv::Options::default());
     let kv = kv.map_err(|source| SnapshotError::Kv { path: state.current(), source })?;
     let ((index, term), (_, digest)) = (kv.applied(), kv.digest());
     let origin = mix([index, term, digest, kv.revision().cast_unsigned()]).max(1);
-    HistoryFile { origin, name: None }.write(&RealDisk, places).map_err(io("write", &places.history))
+    HistoryFile { origin, name: None }.write(&**disk, places).map_err(io("write", &places.history))
 }
 
 /// A number that depends on all of these.
@@ -188,10 +228,11 @@ pub(super) fn write_member(
     identity: &mut Identity,
     configuration: &Configuration,
     bump_revision: u64,
-    places: &Places,
+    volume: &Volume<'_>,
     progress: &mut dyn FnMut(u64),
 ) -> Result<(i64, Arc<DirectoryLock>), SnapshotError> {
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    let disk = Arc::clone(&volume.disk);
+    let places = volume.places;
     for dir in [&places.member, &places.log] {
         disk.create_dir_all(dir).map_err(io("make", dir))?;
     }
@@ -204,7 +245,7 @@ pub(super) fn write_member(
         Refounding { opaque: opaque.freeze(), bump_revision: if has_changes { 0 } else { bump_revision } };
     let state = StateDir::open(disk.clone(), &places.state, lock.clone()).map_err(io("make", &places.state))?;
     state.close(); // a full disk is an error here, because nothing would wait for space
-    let mut founded = write_state(&mut contents, &refounding, &state, progress)?;
+    let mut founded = write_state(&mut contents, &refounding, &state, volume.entropy.draw(), progress)?;
     if let Contents::File(snapshot, Some(changes)) = contents {
         let digest = apply_changes(snapshot, changes, &state)?;
         refounding.bump_revision = bump_revision;
@@ -213,7 +254,7 @@ pub(super) fn write_member(
         identity.cluster_id = mix([identity.cluster_id, digest, founded.applied.0, founded.revision.cast_unsigned()]);
     }
     let Founded { applied: (index, term), revision } = founded;
-    write_log(&disk, places, identity, LogPosition { term: Term(term), index: Index(index) })?;
+    write_log(volume, identity, LogPosition { term: Term(term), index: Index(index) })?;
     disk.open(&places.started, OpenMode::New).map_err(io("make", &places.started))?;
     identity.write(&*disk, &places.identity)?;
     Ok((revision, lock))
@@ -239,21 +280,23 @@ pub(crate) fn unpack(
     snapshot: &SnapshotFile,
     refounding: &Refounding,
     state: &StateDir,
+    salt: u64,
 ) -> Result<Founded, SnapshotError> {
-    write_state(&mut Contents::File(snapshot, None), refounding, state, &mut |_| ())
+    write_state(&mut Contents::File(snapshot, None), refounding, state, salt, &mut |_| ())
 }
 
 fn write_state(
     contents: &mut Contents<'_>,
     refounding: &Refounding,
     state: &StateDir,
+    salt: u64,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Founded, SnapshotError> {
     let current = state.current();
     let dir = kontiki_world::data_dir::directory_of(&current);
     let kv = |source| SnapshotError::Kv { path: state.current(), source };
     let file = state.create_incoming().map_err(io("make a file in", dir))?;
-    let mut sink = SnapshotSink::create(file, entropy()).map_err(kv)?;
+    let mut sink = SnapshotSink::create(file, salt).map_err(kv)?;
     match contents {
         Contents::File(snapshot, _) => {
             let mut last = 0;
@@ -288,12 +331,12 @@ fn write_state(
 
 /// Creates a log that begins after the snapshot, as after one from a leader.
 fn write_log(
-    disk: &Arc<dyn Disk>,
-    places: &Places,
+    volume: &Volume<'_>,
     identity: &Identity,
     position: LogPosition,
 ) -> Result<(), SnapshotError> {
-    let opened = Log::open(disk.clone(), &places.log, log_identity(identity), LogOptions::default());
+    let options = LogOptions { salt: Some(volume.entropy.draw()), ..LogOptions::default() };
+    let opened = Log::open(volume.disk.clone(), &volume.places.log, log_identity(identity), options);
     let (mut log, _) = opened.map_err(StartError::from)?;
     let hard_state = Some(HardState { term: position.term, voted_for: None });
     log.save(Write { group: GROUP, ticket: Ticket(1), hard_state, entries: Vec::new() });

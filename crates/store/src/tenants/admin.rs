@@ -352,6 +352,20 @@ impl Host {
         bump_revision: u64,
         replace: Replace,
     ) -> Result<Arc<Record>, TenantError> {
+        self.restore_from(name, move || SnapshotFile::open(&file, true, &mut |_| ()), bump_revision, replace).await
+    }
+
+    /// The same for the snapshot that `open` returns. That function may block.
+    ///
+    /// # Errors
+    /// As for [`Host::restore`].
+    pub async fn restore_from(
+        self: &Arc<Host>,
+        name: &str,
+        open: impl FnOnce() -> Result<SnapshotFile, SnapshotError> + Send + 'static,
+        bump_revision: u64,
+        replace: Replace,
+    ) -> Result<Arc<Record>, TenantError> {
         let own = (self.site.identity.member_id, Some(self.site.identity.incarnation.0));
         let state = State::Restoring { until_ms: self.time_of_day_ms(RESTORE_TIMEOUT) };
         let mut new = Record { state, is_restored: true, ..self.new_record(name, vec![own])? };
@@ -361,11 +375,12 @@ impl Host {
             (self.site.files(new.id), Arc::new(new.founders()), oneshot::channel());
         // Clients must not meet revisions again that they have seen, as after a second restore of the same backup.
         let seen = former.filter(|_| bump_revision > 0).map_or(0, |id| self.replica(id).revision);
+        let salt = self.site.surroundings.entropy.draw();
         // This may take minutes, so it does not take one of the workers.
         (self.site.surroundings.aside)(Box::new(move || {
-            let restored = SnapshotFile::open(&file, true, &mut |_| ()).and_then(|file| {
+            let restored = open().and_then(|file| {
                 let behind = u64::try_from(seen - file.header().revision).unwrap_or(0);
-                files.restore(&file, &founders, bump_revision + behind)
+                files.restore(&file, &founders, bump_revision + behind, salt)
             });
             let has_failed = restored.is_err();
             if sender.send(restored).is_err() || has_failed {

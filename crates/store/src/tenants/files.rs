@@ -171,11 +171,12 @@ impl Files {
         snapshot: &SnapshotFile,
         founders: &Arc<Configuration>,
         bump_revision: u64,
+        salt: u64,
     ) -> Result<(), SnapshotError> {
         let io = |source| SnapshotError::Io { action: "write to", path: self.dir.clone(), source };
         self.create_empty().map_err(io)?;
         let refounding = Refounding { opaque: encode_checkpoint(founders, None), bump_revision };
-        let revision = unpack(snapshot, &refounding, &self.state)?.revision;
+        let revision = unpack(snapshot, &refounding, &self.state, salt)?.revision;
         let rewound =
             kontiki_kv::rewind(self.state.open_existing().map_err(io)?, (FIRST_STATE.index.0, FIRST_STATE.term.0));
         rewound.map_err(|source| SnapshotError::Kv { path: self.state.current(), source })?;

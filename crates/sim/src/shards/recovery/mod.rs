@@ -18,11 +18,9 @@ mod truth;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_backups::retention::Retention;
-use kontiki_backups::scheduler::Schedule;
-use kontiki_backups::{Host, Threads};
+use kontiki_backups::Host;
 use kontiki_shards::{Client, Store};
-use kontiki_world::{Clock, Entropy, Random, SeededEntropy};
+use kontiki_world::Random;
 use tokio::sync::oneshot;
 
 use self::truth::SharedTruth;
@@ -32,49 +30,22 @@ use super::driver::{Driver, OnLine};
 use super::habits::Habits;
 use super::site::Site;
 use super::{RECOVERY, ending, subject};
-use crate::clock::MemberClock;
-use crate::executor::{Scope, Spawner};
+use crate::backups::{Backups, run_command};
+use crate::executor::Spawner;
 use crate::marks::SharedMarks;
 use crate::object_store::ObjectStore;
 use crate::observation::Violation;
 use crate::order::Report;
 use crate::random::{purpose, stream};
 use crate::swarm::{Dice, Plan};
-use crate::threads::SimThreads;
 
 /// The numbers of the clients of this profile begin here.
 const FIRST_CLIENT: u64 = 1 << 21;
 
-/// The backup settings of all stores.
-#[derive(Clone)]
-pub struct Backups {
-    storage: ObjectStore,
-    interval: Duration,
-    changes_interval: Duration,
-    retention: Retention,
-}
-
-impl Backups {
-    fn draw(dice: &mut Dice<'_>, storage_random: Random, marks: &SharedMarks) -> Backups {
-        let interval = dice.millis(3_000, 15_000);
-        Backups {
-            storage: ObjectStore::new(storage_random, dice.percent(30), marks),
-            interval,
-            changes_interval: dice.millis(500, 7_000),
-            retention: Schedule::retention_for(interval * dice.between(1, 6) as u32, interval),
-        }
-    }
-
-    /// What `kontiki store --backup-to` runs in a process.
-    pub async fn run(self, spawner: Spawner, host: Host, store: Store, client: Client) {
-        let schedule = Schedule {
-            destination: self.storage.connect(&spawner, &host.threads),
-            interval: self.interval,
-            retention: Some(self.retention),
-            changes_interval: Some(self.changes_interval),
-        };
-        kontiki_shards_recovery::backup::service::run(host, store, client, schedule).await;
-    }
+/// What `kontiki store --backup-to` runs in a process.
+pub async fn run_backups(backups: Backups, spawner: Spawner, host: Host, store: Store, client: Client) {
+    let schedule = backups.schedule(&spawner, &host);
+    kontiki_shards_recovery::backup::service::run(host, store, client, schedule).await;
 }
 
 /// The machine of the operator, on which commands run.
@@ -89,17 +60,8 @@ impl Terminal {
         &mut self,
         command: impl FnOnce(&Host, Worker) -> T + Send + 'static,
     ) -> (Host, oneshot::Receiver<T>) {
-        let spawner = &self.site.spawner;
-        let clock: Arc<dyn Clock> = Arc::new(MemberClock::new(spawner.clone(), Duration::ZERO));
-        let entropy: Arc<dyn Entropy> = Arc::new(SeededEntropy::new(self.random.next_u64()));
-        let threads: Arc<dyn Threads> = SimThreads::new(spawner, Scope::RUN);
-        let host = Host::new(clock, entropy, threads);
         let worker = Worker::new(&self.site, 2 * FIRST_CLIENT + self.site.serial());
-        let (sender, outcome) = oneshot::channel();
-        let own = host.clone();
-        let started = host.threads.spawn("command", Box::new(move || drop(sender.send(command(&own, worker)))));
-        started.expect("the run has not ended");
-        (host, outcome)
+        run_command(&self.site.spawner, self.random.next_u64(), move |host| command(host, worker))
     }
 }
 
@@ -134,10 +96,9 @@ impl Scene<'_, '_> {
 pub(crate) fn run(plan: Plan, on_line: OnLine<'_>) -> (Report, Result<(), Violation>) {
     let marks = SharedMarks::default();
     let mut random = stream(plan.seed, purpose::CLIENTS, FIRST_CLIENT);
-    let storage_random = Random::new(random.next_u64());
+    let backups = Backups::draw(&mut random, &marks);
+    let faults_one_in = backups.faults_one_in;
     let mut dice = Dice(&mut random);
-    let backups = Backups::draw(&mut dice, storage_random, &marks);
-    let faults_one_in = if dice.percent(80) { dice.any_size(30, 1_000) } else { 0 };
     let habits = Habits {
         // The other machines replace the stores that are lost.
         stores: dice.between(3, 5),

@@ -1,0 +1,108 @@
+//! Chooses the backup from which a tenant is restored.
+//!
+//! A name has a directory for each tenant that has had it, and these may have been different customers. So the backup of another
+//! customer than the present one is taken only by its whole name, as is one of several. A damaged backup is chosen like any other,
+//! and rejected when it is read: only the operator may decide to lose more.
+
+use std::sync::Arc;
+
+use kontiki_backups::destination::{Destination, Subdirectory};
+use kontiki_backups::time;
+use kontiki_store::tenants::lineage;
+
+use crate::error::BackupError;
+use crate::names::BackupName;
+use crate::repository::{Backup, Repository, SNAPSHOT};
+
+type Candidate = (Repository, Backup);
+
+/// Why no backup was chosen.
+#[derive(Debug, thiserror::Error)]
+pub enum ChoiceError {
+    #[error("several tenants have had this name. Choose a backup by its whole name:{}", describe(.candidates, *.own))]
+    Ambiguous {
+        /// Each with the ID of its tenant.
+        candidates: Vec<(u64, BackupName)>,
+        own: Option<u64>,
+    },
+    #[error(
+        "there is no complete backup{} in {directory}. --from is the members' --backup-to, and --of names another tenant in it",
+        .chosen.as_ref().map(|text| format!(" {text:?}")).unwrap_or_default()
+    )]
+    NoBackup { chosen: Option<String>, directory: String },
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+}
+
+fn describe(candidates: &[(u64, BackupName)], own: Option<u64>) -> String {
+    let line = |(tenant, name): &(u64, BackupName)| {
+        let whose = match own {
+            Some(own) if own == *tenant => "the present tenant".to_owned(),
+            Some(own) if lineage(own) == lineage(*tenant) => "the present tenant before a restore".to_owned(),
+            Some(_) => "ANOTHER tenant with this name: a deleted one, or one of another cluster".to_owned(),
+            None => format!("the tenant whose IDs begin with {:x}", lineage(*tenant)),
+        };
+        format!("\n  --backup {name}\n      {}, revision {}, of {whose}", time::show(name.time), name.revision)
+    };
+    candidates.iter().map(line).collect()
+}
+
+fn directory_of(whole: &Arc<dyn Destination>, name: &str) -> Arc<dyn Destination> {
+    Arc::new(Subdirectory::new(whole, &super::directory(name)))
+}
+
+/// The newest complete backup of each tenant that has had this name.
+pub fn newest_backups(whole: &Arc<dyn Destination>, name: &str) -> Result<Vec<Candidate>, BackupError> {
+    candidates(&directory_of(whole, name), None, &mut |_| ())
+}
+
+fn candidates(
+    directory: &Arc<dyn Destination>,
+    chosen: Option<&str>,
+    unfinished: &mut dyn FnMut(String),
+) -> Result<Vec<Candidate>, BackupError> {
+    let is_meant = |backup: &Backup| {
+        chosen.is_none_or(|text| text == backup.name.to_string() || text.parse() == Ok(backup.name.number))
+    };
+    let mut found = Vec::new();
+    for name in Repository::all(directory)? {
+        let repository = Repository::open(directory, name)?;
+        let backups = repository.backups()?;
+        let newest = backups.good.into_iter().rfind(is_meant);
+        let is_later = |name: &BackupName| chosen.is_none() && newest.is_none_or(|newest| *name > newest.name);
+        if let Some((_, path)) = backups.unfinished.iter().rfind(|(name, _)| is_later(name)) {
+            unfinished(directory.show(path));
+        }
+        found.extend(newest.map(|backup| (repository, backup)));
+    }
+    found.sort_by_key(|(_, backup)| backup.name.time);
+    Ok(found)
+}
+
+/// The backup that `chosen` names, or the newest. `own` is the ID of the tenant that has the name now. `unfinished` is called with
+/// a file of each later backup that is incomplete.
+pub fn choose(
+    whole: &Arc<dyn Destination>,
+    name: &str,
+    own: Option<u64>,
+    chosen: Option<&str>,
+    unfinished: &mut dyn FnMut(String),
+) -> Result<Candidate, ChoiceError> {
+    let directory = directory_of(whole, name);
+    let chosen = chosen.map(|text| text.trim().rsplit('/').next().unwrap_or_default().trim_end_matches(SNAPSHOT));
+    let mut found = candidates(&directory, chosen, unfinished)?;
+    let customer = |(repository, _): &Candidate| lineage(repository.name.cluster);
+    // A number is ambiguous even for one customer, because each directory counts for itself.
+    if chosen.is_none() && found.windows(2).all(|pair| customer(&pair[0]) == customer(&pair[1])) {
+        found.drain(..found.len().saturating_sub(1));
+    }
+    let is_foreign = |candidate: &Candidate| {
+        let is_named = chosen == Some(&candidate.1.name.to_string());
+        own.is_some_and(|own| lineage(own) != customer(candidate)) && !is_named
+    };
+    if found.len() > 1 || found.iter().any(is_foreign) {
+        let candidates = found.iter().map(|(repository, backup)| (repository.name.cluster, backup.name)).collect();
+        return Err(ChoiceError::Ambiguous { candidates, own });
+    }
+    found.pop().ok_or_else(|| ChoiceError::NoBackup { chosen: chosen.map(str::to_owned), directory: directory.show("") })
+}

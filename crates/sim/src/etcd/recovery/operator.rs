@@ -1,0 +1,211 @@
+//! The operator, who performs the runbooks at random moments and checks their results.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use kontiki_etcd_recovery::plan::Target as Moment;
+use kontiki_raft::NodeId;
+use kontiki_store::Store;
+use kontiki_world::Random;
+
+use super::restore::{Choice, Refusal, Restored, restore};
+use super::subject::Members;
+use super::truth::{SharedTruth, State, Version};
+use crate::backups::{Backups, run_command};
+use crate::cluster::Cluster;
+use crate::marks::SharedMarks;
+use crate::observation::Violation;
+use crate::script::{Action, MemberOrder, Target};
+use crate::swarm::Dice;
+
+const STEP: Duration = Duration::from_millis(100);
+/// When the faults have ended, everything must come to rest within this time.
+const RECOVERY: Duration = Duration::from_secs(180);
+/// Long enough for a member to sync what it has received.
+const SYNCS: Duration = Duration::from_secs(3);
+
+const EXISTED: &str = "a restore yields a state that existed";
+const NOTHING_LOST: &str = "acknowledged writes survive later recoveries";
+
+pub struct Operator<'c> {
+    cluster: &'c mut Cluster<Members>,
+    backups: Backups,
+    marks: SharedMarks,
+    truth: SharedTruth,
+    random: Random,
+}
+
+impl<'c> Operator<'c> {
+    pub fn new(cluster: &'c mut Cluster<Members>, backups: Backups, marks: SharedMarks, random: Random) -> Operator<'c> {
+        let truth = cluster.subject().truth.clone();
+        Operator { cluster, backups, marks, truth, random }
+    }
+
+    pub fn work(&mut self) -> Result<(), Violation> {
+        self.backups.storage.set_faults(self.backups.faults_one_in);
+        while self.cluster.now() < self.cluster.plan().duration {
+            let pause = Dice(&mut self.random).millis(500, 12_000);
+            self.cluster.run_for(pause)?;
+            match self.random.below(10) {
+                0 => self.replace_member()?,
+                1 => self.force_new_cluster()?,
+                2 => self.replace_cluster()?,
+                _ => drop(self.restore(Choice::Any, 1)?),
+            }
+        }
+        self.backups.storage.set_faults(0);
+        self.cluster.heal_all()?;
+        self.cluster.run_for(SYNCS)?;
+        self.truth.lock().rests = true;
+        self.check_last_state()
+    }
+
+    fn violation(&self, property: &'static str, what: String) -> Violation {
+        Violation { property, at: self.cluster.now(), what }
+    }
+
+    fn members(&self) -> Vec<NodeId> {
+        (1..=self.cluster.plan().founders).map(NodeId).collect()
+    }
+
+    fn serving(&self) -> Vec<(NodeId, Store)> {
+        self.members().into_iter().filter_map(|id| Some((id, self.cluster.subject().serving(id)?))).collect()
+    }
+
+    fn state_of(&self, store: &Store) -> Result<State, Violation> {
+        State::of(&store.reader()).map_err(|error| self.violation("a member can read its state", error.to_string()))
+    }
+
+    /// Lets time pass until `attempt` succeeds.
+    fn until<T>(&mut self, what: &str, mut attempt: impl FnMut(&Self) -> Option<T>) -> Result<T, Violation> {
+        let deadline = self.cluster.now() + RECOVERY;
+        loop {
+            if let Some(result) = attempt(self) {
+                return Ok(result);
+            }
+            if self.cluster.now() >= deadline {
+                let members = self.cluster.describe().join("\n    ");
+                return Err(self.violation("liveness", format!("waiting in vain until {what}:\n    {members}")));
+            }
+            self.cluster.run_for(STEP)?;
+        }
+    }
+
+    /// A replacement takes the cluster's ID from its flags here, so this is possible only in the first cluster.
+    fn replace_member(&mut self) -> Result<(), Violation> {
+        if self.truth.lock().era > 0 {
+            return Ok(());
+        }
+        let member = 1 + self.random.below(self.cluster.plan().founders);
+        self.cluster.act(&Action::Members(MemberOrder::Replace(Target::Member(member))))
+    }
+
+    fn lose(&mut self, members: &[NodeId]) -> Result<(), Violation> {
+        self.cluster.stop_orders();
+        self.cluster.subject_mut().lost.extend(members);
+        members.iter().try_for_each(|id| self.cluster.mount(*id, None, "lost-machine"))
+    }
+
+    /// All members but one are lost, and that one continues alone.
+    fn force_new_cluster(&mut self) -> Result<(), Violation> {
+        let is_voter = |(id, store): &(NodeId, Store)| store.members().iter().any(|it| it.id == id.0 && !it.is_learner);
+        let candidates: Vec<NodeId> = self.serving().into_iter().filter(is_voter).map(|(id, _)| id).collect();
+        let Some(survivor) = Dice(&mut self.random).pick(&candidates).filter(|_| candidates.len() > 1) else { return Ok(()) };
+        let others: Vec<NodeId> = self.members().into_iter().filter(|id| *id != survivor).collect();
+        self.lose(&others)?;
+        let had = self.cluster.subject().serving(survivor).map(|store| self.state_of(&store)).transpose()?;
+        let ended_before = self.cluster.lives(survivor);
+        self.cluster.run_for(SYNCS)?;
+        // A power cut may have taken entries that only the others had synced.
+        let had = had.filter(|_| self.cluster.lives(survivor) == ended_before && self.cluster.has_synced(survivor));
+
+        self.cluster.subject_mut().forced = Some(survivor);
+        self.cluster.act(&Action::Kill(Target::Member(survivor.0)))?;
+        self.cluster.act(&Action::Start(Target::Member(survivor.0)))?;
+        let store = self.until("the survivor serves", |this| this.cluster.subject().serving(survivor))?;
+        self.cluster.subject_mut().forced = None;
+        let state = self.state_of(&store)?;
+        if let Some(key) = had.iter().flat_map(|had| had.ledger.difference(&state.ledger)).next() {
+            return Err(self.violation("forced recovery keeps what the survivor has", format!("{survivor} has lost {key}")));
+        }
+        self.truth.lock().begin_era(&state);
+        self.marks.lock().reach("restores: cluster forced");
+        Ok(())
+    }
+
+    /// All members are lost, and a new cluster is restored from the backups.
+    fn replace_cluster(&mut self) -> Result<(), Violation> {
+        let members = self.members();
+        // The old cluster runs until the restore has succeeded, so that a run never ends without any cluster.
+        let Ok(restored) = self.restore(Choice::Any, members.len() as u64)? else { return Ok(()) };
+        self.lose(&members)?;
+        self.truth.lock().begin_era(&restored.state);
+        self.cluster.subject_mut().lost = BTreeSet::new();
+        for (id, volume) in members.iter().zip(restored.volumes) {
+            self.cluster.mount(*id, Some(volume), "restored-volume")?;
+        }
+        self.cluster.act(&Action::StartAll)?;
+        let (id, store) = self.until("the restored cluster serves", |this| this.serving().pop())?;
+        let expected = restored.state.version;
+        if Version::at(&store.reader(), expected.revision).is_ok_and(|version| version != expected) {
+            return Err(self.violation(EXISTED, format!("{id} starts with other keys than were restored")));
+        }
+        self.marks.lock().reach("restores: cluster replaced");
+        Ok(())
+    }
+
+    /// Runs a restore, and checks its result if it has one.
+    fn restore(&mut self, choice: Choice, members: u64) -> Result<Result<Restored, Refusal>, Violation> {
+        let storage = self.backups.storage.clone();
+        let spawner = self.cluster.spawner().clone();
+        let (_, mut outcome) = run_command(&spawner.clone(), self.random.next_u64(), move |host| {
+            restore(host, &storage.connect(&spawner, &host.threads), choice, members)
+        });
+        let restored = match self.until("a restore ends", |_| outcome.try_recv().ok())? {
+            Ok(restored) => restored,
+            Err(diverged @ Refusal::Diverged(_)) => return Err(self.violation(EXISTED, diverged.to_string())),
+            Err(refusal) => {
+                self.marks.lock().reach("restores: refused");
+                return Ok(Err(refusal));
+            }
+        };
+        let (target, version) = (restored.target, restored.state.version);
+        let since = self.truth.lock().existed.get(&version).copied();
+        let is_right = since.is_some_and(|since| match target {
+            Moment::Latest => true,
+            Moment::Time(moment) => since <= moment,
+            Moment::Revision(revision) => version.revision == revision,
+        });
+        if !is_right {
+            return Err(self.violation(EXISTED, format!("{target} is {version:?}, which the cluster has had since {since:?}")));
+        }
+        if matches!(target, Moment::Time(_)) {
+            self.marks.lock().reach("restores: point in time");
+        }
+        Ok(Ok(restored))
+    }
+
+    /// The cluster has its whole ledger, and the backups come to have exactly its state.
+    fn check_last_state(&mut self) -> Result<(), Violation> {
+        self.until("all requests have ended", |this| (this.truth.lock().working == 0).then_some(()))?;
+        let deadline = self.cluster.now() + RECOVERY;
+        loop {
+            let (history, store) = self.until("the cluster has a leader", |this| {
+                let (_, store) = this.serving().into_iter().find(|(_, store)| store.leadership().borrow().is_leader)?;
+                Some((store.history()?.get(), store))
+            })?;
+            let restored = self.restore(Choice::Latest(history), 1)?.map(|restored| restored.state);
+            let state = self.state_of(&store)?;
+            if restored.as_ref().is_ok_and(|restored| *restored == state) {
+                let lost = self.truth.lock().ledger.difference(&state.ledger).next().cloned();
+                return lost.map_or(Ok(()), |key| Err(self.violation(NOTHING_LOST, format!("the cluster lacks {key}"))));
+            }
+            if self.cluster.now() >= deadline {
+                let brief = |state: State| (state.version, state.leases, state.users);
+                let what = format!("the cluster has {:?}, and a restore gives {:?}", brief(state), restored.map(brief));
+                return Err(self.violation("backups catch up", what));
+            }
+            self.cluster.run_for(SYNCS)?;
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! Plans for the profiles in which an operator recovers from disasters.
+
+use std::time::Duration;
+
+use super::{Dice, Family, Plan, Profile, faults};
+use crate::random::{purpose, stream};
+use crate::script::Action;
+
+impl Plan {
+    /// The plan for disaster recovery of the etcd store.
+    pub(crate) fn draw_for_etcd_recovery(seed: u64) -> Plan {
+        let mut random = stream(seed, purpose::PLAN, Profile::ALL.len() as u64 + 101);
+        let mut dice = Dice(&mut random);
+        let duration = Duration::from_secs(dice.between(30, 120));
+        let mut plan = Plan { spares: 0, damageable: Vec::new(), duration, ..Plan::without_faults(seed, &[3, 3, 5], &mut dice) };
+        plan.draw_faults_beside_disasters();
+        plan
+    }
+
+    /// Replaces the script by one that destroys no data and leaves the clocks alone. Only the disasters destroy disks, and a point in
+    /// time means nothing with a wrong clock.
+    pub(super) fn draw_faults_beside_disasters(&mut self) {
+        let is_wanted = |(family, _): &(Family, u64)| {
+            use Family::{BadLinks, Crash, CrashAll, CrashInWork, Kill, Partition, Pause, Reset, SlowDisk};
+            matches!(family, Crash | CrashAll | CrashInWork | Kill | Pause | Partition | BadLinks | Reset | SlowDisk)
+        };
+        let families: Vec<_> = Profile::Default.families().filter(is_wanted).collect();
+        self.script = faults::script_of(self, &families, false, None);
+        self.script.lines.retain(|line| !matches!(line.action, Action::Members(_)));
+    }
+
+    /// The same plan without the faults of clocks.
+    pub(crate) fn with_correct_clocks(mut self) -> Plan {
+        self.script.lines.retain(|line| !matches!(line.action, Action::Clock(..)));
+        self
+    }
+}
