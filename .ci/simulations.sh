@@ -10,6 +10,9 @@ check_seeds() {
     "$simulator" sim --seeds 20..40 --profile follow-ups
     "$simulator" sim --seeds 160..172 --profile shards
     "$simulator" sim --seeds 100..106 --profile tenants
+    "$simulator" sim --seeds 0..10 --profile etcd-recovery
+    "$simulator" sim --seeds 100..103 --profile tenant-recovery
+    "$simulator" sim --seeds 0..4 --profile shard-recovery
     "$simulator" sim --seeds 0..4 --profile groups
     "$simulator" sim --seeds 0..10 --profile operator
 }
@@ -41,6 +44,8 @@ check_simulation_etcd() {
     simulate --seeds 0..200 --profile operator
     simulate --seeds 0..100 --profile follow-ups --require-marks
     simulate --seeds 100..140 --profile tenants --require-marks
+    simulate --seeds 0..200 --profile etcd-recovery --require-marks
+    simulate --seeds 100..140 --profile tenant-recovery --require-marks
 }
 
 check_simulation_groups() {
@@ -52,6 +57,7 @@ check_simulation_groups() {
 check_simulation_shards() {
     simulate --seeds 160..220 --profile shards --require-marks
     simulate --seeds 0..16 --profile shard-mistakes
+    simulate --seeds 0..60 --profile shard-recovery --require-marks
 }
 
 # Seeds that no run has seen before. They follow from the commit, so everybody who checks this commit gets the same ones.
@@ -73,7 +79,8 @@ check_simulation_embed() {
 # docs/internals/planted-bugs.md lists them all.
 check_planted_bugs() {
     local bugs=2,4,8,10,21,22,23,25,29,30,34,37,39,53,82,83,85,86,87,88,89,90,91,92,93,94,100,101,110,111,112
-    bugs+=,120,121,122,123,124,125,126,130,131,132,133,140,141,142,143,144,150,151,152
+    bugs+=,120,121,122,123,124,125,126,130,131,132,133,140,141,142,143,144,150,151,152,153
+    bugs+=,160,161,162,163,164,165,166,167,168,170,171,172
     simulate --profiles >/dev/null
     "$target/sim/examples/planted" --lessons crates/sim/tests/lessons
     "$target/sim/examples/planted" --bugs "$bugs" --seconds 900

@@ -29,7 +29,11 @@ use crate::host::RealThreads;
 const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Checks the settings of a destination, without changing it. `prefix` is what the names of the flags begin with.
-pub fn open(address: &str, options: &DestinationOptions, prefix: &'static str) -> Result<Arc<dyn Destination>, InvalidSetting> {
+pub fn open(
+    address: &str,
+    options: &DestinationOptions,
+    prefix: &'static str,
+) -> Result<Arc<dyn Destination>, InvalidSetting> {
     let plain = open_plain(address, options, prefix)?;
     Ok(Arc::new(Encrypted::new(plain, &options.age_key_file, prefix)?))
 }
@@ -39,7 +43,11 @@ fn open_directory(path: &str) -> Arc<dyn Destination> {
     Arc::new(Watchdog::new(directory, Arc::new(RealThreads::default()), DIRECTORY_TIMEOUT))
 }
 
-fn open_plain(address: &str, options: &DestinationOptions, prefix: &'static str) -> Result<Arc<dyn Destination>, InvalidSetting> {
+fn open_plain(
+    address: &str,
+    options: &DestinationOptions,
+    prefix: &'static str,
+) -> Result<Arc<dyn Destination>, InvalidSetting> {
     let wrong = |problem: &str| InvalidSetting { flag: None, problem: problem.to_owned() };
     let address = address.trim();
     match address.split_once("://") {

@@ -52,7 +52,9 @@ impl Schedule {
         if destination.local("").is_some() {
             unused(&OF_S3, "is a folder");
         }
-        warnings.extend(destination::doubt(address).map(|doubt| format!("--backup-to uses an existing folder, but {doubt}")));
+        warnings.extend(
+            destination::doubt(address).map(|doubt| format!("--backup-to uses an existing folder, but {doubt}")),
+        );
         let data_dir = Some(text("data-dir")).filter(|dir| !dir.is_empty());
         if destination.local("").zip(data_dir).is_some_and(|(folder, data_dir)| folder.starts_with(data_dir)) {
             warnings

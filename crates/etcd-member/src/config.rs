@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kontiki_cli::logging::{LogFlags, LogSettings};
-use kontiki_server::Console;
 use kontiki_etcd_recovery::service::BackupSettings;
+use kontiki_server::Console;
 use kontiki_store::Given;
 use kontiki_tls::TlsFiles;
 

@@ -37,7 +37,12 @@ pub fn histories(destination: &Arc<dyn Destination>, chosen: Option<&str>) -> Re
     let mut found = Vec::new();
     for name in known {
         let repository = Repository::open(destination, name)?;
-        found.push(History { id: name.to_string(), backups: repository.backups()?, segments: repository.segments()?.whole, repository });
+        found.push(History {
+            id: name.to_string(),
+            backups: repository.backups()?,
+            segments: repository.segments()?.whole,
+            repository,
+        });
     }
     for name in former {
         let heirs: Vec<&History> = found.iter().filter(|found| found.repository.name.cluster == name.cluster).collect();

@@ -2,8 +2,8 @@
 //! count only where there are no others, so that a command cannot stop the schedule.
 
 use crate::error::BackupError;
-use crate::shared::BackupState;
 use crate::repository::{Backup, RECEIPT, Repository};
+use crate::shared::BackupState;
 
 fn scheduled(backups: &[Backup]) -> Vec<Backup> {
     backups.iter().filter(|backup| backup.name.timeline.is_some()).copied().collect()
@@ -38,7 +38,10 @@ pub(crate) fn check_writer(shared: &BackupState, history: u64) -> Result<(), Bac
 pub(crate) fn compare(shared: &BackupState, repository: &Repository, backups: &[Backup]) -> Result<(), BackupError> {
     let backups = scheduled(backups);
     let Some(last) = backups.last() else { return Ok(()) };
-    if check(repository, &backups)? || repository.destination.recipients().is_empty() || last.name.time <= shared.started_ms {
+    if check(repository, &backups)?
+        || repository.destination.recipients().is_empty()
+        || last.name.time <= shared.started_ms
+    {
         return Ok(());
     }
     Err(BackupError::UnencryptedWriter(last.name.member))

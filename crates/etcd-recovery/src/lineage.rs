@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use crate::error::BackupError;
 use crate::inherited::{self, Inherited};
-use crate::names::{Branch, SegmentName, RepositoryName, Timeline};
+use crate::names::{Branch, RepositoryName, SegmentName, Timeline};
 use crate::plan::{Chain, lines, ranges};
+use crate::repository::{Backup, Repository};
 use crate::save;
 use crate::segment::{self, Record};
 use crate::shared::BackupState;
-use crate::repository::{Backup, Repository};
 
 /// How well files fit the member's state, from worst to best.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -114,7 +114,9 @@ pub fn branch(shared: &BackupState, history: u64, taken: Option<RepositoryName>)
     }
     // Without a proof, only a branch will do that began after all others had ended. No living copy has such a one.
     let is_successor = |past: &Past, repository: &Repository| {
-        found.iter().all(|(other, of)| of.name == repository.name || of.name < repository.name && other.times.1 <= past.times.0)
+        found
+            .iter()
+            .all(|(other, of)| of.name == repository.name || of.name < repository.name && other.times.1 <= past.times.0)
     };
     let fits = |(past, repository): &&(Past, Repository)| match past.fit {
         _ if Some(repository.name) == taken => false,

@@ -142,7 +142,13 @@ pub fn ranges(backups: &[Backup], segments: &[SegmentName]) -> Vec<Chain> {
 }
 
 /// Chooses the files for a target. `bases` are those of the `backups` that may be used, the oldest first.
-pub fn plan(target: Target, bases: &[Backup], backups: &[Backup], segments: &[SegmentName], now: u64) -> Result<Chain, Unreachable> {
+pub fn plan(
+    target: Target,
+    bases: &[Backup],
+    backups: &[Backup],
+    segments: &[SegmentName],
+    now: u64,
+) -> Result<Chain, Unreachable> {
     let oldest = bases.first().ok_or(Unreachable::NoBackup)?.name;
     let too_early = || Unreachable::TooEarly(oldest);
     let chain = match target {
@@ -179,7 +185,13 @@ pub fn plan(target: Target, bases: &[Backup], backups: &[Backup], segments: &[Se
 }
 
 /// Refuses a moment that the members' clocks had passed before `base` was made. One clock was wrong, and the files cannot show which.
-fn check_clock(moment: u64, base: &BackupName, bases: &[Backup], segments: &[SegmentName], now: u64) -> Result<(), Unreachable> {
+fn check_clock(
+    moment: u64,
+    base: &BackupName,
+    bases: &[Backup],
+    segments: &[SegmentName],
+    now: u64,
+) -> Result<(), Unreachable> {
     let saved =
         bases.iter().map(|it| (it.name.revision, it.name.time)).chain(segments.iter().map(|it| (it.last, it.until)));
     // A time that has not come yet is certainly the wrong one.
@@ -239,7 +251,11 @@ mod tests {
     /// Revision N is made at second N.
     fn backup(number: u32, revision: i64, chance: Option<u32>) -> Backup {
         let timeline = chance.map(|chance| Timeline { founder: 1, chance });
-        Backup { name: BackupName { number, time: revision as u64 * 1000, revision, member: 1, timeline }, bytes: 1, is_measured: true }
+        Backup {
+            name: BackupName { number, time: revision as u64 * 1000, revision, member: 1, timeline },
+            bytes: 1,
+            is_measured: true,
+        }
     }
 
     fn segments(ranges: &[(u32, i64, i64)]) -> Vec<SegmentName> {

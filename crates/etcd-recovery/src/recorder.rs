@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use kontiki_backups::scheduler::Backoff;
 
-use crate::error::BackupError;
 use crate::claim::{Claim, Standing};
+use crate::error::BackupError;
 use crate::keys;
 use crate::lineage::{self, Fit, Past};
-use crate::names::{SegmentName, RepositoryName, Timeline};
+use crate::names::{RepositoryName, SegmentName, Timeline};
 use crate::notes::Note;
+use crate::repository::Repository;
 use crate::segment::{self, Encoded, Record};
 use crate::shared::{BackupState, Chosen, Duty, TICK};
-use crate::repository::Repository;
 use crate::tail::Next;
 
 /// The longest pause after a failure.
@@ -264,7 +264,13 @@ impl Recorder<'_> {
         self.go_on(duty, repository, None, past)
     }
 
-    fn go_on(&mut self, duty: Duty, repository: Repository, claim: Option<Claim>, past: Option<Past>) -> Result<(), BackupError> {
+    fn go_on(
+        &mut self,
+        duty: Duty,
+        repository: Repository,
+        claim: Option<Claim>,
+        past: Option<Past>,
+    ) -> Result<(), BackupError> {
         let has_all_notes = past.as_ref().is_some_and(|past| past.has_all_notes);
         let (chain, unfinished) = past.map_or((None, None), |past| (past.chain, past.unfinished));
         let Some((timeline, chain)) = chain.and_then(|chain| Some((chain.base.name.timeline?, chain))) else {

@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 use std::fmt::Write as _;
 
-use kontiki_backups::time;
 use crate::bug::{self, planted};
 use crate::error::BackupError;
 use crate::names::SegmentName;
 use crate::notes::Note;
 use crate::plan::{Chain, Target};
-use crate::segment::{self, Record};
 use crate::repository::Repository;
+use crate::segment::{self, Record};
+use kontiki_backups::time;
 use kontiki_kv::Reader;
 use kontiki_store::RecordedChange;
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kontiki_backups::destination::{PART, Destination};
+use kontiki_backups::destination::{Destination, PART};
 
 use crate::error::BackupError;
 use crate::inherited::{self, Inherited};
-use crate::names::{BackupName, SegmentName, RepositoryName, Timeline};
+use crate::names::{BackupName, RepositoryName, SegmentName, Timeline};
 
 /// The extension of a snapshot.
 pub const SNAPSHOT: &str = ".db";
@@ -95,13 +95,18 @@ impl Repository {
 
     /// The names of all folders at a destination, in order.
     pub fn all(destination: &Arc<dyn Destination>) -> Result<Vec<RepositoryName>, BackupError> {
-        let mut names: Vec<_> = destination.list("")?.directories.iter().filter_map(|name| RepositoryName::read(name)).collect();
+        let mut names: Vec<_> =
+            destination.list("")?.directories.iter().filter_map(|name| RepositoryName::read(name)).collect();
         names.sort();
         Ok(names)
     }
 
     /// The same for the folders of one history.
-    pub fn branches(destination: &Arc<dyn Destination>, cluster: u64, history: u64) -> Result<Vec<RepositoryName>, BackupError> {
+    pub fn branches(
+        destination: &Arc<dyn Destination>,
+        cluster: u64,
+        history: u64,
+    ) -> Result<Vec<RepositoryName>, BackupError> {
         let mut names = Repository::all(destination)?;
         names.retain(|name| name.cluster == cluster && name.branch.is_some_and(|branch| branch.history == history));
         Ok(names)

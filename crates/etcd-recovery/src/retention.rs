@@ -7,8 +7,8 @@ use kontiki_backups::retention::{Candidate, Retention};
 
 use crate::error::BackupError;
 use crate::names::{BackupName, Timeline};
-use crate::save;
 use crate::repository::{Backup, Backups, Repository};
+use crate::save;
 
 /// After this many milliseconds, nobody is still writing an unfinished backup.
 const ABANDONED: u64 = 24 * 3600 * 1000;
@@ -26,7 +26,13 @@ pub struct Expiry {
 impl Expiry {
     /// Removes what has expired, and returns the number of removed backups. `newest` was just verified, and stays, as do
     /// the backups of the members in `spared`.
-    pub fn apply(&self, repository: &Repository, newest: &BackupName, spared: &[u64], now: u64) -> Result<usize, BackupError> {
+    pub fn apply(
+        &self,
+        repository: &Repository,
+        newest: &BackupName,
+        spared: &[u64],
+        now: u64,
+    ) -> Result<usize, BackupError> {
         let mut backups = repository.backups()?;
         let is_own = |backup: &Backup| repository.owns(&backup.name) && !spared.contains(&backup.name.member);
         let is_of_kind = |backup: &Backup| backup.name.timeline.is_some() == self.scheduled;
@@ -56,7 +62,8 @@ impl Expiry {
         }
         let segments = repository.segments()?;
         let whole = segments.whole.iter().map(|name| (*name, repository.segment_path(name)));
-        for (name, path) in whole.chain(segments.unfinished).filter(|(name, _)| repository.owns_changes(name.timeline)) {
+        for (name, path) in whole.chain(segments.unfinished).filter(|(name, _)| repository.owns_changes(name.timeline))
+        {
             // The first backup of a young timeline may be about to be written.
             let is_old = || name.until.abs_diff(now) >= self.rule.age_ms;
             // Notes are on the revision after their last one.

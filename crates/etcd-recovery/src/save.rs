@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::error::BackupError;
 use crate::names::{BackupName, Timeline};
-use crate::repository::{Backup, RECEIPT, SNAPSHOT, Repository};
+use crate::repository::{Backup, RECEIPT, Repository, SNAPSHOT};
 
 /// The format of a receipt, in `docs/internals/formats/backups.md`.
 const FORMAT: u64 = 1;
@@ -46,8 +46,14 @@ pub fn save(repository: &Repository, snapshot: &Snapshot, source: Source<'_>) ->
     saved
 }
 
-fn write(repository: &Repository, name: BackupName, snapshot: &Snapshot, source: Source<'_>) -> Result<Backup, BackupError> {
-    let bytes = write_generated(&*repository.destination, &repository.backup_path(&name, SNAPSHOT), snapshot.estimate, source)?;
+fn write(
+    repository: &Repository,
+    name: BackupName,
+    snapshot: &Snapshot,
+    source: Source<'_>,
+) -> Result<Backup, BackupError> {
+    let bytes =
+        write_generated(&*repository.destination, &repository.backup_path(&name, SNAPSHOT), snapshot.estimate, source)?;
     let backup = Backup { name, bytes, is_measured: true };
     let verified = read_back(repository, &backup)?;
     if verified.header != snapshot.header {
@@ -90,7 +96,10 @@ pub fn verify(repository: &Repository, backup: &Backup) -> Result<(), BackupErro
     }
     let found = receipt(&read_back(repository, backup)?);
     if ["bytes", "sha256"].iter().any(|field| written[field] != found[field]) {
-        return Err(BackupError::OtherThanReceipt { path: shown(repository, &backup.name), receipt: repository.destination.show(&path) });
+        return Err(BackupError::OtherThanReceipt {
+            path: shown(repository, &backup.name),
+            receipt: repository.destination.show(&path),
+        });
     }
     Ok(())
 }

@@ -100,7 +100,8 @@ impl Subject for Member<'_> {
             timeline: Some(chosen.timeline),
             last_change: shared.fingerprint(header.revision)?,
         };
-        let backup = save::save(&chosen.repository, &snapshot, &mut save::blobs(&mut stream, &|| shared.is_stopping()))?;
+        let backup =
+            save::save(&chosen.repository, &snapshot, &mut save::blobs(&mut stream, &|| shared.is_stopping()))?;
         drop(stream);
         // If the member has moved to another directory meanwhile, this backup is among those of another cluster.
         if shared.chosen().as_ref().is_some_and(|now| now.repository.name != chosen.repository.name) {

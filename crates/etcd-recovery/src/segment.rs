@@ -149,7 +149,12 @@ impl Record {
 }
 
 /// Writes consecutive records, of which there is at least one, with the notes on them.
-pub fn write(repository: &Repository, timeline: Timeline, records: &[Encoded], found: Found) -> Result<SegmentName, BackupError> {
+pub fn write(
+    repository: &Repository,
+    timeline: Timeline,
+    records: &[Encoded],
+    found: Found,
+) -> Result<SegmentName, BackupError> {
     let until = records.iter().map(|record| record.time).max().unwrap_or(0);
     let name = SegmentName {
         timeline,
@@ -206,7 +211,8 @@ fn write_file(repository: &Repository, name: SegmentName, records: Vec<Bytes>) -
 pub fn read(repository: &Repository, name: &SegmentName) -> Result<Vec<Record>, BackupError> {
     let path = repository.segment_path(name);
     let file = Bytes::from(repository.destination.read_all(&path)?);
-    decode(&file, repository.name.cluster, name).map_err(|problem| BackupError::Segment { path: repository.destination.show(&path), problem })
+    decode(&file, repository.name.cluster, name)
+        .map_err(|problem| BackupError::Segment { path: repository.destination.show(&path), problem })
 }
 
 fn decode(file: &Bytes, cluster: u64, name: &SegmentName) -> Result<Vec<Record>, SegmentError> {
@@ -214,7 +220,8 @@ fn decode(file: &Bytes, cluster: u64, name: &SegmentName) -> Result<Vec<Record>,
     if Sha256::digest(content)[..] != digest[..] {
         return Err(SegmentError::Corrupt);
     }
-    let (format, body) = content.strip_prefix(MAGIC).and_then(<[u8]>::split_first_chunk).ok_or(SegmentError::Misnamed)?;
+    let (format, body) =
+        content.strip_prefix(MAGIC).and_then(<[u8]>::split_first_chunk).ok_or(SegmentError::Misnamed)?;
     match u32::from_be_bytes(*format) {
         FORMAT => {}
         format => return Err(SegmentError::LaterFormat(format)),

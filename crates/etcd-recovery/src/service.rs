@@ -59,7 +59,8 @@ impl BackupService {
         let shared = Arc::clone(&self.shared);
         async move {
             if shared.schedule.changes_interval.is_some() {
-                let follow = async { tokio::join!(shared.tail.follow(&shared.store), shared.journal.follow(&shared.store)) };
+                let follow =
+                    async { tokio::join!(shared.tail.follow(&shared.store), shared.journal.follow(&shared.store)) };
                 drop(shared.host.unless_stopped(follow).await);
             }
         }

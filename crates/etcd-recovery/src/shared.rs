@@ -4,18 +4,18 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use kontiki_backups::scheduler::Schedule;
 use kontiki_backups::Host;
+use kontiki_backups::scheduler::Schedule;
 use kontiki_store::Store;
 use tokio::sync::watch;
 
-use crate::error::BackupError;
 use crate::claim::{Claim, Standing};
+use crate::error::BackupError;
 use crate::names::Timeline;
 use crate::notes::Journal;
+use crate::repository::Repository;
 use crate::segment::Record;
 use crate::service::BackupSettings;
-use crate::repository::Repository;
 use crate::tail::Tail;
 
 /// How often the threads look for work.
@@ -134,7 +134,8 @@ impl BackupState {
 
     /// Revisions that the member still has, for at most one segment. None if the first one is compacted.
     pub fn past_records(&self, first: i64, last: i64, time: u64) -> Result<Option<Vec<Record>>, BackupError> {
-        Ok(Record::of_history(&self.store.reader(), first, last, time).inspect_err(|error| self.store.read_failed(error))?)
+        Ok(Record::of_history(&self.store.reader(), first, last, time)
+            .inspect_err(|error| self.store.read_failed(error))?)
     }
 
     /// The fingerprint of a revision, unless it is compacted.

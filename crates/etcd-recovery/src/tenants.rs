@@ -107,12 +107,14 @@ impl Subject for Tenant<'_> {
             return Ok(Survey::Standby);
         }
         let repository = self.repository();
-        let counts = |name: &BackupName| name.timeline.is_some() && (!self.member.by_all() || name.member == self.member.id());
+        let counts =
+            |name: &BackupName| name.timeline.is_some() && (!self.member.by_all() || name.member == self.member.id());
         let Some(backup) = repository.newest_whole(&repository.backups()?, counts) else { return Ok(Survey::NoBackup) };
         let age = Duration::from_millis(backup.name.time.abs_diff(self.member.process().time_of_day_ms()));
         // A tenant in which nothing has happened is not woken. Its last backup stays, because only a new one lets it expire.
         let applied = self.host.replica(self.record.id).last_command;
-        let is_unchanged = self.saved_index.get().is_some_and(|index| index >= applied || planted(bug::CHANGED_TENANT_NOT_BACKED_UP));
+        let is_unchanged =
+            self.saved_index.get().is_some_and(|index| index >= applied || planted(bug::CHANGED_TENANT_NOT_BACKED_UP));
         let is_skipped = is_unchanged && age >= self.member.schedule().interval;
         Ok(Survey::Newest { backup, age: if is_skipped { Duration::ZERO } else { age } })
     }

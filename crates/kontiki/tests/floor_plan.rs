@@ -18,11 +18,13 @@ const FLOORS: &[(&str, u8)] = &[
     ("etcd-member", 6),
     ("shards-tools", 6),
     ("etcd-client", 5),
-    ("playground", 5),
-    ("embed", 5),
+    ("playground", 6),
+    ("embed", 6),
     ("server", 4),
     ("tikv", 4),
-    ("sim", 4),
+    ("sim", 5),
+    ("etcd-recovery", 4),
+    ("shards-recovery", 4),
     ("store", 3),
     ("shards", 3),
     ("engine", 2),
@@ -74,8 +76,19 @@ fn arrows_point_down() {
 
 /// The crates of each product. All others are the foundation, the laboratory or the program.
 const PRODUCTS: [&[&str]; 3] = [
-    &["etcd-tools", "etcd-member", "etcd-client", "etcd-health", "server", "store", "kv", "api", "etcd-files"],
-    &["shards-tools", "tikv", "shards", "txn", "tikv-api"],
+    &[
+        "etcd-tools",
+        "etcd-member",
+        "etcd-client",
+        "etcd-health",
+        "etcd-recovery",
+        "server",
+        "store",
+        "kv",
+        "api",
+        "etcd-files",
+    ],
+    &["shards-tools", "shards-recovery", "tikv", "shards", "txn", "tikv-api"],
     &["embed"],
 ];
 

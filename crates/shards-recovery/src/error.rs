@@ -43,7 +43,9 @@ pub enum BackupError {
          one: a directory must be shared, for example through NFS"
     )]
     NotShared { writer: StoreId, other: StoreId, destination: String },
-    #[error("the stores {0} and {1} have different keys in --backup-age-key-file, or only one has it: give all the same")]
+    #[error(
+        "the stores {0} and {1} have different keys in --backup-age-key-file, or only one has it: give all the same"
+    )]
     DifferentKeys(StoreId, StoreId),
     #[error("the stores have different keys in --backup-age-key-file, or only some have one")]
     OtherRecipients,

@@ -7,7 +7,9 @@ use std::time::Duration;
 use futures_util::future::{LocalBoxFuture, join_all};
 use kontiki_backups::Host;
 use kontiki_shards::rescue::{Plan, Step, Survey, plan};
-use kontiki_shards::{Client, Error, Placement, RangeId, Request, Response, Span, Steer, StoreId, StoreInfo, StoreState};
+use kontiki_shards::{
+    Client, Error, Placement, RangeId, Request, Response, Span, Steer, StoreId, StoreInfo, StoreState,
+};
 
 use crate::bug::{self, planted};
 
@@ -45,16 +47,18 @@ impl RecoveryError {
     /// What to do next.
     pub fn advice(&self) -> Option<&'static str> {
         match self {
-            RecoveryError::Refused { .. } => {
-                Some("It needs a certificate that may steer, if there are rights. If it runs an earlier release, upgrade it.")
-            }
+            RecoveryError::Refused { .. } => Some(
+                "It needs a certificate that may steer, if there are rights. If it runs an earlier release, upgrade it.",
+            ),
             RecoveryError::Silent { .. } => {
                 Some("It may have the newest data, so start it. If it is lost too, name it as well.")
             }
-            RecoveryError::UnknownMember { .. } => {
-                Some("If it has survived, run this command with its address in --endpoints. If it is lost too, name it as well.")
+            RecoveryError::UnknownMember { .. } => Some(
+                "If it has survived, run this command with its address in --endpoints. If it is lost too, name it as well.",
+            ),
+            RecoveryError::Stuck(_) => {
+                Some("Check the logs and the disks of the stores, and run the same command again.")
             }
-            RecoveryError::Stuck(_) => Some("Check the logs and the disks of the stores, and run the same command again."),
             RecoveryError::NoSuchStore(_) | RecoveryError::NotLost(_) | RecoveryError::Cluster(_) => None,
         }
     }
@@ -77,7 +81,9 @@ impl Loss {
     fn of(surveys: &[Survey], store: StoreId, step: &Step) -> Option<Loss> {
         match step.clone() {
             Step::GoOnAlone { range: RangeId::PLACEMENT, last } => Some(Loss::Decisions { store, last }),
-            Step::GoOnAlone { range, last } => Some(Loss::LatestWrites { range, span: span_of(surveys, range)?, store, last }),
+            Step::GoOnAlone { range, last } => {
+                Some(Loss::LatestWrites { range, span: span_of(surveys, range)?, store, last })
+            }
             Step::Salvage { .. } if planted(bug::LOSS_NOT_ANNOUNCED) => None,
             Step::Salvage { span, source, .. } => Some(Loss::Outdated { source, span, store }),
             Step::Create { span, .. } => Some(Loss::Keys(span)),
@@ -241,7 +247,8 @@ impl Recovery<'_> {
         let Response::Cluster(status) = self.client.call(Request::Placement(Placement::Cluster)).await? else {
             return Err(Error::Unknown("placement has given a response of the wrong kind".to_owned()).into());
         };
-        let state_of = |id: StoreId| status.stores.iter().find(|store| store.info.id == id).map(|store| store.info.state);
+        let state_of =
+            |id: StoreId| status.stores.iter().find(|store| store.info.id == id).map(|store| store.info.state);
         let mut retirement = Retirement::default();
         // The survivors are needed now, and the last store that serves could not be drained.
         for store in status.stores.iter().map(|store| store.info.id).filter(|id| !self.lost.contains(id)) {
@@ -261,7 +268,8 @@ impl Recovery<'_> {
             retirement.draining.push(store);
         }
         for _ in 0..REMOVAL_ROUNDS {
-            let mut removed = join_all(retirement.draining.iter().map(|store| steer(Steer::Remove(*store)))).await.into_iter();
+            let mut removed =
+                join_all(retirement.draining.iter().map(|store| steer(Steer::Remove(*store)))).await.into_iter();
             retirement.draining.retain(|_| removed.next().is_some_and(|removed| removed.is_err()));
             if retirement.draining.is_empty() {
                 break;

@@ -115,7 +115,9 @@ impl Repository {
     pub fn all(host: &Host, destination: &Arc<dyn Destination>) -> Result<Vec<Repository>, BackupError> {
         let directories = destination.list("")?.directories;
         let clusters = directories.iter().filter_map(|name| name.strip_prefix(DIRECTORY)?.parse().ok());
-        Ok(clusters.map(|cluster| Repository { host: host.clone(), destination: destination.clone(), cluster }).collect())
+        Ok(clusters
+            .map(|cluster| Repository { host: host.clone(), destination: destination.clone(), cluster })
+            .collect())
     }
 
     /// Runs work with this repository on a thread that may block.

@@ -131,7 +131,8 @@ impl Connection {
         wait(Duration::ZERO)?;
         let (fault, delay) = self.store.draw();
         wait(delay)?;
-        let injected = || DestinationError::failed(action, self.show(path), io::Error::other("the connection was reset"));
+        let injected =
+            || DestinationError::failed(action, self.show(path), io::Error::other("the connection was reset"));
         match fault {
             Some(Fault::Fails) => Err(injected()),
             Some(Fault::LosesReply) => operation(&self.store.files).and(Err(injected())),

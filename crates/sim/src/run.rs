@@ -10,8 +10,8 @@ use kontiki_store::GROUP;
 
 use crate::checkers;
 use crate::cluster::Cluster;
-use crate::etcd::recovery;
 use crate::etcd::checks::{self, Limits};
+use crate::etcd::recovery;
 use crate::etcd::{EtcdSubject, EtcdWitness, FOLLOW_UPS, History, LEASE_ERROR, Mix, Replay};
 use crate::many;
 use crate::marks::SharedMarks;

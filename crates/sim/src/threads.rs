@@ -50,12 +50,17 @@ impl Threads for SimThreads {
         if self.has_ended.load(Relaxed) {
             return Err(Interrupted::Stopped);
         }
-        let task = Lockstep { work: Some(work), thread: None, baton: Arc::default(), has_ended: Arc::clone(&self.has_ended) };
+        let task =
+            Lockstep { work: Some(work), thread: None, baton: Arc::default(), has_ended: Arc::clone(&self.has_ended) };
         self.spawner.spawn_in(self.scope, Box::pin(task));
         Ok(())
     }
 
-    fn block_on(&self, mut future: Pin<&mut dyn Future<Output = ()>>, timeout: Option<Duration>) -> Result<(), Interrupted> {
+    fn block_on(
+        &self,
+        mut future: Pin<&mut dyn Future<Output = ()>>,
+        timeout: Option<Duration>,
+    ) -> Result<(), Interrupted> {
         let baton = BATON.with_borrow(Clone::clone).expect("only a simulated thread may block");
         let mut late = timeout.map(|timeout| (timeout, self.spawner.sleep(timeout)));
         loop {
@@ -210,7 +215,13 @@ mod tests {
             while executor.run_ready() {}
         }
         executor.end(Scope(1));
-        let expected = ["fast 2 Ok(())", "slow 3 Err(TimedOut(3s))", "fast 4 Ok(())", "slow 4 Err(Stopped)", "fast 4 Err(Stopped)"];
+        let expected = [
+            "fast 2 Ok(())",
+            "slow 3 Err(TimedOut(3s))",
+            "fast 4 Ok(())",
+            "slow 4 Err(Stopped)",
+            "fast 4 Err(Stopped)",
+        ];
         assert_eq!(*events.lock().unwrap(), expected);
         assert_eq!(threads.spawn("late", Box::new(|| ())), Err(Interrupted::Stopped));
     }

@@ -71,7 +71,7 @@ mod tests {
         for length in 0..entry.len() {
             assert_eq!(decode_entry(&entry[..length]), None, "{length}");
         }
-        let command = crate::encode_entry(1, 2, &Proposer::Anonymous, &Command::LeaseRevoke { id: 7 }, 0);
+        let command = crate::entry::encode_entry(1, 2, &Proposer::Anonymous, &Command::LeaseRevoke { id: 7 }, 0);
         assert_eq!(decode_entry(&command[1..]), None);
     }
 

@@ -380,8 +380,7 @@ impl Opened {
         tasks.push(Box::pin(flags.tell_ignored(store.clone())));
         tasks.push(Box::pin(etcd_probe::yield_to_etcd(store.clone(), founders, dialing)));
         let told = Arc::downgrade(&store.0); // weak, because the store holds the transport
-        let tell =
-            move || told.upgrade().map(|parts| Store::of(parts).tell_members()).unwrap_or_default();
+        let tell = move || told.upgrade().map(|parts| Store::of(parts).tell_members()).unwrap_or_default();
         transport.answer_with(Arc::new(tell));
         let (tended, calls) = (Arc::clone(&inbox), Arc::clone(&stopped));
         transport.tend_with(Tend { turn: Box::new(move || tended.turn()), gathers: Box::new(move || calls.is_busy()) });

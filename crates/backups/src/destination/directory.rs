@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use kontiki_world::platform::{self, Advice};
 
 use super::error::DestinationError;
-use super::interface::{Listing, PART, Destination};
+use super::interface::{Destination, Listing, PART};
 
 /// A file is synced after this many bytes, so that no large sync delays the member's log on the same disk.
 const SYNC_BYTES: u64 = 8 << 20;

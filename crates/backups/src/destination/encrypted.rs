@@ -375,8 +375,12 @@ mod tests {
                 std::fs::write(file, format!("\u{feff}# made on Windows\r\n {} \r\n", key.expose_secret())).unwrap();
             }
             let age_key_file = file.map(|file| file.display().to_string()).unwrap_or_default();
-            open(dir.path().join("place").to_str().unwrap(), &DestinationOptions { age_key_file, ..Default::default() }, "")
-                .unwrap()
+            open(
+                dir.path().join("place").to_str().unwrap(),
+                &DestinationOptions { age_key_file, ..Default::default() },
+                "",
+            )
+            .unwrap()
         };
         let (plain, own, other) = (place(None), place(Some("own")), place(Some("other")));
         plain.write("a/before", b"plain").unwrap();
@@ -386,12 +390,17 @@ mod tests {
         for (name, listed) in [&other, &plain, &own].map(|place| place.list("a/").unwrap().files).into_iter().flatten()
         {
             let (path, length) = (format!("a/{name}"), name.parse().unwrap_or(5));
-            assert_eq!((own.read_all(&path).unwrap().len() as u64, plain.length(&path, listed).unwrap()), (length, length));
+            assert_eq!(
+                (own.read_all(&path).unwrap().len() as u64, plain.length(&path, listed).unwrap()),
+                (length, length)
+            );
         }
         assert!(
             !std::fs::read(dir.path().join("place/a/65536.age")).unwrap().windows(8).any(|bytes| bytes == b"ssssssss")
         );
-        assert!(plain.read_all("a/1").unwrap_err().to_string().contains("is encrypted: give its key with --age-key-file"));
+        assert!(
+            plain.read_all("a/1").unwrap_err().to_string().contains("is encrypted: give its key with --age-key-file")
+        );
         assert!(other.read_all("a/1").unwrap_err().to_string().contains("is encrypted for another key"));
         let check =
             |place: &dyn Destination, paths: &[&str]| place.check_key(&mut paths.iter().map(|it| it.to_string())).ok();

@@ -17,7 +17,9 @@ pub enum DestinationError {
     OtherKey { path: String, flag: String },
     #[error("{path} is damaged: it does not begin like a file of age")]
     NotEncrypted { path: String },
-    #[error("{key_file} has none of the keys that it had at the start: put a former one beside the new one, and restart")]
+    #[error(
+        "{key_file} has none of the keys that it had at the start: put a former one beside the new one, and restart"
+    )]
     KeysReplaced { key_file: String },
     #[error(
         "the backups in {destination} are encrypted: give their key with {flag}. To do without encryption, choose another place"

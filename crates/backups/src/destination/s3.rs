@@ -225,7 +225,11 @@ impl Destination for S3 {
             folders.extend(page.folders.iter().filter_map(|key| name(key)));
             match page.next {
                 None => {
-                    return Ok(Listing { files: files.into_iter().collect(), directories: folders.into_iter().collect(), ..Listing::default() });
+                    return Ok(Listing {
+                        files: files.into_iter().collect(),
+                        directories: folders.into_iter().collect(),
+                        ..Listing::default()
+                    });
                 }
                 // With half a list, a restore would give an old state as the latest.
                 Some(next) if asked.contains(&next) => {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::error::{DestinationError, InvalidSetting};
-use super::interface::{Listing, Destination};
+use super::interface::{Destination, Listing};
 
 /// A directory at a destination.
 #[derive(Debug)]

@@ -166,7 +166,11 @@ struct Chunks {
 }
 
 impl Chunks {
-    fn new(receiver: mpsc::Receiver<io::Result<Bytes>>, threads: &Arc<dyn Threads>, timeout: Option<Duration>) -> Chunks {
+    fn new(
+        receiver: mpsc::Receiver<io::Result<Bytes>>,
+        threads: &Arc<dyn Threads>,
+        timeout: Option<Duration>,
+    ) -> Chunks {
         Chunks { receiver, threads: Arc::clone(threads), timeout, chunk: Bytes::new(), has_ended: false }
     }
 }

@@ -35,7 +35,8 @@ impl Decoder {
         while !source.fill_buf()?.is_empty() {
             let magic = read_word(&mut source)?;
             if !begins_skippable_frame(&magic) {
-                let frame = StreamingDecoder::new_with_max_window_size(Cursor::new(magic).chain(source), WINDOW_BYTES_MAX);
+                let frame =
+                    StreamingDecoder::new_with_max_window_size(Cursor::new(magic).chain(source), WINDOW_BYTES_MAX);
                 return Ok(Decoder { frame: Some(frame.map_err(io::Error::other)?) });
             }
             let length = u64::from(u32::from_le_bytes(read_word(&mut source)?));
@@ -96,7 +97,8 @@ mod tests {
     #[test]
     fn a_frame_may_have_the_largest_window_of_the_zstd_command() {
         // A header with this window, and one raw block.
-        let frame = |window_log: u8| [&[0x28, 0xb5, 0x2f, 0xfd, 0, (window_log - 10) << 3, 0x21, 0, 0][..], b"data"].concat();
+        let frame =
+            |window_log: u8| [&[0x28, 0xb5, 0x2f, 0xfd, 0, (window_log - 10) << 3, 0x21, 0, 0][..], b"data"].concat();
         assert_eq!(decode(frame(31)).unwrap(), b"data");
         assert!(decode(frame(32)).is_err());
     }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use kontiki_backups::Host;
-use kontiki_etcd_recovery::service::BackupService;
 use kontiki_cli::url::Url;
+use kontiki_etcd_recovery::service::BackupService;
 use kontiki_server::{Feature, Listener, ServerOptions, Traces};
 use kontiki_store::{
     AuthOptions, InitialMember, MembershipOptions, Options, PeerListener, StartError, Store, Tuning, Upkeep,
@@ -59,7 +59,8 @@ impl Member {
             tenants.set_memory(config.tenants.memory_bytes);
             tenants.set_idle_timeout(config.tenants.idle_timeout);
         }
-        let backups = config.backups.as_ref().map(|settings| BackupService::start(Host::real(), settings, &store)).transpose();
+        let backups =
+            config.backups.as_ref().map(|settings| BackupService::start(Host::real(), settings, &store)).transpose();
         backups.iter().flatten().for_each(|backups| drop(tokio::spawn(backups.follow_changes())));
         let backups = backups.map_err(|error| value_error("backup-to", format!("cannot start a thread: {error}")))?;
         let (close_door, closing) = oneshot::channel();

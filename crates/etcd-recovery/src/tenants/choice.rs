@@ -104,5 +104,7 @@ pub fn choose(
         let candidates = found.iter().map(|(repository, backup)| (repository.name.cluster, backup.name)).collect();
         return Err(ChoiceError::Ambiguous { candidates, own });
     }
-    found.pop().ok_or_else(|| ChoiceError::NoBackup { chosen: chosen.map(str::to_owned), directory: directory.show("") })
+    found
+        .pop()
+        .ok_or_else(|| ChoiceError::NoBackup { chosen: chosen.map(str::to_owned), directory: directory.show("") })
 }

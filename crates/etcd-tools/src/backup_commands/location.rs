@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use clap::Args;
-use kontiki_backups::flags::{self, DestinationArgs};
 use kontiki_backups::destination::{Destination, DestinationOptions};
+use kontiki_backups::flags::{self, DestinationArgs};
 use kontiki_cli::Failure;
 use kontiki_cli::file_kinds::{RANGES_FOLDER, refuse_ranges_backup, refuse_store_dir};
 use kontiki_etcd_member::flags::Settings;

@@ -14,9 +14,9 @@ use kontiki_cli::progress::Progress;
 use kontiki_etcd_client::Context;
 use kontiki_etcd_client::settings::Settings;
 use kontiki_etcd_recovery::names::{Branch, RepositoryName};
+use kontiki_etcd_recovery::repository::Repository;
 use kontiki_etcd_recovery::retention::{self, Expiry};
 use kontiki_etcd_recovery::save::Snapshot;
-use kontiki_etcd_recovery::repository::Repository;
 use kontiki_etcd_recovery::{BackupError, keys, save, tenants};
 use kontiki_server::{BACKUP_BRANCH_HEADER, HISTORY_HEADER};
 use kontiki_store::SnapshotHeader;
@@ -76,7 +76,9 @@ pub fn run(args: NowArgs) -> Result<(), Failure> {
     let progress = Progress::of_bytes("saving", estimate);
     let mut source = || {
         let next = first.take().map_or_else(|| runtime.block_on(blobs.message()), |first| Ok(Some(first)));
-        let blob = next.map_err(|status| BackupError::Source(connection.failure(&status).in_one_line().into()))?.map(|next| next.blob);
+        let blob = next
+            .map_err(|status| BackupError::Source(connection.failure(&status).in_one_line().into()))?
+            .map(|next| next.blob);
         Ok(blob.inspect(|blob| progress.advance(blob.len() as u64)))
     };
     let repository = repository_for(&place, &header, &headers).map_err(Failure::caused_by)?;
@@ -128,7 +130,11 @@ fn reach_member(settings: &mut Settings, file: &kontiki_etcd_member::flags::Sett
 }
 
 /// The folder for a snapshot: that of its history, unless the cluster has gone back in time since the backups there.
-fn repository_for(place: &Arc<dyn Destination>, snapshot: &SnapshotHeader, headers: &MetadataMap) -> Result<Repository, BackupError> {
+fn repository_for(
+    place: &Arc<dyn Destination>,
+    snapshot: &SnapshotHeader,
+    headers: &MetadataMap,
+) -> Result<Repository, BackupError> {
     let cluster = snapshot.cluster_id;
     let number = |name: &str| u64::from_str_radix(headers.get(name)?.to_str().ok()?, 16).ok();
     let Some(history) = number(HISTORY_HEADER) else {

@@ -13,9 +13,9 @@ use kontiki_cli::progress::Progress;
 use kontiki_etcd_recovery::histories::History;
 use kontiki_etcd_recovery::plan::{Chain, Target, plan};
 use kontiki_etcd_recovery::replay::Changes;
-use kontiki_etcd_recovery::{BackupError, save};
+use kontiki_etcd_recovery::repository::{Backup, Repository, SNAPSHOT};
 use kontiki_etcd_recovery::segment::{self, Record};
-use kontiki_etcd_recovery::repository::{Backup, SNAPSHOT, Repository};
+use kontiki_etcd_recovery::{BackupError, save};
 use kontiki_kv::Reader;
 use kontiki_store::{SnapshotFile, restore_and_replay};
 use kontiki_world::data_dir::directory_of;
@@ -79,8 +79,8 @@ impl RestoreArgs {
 fn summary(found: &History) -> String {
     let good = &found.backups.good;
     let (first, last) = (good[0].name, Chain::reaching_furthest(good[good.len() - 1], good, &found.segments));
-    let keys =
-        keys_at_end(&found.repository, &last).map_or_else(|problem| format!("unknown ({problem})"), |keys| keys.to_string());
+    let keys = keys_at_end(&found.repository, &last)
+        .map_or_else(|problem| format!("unknown ({problem})"), |keys| keys.to_string());
     let (since, until) = (time::show(first.time), time::show(last.until()));
     format!("from {since} to {until}, revisions {} to {}, keys at the end: {keys}", first.revision, last.last())
 }
@@ -173,7 +173,13 @@ fn fetch(repository: &Repository, backup: &Backup, data_dir: &Path) -> Result<Sn
         let builder = builder.prefix("kontiki-backup-");
         let copy = builder.tempfile_in(beside).or_else(|_| builder.tempfile());
         let mut copy = copy.map_err(|error| format!("cannot make a temporary file: {error}. Set TMPDIR"))?;
-        let copied = io::copy(&mut io::BufReader::with_capacity(1 << 20, repository.destination.read(&path).map_err(|error| error.to_string())?), &mut copy);
+        let copied = io::copy(
+            &mut io::BufReader::with_capacity(
+                1 << 20,
+                repository.destination.read(&path).map_err(|error| error.to_string())?,
+            ),
+            &mut copy,
+        );
         copied.map_err(|error| format!("cannot copy {shown} to {}: {error}", copy.path().display()))?;
         open(copy.path())?
     };

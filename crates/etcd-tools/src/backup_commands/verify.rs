@@ -65,9 +65,14 @@ fn check(found: &History, backups: &[Backup]) -> Result<usize, Failure> {
         }
     }
     for range in &ranges {
-        let intact = range.segments.iter().filter_map(|name| verification.file(segment::read(repository, name))).count();
+        let intact =
+            range.segments.iter().filter_map(|name| verification.file(segment::read(repository, name))).count();
         if intact > 0 && intact == range.segments.len() {
-            print_text(&format!("ok: the changes of revisions {} to {}\n", range.base.name.revision + 1, range.last()))?;
+            print_text(&format!(
+                "ok: the changes of revisions {} to {}\n",
+                range.base.name.revision + 1,
+                range.last()
+            ))?;
         }
         if let Some(beyond) = range.beyond {
             verification.problems.push(BackupError::MissingChanges { first: range.last() + 1, last: beyond.first - 1 });

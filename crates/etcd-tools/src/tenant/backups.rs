@@ -7,7 +7,7 @@ use std::sync::Arc;
 use kontiki_backups::destination::Destination;
 use kontiki_cli::Failure;
 use kontiki_cli::spool::SpoolFile;
-use kontiki_etcd_recovery::repository::{Backup, SNAPSHOT, Repository};
+use kontiki_etcd_recovery::repository::{Backup, Repository, SNAPSHOT};
 use kontiki_etcd_recovery::{save, tenants};
 
 /// The backup that `chosen` names, or the newest. `own` is the ID of the tenant that has the name now.
@@ -17,7 +17,8 @@ pub fn choose(
     own: Option<u64>,
     chosen: Option<&str>,
 ) -> Result<(Repository, Backup), Failure> {
-    let mut warn = |file: String| eprintln!("WARNING: {file} belongs to a later backup that is being written, or lacks a file");
+    let mut warn =
+        |file: String| eprintln!("WARNING: {file} belongs to a later backup that is being written, or lacks a file");
     tenants::choose(whole, name, own, chosen, &mut warn).map_err(Failure::caused_by)
 }
 
@@ -34,7 +35,10 @@ pub fn with_file<T>(
         return read(&local);
     }
     let failed = |error| {
-        Failure::io(format!("cannot copy {} to a temporary file: {error}. Set TMPDIR", repository.destination.show(&path)))
+        Failure::io(format!(
+            "cannot copy {} to a temporary file: {error}. Set TMPDIR",
+            repository.destination.show(&path)
+        ))
     };
     let copy = SpoolFile::create_in(&std::env::temp_dir()).map_err(failed)?;
     io::copy(&mut repository.destination.read(&path).map_err(Failure::caused_by)?, &mut copy.file()).map_err(failed)?;

@@ -1,7 +1,7 @@
 //! As much of S3 as the backups use, in memory, with faults and with the strictest rules of real storages. It does not
 //! check signatures: `clients/backups.sh` does that with a real server.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -17,6 +17,8 @@ const PAGE: usize = 2;
 #[derive(Default)]
 pub struct Bucket {
     pub objects: BTreeMap<String, Vec<u8>>,
+    /// The access keys with which requests were signed.
+    pub access_keys: BTreeSet<String>,
     /// The parts of unfinished uploads, by key.
     pub uploads: BTreeMap<String, BTreeMap<u32, Vec<u8>>>,
     /// The second part of an upload gets no response.
@@ -116,6 +118,7 @@ fn ok(body: String) -> Response {
 
 impl Bucket {
     fn respond(&mut self, Request { method, key, query, headers, body }: Request) -> Response {
+        self.access_keys.extend(query["X-Amz-Credential"].split('/').next().map(str::to_owned));
         if let Some((status, headers, code)) = self.refusal {
             return error(status, headers, code, &format!("not for {}", query["X-Amz-Credential"]));
         }

@@ -3,6 +3,7 @@
 mod data;
 mod isolation;
 mod lifecycle;
+mod reassignment;
 
 use std::path::PathBuf;
 

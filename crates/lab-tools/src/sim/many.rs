@@ -171,8 +171,12 @@ fn conclude(args: &SimArgs, order: &Order, summary: &Summary, took: Duration) ->
     let required: Vec<&str> = match GroupsProfile::named(&order.profile) {
         Some(_) => marks::required_of_groups().collect(),
         None if order.profile == shards::DISASTERS => marks::required_with_backups(marks::RECOVERY).collect(),
-        None if order.profile == kontiki_sim::etcd::recovery::PROFILE => marks::required_with_backups(marks::RESTORES).collect(),
-        None if order.profile == tenants::RECOVERY_PROFILE => marks::required_with_backups(marks::TENANT_RESTORES).collect(),
+        None if order.profile == kontiki_sim::etcd::recovery::PROFILE => {
+            marks::required_with_backups(marks::RESTORES).collect()
+        }
+        None if order.profile == tenants::RECOVERY_PROFILE => {
+            marks::required_with_backups(marks::TENANT_RESTORES).collect()
+        }
         None if is_sharded => marks::required_of_shards().collect(),
         None if order.profile == tenants::PROFILE => marks::required_of_tenants().collect(),
         None if order.profile == kontiki_sim::etcd::FOLLOW_UPS => marks::required_of_follow_ups().collect(),

@@ -105,7 +105,11 @@ fn remove_layers(repository: &Repository, backup: Timestamp) {
 ///
 /// A scheduled backup builds only on its own kind, because `--keep` may remove the others at any moment. After a full one of a
 /// command it is full too, because people make those when a shared file is corrupt.
-pub(super) fn base(repository: &Repository, backups: &[Backup], plan: &Plan) -> Result<(Timestamp, Manifest), BackupError> {
+pub(super) fn base(
+    repository: &Repository,
+    backups: &[Backup],
+    plan: &Plan,
+) -> Result<(Timestamp, Manifest), BackupError> {
     repository.check_key(backups, plan.is_scheduled)?;
     let is_of_usable_kind = |backup: &&Backup| backup.is_scheduled || !plan.is_scheduled;
     let newest = backups.iter().rfind(|backup| is_of_usable_kind(backup) || backup.base == Timestamp::ZERO);
@@ -204,7 +208,12 @@ fn prepare(
 }
 
 /// Writes the manifest, with which the backup counts.
-fn publish(repository: &Repository, backup: &Backup, manifest: &Manifest, layer_bytes: u64) -> Result<Summary, BackupError> {
+fn publish(
+    repository: &Repository,
+    backup: &Backup,
+    manifest: &Manifest,
+    layer_bytes: u64,
+) -> Result<Summary, BackupError> {
     let path = repository.manifest_path(backup);
     let file = repository.destination.show(&path);
     let bytes = manifest.encode();
@@ -213,7 +222,13 @@ fn publish(repository: &Repository, backup: &Backup, manifest: &Manifest, layer_
     let problem = match repository.manifest(backup) {
         Ok(read) if read == *manifest => {
             let ranges = manifest.pieces.len() as u64;
-            return Ok(Summary { backup: backup.at, file, ranges, written: layer_bytes + bytes.len() as u64, removed: 0 });
+            return Ok(Summary {
+                backup: backup.at,
+                file,
+                ranges,
+                written: layer_bytes + bytes.len() as u64,
+                removed: 0,
+            });
         }
         Ok(_) => BackupError::Altered { path: file },
         Err(problem) => problem,

@@ -151,7 +151,8 @@ impl<'s> Recorder<'s> {
         let has_news = self.has_changes || decisions != self.decisions;
         let interval = if has_news { interval } else { interval.max(IDLE_INTERVAL) };
         // The steps come after the same time as the segments, or after a part of it, and do not take equally long.
-        let is_due = self.written.is_none_or(|written| host.now() + READ_INTERVAL.min(interval) / 2 >= written + interval);
+        let is_due =
+            self.written.is_none_or(|written| host.now() + READ_INTERVAL.min(interval) / 2 >= written + interval);
         if is_due || self.open.bytes.len() > BUFFERED_BYTES_MAX {
             self.write_segment(until, decisions)?;
         }
@@ -192,7 +193,8 @@ impl<'s> Recorder<'s> {
         self.context.wait(timeline::announce(client, Files::Changes, until))?;
         let segment = Segment { after: self.saved, until };
         let path = repository.segment_path(&segment);
-        let mut last_blocks = Some([Block::Keyspaces(status.keyspaces), Block::Decisions(decisions.clone()), Block::End]);
+        let mut last_blocks =
+            Some([Block::Keyspaces(status.keyspaces), Block::Decisions(decisions.clone()), Block::End]);
         write_generated(&*repository.destination, &path, 0, || {
             if self.feed.resolved() < until {
                 self.read_changes()?;

@@ -42,8 +42,9 @@ pub fn apply(repository: &Repository, rule: Retention, scheduled: bool) -> Resul
     let is_abandoned = |at: Timestamp| at.physical().saturating_add(UNFINISHED_MS) <= newest_ms;
     let has_ended = |at: Timestamp| expired.last().is_some_and(|last| at <= last.at) || is_abandoned(at);
     for (path, file) in repository.layers()? {
-        let is_needed =
-            owners.contains(&file.backup) || inherited.contains(&(file.backup, file.range)) || file.backup <= unknown_until;
+        let is_needed = owners.contains(&file.backup)
+            || inherited.contains(&(file.backup, file.range))
+            || file.backup <= unknown_until;
         if !is_needed && has_ended(file.backup) {
             destination.remove(&path)?;
         }

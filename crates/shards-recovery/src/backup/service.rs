@@ -77,7 +77,8 @@ pub async fn run(host: Host, store: Store, client: Client, schedule: Schedule) {
     let _stop = StopOnDrop(host.clone());
     store.backup_status().interval_ms = milliseconds(schedule.interval);
     store.backup_status().recipients = schedule.destination.recipients().to_owned();
-    let repository = Repository { host: host.clone(), destination: schedule.destination.clone(), cluster: store.cluster() };
+    let repository =
+        Repository { host: host.clone(), destination: schedule.destination.clone(), cluster: store.cluster() };
     let service = Arc::new(Service {
         store,
         client,
@@ -136,16 +137,19 @@ impl Service {
 
     async fn answer(self: Arc<Self>, order: &[u8]) -> Result<Bytes, Error> {
         let begun = match Order::decode(order).map_err(|fault| Error::Invalid(fault.to_string()))? {
-            Order::Recipients => return Ok(Outcome::Recipients(self.repository.destination.recipients().to_owned()).encode()),
-            Order::Probe(number) => {
-                self.begin((number, 0), false, move |service, _| Ok(agreement::look_for_probe(&service.repository, number)?))
+            Order::Recipients => {
+                return Ok(Outcome::Recipients(self.repository.destination.recipients().to_owned()).encode());
             }
+            Order::Probe(number) => self.begin((number, 0), false, move |service, _| {
+                Ok(agreement::look_for_probe(&service.repository, number)?)
+            }),
             Order::Save(job) => {
                 // A store that has restarted no longer has the capture.
                 let range = job.range.id;
                 let mark = self.store.captured_mark(job.capture, range).ok_or(Error::RangeNotFound { range })?;
                 self.begin((job.capture, range.0), false, move |service, _| {
-                    let piece = layers::save(&service.repository, &service.client, service.store.id(), *job, Some(mark))?;
+                    let piece =
+                        layers::save(&service.repository, &service.client, service.store.id(), *job, Some(mark))?;
                     Ok(Outcome::Saved(piece))
                 })
             }
@@ -293,7 +297,8 @@ impl scheduler::Subject for Service {
         }
         // The changes must begin before the backup, or they would not continue it. But if they fail, backups go on.
         let earliest = self.earliest_backup();
-        let awaits_recorder = earliest.is_none() && !self.store.backup_status().problems.contains_key(&Subject::Changes);
+        let awaits_recorder =
+            earliest.is_none() && !self.store.backup_status().problems.contains_key(&Subject::Changes);
         if !is_in_charge(&self.store) || awaits_recorder {
             self.note(Subject::Sharing, None);
             return Ok(Survey::Standby);

@@ -68,7 +68,8 @@ impl Catalog {
         let fits = |backup: &&Backup| {
             moment.backup.is_none_or(|wanted| wanted == backup.at) && moment.time.is_none_or(|time| backup.at <= time)
         };
-        let backup = *self.backups.iter().rfind(fits).ok_or_else(|| RestoreError::NoSuchBackup { windows: self.windows() })?;
+        let backup =
+            *self.backups.iter().rfind(fits).ok_or_else(|| RestoreError::NoSuchBackup { windows: self.windows() })?;
         let at = self.reachable(&backup, moment)?;
         let mut segments = self.log.chain(backup.at);
         let needed = if at > backup.at { 1 + segments.partition_point(|segment| segment.until < at) } else { 0 };
@@ -114,7 +115,9 @@ impl Catalog {
             }
         };
         match repository.missing(manifest.layers(), &repository.layers()?) {
-            Some(path) => Err(unusable(BackupError::MissingLayer { path: repository.destination.show(&path), backup: backup.at })),
+            Some(path) => {
+                Err(unusable(BackupError::MissingLayer { path: repository.destination.show(&path), backup: backup.at }))
+            }
             None => Ok(manifest),
         }
     }

@@ -66,7 +66,8 @@ impl Chosen {
 
     /// About how many bytes the pieces have.
     pub fn bytes(&self) -> u64 {
-        let files: BTreeMap<_, _> = self.manifest.layers().map(|layer| ((layer.backup, layer.range), layer.bytes)).collect();
+        let files: BTreeMap<_, _> =
+            self.manifest.layers().map(|layer| ((layer.backup, layer.range), layer.bytes)).collect();
         files.values().sum()
     }
 

@@ -8,8 +8,8 @@ use futures_util::{Stream, TryStreamExt as _};
 use kontiki_backups::Host;
 use kontiki_shards::backup::{Captured, Contents, Head};
 use kontiki_shards::{
-    Client, ClusterStatus, Decision, Descriptor, Error, Operation, Placement, Policy, RESTORE_MARK, Request, Response, Right,
-    Row, Setting, Span, Steer,
+    Client, ClusterStatus, Decision, Descriptor, Error, Operation, Placement, Policy, RESTORE_MARK, Request, Response,
+    Right, Row, Setting, Span, Steer,
 };
 use kontiki_txn::{KeyChange, Timestamp};
 
@@ -105,7 +105,9 @@ fn rows(chosen: &Chosen, send: Sink<'_, Vec<Row>>) -> Result<(), BackupError> {
     for contents in chosen.contents(&Span::default()) {
         let contents = contents?;
         let wants_more = in_portions(contents.raw_rows().map(Ok), row_bytes, send)?
-            && in_portions(contents.changes(chosen.backup.at), KeyChange::bytes, &mut |changes| send(rows_of(changes)))?;
+            && in_portions(contents.changes(chosen.backup.at), KeyChange::bytes, &mut |changes| {
+                send(rows_of(changes))
+            })?;
         if !wants_more {
             return Ok(());
         }
@@ -144,7 +146,9 @@ impl<'a> Restore<'a> {
     ) -> Result<(), RestoreError> {
         self.target.observer.begin(Stage::Writing(bytes));
         let pages = pages.map_err(|error| RestoreError::SourceFailed(Box::new(error)));
-        pages.try_for_each_concurrent(AT_ONCE, async |rows| self.ingest(rows).await.map_err(RestoreError::unfinished)).await
+        pages
+            .try_for_each_concurrent(AT_ONCE, async |rows| self.ingest(rows).await.map_err(RestoreError::unfinished))
+            .await
     }
 
     /// Opens the cluster.
@@ -164,7 +168,8 @@ impl<'a> Restore<'a> {
         if policy.rights.is_empty() {
             return Ok(Permissions::None);
         }
-        let mut grants: Vec<Decision> = self.target.name.iter().map(|name| Decision::Grant(name.clone(), Right::Steer)).collect();
+        let mut grants: Vec<Decision> =
+            self.target.name.iter().map(|name| Decision::Grant(name.clone(), Right::Steer)).collect();
         for (name, rights) in &policy.rights {
             grants.extend(rights.granted().map(|right| Decision::Grant(name.clone(), right)));
         }

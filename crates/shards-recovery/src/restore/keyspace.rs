@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use kontiki_shards::{
-    Client, Descriptor, Keyspace, Operation, Raw, RawPut, Request, Response, Scope, Space, Span, Steer, TxnError, TxnOptions,
+    Client, Descriptor, Keyspace, Operation, Raw, RawPut, Request, Response, Scope, Space, Span, Steer, TxnError,
+    TxnOptions,
 };
 use kontiki_txn::{KeyChange, key};
 
@@ -59,7 +60,8 @@ impl<'a> KeyspaceRestore<'a> {
             _ => return Err(BackupError::UnexpectedResponse.into()),
         };
         let client = target.client.clone().with_keyspace(id)?;
-        let restore = KeyspaceRestore { target, chosen, source, into: Keyspace { id, name: into.to_owned() }, client, replaces };
+        let restore =
+            KeyspaceRestore { target, chosen, source, into: Keyspace { id, name: into.to_owned() }, client, replaces };
         let has_keys = !restore.is_empty().await?;
         if has_keys && !replaces {
             return Err(RestoreError::KeyspaceInUse(restore.into.name));
@@ -94,7 +96,9 @@ impl<'a> KeyspaceRestore<'a> {
     /// What is deleted keeps its space as old versions, so there must be room for both.
     async fn check_quota(&self) -> Result<(), RestoreError> {
         let policy = self.target.client.policy().await?;
-        let Some(quota) = policy.keyspaces.get(&self.into.id).and_then(|limits| limits.quota_bytes) else { return Ok(()) };
+        let Some(quota) = policy.keyspaces.get(&self.into.id).and_then(|limits| limits.quota_bytes) else {
+            return Ok(());
+        };
         let chosen = self.chosen.clone();
         let source = self.source;
         let added = self.target.host.unblock(move || bytes_of(&chosen, source)).await?;
@@ -162,8 +166,10 @@ impl<'a> KeyspaceRestore<'a> {
         self.target.observer.advance(puts.iter().map(put_bytes).sum::<usize>() as u64);
         let mut rest = &puts[..];
         while let Some(first) = rest.first() {
-            let inside = |range: &Descriptor| rest.partition_point(|put| range.span.ends_after(&key::encode(&put.key))).max(1);
-            let operation = |range: &Descriptor| Operation::Raw(Space::Encoded, Raw::Put(rest[..inside(range)].to_vec()));
+            let inside =
+                |range: &Descriptor| rest.partition_point(|put| range.span.ends_after(&key::encode(&put.key))).max(1);
+            let operation =
+                |range: &Descriptor| Operation::Raw(Space::Encoded, Raw::Put(rest[..inside(range)].to_vec()));
             let (range, _) = self.client.at_key(&key::encode(&first.key), operation).await?;
             rest = &rest[inside(&range)..];
         }
@@ -175,9 +181,19 @@ fn put_bytes(put: &RawPut) -> usize {
     put.key.len() + put.value.len()
 }
 
-fn read_raw(chosen: &Chosen, source: u32, into: u32, now_seconds: u64, send: Sink<'_, Vec<RawPut>>) -> Result<(), BackupError> {
+fn read_raw(
+    chosen: &Chosen,
+    source: u32,
+    into: u32,
+    now_seconds: u64,
+    send: Sink<'_, Vec<RawPut>>,
+) -> Result<(), BackupError> {
     let prefix = Scope::span(Scope::RAW, into).start;
-    let put = |(key, value, ttl): (Bytes, Bytes, _)| RawPut { key: [&prefix, &key[PREFIX_BYTES..]].concat().into(), value, ttl };
+    let put = |(key, value, ttl): (Bytes, Bytes, _)| RawPut {
+        key: [&prefix, &key[PREFIX_BYTES..]].concat().into(),
+        value,
+        ttl,
+    };
     for contents in chosen.contents(&Scope::span(Scope::RAW, source).encoded()) {
         if !in_portions(contents?.raw_values(now_seconds).map(|value| value.map(put)), put_bytes, send)? {
             break;

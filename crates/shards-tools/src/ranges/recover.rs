@@ -68,7 +68,9 @@ fn describe(cluster: &Cluster, loss: &Loss) -> String {
     let keys = |span: &Span| format!("{} to {}", bound(&span.start, "(start)"), bound(&span.end, "(end)"));
     match loss {
         Loss::Decisions { store, last } => {
-            format!("Placement goes on at store {store}. Keyspaces, settings and orders after its entry {last} are lost.")
+            format!(
+                "Placement goes on at store {store}. Keyspaces, settings and orders after its entry {last} are lost."
+            )
         }
         Loss::LatestWrites { range, span, store, last } => {
             format!("Range {range}, {}, goes on at store {store}. Writes after its entry {last} are lost.", keys(span))
@@ -84,7 +86,8 @@ fn describe(cluster: &Cluster, loss: &Loss) -> String {
 fn next_steps(retirement: &Retirement) -> String {
     retirement.undrained.iter().for_each(|store| eprintln!("Store {store} was draining, and serves again."));
     if retirement.draining.is_empty() {
-        return "\nThe cluster serves again, and these stores are removed. Make a backup now, and add new stores.".to_owned();
+        return "\nThe cluster serves again, and these stores are removed. Make a backup now, and add new stores."
+            .to_owned();
     }
     format!(
         "\nThe cluster serves again. Make a backup now, and add new stores. Then run `kontiki ranges remove` for the stores {}, \

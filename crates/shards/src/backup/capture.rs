@@ -11,8 +11,8 @@ use kontiki_txn::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::api::{
-    Backup, Closure, Column, Descriptor, Discontinuity, Error, Keyspace, Operation, Placement, Policy, RangeId, RangeInfo, Raw,
-    Request, Response, Row, Setting, Space, Span, StoreId, StoreState,
+    Backup, Closure, Column, Descriptor, Discontinuity, Error, Keyspace, Operation, Placement, Policy, RangeId,
+    RangeInfo, Raw, Request, Response, Row, Setting, Space, Span, StoreId, StoreState,
 };
 use crate::client::{Client, TxnError, unexpected};
 

@@ -122,7 +122,10 @@ pub enum Outcome {
     Made(Summary),
     Recipients(String),
     /// Whether the probe file is there, and where the store has looked.
-    Probed { is_found: bool, destination: String },
+    Probed {
+        is_found: bool,
+        destination: String,
+    },
 }
 
 /// A backup that was made.

@@ -163,7 +163,13 @@ impl Client {
     }
 
     /// Asks the primary key about the owner of a lock.
-    async fn judge(&self, lock: &LockInfo, reader: Timestamp, now: Timestamp, is_overdue: bool) -> Result<Verdict, TxnError> {
+    async fn judge(
+        &self,
+        lock: &LockInfo,
+        reader: Timestamp,
+        now: Timestamp,
+        is_overdue: bool,
+    ) -> Result<Verdict, TxnError> {
         let (start, pessimistic) = (lock.start, lock.kind == Kind::Pessimistic);
         let mut check = CheckStatus {
             primary: lock.primary.clone(),
@@ -182,7 +188,9 @@ impl Client {
                 Reply::Status(status) => status,
                 Reply::Refused(errors) => {
                     return match errors.first() {
-                        Some(KeyError::NotFound { .. }) => Ok(Verdict::Lives { is_passable: false, min_commit: Timestamp::ZERO }),
+                        Some(KeyError::NotFound { .. }) => {
+                            Ok(Verdict::Lives { is_passable: false, min_commit: Timestamp::ZERO })
+                        }
                         Some(KeyError::NotPrimary(_)) if pessimistic => Ok(Verdict::Ended(None)),
                         _ => Err(refusal(Reply::Refused(errors))),
                     };

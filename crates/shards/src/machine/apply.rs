@@ -60,8 +60,16 @@ impl Applying<'_, '_> {
         let (id, mut state) = (replica.id, replica.state());
         let record = state.record.take().ok_or_else(|| Fault("an empty replica has received entries".to_owned()))?;
         let (term_before, writer) = (record.applied.term, shared.storage.writer());
-        let mut applying =
-            Applying { shared, id, state: &mut state, record, writer, born: Vec::new(), is_reshaped: false, is_copy: false };
+        let mut applying = Applying {
+            shared,
+            id,
+            state: &mut state,
+            record,
+            writer,
+            born: Vec::new(),
+            is_reshaped: false,
+            is_copy: false,
+        };
         let outcome = entries.into_iter().try_for_each(|entry| applying.entry(entry, leader));
         let Applying { record, mut writer, born, is_reshaped, .. } = applying;
         let (last, generation) = (record.applied.index, writer.generation());

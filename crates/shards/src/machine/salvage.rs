@@ -8,6 +8,7 @@ use kontiki_engine::{Committed, FIRST_STATE};
 use kontiki_raft::NodeId;
 use kontiki_txn::Fault;
 
+use crate::api::RangeId;
 use crate::api::{Row, Span};
 use crate::command::Command;
 use crate::machine::apply::Applying;
@@ -15,7 +16,6 @@ use crate::record::{Bounds, Record, Usage, first_members};
 use crate::replica::State;
 use crate::shared::StoreContext;
 use crate::storage::{Layout, RangeRows};
-use crate::api::RangeId;
 
 /// A replica as it is on this store.
 pub struct Source {

@@ -108,7 +108,9 @@ fn successors<'s>(parts: Vec<Part<'s>>, knowledge: &Knowledge<'s>) -> Vec<Succes
         let can_continue = |group: &Group<'_>| {
             let own = group.descriptor();
             // A frozen range takes no command, and its merge would bring all its former keys into the range before it.
-            let fits = own.span == span && group.furthest.next == next && (group.has_quorum || !knowledge.outranks(own, &span));
+            let fits = own.span == span
+                && group.furthest.next == next
+                && (group.has_quorum || !knowledge.outranks(own, &span));
             // A range never changes its start.
             own.span.start == span.start && (!own.frozen || fits || planted(bug::FROZEN_REPLICA_KEEPS_BOUNDS))
         };
@@ -136,7 +138,9 @@ fn fitting(successors: &[Successor<'_>], knowledge: &Knowledge<'_>) -> Vec<(Stor
     }
     // If a range could still absorb a frozen source, its keys would end up in two ranges.
     let may_absorb_source = successors.iter().any(|successor| match &successor.origin {
-        Origin::Kept(group) => group.has_quorum && group.furthest.next.is_some_and(|next| frozen_sources.contains(&next)),
+        Origin::Kept(group) => {
+            group.has_quorum && group.furthest.next.is_some_and(|next| frozen_sources.contains(&next))
+        }
         Origin::Salvaged(_) | Origin::Empty => false,
     });
     let waits = |source: &Descriptor| source.frozen && may_absorb_source;
@@ -175,7 +179,8 @@ fn discarding(successors: &[Successor<'_>], groups: &BTreeMap<RangeId, Group<'_>
         Origin::Kept(_) | Origin::Empty => successor.id,
     });
     let in_use: BTreeSet<RangeId> = in_use.collect();
-    let serves_alone = |group: &Group<'_>| group.newest.replica.voters[0] == [group.newest.store] && !group.descriptor().frozen;
+    let serves_alone =
+        |group: &Group<'_>| group.newest.replica.voters[0] == [group.newest.store] && !group.descriptor().frozen;
     let superseded = groups.iter().filter(|(id, group)| !in_use.contains(id) && serves_alone(group));
     superseded.map(|(id, group)| (group.newest.store, Step::Discard(*id))).collect()
 }

@@ -7,12 +7,7 @@ fn replica(id: u64, keys: [&'static str; 2], version: u64, next: u64, voters: &[
     let voters: Vec<_> = voters.iter().copied().map(StoreId).collect();
     let (span, epoch) = (Span::new(keys[0], keys[1]), Epoch { version, members: 1 });
     let descriptor = Descriptor { id: RangeId(id), span, epoch, voters: voters.clone(), ..Descriptor::default() };
-    Survivor {
-        descriptor,
-        next: (next > 0).then_some(RangeId(next)),
-        last: (1, last),
-        voters: [voters, Vec::new()],
-    }
+    Survivor { descriptor, next: (next > 0).then_some(RangeId(next)), last: (1, last), voters: [voters, Vec::new()] }
 }
 
 fn stages(stores: &[&[Survivor]]) -> [Vec<(StoreId, Step)>; 3] {
@@ -109,7 +104,11 @@ fn a_frozen_replica_is_salvaged_only_when_no_range_can_absorb_it() {
 #[test]
 fn a_range_with_its_quorum_keeps_its_keys_against_a_forced_one_with_a_higher_version() {
     let healthy = replica(4, ["g", ""], 4, 0, &[2, 3, 7], 5);
-    let found = stages(&[&[replica(2, ["", ""], 9, 0, &[1], 5)], std::slice::from_ref(&healthy), std::slice::from_ref(&healthy)]);
+    let found = stages(&[
+        &[replica(2, ["", ""], 9, 0, &[1], 5)],
+        std::slice::from_ref(&healthy),
+        std::slice::from_ref(&healthy),
+    ]);
     let fit = Step::Fit { range: RangeId(2), end: "g".into(), next: Some(RangeId(4)), version: 10 };
     assert!(found[1].contains(&(StoreId(1), fit)), "{found:?}");
 }

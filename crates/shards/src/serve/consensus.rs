@@ -184,7 +184,11 @@ impl Core {
     /// Waits while this store completes the forced recovery of placement.
     pub async fn await_takeover(&self, deadline: Duration) -> Result<(), Error> {
         let is_complete = || (!self.is_taking_over.load(Relaxed)).then_some(());
-        let late = || Error::Unavailable("the recovery of placement has not finished: run `kontiki ranges recover` again".to_owned());
+        let late = || {
+            Error::Unavailable(
+                "the recovery of placement has not finished: run `kontiki ranges recover` again".to_owned(),
+            )
+        };
         self.wait_for(&self.table_changed, deadline, is_complete).await.ok_or_else(late)
     }
 

@@ -56,7 +56,8 @@ impl Core {
 
     fn has_readers_of_changes(&self, context: &RequestContext) -> bool {
         let now = Timestamp::of_millis(self.time().map_or(0, |time| time.earliest_ms));
-        let hold = self.table().settings.get(&Hold::key(Scope::All, HOLD_SERVICE.as_bytes())).and_then(Hold::read_scoped);
+        let hold =
+            self.table().settings.get(&Hold::key(Scope::All, HOLD_SERVICE.as_bytes())).and_then(Hold::read_scoped);
         let has_change_log = hold.is_some_and(|(_, hold)| hold.seconds_left(now) >= 0);
         has_change_log || context.replica.state().commits.is_followed()
     }

@@ -80,8 +80,11 @@ impl Store {
     pub async fn rescue(&self, step: Step) -> Result<(), Error> {
         let core = &*self.0;
         tracing::warn!(?step, "an operator recovers from a lost majority");
-        let bounds = |span, next, version| {
-            Bounds { span, epoch: Epoch { version, members: FIRST_STATE.index.0 }, next, frozen: false }
+        let bounds = |span, next, version| Bounds {
+            span,
+            epoch: Epoch { version, members: FIRST_STATE.index.0 },
+            next,
+            frozen: false,
         };
         match step {
             Step::GoOnAlone { range: RangeId::PLACEMENT, .. } => {
@@ -99,7 +102,9 @@ impl Store {
                 };
                 core.propose(&context, &Command::Fit { end, next, version }, None).await?;
             }
-            Step::Create { range, span, next, version } => self.create_empty(range, bounds(span, next, version)).await?,
+            Step::Create { range, span, next, version } => {
+                self.create_empty(range, bounds(span, next, version)).await?
+            }
             Step::Salvage { range, span, next, version, source } => {
                 self.salvage(range, bounds(span, next, version), source).await?;
             }

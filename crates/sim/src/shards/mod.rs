@@ -60,7 +60,8 @@ pub const ABOUT_MISTAKES: &str =
 /// The name of the profile with backups, restores and forced recovery.
 pub const DISASTERS: &str = "shard-recovery";
 /// A description of that profile in one line.
-pub const ABOUT_DISASTERS: &str = "a sharded cluster with all features that loses stores, is recovered, and is restored";
+pub const ABOUT_DISASTERS: &str =
+    "a sharded cluster with all features that loses stores, is recovered, and is restored";
 
 /// Each of the last steps of a run must succeed within this time.
 const RECOVERY: Duration = Duration::from_secs(90);

@@ -12,13 +12,13 @@ use super::clients::worker::Worker;
 use super::habits::Habits;
 use super::machines;
 use super::site::{SharedStores, Site};
+use crate::backups::host_of;
 use crate::cluster::Cluster;
 use crate::executor::Spawner;
 use crate::marks::SharedMarks;
 use crate::observation::{End, Violation};
 use crate::subject::{Birth, Process, StartFailure, Subject};
 use crate::swarm::Plan;
-use crate::backups::host_of;
 use crate::trace::Journal;
 
 pub use super::site::FOUNDER;
@@ -131,7 +131,8 @@ impl Subject for Shards {
             let client = Worker::new(&site, FIRST_CLIENT + id.0).client;
             let backups = stores.lock().backups.clone();
             if let Some(backups) = backups {
-                let service = super::recovery::run_backups(backups, site.spawner.clone(), host, store.clone(), client.clone());
+                let service =
+                    super::recovery::run_backups(backups, site.spawner.clone(), host, store.clone(), client.clone());
                 site.spawner.spawn_in(scope, Box::pin(service));
             }
             store.tend(client).await;

@@ -12,7 +12,8 @@ impl Plan {
         let mut random = stream(seed, purpose::PLAN, Profile::ALL.len() as u64 + 101);
         let mut dice = Dice(&mut random);
         let duration = Duration::from_secs(dice.between(30, 120));
-        let mut plan = Plan { spares: 0, damageable: Vec::new(), duration, ..Plan::without_faults(seed, &[3, 3, 5], &mut dice) };
+        let mut plan =
+            Plan { spares: 0, damageable: Vec::new(), duration, ..Plan::without_faults(seed, &[3, 3, 5], &mut dice) };
         plan.draw_faults_beside_disasters();
         plan
     }

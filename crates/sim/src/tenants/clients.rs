@@ -190,11 +190,20 @@ impl Visit {
             self.note_end(&former);
         }
         let tenant = self.host.enter(restored).await.ok()?;
-        let (found, _) = tenant.store().reader().range(&RangeRequest { range: range(), revision: header.revision, ..RangeRequest::default() }).ok()?;
+        let (found, _) = tenant
+            .store()
+            .reader()
+            .range(&RangeRequest { range: range(), revision: header.revision, ..RangeRequest::default() })
+            .ok()?;
         let value = found.kvs.first().map(|row| String::from_utf8_lossy(&row.value).into_owned());
         let mut world = self.world.lock();
-        if let Some(written) = world.written.get(&(header.cluster_id, header.revision)).filter(|written| Some(*written) != value.as_ref()) {
-            world.restored_wrongly = Some(format!("{:x} had {written:?} at {}, and is restored with {value:?}", header.cluster_id, header.revision));
+        if let Some(written) =
+            world.written.get(&(header.cluster_id, header.revision)).filter(|written| Some(*written) != value.as_ref())
+        {
+            world.restored_wrongly = Some(format!(
+                "{:x} had {written:?} at {}, and is restored with {value:?}",
+                header.cluster_id, header.revision
+            ));
         }
         Some(())
     }
@@ -333,7 +342,8 @@ impl Visit {
 
     /// Shows the newest token of another tenant.
     async fn show_token(&self, tenant: &Tenant) -> Option<()> {
-        let (issuer, token) = self.world.lock().tokens.iter().rfind(|(issuer, _)| lineage(*issuer) != lineage(tenant.record.id))?.clone();
+        let (issuer, token) =
+            self.world.lock().tokens.iter().rfind(|(issuer, _)| lineage(*issuer) != lineage(tenant.record.id))?.clone();
         tenant.store().recognize(&Caller { token: Some(token), ..Caller::default() }).await.ok()?;
         self.world.lock().crossed =
             Some(format!("{:x} at {} has accepted a token of {issuer:x}", tenant.record.id, self.member));

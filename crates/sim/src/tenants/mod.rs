@@ -40,14 +40,19 @@ pub const ABOUT: &str = "tenants of the etcd store that come, sleep and go, unde
 /// The name of the profile with backups and restores.
 pub const RECOVERY_PROFILE: &str = "tenant-recovery";
 /// What that does.
-pub const ABOUT_RECOVERY: &str = "the same with scheduled backups, restores that replace tenants, quotas and admissions";
+pub const ABOUT_RECOVERY: &str =
+    "the same with scheduled backups, restores that replace tenants, quotas and admissions";
 
 const POLL: Duration = Duration::from_millis(100);
 /// When the faults have ended, everything must come to rest within this time.
 const RECOVERY: Duration = Duration::from_secs(180);
 
 /// Makes a run.
-pub(crate) fn run(plan: Plan, has_backups: bool, on_line: Option<&mut dyn FnMut(&Line)>) -> (Report, Result<(), Violation>) {
+pub(crate) fn run(
+    plan: Plan,
+    has_backups: bool,
+    on_line: Option<&mut dyn FnMut(&Line)>,
+) -> (Report, Result<(), Violation>) {
     let mut report = Report { members: plan.founders, ..Report::default() };
     let marks = SharedMarks::default();
     let subject = Tenants::new(&plan, marks.clone());
@@ -198,7 +203,8 @@ fn check_files(cluster: &mut Cluster<Tenants>) -> Result<(), Violation> {
 fn left_over(cluster: &Cluster<Tenants>, member: NodeId, kept: &BTreeSet<u64>) -> Option<PathBuf> {
     let is_removed = |id: &str| u64::from_str_radix(id, 16).is_ok_and(|id| !kept.contains(&id));
     // A restored tenant has the values of those that it has replaced.
-    let has_no_heir = |id: &str| u64::from_str_radix(id, 16).is_ok_and(|id| kept.iter().all(|it| lineage(*it) != lineage(id)));
+    let has_no_heir =
+        |id: &str| u64::from_str_radix(id, 16).is_ok_and(|id| kept.iter().all(|it| lineage(*it) != lineage(id)));
     let disk = cluster.disk(member)?;
     let has_remains = |path: &PathBuf| {
         let bytes = read_file(disk, path, u64::MAX).unwrap_or_default();

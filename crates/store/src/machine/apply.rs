@@ -11,9 +11,9 @@ use super::{StoreMachine, failure, kv_failure};
 use crate::digests::CorruptionCheck;
 use crate::entry::Proposal;
 use crate::error::StoreError;
-use crate::{fence, founding};
 use crate::link::Applied;
 use crate::status::Counters;
+use crate::{fence, founding};
 
 /// A command that was applied.
 struct Executed {
@@ -46,7 +46,8 @@ impl StoreMachine {
         if let Some(error) = self.unreadable.take() {
             return Err(kv_failure(error));
         }
-        let Batch { mut executed, configuration, failed, has_founded, has_fenced, fenced_out } = self.execute(entries)?;
+        let Batch { mut executed, configuration, failed, has_founded, has_fenced, fenced_out } =
+            self.execute(entries)?;
         if has_fenced {
             self.publish_fence();
         }

@@ -330,11 +330,7 @@ fn write_state(
 }
 
 /// Creates a log that begins after the snapshot, as after one from a leader.
-fn write_log(
-    volume: &Volume<'_>,
-    identity: &Identity,
-    position: LogPosition,
-) -> Result<(), SnapshotError> {
+fn write_log(volume: &Volume<'_>, identity: &Identity, position: LogPosition) -> Result<(), SnapshotError> {
     let options = LogOptions { salt: Some(volume.entropy.draw()), ..LogOptions::default() };
     let opened = Log::open(volume.disk.clone(), &volume.places.log, log_identity(identity), options);
     let (mut log, _) = opened.map_err(StartError::from)?;

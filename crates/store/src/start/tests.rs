@@ -51,7 +51,7 @@ fn addresses_in_the_log_count_before_they_are_applied() {
     let entry = |(index, command): (u64, &Command)| Entry {
         index: Index(index),
         term: Term(1),
-        payload: encode_entry(1, index, &Proposer::Member, command, 0),
+        payload: encode_entry(1, index, &kontiki_kv::Proposer::Member, command, 0),
     };
     let entries: Vec<Entry> = (1..).zip(&commands).map(entry).collect();
     for (ticket, entries) in (1..).zip([entries[..1].to_vec(), entries[1..].to_vec()]) {

@@ -24,7 +24,9 @@ fn layout_for(catalog: &Catalog, member: u64, range: &RangeInclusive<u16>) -> Po
     match catalog.last_port_layout(member).or_else(like_another) {
         Some(former) if former.overlap(range) > 0 => PortLayout { origin: former.origin, ..fresh },
         // None of the former ports is open any more, so the tenants move with the range.
-        Some(former) => PortLayout { origin: former.origin.wrapping_sub(former.first).wrapping_add(fresh.first), ..fresh },
+        Some(former) => {
+            PortLayout { origin: former.origin.wrapping_sub(former.first).wrapping_add(fresh.first), ..fresh }
+        }
         None => fresh,
     }
 }
@@ -124,7 +126,8 @@ impl Host {
         let layouts: Option<Vec<PortLayout>> = voters.iter().map(|id| catalog.port_layout(id.0)).collect();
         let layouts = layouts.unwrap_or_default();
         let is_common = |position: &u16| layouts.iter().all(|layout| layout.port(*position).is_some());
-        let mut positions: Vec<u16> = layouts.iter().take(1).flat_map(PortLayout::positions).filter(is_common).collect();
+        let mut positions: Vec<u16> =
+            layouts.iter().take(1).flat_map(PortLayout::positions).filter(is_common).collect();
         positions.sort_unstable();
         if positions.is_empty() {
             let advice = "start all with --tenant-ports FIRST-LAST";
@@ -146,7 +149,8 @@ impl Host {
     /// Ports are assigned in turn, so that a forgotten client of a former tenant does not soon reach a new one.
     fn free_position(&self, catalog: &Catalog) -> Result<u16, TenantError> {
         let common = self.common_positions(catalog)?;
-        let (used_before, next) = common.split_at(common.partition_point(|position| Some(*position) <= catalog.last_port));
+        let (used_before, next) =
+            common.split_at(common.partition_point(|position| Some(*position) <= catalog.last_port));
         let free = next.iter().chain(used_before).find(|position| !catalog.ports.contains_key(position));
         let count = common.len();
         let full = || format!("all {count} ports of --tenant-ports are taken, by deleted tenants too");

@@ -9,7 +9,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_kv::{OperationError};
+use kontiki_kv::OperationError;
 
 use self::periodic::Periodic;
 use self::revisions::Revisions;

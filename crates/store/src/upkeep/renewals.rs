@@ -3,7 +3,6 @@
 use std::future::Future;
 use std::sync::Arc;
 
-
 use crate::calls::Call;
 use crate::leases::{LeaseAnswer, Renewal};
 use crate::store::Store;

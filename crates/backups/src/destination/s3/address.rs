@@ -83,7 +83,8 @@ mod tests {
     fn the_style_decides_where_the_name_of_the_bucket_is() {
         let url = |style: &str| {
             let (endpoint, region) = ("https://localhost:9000".to_owned(), "here".to_owned());
-            let options = DestinationOptions { endpoint, region, style: style.to_owned(), ..DestinationOptions::default() };
+            let options =
+                DestinationOptions { endpoint, region, style: style.to_owned(), ..DestinationOptions::default() };
             let (bucket, prefix) = read("shop//a/b/", &options).unwrap();
             bucket.object_url(&prefix).to_string()
         };

@@ -46,7 +46,15 @@ pub struct Request {
 impl Request {
     /// A request without a body.
     pub fn new(method: Method, url: impl Into<String>) -> Request {
-        Request { method, url: url.into(), range: None, body: Bytes::new(), checksum: None, headers: HeaderMap::new(), time_limit: TIMEOUT }
+        Request {
+            method,
+            url: url.into(),
+            range: None,
+            body: Bytes::new(),
+            checksum: None,
+            headers: HeaderMap::new(),
+            time_limit: TIMEOUT,
+        }
     }
 
     /// An upload, signed for the time `valid`. It has a checksum, because a bucket with Object Lock takes none without.
@@ -93,7 +101,11 @@ impl Client {
     pub fn new(is_secure: bool, ca_file: Option<PathBuf>, flags: &'static str) -> Result<Client, String> {
         let files = ConnectorFiles { ca_file, ..ConnectorFiles::default() };
         let tls = is_secure.then(|| Connector::for_http1(files)).transpose();
-        Ok(Client { tls: tls.map_err(|error| with_our_flag(&error.problem, flags))?, flags, setting: format!("--{flags}s3-endpoint") })
+        Ok(Client {
+            tls: tls.map_err(|error| with_our_flag(&error.problem, flags))?,
+            flags,
+            setting: format!("--{flags}s3-endpoint"),
+        })
     }
 
     /// A client for a server that another setting names.
@@ -117,8 +129,8 @@ impl Client {
         let server = uri.authority().map_or(host, |authority| authority.as_str());
         let connected =
             timeout(CONNECT, TcpStream::connect((host, port))).await.unwrap_or_else(|late| Err(late.into()));
-        let socket = connected
-            .map_err(|error| format!("no connection to {server}: {error}. Check {}", self.setting))?;
+        let socket =
+            connected.map_err(|error| format!("no connection to {server}: {error}. Check {}", self.setting))?;
         let _ = socket.set_nodelay(true); // only for speed
         let bytes = request.range.map_or(request.body.len() as u64, |(first, last)| last - first);
         let time_limit = request.time_limit + Duration::from_secs(bytes / BYTES_PER_SECOND);

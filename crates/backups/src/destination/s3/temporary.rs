@@ -137,7 +137,9 @@ impl Issuer {
         };
         let token = read_token(token_file)?;
         let mut form = "Action=AssumeRoleWithWebIdentity&Version=2011-06-15".to_owned();
-        for (name, value) in [("RoleArn", role.as_ref()), ("RoleSessionName", Some(session)), ("WebIdentityToken", Some(&token))] {
+        for (name, value) in
+            [("RoleArn", role.as_ref()), ("RoleSessionName", Some(session)), ("WebIdentityToken", Some(&token))]
+        {
             form.extend(value.map(|value| format!("&{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC))));
         }
         let mut request = Request { body: form.into(), ..Request::new(Method::POST, self.url.to_string()) };
@@ -154,14 +156,23 @@ fn parse_url(text: &str, variable: &'static str) -> Result<Uri, CredentialsError
     let is_http = |url: &Uri| matches!(url.scheme_str(), Some("http" | "https"));
     let has_plain_host = |url: &Uri| url.authority().is_some_and(|authority| !authority.as_str().contains('@'));
     let url = text.parse().ok().filter(is_http).filter(has_plain_host);
-    url.ok_or(CredentialsError::InvalidVariable { variable, problem: "must be an http or https URL without a user name" })
+    url.ok_or(CredentialsError::InvalidVariable {
+        variable,
+        problem: "must be an http or https URL without a user name",
+    })
 }
 
 /// The URL of the agent, and the variable that has named it.
-fn container_url(relative: Option<String>, full: Option<String>) -> Result<Option<(Uri, &'static str)>, CredentialsError> {
+fn container_url(
+    relative: Option<String>,
+    full: Option<String>,
+) -> Result<Option<(Uri, &'static str)>, CredentialsError> {
     if let Some(path) = relative {
         if !path.starts_with('/') {
-            return Err(CredentialsError::InvalidVariable { variable: RELATIVE_URI, problem: "must begin with a slash" });
+            return Err(CredentialsError::InvalidVariable {
+                variable: RELATIVE_URI,
+                problem: "must begin with a slash",
+            });
         }
         return Ok(Some((parse_url(&format!("http://{ECS_AGENT}{path}"), RELATIVE_URI)?, RELATIVE_URI)));
     }

@@ -188,7 +188,8 @@ impl History<'_> {
         if scheduled && outcome.is_ok_and(|removed| removed > 0) {
             assert!(left.segments.iter().all(|segment| segment.until > oldest), "{context}: useless changes are kept");
             self.coverage.removed_segments += (segments.segments.len() - left.segments.len()) as u64;
-            self.coverage.straddling_segments += left.segments.iter().filter(|segment| segment.after < oldest).count() as u64;
+            self.coverage.straddling_segments +=
+                left.segments.iter().filter(|segment| segment.after < oldest).count() as u64;
         }
     }
 

@@ -49,7 +49,10 @@ pub fn remark_on(permissions: &Permissions) -> String {
             format!(" Its rights are in force. Your certificate {} may steer it, too.", keys::quote(name.as_bytes()))
         }
         Permissions::Refused(reason) => {
-            format!("\nWARNING: Its rights were NOT restored, so every client may do everything: {}.", printable(reason))
+            format!(
+                "\nWARNING: Its rights were NOT restored, so every client may do everything: {}.",
+                printable(reason)
+            )
         }
     }
 }

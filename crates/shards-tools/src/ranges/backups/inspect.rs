@@ -24,7 +24,9 @@ pub async fn list(all: Vec<Catalog>) -> Result<Answer, Failure> {
     let (mut text, mut clusters) = (String::new(), Vec::new());
     for found in all {
         let mut added: BTreeMap<Timestamp, u64> = BTreeMap::new();
-        for LayerFile { backup, bytes, .. } in found.repository.with(Repository::layers).await.map_err(restore_failed)?.into_values() {
+        for LayerFile { backup, bytes, .. } in
+            found.repository.with(Repository::layers).await.map_err(restore_failed)?.into_values()
+        {
             *added.entry(backup).or_default() += bytes;
         }
         let (added_by, by) = (
@@ -33,8 +35,11 @@ pub async fn list(all: Vec<Catalog>) -> Result<Answer, Failure> {
         );
         let row = |it: &Backup| vec![it.at.to_string(), show(it.at.physical()), size(added_by(it)), by(it).to_owned()];
         let table = Table::new(&["backup", "time", "added", "made by"], found.backups.iter().map(row).collect()).draw();
-        let (cluster, folder, bytes) =
-            (found.repository.cluster, found.repository.destination.show(&found.repository.directory()), added.values().sum());
+        let (cluster, folder, bytes) = (
+            found.repository.cluster,
+            found.repository.destination.show(&found.repository.directory()),
+            added.values().sum(),
+        );
         let _ = write!(text, "Cluster {cluster} in {}, with {} of rows:\n{table}", printable(&folder), size(bytes));
         let _ = writeln!(text, "It can be restored {}.\n", Window::describe_all(&found.windows()));
         let moment = |at: Timestamp| json!({ "timestamp": at.to_string(), "time": show(at.physical()) });

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use kontiki_backups::{Host, flags};
 use kontiki_backups::destination::DestinationOptions;
+use kontiki_backups::{Host, flags};
 use kontiki_cli::Failure;
 use kontiki_cli::file_kinds::refuse_store_dir;
 use kontiki_cli::output::gotext::size;
@@ -39,7 +39,8 @@ pub async fn run(
         let plan = Arc::new(Plan { is_full, ..Plan::default() });
         let own_plan = Arc::clone(&plan);
         let client = cluster.client.clone();
-        let mut making = std::pin::pin!(repository.with(move |repository| make::now(repository, &client, &own_plan, keep)));
+        let mut making =
+            std::pin::pin!(repository.with(move |repository| make::now(repository, &client, &own_plan, keep)));
         loop {
             match tokio::time::timeout(POLL, &mut making).await {
                 Ok(made) => break made.map_err(restore_failed)?,
@@ -48,7 +49,8 @@ pub async fn run(
         }
     } else {
         let now = Order::Now { number: host.entropy.draw(), is_full, keep };
-        let outcome = orders::give(&host, &cluster.client, cluster.status.store, &now, &|done| progress.reach(done)).await;
+        let outcome =
+            orders::give(&host, &cluster.client, cluster.status.store, &now, &|done| progress.reach(done)).await;
         let advice = "With --to, this command writes the backup itself.".to_owned();
         let Outcome::Made(made) = outcome.map_err(|problem| restore_failed(problem).advising(Some(advice)))? else {
             return Err(unexpected());

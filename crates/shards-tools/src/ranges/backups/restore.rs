@@ -23,7 +23,12 @@ pub async fn cluster(cluster: &Cluster, chosen: &Chosen) -> Result<Answer, Failu
     Ok(Answer::new(format!("Restored {}{}", chosen.describe(), remark_on(&permissions)), json))
 }
 
-pub async fn keyspace(cluster: &Cluster, chosen: &Chosen, name: &str, args: &RestoredKeyspace) -> Result<Answer, Failure> {
+pub async fn keyspace(
+    cluster: &Cluster,
+    chosen: &Chosen,
+    name: &str,
+    args: &RestoredKeyspace,
+) -> Result<Answer, Failure> {
     let target = cluster.as_target();
     let into = args.into.as_deref().unwrap_or(name);
     let restore = KeyspaceRestore::prepare(&target, chosen, name, into, args.replace).await;
@@ -32,6 +37,7 @@ pub async fn keyspace(cluster: &Cluster, chosen: &Chosen, name: &str, args: &Res
     eprintln!("Filling the keyspace {shown}. If this is interrupted, repeat it with {}.", restore.flags());
     restore.run().await.map_err(|error| cluster.not_restored(error))?;
     let text = format!("The keyspace {shown} now has {} of {}", quote(name.as_bytes()), chosen.describe());
-    let json = json!({ "keyspace": into, "id": restore.into.id, "timestamp": chosen.at.to_string(), "time": time(chosen.at) });
+    let json =
+        json!({ "keyspace": into, "id": restore.into.id, "timestamp": chosen.at.to_string(), "time": time(chosen.at) });
     Ok(Answer::new(text, json))
 }

@@ -55,7 +55,12 @@ impl Drop for Working {
 fn put(random: &mut Random, lease: i64) -> PutRequest {
     let padding = "x".repeat(random.below(2_000) as usize);
     let value = format!("{:x} {padding}", random.next_u64());
-    PutRequest { key: format!("key/{}", random.below(KEYS)).into(), value: value.into(), lease, ..PutRequest::default() }
+    PutRequest {
+        key: format!("key/{}", random.below(KEYS)).into(),
+        value: value.into(),
+        lease,
+        ..PutRequest::default()
+    }
 }
 
 /// Faults, the quota and other clients may make any request fail.
@@ -67,7 +72,8 @@ async fn request(store: Store, working: Working, mut random: Random) {
         0..15 => {
             let key = format!("{LEDGER}{:x}", random.next_u64());
             let era = truth.lock().era;
-            let written = store.propose(Command::Put(PutRequest { key: key.clone().into(), ..PutRequest::default() })).await;
+            let written =
+                store.propose(Command::Put(PutRequest { key: key.clone().into(), ..PutRequest::default() })).await;
             let mut truth = truth.lock();
             if written.is_ok() && truth.era == era {
                 truth.ledger.insert(key);
@@ -83,7 +89,9 @@ async fn request(store: Store, working: Working, mut random: Random) {
             let range = KeyRange { key: format!("key/{}", random.below(KEYS)).into(), range_end: "key0".into() };
             Command::DeleteRange(DeleteRangeRequest { range, prev_kv: false })
         }
-        30..34 => Command::Compact { revision: store.reader().revision() - HISTORY_MIN - random.below(50).cast_signed() },
+        30..34 => {
+            Command::Compact { revision: store.reader().revision() - HISTORY_MIN - random.below(50).cast_signed() }
+        }
         34..40 => Command::LeaseGrant { id: lease, ttl: [5, 10, 3_600][random.below(3) as usize] },
         40..42 => Command::LeaseRevoke { id: lease },
         42..52 => Command::Put(put(&mut random, lease)),

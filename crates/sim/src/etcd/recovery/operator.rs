@@ -36,7 +36,12 @@ pub struct Operator<'c> {
 }
 
 impl<'c> Operator<'c> {
-    pub fn new(cluster: &'c mut Cluster<Members>, backups: Backups, marks: SharedMarks, random: Random) -> Operator<'c> {
+    pub fn new(
+        cluster: &'c mut Cluster<Members>,
+        backups: Backups,
+        marks: SharedMarks,
+        random: Random,
+    ) -> Operator<'c> {
         let truth = cluster.subject().truth.clone();
         Operator { cluster, backups, marks, truth, random }
     }
@@ -110,7 +115,9 @@ impl<'c> Operator<'c> {
     fn force_new_cluster(&mut self) -> Result<(), Violation> {
         let is_voter = |(id, store): &(NodeId, Store)| store.members().iter().any(|it| it.id == id.0 && !it.is_learner);
         let candidates: Vec<NodeId> = self.serving().into_iter().filter(is_voter).map(|(id, _)| id).collect();
-        let Some(survivor) = Dice(&mut self.random).pick(&candidates).filter(|_| candidates.len() > 1) else { return Ok(()) };
+        let Some(survivor) = Dice(&mut self.random).pick(&candidates).filter(|_| candidates.len() > 1) else {
+            return Ok(());
+        };
         let others: Vec<NodeId> = self.members().into_iter().filter(|id| *id != survivor).collect();
         self.lose(&others)?;
         let had = self.cluster.subject().serving(survivor).map(|store| self.state_of(&store)).transpose()?;
@@ -126,7 +133,9 @@ impl<'c> Operator<'c> {
         self.cluster.subject_mut().forced = None;
         let state = self.state_of(&store)?;
         if let Some(key) = had.iter().flat_map(|had| had.ledger.difference(&state.ledger)).next() {
-            return Err(self.violation("forced recovery keeps what the survivor has", format!("{survivor} has lost {key}")));
+            return Err(
+                self.violation("forced recovery keeps what the survivor has", format!("{survivor} has lost {key}"))
+            );
         }
         self.truth.lock().begin_era(&state);
         self.marks.lock().reach("restores: cluster forced");
@@ -177,7 +186,9 @@ impl<'c> Operator<'c> {
             Moment::Revision(revision) => version.revision == revision,
         });
         if !is_right {
-            return Err(self.violation(EXISTED, format!("{target} is {version:?}, which the cluster has had since {since:?}")));
+            return Err(
+                self.violation(EXISTED, format!("{target} is {version:?}, which the cluster has had since {since:?}"))
+            );
         }
         if matches!(target, Moment::Time(_)) {
             self.marks.lock().reach("restores: point in time");
@@ -198,7 +209,8 @@ impl<'c> Operator<'c> {
             let state = self.state_of(&store)?;
             if restored.as_ref().is_ok_and(|restored| *restored == state) {
                 let lost = self.truth.lock().ledger.difference(&state.ledger).next().cloned();
-                return lost.map_or(Ok(()), |key| Err(self.violation(NOTHING_LOST, format!("the cluster lacks {key}"))));
+                return lost
+                    .map_or(Ok(()), |key| Err(self.violation(NOTHING_LOST, format!("the cluster lacks {key}"))));
             }
             if self.cluster.now() >= deadline {
                 let brief = |state: State| (state.version, state.leases, state.users);

@@ -60,7 +60,8 @@ pub fn restore(
     members: u64,
 ) -> Result<Restored, Refusal> {
     let mut random = Random::new(host.entropy.draw());
-    let (history, target) = choose(histories(destination, None)?, choice, host, &mut random).ok_or(Refusal::NoHistory)?;
+    let (history, target) =
+        choose(histories(destination, None)?, choice, host, &mut random).ok_or(Refusal::NoHistory)?;
     let good = &history.backups.good;
     let chain = plan(target, good, good, &history.segments, host.time_of_day_ms())?;
     let snapshot = download(&history.repository, &chain.base)?;

@@ -71,7 +71,8 @@ impl Subject for Members {
     fn start(&mut self, birth: Birth) -> Result<Process<StoreMachine>, StartFailure> {
         let member = birth.member;
         let force_new_cluster = self.forced == Some(member);
-        let flags = Options { force_new_cluster, quota_bytes: self.quota_bytes, ..options(&birth, WatchBounds::default()) };
+        let flags =
+            Options { force_new_cluster, quota_bytes: self.quota_bytes, ..options(&birth, WatchBounds::default()) };
         let mut process = process(&self.directory, member, (birth.life, birth.scope), open(&birth, flags)?);
         let store = self.directory.connect(member).expect("the process has just begun").store;
         let host = host_of(&birth);

@@ -32,7 +32,7 @@ pub struct State {
     pub ledger: BTreeSet<String>,
     /// Each ID with the time to live that was granted.
     pub leases: Vec<(i64, i64)>,
-    pub users: Vec<String>,
+    pub users: Vec<Arc<str>>,
 }
 
 impl State {

@@ -42,7 +42,13 @@ impl Worker {
     /// The same client, for another task.
     pub fn fork(&mut self) -> Worker {
         let random = Random::new(self.random.next_u64());
-        Worker { number: self.number, site: self.site.clone(), client: self.client.clone(), wire: self.wire.clone(), random }
+        Worker {
+            number: self.number,
+            site: self.site.clone(),
+            client: self.client.clone(),
+            wire: self.wire.clone(),
+            random,
+        }
     }
 
     /// Waits for a random time up to this one. False if the client must not begin new work.

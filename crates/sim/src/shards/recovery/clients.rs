@@ -169,7 +169,9 @@ async fn use_keyspaces(mut worker: Worker, truth: SharedTruth) {
 
 async fn create_keyspace(worker: &mut Worker, truth: &SharedTruth) -> Option<(u32, Client)> {
     let name = format!("keyspace-{}", worker.site.serial());
-    let Ok(Response::Number(id)) = operator::steer(worker, Steer::CreateKeyspace(name.clone())).await else { return None };
+    let Ok(Response::Number(id)) = operator::steer(worker, Steer::CreateKeyspace(name.clone())).await else {
+        return None;
+    };
     let id = u32::try_from(id).ok()?;
     let client = worker.client.clone().with_keyspace(id).ok()?;
     let found = client.begin(TxnOptions::default()).await.ok()?.scan(Span::default(), 1).await.ok()?;
@@ -234,7 +236,8 @@ async fn abandon_locks(mut worker: Worker) {
             // Harmless locks come before the one that matters.
             _ => {
                 let keys = (0..PESSIMISTIC_LOCKS).map(|number| (key(number), false)).collect();
-                let acquire = Acquire { keys, primary: last.clone(), start, ttl: 500, for_update: start, ..Acquire::default() };
+                let acquire =
+                    Acquire { keys, primary: last.clone(), start, ttl: 500, for_update: start, ..Acquire::default() };
                 writes.push(Write::Acquire(acquire));
                 prewrite.ttl = 500;
             }

@@ -154,7 +154,8 @@ async fn recover(host: &Host, worker: &Worker, losses: &mut Vec<Loss>) -> Result
         };
         // The operator follows the advice of the command.
         let forecast = loop {
-            let recovery = Recovery { host, client: &worker.client, stores: &stores, known: known.clone(), lost: &lost };
+            let recovery =
+                Recovery { host, client: &worker.client, stores: &stores, known: known.clone(), lost: &lost };
             match recovery.forecast().await {
                 Err(RecoveryError::NoSuchStore(store)) => lost.remove(&store),
                 forecast => break forecast,
@@ -181,9 +182,11 @@ impl Watched<'_> {
     fn check_nothing_survives(&self, span: &Span) {
         let ids = self.site.state().created.clone();
         for (store, replicas) in self.site.stores.replicas() {
-            let mut others = replicas.iter().map(|replica| &replica.descriptor).filter(|range| !ids.contains(&range.id));
+            let mut others =
+                replicas.iter().map(|replica| &replica.descriptor).filter(|range| !ids.contains(&range.id));
             if let Some(range) = others.find(|range| range.span.intersect(span).is_some()) {
-                self.site.fail(KEEPS_SURVIVORS, format!("the keys {span:?} are given up, but store {store} has {range:?}"));
+                self.site
+                    .fail(KEEPS_SURVIVORS, format!("the keys {span:?} are given up, but store {store} has {range:?}"));
             }
         }
     }
@@ -223,7 +226,9 @@ fn check_losses(scene: &mut Scene<'_, '_>, losses: &[Loss], healthy: &[Descripto
             Loss::Decisions { .. } | Loss::Outdated { .. } => false,
         };
         if let Some(loss) = losses.iter().find(concerns) {
-            return Err(scene.driver.violation(KEEPS_QUORUM, format!("{range:?} has its quorum, and suffers {loss:?}")));
+            return Err(scene
+                .driver
+                .violation(KEEPS_QUORUM, format!("{range:?} has its quorum, and suffers {loss:?}")));
         }
     }
     let setbacks = std::mem::take(&mut scene.truth.lock().setbacks);
@@ -233,7 +238,9 @@ fn check_losses(scene: &mut Scene<'_, '_>, losses: &[Loss], healthy: &[Descripto
             return Err(scene.driver.violation(KEEPS_QUORUM, format!("{range:?} has its quorum, but {what}")));
         }
         if !losses.iter().filter_map(Loss::span).any(|span| has_key(span, &key)) {
-            return Err(scene.driver.violation(ONLY_ANNOUNCED, format!("{what}, and the recovery announced {losses:?}")));
+            return Err(scene
+                .driver
+                .violation(ONLY_ANNOUNCED, format!("{what}, and the recovery announced {losses:?}")));
         }
     }
     scene.driver.site.state().created.clear();
@@ -251,7 +258,12 @@ fn add_stores(scene: &mut Scene<'_, '_>) -> Result<(), Violation> {
         }
         scene.driver.until("liveness", RECOVERY, move |worker: Arc<Worker>| async move {
             let store = info(id);
-            let join = Steer::Join { token: store.token, id: Some(id), client_url: store.client_url, peer_url: store.peer_url };
+            let join = Steer::Join {
+                token: store.token,
+                id: Some(id),
+                client_url: store.client_url,
+                peer_url: store.peer_url,
+            };
             steer(&worker, join).await.map_err(|error| format!("store {id} cannot join: {error}"))
         })?;
         site.state().joined.insert(id);

@@ -49,7 +49,8 @@ pub fn start(scene: &mut Scene<'_, '_>) -> oneshot::Receiver<()> {
         let repository = repository(host, &worker, &storage);
         while host.wait(worker.pause(Duration::from_secs(4))) == Ok(true) {
             if let Err(problem) = drill(&repository, &mut worker, &truth) {
-                worker.say(format_args!("cannot restore: {}", problem.to_string().split(':').next().unwrap_or_default()));
+                worker
+                    .say(format_args!("cannot restore: {}", problem.to_string().split(':').next().unwrap_or_default()));
             }
         }
     };
@@ -123,9 +124,12 @@ async fn restore_keyspace(
     let client = worker.client.clone().with_keyspace(restore.into.id)?;
     let restored = truth::read(&client, worker.client.timestamp().await?).await?;
     let prefix = Scope::span(Scope::TRANSACTIONAL, source.id).start;
-    let own = |(key, value): (&Bytes, &Bytes)| Some((Bytes::copy_from_slice(key.strip_prefix(&prefix[..])?), value.clone()));
+    let own =
+        |(key, value): (&Bytes, &Bytes)| Some((Bytes::copy_from_slice(key.strip_prefix(&prefix[..])?), value.clone()));
     let is_undisturbed = upheavals % 2 == 0 && truth.lock().upheavals == upheavals;
-    if let Some(difference) = difference(&restored, &expected.iter().filter_map(own).collect()).filter(|_| is_undisturbed) {
+    if let Some(difference) =
+        difference(&restored, &expected.iter().filter_map(own).collect()).filter(|_| is_undisturbed)
+    {
         worker.site.fail(RESTORE, format!("in the copy of {} at {}, {difference}", source.name, chosen.at));
     }
     worker.site.reach("recovery: keyspace restored");
@@ -171,7 +175,9 @@ fn await_backup(repository: &Repository, after: Timestamp) -> Option<String> {
     let until = repository.host.now() + CATCH_UP_TIME;
     loop {
         let missing = match Catalog::read(repository) {
-            Ok(catalog) if catalog.backups.last().is_none_or(|newest| newest.at <= after) => "there is no new backup".to_owned(),
+            Ok(catalog) if catalog.backups.last().is_none_or(|newest| newest.at <= after) => {
+                "there is no new backup".to_owned()
+            }
             Ok(catalog) if catalog.log.end() <= Some(after) => "the change log stands still".to_owned(),
             Ok(catalog) => verify::verify(&catalog, false, &Silent).problems.first()?.to_string(),
             Err(problem) => problem.to_string(),
@@ -204,5 +210,7 @@ fn restore_into_new_cluster(scene: &mut Scene<'_, '_>) -> Result<(State, RawKeys
     });
     let restored = driver.wait(restored, RECOVERY)?.unwrap_or(Err("it does not end".to_owned()));
     scene.driver.site.reach("recovery: cluster restored");
-    restored.map_err(|problem| scene.driver.violation(CATCH_UP, format!("the restore of the latest state fails: {problem}")))
+    restored.map_err(|problem| {
+        scene.driver.violation(CATCH_UP, format!("the restore of the latest state fails: {problem}"))
+    })
 }

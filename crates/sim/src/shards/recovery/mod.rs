@@ -115,7 +115,8 @@ pub(crate) fn run(plan: Plan, on_line: OnLine<'_>) -> (Report, Result<(), Violat
         site.stores.lock().backups = Some(backups.clone());
         let mut driver = Driver::new(cluster, site.clone(), on_line);
         let terminal = Terminal { site: site.clone(), random: Random::new(random.next_u64()) };
-        let mut scene = Scene { driver: &mut driver, terminal, truth: SharedTruth::default(), storage: backups.storage, random };
+        let mut scene =
+            Scene { driver: &mut driver, terminal, truth: SharedTruth::default(), storage: backups.storage, random };
         let outcome = play(&mut scene, faults_one_in);
         report.note(&driver.cluster, site.state().calls);
         outcome
