@@ -341,6 +341,22 @@ impl Opened {
         MemberParts { engine, inbox, store, tasks, timings, waits, lock }
     }
 
+    /// The same, with the tasks that name the member's history and complete a forced recovery. Backups depend on them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn assemble_with_history(self, peers: Arc<dyn Peers>, inbox: Arc<Inbox<StoreMachine>>) -> MemberParts {
+        let history = self.history;
+        let places = Places::of(&self.options);
+        let is_forced = self.options.force_new_cluster;
+        let mut parts = self.assemble(peers, inbox);
+        let MemberParts { store, tasks, lock, .. } = &mut parts;
+        if is_forced {
+            tasks.push(Box::pin(force::record_when_done(store.clone(), places.clone(), lock.clone())));
+        }
+        tasks.push(Box::pin(upkeep::naming::name_history(store.clone(), history, places, lock.clone())));
+        parts
+    }
+
     fn run(mut self, dialing: Dialing) -> Result<Store, StartError> {
         let inbox: Arc<Inbox<StoreMachine>> = Arc::default();
         let (tell_verdict, verdicts) = watch::channel(String::new());
@@ -353,13 +369,10 @@ impl Opened {
         let flags = FirstFlags::of(&self.options);
         let founders = self.other_founders();
         let has_listed_others = self.options.given.initial_cluster && self.options.initial_cluster.len() > 1;
-        let (history, places, is_forced) = (self.history, Places::of(&self.options), self.options.force_new_cluster);
-        let parts = self.assemble(transport.clone(), inbox);
+        let places = Places::of(&self.options);
+        let parts = self.assemble_with_history(transport.clone(), inbox);
         let MemberParts { engine, inbox, store, mut tasks, timings, waits, lock } = parts;
         tasks.push(tenants::attach(&store, template, transport.clone(), router, lock.clone()));
-        if is_forced {
-            tasks.push(Box::pin(force::record_when_done(store.clone(), places.clone(), lock.clone())));
-        }
         let former = former_peers::read(&*store.0.surroundings.disk, &places);
         if !former.is_empty() {
             tasks.push(Box::pin(former_peers::watch(
@@ -374,7 +387,6 @@ impl Opened {
         let files =
             files.map_err(|source| StartError::Io { action: "start threads for", path: data_dir.clone(), source })?;
         stopped.files.get_or_init(|| files);
-        tasks.push(Box::pin(upkeep::naming::name_history(store.clone(), history, places, lock.clone())));
         tasks.push(Box::pin(upkeep::strangers::follow(store.clone(), transport.strangers(), has_listed_others)));
         tasks.push(Box::pin(upkeep::strangers::appeal(store.clone(), verdicts, removed)));
         tasks.push(Box::pin(flags.tell_ignored(store.clone())));

@@ -148,7 +148,9 @@ impl<'s> Recorder<'s> {
             self.read_changes()?;
         }
         let decisions = self.read_decisions()?;
-        let has_news = self.has_changes || decisions != self.decisions;
+        // Until the segments reach a new backup, the listing would show a gap before it.
+        let is_behind_backup = self.saved.physical() <= store.backup_status().last_success_ms;
+        let has_news = self.has_changes || decisions != self.decisions || is_behind_backup;
         let interval = if has_news { interval } else { interval.max(IDLE_INTERVAL) };
         // The steps come after the same time as the segments, or after a part of it, and do not take equally long.
         let is_due =

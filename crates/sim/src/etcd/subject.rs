@@ -283,7 +283,16 @@ pub(super) fn process(
     (life, scope): (u64, Scope),
     opened: Opened,
 ) -> Process<StoreMachine> {
-    let parts = opened.assemble(Arc::new(Nobody), Arc::default());
+    process_of(directory, member, (life, scope), opened.assemble(Arc::new(Nobody), Arc::default()))
+}
+
+/// The same for a member that is assembled.
+pub(super) fn process_of(
+    directory: &Directory,
+    member: NodeId,
+    (life, scope): (u64, Scope),
+    parts: MemberParts,
+) -> Process<StoreMachine> {
     let waits_for_space = parts.hold();
     // The other parts are dropped here. One of them would let a thread wait until a full disk has space, which is
     // impossible with a single thread.
@@ -368,7 +377,7 @@ pub(crate) fn refusal(member: NodeId, error: &StartError) -> StartFailure {
 
 /// The simulated network has no statistics.
 #[derive(Debug)]
-struct Nobody;
+pub(super) struct Nobody;
 
 impl Peers for Nobody {
     fn statistics(&self) -> BTreeMap<NodeId, PeerStatistics> {

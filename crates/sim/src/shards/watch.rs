@@ -18,10 +18,18 @@ pub struct Watch {
     leaders: BTreeMap<(RangeId, u64), StoreId>,
     /// The replicas that were taken away from a store.
     left: BTreeSet<(RangeId, StoreId)>,
+    /// The number of stores that were lost for good.
+    lost: usize,
 }
 
 impl Watch {
     pub fn look(&mut self, site: &Site, stores: &Replicas) {
+        // A forced recovery may use terms and versions again that only the lost stores knew.
+        let lost = site.stores.lock().lost.len();
+        if std::mem::replace(&mut self.lost, lost) != lost {
+            self.leaders.clear();
+            self.spans.clear();
+        }
         for (store, replicas) in stores {
             look_at_disk(site, *store);
             for replica in replicas {

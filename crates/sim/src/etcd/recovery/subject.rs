@@ -1,6 +1,7 @@
 //! Members that run the store and its backups.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_engine::Engine;
@@ -14,7 +15,7 @@ use super::truth::{SharedTruth, Version};
 use crate::backups::{Backups, host_of};
 use crate::clock::true_time_of_day_ms;
 use crate::etcd::directory::Directory;
-use crate::etcd::subject::{open, options, process};
+use crate::etcd::subject::{Nobody, open, options, process_of};
 use crate::executor::Spawner;
 use crate::observation::{End, Violation};
 use crate::subject::{Birth, Process, StartFailure, Subject};
@@ -73,7 +74,8 @@ impl Subject for Members {
         let force_new_cluster = self.forced == Some(member);
         let flags =
             Options { force_new_cluster, quota_bytes: self.quota_bytes, ..options(&birth, WatchBounds::default()) };
-        let mut process = process(&self.directory, member, (birth.life, birth.scope), open(&birth, flags)?);
+        let parts = open(&birth, flags)?.assemble_with_history(Arc::new(Nobody), Arc::default());
+        let mut process = process_of(&self.directory, member, (birth.life, birth.scope), parts);
         let store = self.directory.connect(member).expect("the process has just begun").store;
         let host = host_of(&birth);
         let settings = BackupSettings { schedule: self.backups.schedule(&birth.spawner, &host), by_all: self.by_all };

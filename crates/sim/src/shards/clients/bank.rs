@@ -86,7 +86,10 @@ pub async fn audit(worker: &Worker, options: TxnOptions, scans: bool) -> bool {
 
 async fn read_all(transaction: &mut Transaction, scans: bool) -> Result<Vec<(Bytes, Bytes)>, TxnError> {
     if scans {
-        return transaction.scan(Span::new(key(0), key(ACCOUNTS)), 2 * ACCOUNTS as u32).await;
+        let mut found = transaction.scan(Span::new(key(0), key(ACCOUNTS)), 2 * ACCOUNTS as u32).await?;
+        // Other clients keep their keys below the names of accounts, so that every range has some.
+        found.retain(|(key, _)| !key.contains(&b'/'));
+        return Ok(found);
     }
     let mut accounts = Vec::new();
     for account in (0..ACCOUNTS).map(key) {
