@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// The crates whose messages a member logs, or the doctor reports.
-const SPEAKERS: [&str; 14] = [
+const SPEAKERS: [&str; 15] = [
     "backups",
     "cli",
     "engine",
     "etcd-client",
     "etcd-member",
+    "etcd-recovery",
     "etcd-tools",
     "kv",
     "log",

@@ -14,6 +14,9 @@ const OF_S3: [&str; 4] = ["backup-s3-endpoint", "backup-s3-region", "backup-s3-s
 const KEY_FILE: &str = "backup-age-key-file";
 const TIMES: [&str; 3] = ["backup-interval", "backup-retention", "backup-changes-interval"];
 
+/// The change log consists of tens of thousands of files, and in S3 the listing of each thousand costs money.
+const S3_GAP_CHECK_PAUSE: Duration = Duration::from_secs(600);
+
 impl Schedule {
     /// Checks the flags `--backup-…`. `text` gives the value of a flag or its default. None if there are no backups.
     pub fn settle(
@@ -71,7 +74,9 @@ impl Schedule {
             ));
         }
         let retention = (!age.is_zero()).then(|| Schedule::retention_for(age, interval));
+        let gap_check_pause = if destination.local("").is_some() { Duration::ZERO } else { S3_GAP_CHECK_PAUSE };
         Ok(Some(Schedule {
+            gap_check_pause,
             destination,
             interval,
             retention,

@@ -17,8 +17,6 @@ const TICK: Duration = Duration::from_millis(100);
 const LIST_INTERVAL: Duration = Duration::from_secs(60);
 /// The change log is checked for gaps after this many of its intervals.
 const INTERVALS_BETWEEN_GAP_CHECKS: u32 = 6;
-/// The same for S3. The change log consists of tens of thousands of files, and listing each thousand costs money.
-const REMOTE_GAP_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 const LONGEST_RETRY: Duration = Duration::from_secs(300);
 
@@ -32,6 +30,8 @@ pub struct Schedule {
     pub retention: Option<Retention>,
     /// How often changes are saved. `None` keeps no change log.
     pub changes_interval: Option<Duration>,
+    /// The shortest time between two checks of the change log for gaps. Each check lists all of its files.
+    pub gap_check_pause: Duration,
 }
 
 /// The parts of the work that can fail.
@@ -182,8 +182,7 @@ impl<Role: PartialEq> Scheduler<Role> {
     }
 
     fn find_gap<S: Subject>(&mut self, subject: &S, newest: &S::Backup) -> Result<Option<S::Error>, S::Error> {
-        let is_remote = self.schedule.destination.local("").is_none();
-        let is_too_soon = is_remote && self.host.now() < self.gap_checked + REMOTE_GAP_CHECK_INTERVAL;
+        let is_too_soon = self.host.now() < self.gap_checked + self.schedule.gap_check_pause;
         if self.schedule.changes_interval.is_none() || is_too_soon {
             return Ok(None);
         }

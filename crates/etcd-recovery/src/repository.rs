@@ -84,7 +84,12 @@ impl Repository {
         let mut repository = Repository::new(destination, name);
         if destination.list(&format!("{name}/"))?.files.iter().any(|(file, _)| file == inherited::FILE) {
             let path = format!("{name}/{}", inherited::FILE);
-            match Inherited::decode(&destination.read_all(&path)?) {
+            let inherited = match destination.read_all(&path) {
+                // This file never expires, so it is among the first that a lifecycle rule archives.
+                Err(error) if error.is_archived() => None,
+                read => Inherited::decode(&read?),
+            };
+            match inherited {
                 Some(inherited) => repository.inherited = Arc::new(inherited),
                 // The files then look like those of another history, so they can be restored and are not removed.
                 None => tracing::warn!(file = destination.show(&path), "cannot read the list of earlier backups"),

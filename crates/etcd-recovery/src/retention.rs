@@ -36,12 +36,16 @@ impl Expiry {
         let mut backups = repository.backups()?;
         let is_own = |backup: &Backup| repository.owns(&backup.name) && !spared.contains(&backup.name.member);
         let is_of_kind = |backup: &Backup| backup.name.timeline.is_some() == self.scheduled;
-        let own: Vec<Backup> = backups.good.iter().copied().filter(is_own).filter(is_of_kind).collect();
+        let mut own: Vec<Backup> = backups.good.iter().copied().filter(is_own).filter(is_of_kind).collect();
         let describe = |backup: &Backup| Candidate {
             time_ms: backup.name.time,
             is_usable: !backup.is_cut(),
             writer: if self.by_all { backup.name.member } else { 0 },
         };
+        if !self.rule.expired(&own, describe, now).is_empty() {
+            // A truncated backup must not replace an intact one. Only its header shows that of an encrypted file.
+            own.iter_mut().for_each(|backup| *backup = repository.measure(backup).unwrap_or(*backup));
+        }
         let expired = self.rule.expired(&own, describe, now).into_iter().map(|backup| backup.name);
         let expired: Vec<BackupName> = expired.filter(|name| name != newest).collect();
         expired.iter().try_for_each(|name| save::remove(repository, name))?;

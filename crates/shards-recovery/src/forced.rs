@@ -149,19 +149,22 @@ impl Recovery<'_> {
         let mut before = Plan::default();
         let mut unchanged_since = self.host.now();
         let mut trouble = None;
+        let mut needs_conclusion = false;
         loop {
             let surveys = self.surveys().await?;
             widen(losses, &surveys);
             let now = plan(&surveys, self.lost);
             let steps = match now.stages.iter().position(|steps| !steps.is_empty()) {
-                None if now.is_settled => return self.conclude(&surveys, losses).await,
-                // Stores do not answer at the same moment. A split or a move between two answers must not count as a gap.
-                Some(stage) if stage == 0 || now.is_settled && now.stages[stage] == before.stages[stage] => {
-                    &now.stages[stage][..]
-                }
-                None | Some(_) => &[],
+                None if now.is_settled && needs_conclusion => return self.conclude(&surveys, losses).await,
+                None if now.is_settled => return Ok(()),
+                // Stores do not answer at the same moment. A split or a move between two answers must count neither as a lost
+                // replica nor as a gap, so a step is taken only when two plans in a row have it.
+                Some(0) => common_steps(&now.stages[0], &before.stages[0]),
+                Some(stage) if now.is_settled && now.stages[stage] == before.stages[stage] => now.stages[stage].clone(),
+                None | Some(_) => Vec::new(),
             };
-            trouble = self.take_steps(&surveys, &now, steps, losses).await.err().or(trouble);
+            needs_conclusion |= steps.iter().any(|(_, step)| may_lose_data(step));
+            trouble = self.take_steps(&surveys, &now, &steps, losses).await.err().or(trouble);
             if now != before {
                 before = now;
                 unchanged_since = self.host.now();
@@ -182,7 +185,7 @@ impl Recovery<'_> {
         let expected: Vec<Loss> = steps.iter().filter_map(|(store, step)| Loss::of(surveys, *store, step)).collect();
         let forces_placement = plan.stages[2].iter().any(|(_, step)| matches!(step, Step::GoOnAlone { .. }));
         // Feeds and the change log must end before they can see a range that has lost writes. Without placement they stand still.
-        if !expected.is_empty() && !forces_placement {
+        if steps.iter().any(|(_, step)| may_lose_data(step)) && !forces_placement {
             self.record_discontinuity(surveys).await?;
         }
         for loss in expected {
@@ -210,7 +213,7 @@ impl Recovery<'_> {
     /// A feed that began during the recovery may have read from a range that then gave up its keys.
     async fn conclude(&self, surveys: &[Survey], losses: &[Loss]) -> Result<(), RecoveryError> {
         let has_forced_placement = losses.iter().any(|loss| matches!(loss, Loss::Decisions { .. }));
-        if !losses.is_empty() && !has_forced_placement {
+        if !has_forced_placement {
             self.record_discontinuity(surveys).await?;
         }
         Ok(())
@@ -278,6 +281,25 @@ impl Recovery<'_> {
         }
         Ok(retirement)
     }
+}
+
+/// True also for the steps that only complete a loss, which an interrupted recovery may have announced.
+fn may_lose_data(step: &Step) -> bool {
+    matches!(
+        step,
+        Step::GoOnAlone { .. } | Step::Fit { .. } | Step::Create { .. } | Step::Salvage { .. } | Step::Discard(_)
+    )
+}
+
+/// The steps of the first stage that two plans share.
+fn common_steps(now: &[(StoreId, Step)], before: &[(StoreId, Step)]) -> Vec<(StoreId, Step)> {
+    let forcing = |(store, step): &(StoreId, Step)| match step {
+        Step::GoOnAlone { range, .. } => Some((*store, *range)),
+        _ => None,
+    };
+    let earlier: BTreeSet<(StoreId, RangeId)> = before.iter().filter_map(forcing).collect();
+    // Waking a range does no harm.
+    now.iter().filter(|step| forcing(step).is_none_or(|forced| earlier.contains(&forced))).cloned().collect()
 }
 
 /// A forced range applies the rest of its log, and can gain keys by a merge in it.

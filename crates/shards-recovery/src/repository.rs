@@ -216,9 +216,9 @@ impl Repository {
         Ok(found)
     }
 
-    /// The paths of the probe files.
-    pub fn probes(&self) -> Result<Vec<String>, BackupError> {
-        Ok(self.files("probes")?.iter().map(|(name, _)| format!("{}/probes/{name}", self.directory())).collect())
+    /// The numbers of the probe files.
+    pub fn probes(&self) -> Result<Vec<u64>, BackupError> {
+        Ok(self.files("probes")?.iter().filter_map(|(name, _)| name.parse().ok()).collect())
     }
 
     fn read<T>(&self, path: &str, read: impl FnOnce(&mut dyn Read) -> Result<T, FileError>) -> Result<T, BackupError> {

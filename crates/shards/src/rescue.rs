@@ -42,6 +42,8 @@ pub struct Survey {
     pub unapplied: Vec<RangeId>,
     /// The latest timestamp that the store has seen since it started.
     pub newest_timestamp: Timestamp,
+    /// The ranges whose replica here is corrupt, and is waiting for a repair.
+    pub corrupt: Vec<RangeId>,
 }
 
 /// A replica on a store that is left.

@@ -49,6 +49,7 @@ impl Backups {
             interval: self.interval,
             retention: Some(self.retention),
             changes_interval: Some(self.changes_interval),
+            gap_check_pause: Duration::ZERO,
         }
     }
 }

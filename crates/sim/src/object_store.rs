@@ -30,6 +30,7 @@ struct Faults {
     random: Random,
     /// One in this many operations has a fault. None has if this is zero.
     one_in: u64,
+    has_lost_files: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -43,7 +44,7 @@ enum Fault {
 
 impl ObjectStore {
     pub fn new(random: Random, is_encrypted: bool, marks: &SharedMarks) -> ObjectStore {
-        let faults = Arc::new(Mutex::new(Faults { random, one_in: 0 }));
+        let faults = Arc::new(Mutex::new(Faults { random, one_in: 0, has_lost_files: false }));
         ObjectStore { files: Memory::default(), key: is_encrypted.then(Key::generate), marks: marks.clone(), faults }
     }
 
@@ -54,6 +55,17 @@ impl ObjectStore {
     /// Gives one in so many operations a fault, or none with zero.
     pub fn set_faults(&self, one_in: u64) {
         self.faults().one_in = one_in;
+    }
+
+    pub fn has_lost_files(&self) -> bool {
+        self.faults().has_lost_files
+    }
+
+    /// Another storage with the same files and the same key, and without faults.
+    pub fn copy(&self) -> ObjectStore {
+        let copy = ObjectStore { key: self.key.clone(), ..ObjectStore::new(Random::new(0), false, &self.marks) };
+        copy.files.files().clone_from(&self.files.files());
+        copy
     }
 
     /// The storage as a process with these threads sees it.
@@ -84,7 +96,7 @@ impl ObjectStore {
             (Fault::LosesReply, "backups: reply lost"),
             (Fault::LosesFile, "backups: file lost"),
         ];
-        let Faults { random, one_in } = &mut *self.faults();
+        let Faults { random, one_in, has_lost_files } = &mut *self.faults();
         let fault = (*one_in > 0 && random.one_in(*one_in)).then(|| FAULTS[random.below(FAULTS.len() as u64) as usize]);
         let longest = match fault {
             Some((Fault::Slow, _)) => TIMEOUT / 2,
@@ -98,6 +110,7 @@ impl ObjectStore {
                 && let Some(path) = files.keys().nth(random.below(files.len() as u64 + 1) as usize).cloned()
             {
                 files.remove(&path);
+                *has_lost_files = true;
             }
         }
         (fault.map(|(fault, _)| fault), Duration::from_micros(100 + random.below(longest.as_micros() as u64)))

@@ -16,13 +16,14 @@ pub const GROUP: kontiki_raft::GroupId = kontiki_raft::GroupId(1);
 /// Bytes before the proposer: the engine's tag, the member and the token.
 pub(crate) const HEADER_BYTES: usize = 17;
 
-/// The payload of an entry. `cost` is the command's [cost](kontiki_kv::cost), which is about its length.
-#[must_use]
+/// The payload of an entry in a store without a fence.
+#[cfg(test)]
 pub fn encode_entry(member: u64, token: u64, proposer: &Proposer, command: &Command, cost: u64) -> Bytes {
     encode_entry_in(0, member, token, proposer, command, cost)
 }
 
-/// The same for a client that was admitted in an epoch of its tenant.
+/// The payload of an entry, for a client that was admitted in an epoch of its tenant. `cost` is the command's
+/// [cost](kontiki_kv::cost), which is about its length.
 pub(crate) fn encode_entry_in(
     epoch: u64,
     member: u64,

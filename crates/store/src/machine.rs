@@ -28,7 +28,7 @@ use self::snapshot_requests::SnapshotRequests;
 use crate::calls::{Call, Report};
 use crate::data_dir::StateDir;
 use crate::digests::CorruptionCheck;
-use crate::entry::{GROUP, Proposal, encode_entry};
+use crate::entry::{GROUP, Proposal, encode_entry_in};
 use crate::error::{StopReason, StoreError};
 use crate::fence;
 use crate::leases::{LeaseAnswer, LeaseClock};
@@ -607,7 +607,7 @@ impl StateMachine for StoreMachine {
             commands.extend(others.map(|command| (self.link.token(), command)));
         }
         let own_payload = |(token, command): (u64, Command)| {
-            encode_entry(own, token, &Proposer::Member, &command, kontiki_kv::cost(&command))
+            encode_entry_in(self.fence, own, token, &Proposer::Member, &command, kontiki_kv::cost(&command))
         };
         commands.into_iter().map(own_payload).collect()
     }

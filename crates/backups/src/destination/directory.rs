@@ -24,6 +24,10 @@ fn failed(action: &'static str, path: &Path) -> impl Fn(io::Error) -> Destinatio
 
 impl Destination for Directory {
     fn list(&self, directory: &str) -> Result<Listing, DestinationError> {
+        self.list_with_progress(directory, &|| ())
+    }
+
+    fn list_with_progress(&self, directory: &str, advance: &dyn Fn()) -> Result<Listing, DestinationError> {
         let path = self.0.join(directory);
         let mut listing = Listing::default();
         let entries = match fs::read_dir(&path) {
@@ -31,6 +35,7 @@ impl Destination for Directory {
             entries => entries.map_err(failed("list", &path))?,
         };
         for entry in entries {
+            advance();
             let entry = entry.map_err(failed("list", &path))?;
             let Ok(name) = entry.file_name().into_string() else { continue };
             match fs::metadata(entry.path()) {

@@ -219,7 +219,9 @@ impl Destination for Encrypted {
         // The names of folders have no dot.
         let is_file = path.rsplit('/').next().is_some_and(|name| name.contains('.'));
         let [(usual, _), (other, _)] = self.forms(path);
-        let is_other = self.is_mixed.load(Relaxed) && self.inner.local(&other).is_some_and(|file| file.exists());
+        // Opening the file has a timeout, unlike asking the file system directly.
+        let is_local = self.inner.local(&other).is_some();
+        let is_other = is_file && is_local && self.is_mixed.load(Relaxed) && self.inner.read(&other).is_ok();
         self.inner.show(if !is_file {
             path
         } else if is_other {

@@ -50,7 +50,9 @@ pub enum Cause {
     Credentials(#[from] CredentialsError),
     #[error(transparent)]
     Interrupted(#[from] Interrupted),
-    #[error("earlier operations still hang: check that the file server is reachable")]
+    #[error(
+        "earlier operations still hang: check that the file server is reachable. If you have mounted it again, restart"
+    )]
     StillHanging,
 }
 

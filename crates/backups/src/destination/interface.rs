@@ -37,6 +37,11 @@ pub trait Destination: Send + Sync + std::fmt::Debug {
     /// The path of a file on this machine, if it is there.
     fn local(&self, path: &str) -> Option<PathBuf>;
 
+    /// Lists a directory, and calls `advance` whenever that has made progress.
+    fn list_with_progress(&self, directory: &str, _advance: &dyn Fn()) -> Result<Listing, DestinationError> {
+        self.list(directory)
+    }
+
     /// The length of the content of a file with this stored length. This reads the beginning of an encrypted file.
     fn length(&self, _path: &str, stored: u64) -> Result<u64, DestinationError> {
         Ok(stored)

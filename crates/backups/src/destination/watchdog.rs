@@ -6,7 +6,7 @@
 use std::io::{self, Read};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
@@ -81,6 +81,20 @@ impl Watchdog {
         outcome.map_err(|cause| DestinationError::failed(action, self.show(path), cause))?
     }
 
+    /// A change log has a hundred thousand files, so on a file server its listing can take much longer than the timeout.
+    fn list_patiently(&self, directory: &str) -> Result<Result<Listing, DestinationError>, Cause> {
+        let has_advanced = Arc::new(AtomicBool::new(false));
+        let flag = Arc::clone(&has_advanced);
+        let owned = directory.to_owned();
+        let mut outcome = self.start(move |inner| inner.list_with_progress(&owned, &|| flag.store(true, Relaxed)))?;
+        loop {
+            match self.threads.wait(&mut outcome, Some(self.timeout)) {
+                Err(Interrupted::TimedOut(_)) if has_advanced.swap(false, Relaxed) => {}
+                waited => return Ok(waited?.map_err(|_| Interrupted::Stopped)?),
+            }
+        }
+    }
+
     fn pump(&self, path: &str, from: &mut dyn Read, estimate: u64) -> Result<Result<(), DestinationError>, Cause> {
         let (sender, receiver) = mpsc::channel(1);
         // The source may be slow for good reasons, so the writing thread waits for it without a timeout.
@@ -98,7 +112,8 @@ impl Watchdog {
 
 impl Destination for Watchdog {
     fn list(&self, directory: &str) -> Result<Listing, DestinationError> {
-        self.run("list", directory, |inner, directory| inner.list(directory))
+        let listed = self.list_patiently(directory);
+        listed.map_err(|cause| DestinationError::failed("list", self.show(directory), cause))?
     }
 
     fn write_stream(&self, path: &str, from: &mut dyn Read, estimate: u64) -> Result<(), DestinationError> {
@@ -206,6 +221,16 @@ mod tests {
             self.0.list(directory)
         }
 
+        /// The listing of `slow/` takes two seconds.
+        fn list_with_progress(&self, directory: &str, advance: &dyn Fn()) -> Result<Listing, DestinationError> {
+            let started = std::time::Instant::now();
+            while directory == "slow/" && started.elapsed() < Duration::from_secs(2) {
+                advance();
+                std::thread::sleep(Duration::from_millis(5));
+            }
+            self.list(directory)
+        }
+
         fn write_stream(&self, path: &str, from: &mut dyn Read, estimate: u64) -> Result<(), DestinationError> {
             drop(self.1.read());
             self.0.write_stream(path, from, estimate)
@@ -239,6 +264,13 @@ mod tests {
             assert!(watched.read_all("file").unwrap() == content, "{length} bytes");
         }
         assert!(watched.read("missing").is_err());
+    }
+
+    #[test]
+    fn a_listing_may_take_longer_than_the_timeout_while_it_advances() {
+        let threads = Arc::new(RealThreads::default());
+        let watched = Watchdog::new(Arc::new(Stalling::default()), threads, Duration::from_millis(1_500));
+        assert!(watched.list("slow/").unwrap().files.is_empty());
     }
 
     #[test]

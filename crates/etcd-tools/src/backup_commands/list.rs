@@ -29,7 +29,13 @@ pub struct ListArgs {
 /// Prints the list.
 pub fn run(args: &ListArgs) -> Result<(), Failure> {
     let location = args.source.location()?;
-    let found = args.source.survey(&location)?;
+    let mut found = args.source.survey(&location)?;
+    // The exact length of an encrypted backup needs its header. In a bucket that would be a download, and may be archived.
+    for History { repository, backups, .. } in &mut found {
+        if repository.destination.local("").is_some() {
+            backups.good.iter_mut().for_each(|backup| *backup = repository.measure(backup).unwrap_or(*backup));
+        }
+    }
     args.source.mention_tenants(&location)?;
     print_text(&match args.write_out {
         Form::Json => format!("{}\n", json!({ "clusters": found.iter().map(cluster_json).collect::<Vec<_>>() })),

@@ -114,3 +114,38 @@ fn a_rejected_token_is_reported_without_being_shown() {
     assert!(!output.status.success() && !error.contains("revoked"), "{error}");
     assert!(storage.bucket().access_keys.is_empty());
 }
+
+#[test]
+fn a_credentials_file_is_used_although_a_token_was_injected() {
+    let storage = Mock::start();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "[default]\naws_access_key_id=from-file\naws_secret_access_key=secret\n").unwrap();
+    let path = file.path().to_str().unwrap();
+    let mut command = with_variables(&[("AWS_SHARED_CREDENTIALS_FILE", path), ("AWS_WEB_IDENTITY_TOKEN_FILE", path)]);
+    let output =
+        command.args(["backup", "list", "--from=s3://bucket/b", "--s3-endpoint", &storage.endpoint]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(Vec::from_iter(storage.bucket().access_keys.clone()), ["from-file"]);
+}
+
+#[tokio::test]
+async fn archived_encrypted_backups_block_neither_listing_nor_new_backups() {
+    let storage = Mock::start();
+    let cluster = Cluster::start(1, &[]).await;
+    let key = cluster.directory().join("key");
+    std::fs::write(&key, crate::support::AGE_KEY).unwrap();
+    let succeeds = |words: &[&str]| {
+        let mut command = with_variables(&[("AWS_ACCESS_KEY_ID", "key"), ("AWS_SECRET_ACCESS_KEY", "secret")]);
+        command.arg("backup").args(words).args(["--s3-endpoint", &storage.endpoint, "--age-key-file"]).arg(&key);
+        let output = command.output().unwrap();
+        assert!(output.status.success(), "{words:?}: {output:?}");
+    };
+    let endpoints = format!("--endpoints={}", cluster.client_url(0));
+    succeeds(&["now", "--to=s3://bucket/b", &endpoints]);
+    let first: Vec<String> = storage.bucket().objects.keys().cloned().collect();
+    storage.bucket().archived.extend(first);
+
+    succeeds(&["list", "--from=s3://bucket/b"]);
+    succeeds(&["now", "--to=s3://bucket/b", &endpoints]);
+    succeeds(&["verify", "--from=s3://bucket/b"]);
+}

@@ -17,6 +17,8 @@ const PAGE: usize = 2;
 #[derive(Default)]
 pub struct Bucket {
     pub objects: BTreeMap<String, Vec<u8>>,
+    /// The keys of the objects that cannot be read, because they are in an archive tier.
+    pub archived: BTreeSet<String>,
     /// The access keys with which requests were signed.
     pub access_keys: BTreeSet<String>,
     /// The parts of unfinished uploads, by key.
@@ -119,6 +121,9 @@ fn ok(body: String) -> Response {
 impl Bucket {
     fn respond(&mut self, Request { method, key, query, headers, body }: Request) -> Response {
         self.access_keys.extend(query["X-Amz-Credential"].split('/').next().map(str::to_owned));
+        if method == "GET" && self.archived.contains(&key) {
+            return error(403, "", "InvalidObjectState", "archived");
+        }
         if let Some((status, headers, code)) = self.refusal {
             return error(status, headers, code, &format!("not for {}", query["X-Amz-Credential"]));
         }

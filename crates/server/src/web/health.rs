@@ -38,6 +38,9 @@ struct Told {
     /// True if its version has tenants.
     #[prost(bool, tag = "4")]
     knows_tenants: bool,
+    /// True if its version can read the fence in a tenant's log.
+    #[prost(bool, tag = "5")]
+    reads_fences: bool,
 }
 
 /// Lets the other members ask this one, until the future is dropped.
@@ -52,6 +55,7 @@ pub(crate) async fn offer(server: Arc<Server>) {
                 unheard: unheard.clone(),
                 unconnected: unconnected(&it),
                 knows_tenants: true,
+                reads_fences: true,
             };
             server.upgrade().map(told).unwrap_or_default().encode_to_vec().into()
         };
@@ -173,6 +177,24 @@ pub(super) async fn check_that_all_know_tenants(server: &Server) -> Result<(), t
             "the first tenant can be created only while all members run this version, but member {:x} {:?} {problem}",
             member.id, member.name
         )));
+    }
+    Ok(())
+}
+
+/// Checks that no member which responds has been downgraded to a version without fences. It would halt its replicas of a tenant at
+/// the fence.
+pub(super) async fn check_that_none_is_downgraded(server: &Server) -> Result<(), tonic::Status> {
+    let own = server.current_header().member_id;
+    let unconnected = unconnected(server);
+    let is_asked = |member: &Member| member.id != own && !unconnected.contains(&member.id);
+    for member in server.store.members().into_iter().map(convert::member).filter(is_asked) {
+        if told_by(server, &member).await.is_ok_and(|told| told.knows_tenants && !told.reads_fences) {
+            return Err(tonic::Status::failed_precondition(format!(
+                "tenants cannot be changed while member {:x} {:?} runs an earlier version than it has run before: upgrade \
+                 that member again, or finish the downgrade of the others",
+                member.id, member.name
+            )));
+        }
     }
     Ok(())
 }

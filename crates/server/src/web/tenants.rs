@@ -119,6 +119,10 @@ async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, S
             tenants.found().await.map_err(errors::tenant)
         }
     };
+    let may_fence = matches!(head.method, Method::PATCH | Method::DELETE) || query.replace;
+    if may_fence && host.as_ref().is_some_and(|host| host.has_fences()) {
+        health::check_that_none_is_downgraded(server).await?;
+    }
     let (host, record) = match (&head.method, &path[..]) {
         (&Method::GET, []) => return list(server, host.as_deref()).await,
         (&Method::GET, [name]) => (existing(name)?, Ok(find(&*existing(name)?, name).await?)),

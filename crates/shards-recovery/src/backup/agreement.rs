@@ -6,12 +6,14 @@ use futures_util::future::join_all;
 use kontiki_backups::destination::DestinationError;
 use kontiki_shards::backup::{Order, Outcome};
 use kontiki_shards::{ExtendedRequest, ExtendedResponse, StoreId, StoreState};
+use kontiki_txn::Timestamp;
 
 use super::recorder::Context;
 use crate::error::BackupError;
 use crate::repository::Repository;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const PROBE_LIFETIME_MS: u64 = 600_000;
 
 fn ask_others(context: Context<'_>, order: &Order) -> Result<Vec<(StoreId, Outcome)>, BackupError> {
     let host = &context.repository.host;
@@ -41,12 +43,15 @@ pub fn compare_keys(context: Context<'_>) -> Result<(), BackupError> {
 /// otherwise go unnoticed for as long as one store leads everything.
 pub fn probe_destination(context: Context<'_>) -> Result<(), BackupError> {
     let Repository { host, destination, .. } = context.repository;
-    let number = host.entropy.draw();
+    // A timestamp is unique, and tells the age of the file.
+    let now = host.wait(context.client.timestamp())??;
+    let number = now.0;
     destination.write(&context.repository.probe_path(number), b"\n")?;
     let outcomes = ask_others(context, &Order::Probe(number));
-    // Also those that a crash has left. A bucket with Object Lock keeps them, which does no harm.
-    for path in context.repository.probes().unwrap_or_default() {
-        drop(destination.remove(&path));
+    // Also those that a crash has left, but not that of a concurrent backup. A bucket with Object Lock keeps them, which does no harm.
+    let is_left = |other: &u64| Timestamp(*other).physical().abs_diff(now.physical()) > PROBE_LIFETIME_MS;
+    for number in context.repository.probes().unwrap_or_default().into_iter().filter(is_left).chain([number]) {
+        drop(destination.remove(&context.repository.probe_path(number)));
     }
     for (other, outcome) in outcomes? {
         if let Outcome::Probed { is_found: false, destination } = outcome {

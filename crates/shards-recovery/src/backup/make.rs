@@ -72,6 +72,10 @@ fn attempt(repository: &Repository, client: &Client, plan: &Plan) -> Result<(Bac
     let host = &repository.host;
     let backups = repository.backups()?;
     let (base, previous) = base(repository, &backups, plan)?;
+    // A command that writes the files itself may use any destination, and may lack the permission to begin a timeline.
+    if plan.by_stores {
+        host.wait(timeline::start(client, &backups, &repository.change_log()?))??;
+    }
     let at = host.wait(client.timestamp())??;
     // A restore takes the backup with the latest timestamp for the newest.
     if let Some(newest) = backups.last().filter(|newest| newest.at >= at) {
@@ -85,7 +89,7 @@ fn attempt(repository: &Repository, client: &Client, plan: &Plan) -> Result<(Bac
     let backup = Backup { at, base, is_scheduled: plan.is_scheduled };
     let recipients = repository.destination.recipients().to_owned();
     let manifest = pieces.map(|pieces| Manifest { head, recipients, pieces });
-    match manifest.and_then(|manifest| prepare(repository, client, plan, &backup, manifest)) {
+    match manifest.and_then(|manifest| prepare(repository, client, &backup, manifest)) {
         Ok((manifest, written)) => publish(repository, &backup, &manifest, written).map(|summary| (backup, summary)),
         Err(problem) => {
             remove_layers(repository, at);
@@ -190,7 +194,6 @@ impl Saving<'_> {
 fn prepare(
     repository: &Repository,
     client: &Client,
-    plan: &Plan,
     backup: &Backup,
     manifest: Manifest,
 ) -> Result<(Manifest, u64), BackupError> {
@@ -198,10 +201,8 @@ fn prepare(
     if let Some(missing) = repository.missing(manifest.layers(), &files) {
         return Err(BackupError::LayerNotShared { path: repository.destination.show(&missing) });
     }
-    let announced = repository.host.wait(timeline::announce(client, Files::Backups, backup.at))?;
-    // A command may lack the permission. At worst, the stores then begin a timeline that was not necessary.
-    if plan.by_stores {
-        announced?;
+    if backup.is_scheduled {
+        repository.host.wait(timeline::announce(client, Files::Backups, backup.at))??;
     }
     let written = files.values().filter(|file| file.backup == backup.at).map(|file| file.bytes).sum();
     Ok((manifest, written))

@@ -73,8 +73,7 @@ impl Context<'_> {
         let backups = self.repository.backups()?;
         self.repository.check_key(&backups, true)?;
         let log = self.repository.change_log()?;
-        let newest_file = backups.last().map(|backup| backup.at).max(log.end()).unwrap_or_default();
-        let timeline = self.wait(timeline::start(self.client, newest_file))?;
+        let timeline = self.wait(timeline::start(self.client, &backups, &log))?;
         if let Some(newest) = backups.iter().rfind(|backup| backup.is_scheduled && backup.at > timeline && !after_gap) {
             // The last recorder may have ended before it got as far as this backup. What it has not saved is still held.
             let behind = log.end().filter(|end| held.max(timeline) <= *end && *end < newest.at);

@@ -5,13 +5,15 @@
 //! apply changes of the new timeline to a backup of the old one.
 //!
 //! A timeline also ends when all disks are put back to an earlier time, as with the snapshots of virtual machines. Nothing in the
-//! cluster knows that. So every file is announced in placement before it is written, and a file that placement has not heard of
-//! shows that the cluster has forgotten some of its past.
+//! cluster knows that. So segments and scheduled backups are announced in placement before they are written, and a file that
+//! placement has not heard of shows that the cluster has forgotten some of its past.
 
+use bytes::Bytes;
 use kontiki_shards::{Client, Decision, Placement, Request, Response, Span};
 use kontiki_txn::Timestamp;
 
 use crate::error::BackupError;
+use crate::repository::{Backup, ChangeLog};
 
 const ANNOUNCED: &str = "/kontiki/backups/announced/";
 
@@ -22,21 +24,28 @@ pub enum Files {
     Changes,
 }
 
+impl Files {
+    fn setting(self) -> Bytes {
+        let kind = match self {
+            Files::Backups => "backups",
+            Files::Changes => "changes",
+        };
+        format!("{ANNOUNCED}{kind}").into()
+    }
+}
+
 /// Tells placement that a file with the state up to this timestamp follows.
 pub async fn announce(client: &Client, files: Files, until: Timestamp) -> Result<(), BackupError> {
-    let kind = match files {
-        Files::Backups => "backups",
-        Files::Changes => "changes",
-    };
-    let setting = Placement::PutSetting(format!("{ANNOUNCED}{kind}").into(), until.to_string().into());
+    let setting = Placement::PutSetting(files.setting(), until.to_string().into());
     client.call(Request::Placement(setting)).await?;
     Ok(())
 }
 
-/// The beginning of the present timeline. `newest_file` is the latest timestamp that a listing of the destination has shown.
-pub async fn start(client: &Client, newest_file: Timestamp) -> Result<Timestamp, BackupError> {
+/// The beginning of the present timeline. Whoever writes a file calls this first, because an announcement overwrites the evidence.
+pub async fn start(client: &Client, backups: &[Backup], log: &ChangeLog) -> Result<Timestamp, BackupError> {
     let now = client.timestamp().await?;
     // The files of a new timeline must sort after all others.
+    let newest_file = backups.last().map(|backup| backup.at).max(log.end()).unwrap_or_default();
     if now <= newest_file {
         return Err(BackupError::FilesFromTheFuture(newest_file));
     }
@@ -44,11 +53,15 @@ pub async fn start(client: &Client, newest_file: Timestamp) -> Result<Timestamp,
     let Response::Settings(_, settings) = client.call(request).await? else {
         return Err(BackupError::UnexpectedResponse);
     };
-    let announced = settings.iter().filter_map(|setting| str::from_utf8(&setting.value).ok()?.parse().ok());
-    // Earlier releases announce nothing.
-    let is_forgotten = announced.max().is_some_and(|announced| Timestamp(announced) < newest_file);
     let start = client.policy().await?.timeline_start();
-    if is_forgotten && start < newest_file {
+    let is_forgotten = |files: Files, newest: Option<Timestamp>| {
+        let setting = settings.iter().find(|setting| setting.key == files.setting());
+        let announced = setting.and_then(|setting| str::from_utf8(&setting.value).ok()?.parse().ok());
+        // Earlier releases announce nothing.
+        announced.zip(newest).is_some_and(|(announced, newest)| Timestamp(announced).max(start) < newest)
+    };
+    let newest_scheduled = backups.iter().rfind(|backup| backup.is_scheduled).map(|backup| backup.at);
+    if is_forgotten(Files::Backups, newest_scheduled) || is_forgotten(Files::Changes, log.end()) {
         tracing::warn!("the backups are newer than anything that this cluster remembers, so a new timeline begins");
         client.decide(&Decision::Restored(now)).await?;
         return Ok(now);

@@ -66,8 +66,8 @@ impl Discontinuity {
         let start = self.span.start.clone().min(other.span.start.clone());
         let is_unbounded = self.span.end.is_empty() || other.span.end.is_empty();
         let end = if is_unbounded { Bytes::new() } else { self.span.end.max(other.span.end.clone()) };
-        let cause = if self.cause == other.cause { self.cause } else { DiscontinuityCause::ForcedRecovery };
-        Discontinuity { at: self.at.max(other.at), span: Span::new(start, end), cause }
+        debug_assert_eq!(self.cause, other.cause, "a feed must be told the true reason");
+        Discontinuity { at: self.at.max(other.at), span: Span::new(start, end), cause: self.cause }
     }
 }
 

@@ -30,6 +30,8 @@ pub struct Replica {
     state: Mutex<State>,
     /// Notified when the leader, the bounds or the latches change.
     pub changed: Notify,
+    /// Held while transactions delete a span of this range.
+    pub deletion_turn: tokio::sync::Mutex<()>,
 }
 
 /// The state of a replica. Its lock is taken before that of the storage, and both before those of the store's tables.
@@ -107,7 +109,7 @@ pub struct Proposal {
 impl Replica {
     pub fn new(id: RangeId, incarnation: Incarnation, record: Option<Record>, now: Duration) -> Replica {
         let state = Mutex::new(State { record, reshaped: now, ..State::default() });
-        Replica { id, incarnation, state, changed: Notify::new() }
+        Replica { id, incarnation, state, changed: Notify::new(), deletion_turn: tokio::sync::Mutex::default() }
     }
 
     pub fn state(&self) -> MutexGuard<'_, State> {

@@ -24,7 +24,22 @@ pub struct Group<'s> {
     pub newest: Located<'s>,
     /// The replica that has applied the latest bounds.
     pub furthest: &'s Survivor,
-    pub has_quorum: bool,
+    pub quorum: Quorum,
+    /// True if the voters in the applied descriptor have a quorum too. After a replica is forced, that takes a moment.
+    pub has_applied_quorum: bool,
+}
+
+/// Whether a range can elect a leader.
+///
+/// It is not enough that its voters have survived. A store that was down may have the only replica of a range that has long been
+/// merged or moved, and the voters that this replica knows have removed theirs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Quorum {
+    /// A majority of the voters has a replica.
+    Present,
+    /// A majority will have one when this store has applied the split of this range.
+    AfterSplit(StoreId, RangeId),
+    Lost,
 }
 
 impl Group<'_> {
@@ -32,16 +47,25 @@ impl Group<'_> {
         &self.furthest.descriptor
     }
 
+    pub fn has_quorum(&self) -> bool {
+        self.quorum != Quorum::Lost
+    }
+
     /// True if the range is at work with several replicas, so that no recovery can have forced it. Its keys are certainly its own,
     /// whatever versions a forced range has reached meanwhile.
     fn is_healthy(&self) -> bool {
         let is_replicated = self.newest.replica.voters[0].len() > 1;
-        self.has_quorum && is_replicated && self.newest.is_applied && !self.descriptor().frozen
+        self.quorum == Quorum::Present && is_replicated && self.newest.is_applied && !self.descriptor().frozen
     }
 }
 
-pub fn has_majority(voters: &[StoreId], lost: &BTreeSet<StoreId>) -> bool {
-    voters.is_empty() || 2 * voters.iter().filter(|id| lost.contains(id)).count() < voters.len()
+fn is_majority(voters: &[StoreId], counts: impl Fn(StoreId) -> bool) -> bool {
+    voters.is_empty() || 2 * voters.iter().filter(|id| counts(**id)).count() > voters.len()
+}
+
+/// True if the stores that count are a majority of the newest voters, and during a membership change also of the former ones.
+fn is_quorum(replica: &Survivor, counts: impl Fn(StoreId) -> bool) -> bool {
+    replica.voters.iter().all(|voters| is_majority(voters, &counts))
 }
 
 fn replicas(surveys: &[Survey]) -> Vec<Located<'_>> {
@@ -57,11 +81,60 @@ fn replicas(surveys: &[Survey]) -> Vec<Located<'_>> {
 
 /// The ranges of which a replica has survived, including placement.
 pub fn groups<'s>(surveys: &'s [Survey], lost: &BTreeSet<StoreId>) -> BTreeMap<RangeId, Group<'s>> {
+    let mut holders: BTreeSet<(RangeId, StoreId)> = BTreeSet::new();
+    for survey in surveys {
+        let intact = survey.replicas.iter().map(|replica| replica.descriptor.id);
+        holders.extend(intact.chain(survey.corrupt.iter().copied()).map(|range| (range, survey.store)));
+    }
+    let mut groups = without_quorums(surveys);
+    for (id, group) in &mut groups {
+        let holds = |store| holders.contains(&(*id, store));
+        if is_quorum(group.newest.replica, holds) {
+            group.quorum = Quorum::Present;
+        }
+        group.has_applied_quorum = is_majority(&group.newest.replica.descriptor.voters, holds);
+    }
+
+    let mut awaiting_splits = Vec::new();
+    for (id, group) in groups.iter().filter(|(id, group)| !group.has_quorum() && **id != RangeId::PLACEMENT) {
+        let replica = group.newest.replica;
+        // The search for parents takes long, and most ranges without a quorum have simply lost their stores.
+        if !is_quorum(replica, |store| !lost.contains(&store)) {
+            continue;
+        }
+        let lacking = surveys.iter().filter(|survey| !holders.contains(&(*id, survey.store)));
+        let parents: BTreeMap<StoreId, RangeId> = lacking
+            .filter(|survey| replica.voters.iter().flatten().any(|voter| *voter == survey.store))
+            .filter_map(|survey| Some((survey.store, parent_before_split(survey, group.descriptor(), &groups)?)))
+            .collect();
+        if is_quorum(replica, |store| holders.contains(&(*id, store)) || parents.contains_key(&store)) {
+            awaiting_splits.extend(parents.first_key_value().map(|(store, parent)| (*id, *store, *parent)));
+        }
+    }
+    for (id, store, parent) in awaiting_splits {
+        groups.entry(id).and_modify(|group| group.quorum = Quorum::AfterSplit(store, parent));
+    }
+    groups
+}
+
+/// A range of which a store has a replica from before `child` was split off, if that replica is going to catch up.
+fn parent_before_split(survey: &Survey, child: &Descriptor, groups: &BTreeMap<RangeId, Group<'_>>) -> Option<RangeId> {
+    let is_parent = |own: &&Descriptor| {
+        let Some(group) = groups.get(&own.id).filter(|_| own.id != RangeId::PLACEMENT) else { return false };
+        let is_before_split = own.epoch.version < child.epoch.version && own.span.intersect(&child.span).is_some();
+        let is_behind = own.epoch.version < group.descriptor().epoch.version;
+        is_before_split && is_behind && group.has_quorum() && group.newest.replica.voters[0].contains(&survey.store)
+    };
+    survey.replicas.iter().map(|replica| &replica.descriptor).find(is_parent).map(|parent| parent.id)
+}
+
+fn without_quorums<'s>(surveys: &'s [Survey]) -> BTreeMap<RangeId, Group<'s>> {
     let log_rank = |located: &Located<'_>| (located.replica.last, located.is_applied, located.replica.descriptor.epoch);
     let bounds_rank = |replica: &Survivor| (replica.descriptor.epoch.version, replica.descriptor.frozen);
     let mut groups: BTreeMap<RangeId, Group<'s>> = BTreeMap::new();
     for located in replicas(surveys) {
-        let first = Group { newest: located, furthest: located.replica, has_quorum: false };
+        let first =
+            Group { newest: located, furthest: located.replica, quorum: Quorum::Lost, has_applied_quorum: false };
         let group = groups.entry(located.replica.descriptor.id).or_insert(first);
         if log_rank(&located) > log_rank(&group.newest) {
             group.newest = located;
@@ -69,7 +142,6 @@ pub fn groups<'s>(surveys: &'s [Survey], lost: &BTreeSet<StoreId>) -> BTreeMap<R
         if bounds_rank(located.replica) > bounds_rank(group.furthest) {
             group.furthest = located.replica;
         }
-        group.has_quorum = group.newest.replica.voters.iter().all(|voters| has_majority(voters, lost));
     }
     groups
 }

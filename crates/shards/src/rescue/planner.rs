@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::claims::{self, Claim, Group, Part, has_majority};
+use super::claims::{self, Claim, Group, Part, Quorum};
 use super::{IDS_SKIPPED, Plan, Step, Survey};
 use crate::api::{Descriptor, RangeId, Span, StoreId};
 use crate::bug::{self, planted};
@@ -72,18 +72,19 @@ pub fn plan(surveys: &[Survey], lost: &BTreeSet<StoreId>) -> Plan {
         let Origin::Kept(group) = &successor.origin else { continue };
         // A frozen range never changes again, so its log cannot bring anything to light.
         let is_current = group.newest.is_applied || group.descriptor().frozen;
-        if !group.has_quorum {
-            forcing.push(force(group));
-        } else if !is_current {
-            forcing.push((group.newest.store, Step::Wake(successor.id)));
+        match group.quorum {
+            Quorum::Lost => forcing.push(force(group)),
+            Quorum::AfterSplit(store, parent) => forcing.push((store, Step::Wake(parent))),
+            Quorum::Present if !is_current => forcing.push((group.newest.store, Step::Wake(successor.id))),
+            Quorum::Present => {}
         }
-        is_settled &= is_current && has_majority(&group.newest.replica.descriptor.voters, lost);
+        is_settled &= is_current && group.has_applied_quorum;
     }
     let mut fitting = fitting(&successors, &knowledge);
     fitting.extend(discarding(&successors, &groups));
     let mut last = Vec::new();
     match placement {
-        Some(placement) if !placement.has_quorum => {
+        Some(placement) if !placement.has_quorum() => {
             fitting.extend(noting_timestamp(surveys, placement.newest.store));
             last.push(force(&placement));
         }
@@ -110,7 +111,7 @@ fn successors<'s>(parts: Vec<Part<'s>>, knowledge: &Knowledge<'s>) -> Vec<Succes
             // A frozen range takes no command, and its merge would bring all its former keys into the range before it.
             let fits = own.span == span
                 && group.furthest.next == next
-                && (group.has_quorum || !knowledge.outranks(own, &span));
+                && (group.has_quorum() || !knowledge.outranks(own, &span));
             // A range never changes its start.
             own.span.start == span.start && (!own.frozen || fits || planted(bug::FROZEN_REPLICA_KEEPS_BOUNDS))
         };
@@ -139,7 +140,7 @@ fn fitting(successors: &[Successor<'_>], knowledge: &Knowledge<'_>) -> Vec<(Stor
     // If a range could still absorb a frozen source, its keys would end up in two ranges.
     let may_absorb_source = successors.iter().any(|successor| match &successor.origin {
         Origin::Kept(group) => {
-            group.has_quorum && group.furthest.next.is_some_and(|next| frozen_sources.contains(&next))
+            group.has_quorum() && group.furthest.next.is_some_and(|next| frozen_sources.contains(&next))
         }
         Origin::Salvaged(_) | Origin::Empty => false,
     });

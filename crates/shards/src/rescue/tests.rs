@@ -118,3 +118,25 @@ fn a_forced_range_whose_keys_all_belong_to_another_is_discarded() {
     let found = stages(&[&[replica(2, ["", ""], 3, 0, &[1], 5)], &[replica(3, ["m", ""], 2, 0, &[2], 5)]]);
     assert_eq!(found[1], [(StoreId(2), Step::Discard(RangeId(3)))]);
 }
+
+#[test]
+fn a_stale_replica_whose_voters_have_survived_takes_no_keys_from_the_range_that_absorbed_it() {
+    let found = stages(&[&[replica(3, ["m", ""], 2, 0, &[1, 2, 7], 5)], &[replica(2, ["", ""], 3, 0, &[2], 9)]]);
+    assert!(found.iter().all(Vec::is_empty), "{found:?}");
+}
+
+#[test]
+fn the_last_replica_of_a_range_is_forced_although_the_voters_that_it_knows_have_survived() {
+    let found = stages(&[&[replica(2, ["", ""], 1, 0, &[1, 2, 3], 5)], &[], &[]]);
+    assert_eq!(found[0], [(StoreId(1), Step::GoOnAlone { range: RangeId(2), last: 5 })]);
+}
+
+#[test]
+fn a_range_is_not_forced_while_a_voter_has_yet_to_apply_its_split() {
+    let voters = [1, 2, 7];
+    let found = stages(&[
+        &[replica(2, ["", "m"], 2, 3, &voters, 9), replica(3, ["m", ""], 2, 0, &voters, 5)],
+        &[replica(2, ["", ""], 1, 0, &voters, 8)],
+    ]);
+    assert_eq!(found[0], [(StoreId(2), Step::Wake(RangeId(2)))]);
+}

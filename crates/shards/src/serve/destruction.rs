@@ -43,10 +43,14 @@ impl Core {
     pub(super) async fn destroy(&self, context: &RequestContext, span: &Span) -> Result<Response, Error> {
         let client = lock(&self.own_client).upgrade();
         // Without free space the versions could not be written, and whoever deletes then needs the space at once.
-        let has_space = self.full_disk_warning().is_none() && self.check_quota(context).is_ok();
-        if let Some(client) = client.filter(|_| has_space && self.has_readers_of_changes(context)) {
+        // The quota of a keyspace does not matter, because deletions pass it.
+        let has_space = self.full_disk_warning().is_none() && self.check_stores(context).is_ok();
+        // Dropping the rows is the only way to get rid of corrupt ones.
+        let is_corrupt = lock(&self.damaged).contains_key(&context.replica.id);
+        if let Some(client) = client.filter(|_| has_space && !is_corrupt && self.has_readers_of_changes(context)) {
+            // Some clients send the same request through every store. These copies would conflict on every key.
+            let _turn = context.replica.deletion_turn.lock().await;
             match self.delete_keys(context, &client, span).await {
-                // Dropping the rows is the only way to get rid of corrupt ones.
                 Err(Error::Storage(_)) => {}
                 deleted => return deleted.map(|()| Response::Done),
             }
@@ -151,5 +155,8 @@ async fn delete(client: &Client, keys: &[Bytes]) -> Result<(), TxnError> {
 
 /// Some keys may be deleted by now, and repeating the request is safe.
 fn store_error(error: TxnError) -> Error {
-    Error::Unknown(format!("the span is not completely deleted, so try again: {error}"))
+    match error {
+        TxnError::Store(corruption @ Error::Storage(_)) => corruption,
+        error => Error::Unknown(format!("the span is not completely deleted, so try again: {error}")),
+    }
 }

@@ -29,11 +29,31 @@ impl Core {
             return Ok(());
         }
         let old = &policy.discontinuities[..policy.discontinuities.len() - RECORDS_MAX / 2];
-        let merged = old[1..].iter().fold(old[0].clone(), Discontinuity::merged_with);
+        // A forced recovery affects all keys, so it makes the records before it redundant. It is not merged with later ones, which
+        // would end the feeds of all keys at their time.
+        let recovery = old.iter().rposition(|event| event.cause == DiscontinuityCause::ForcedRecovery);
+        if let Some(place) = recovery {
+            self.remove_records(&old[0], &old[place], deadline).await?;
+        }
+        let Some((first, rest)) = old[recovery.map_or(0, |place| place + 1)..].split_first() else { return Ok(()) };
+        let merged = rest.iter().fold(first.clone(), Discontinuity::merged_with);
         // The merged record replaces the newest of them before the others go, so no feed is let through in between. Stores that
-        // do this at the same time all begin at the oldest record, so each of their records covers what they remove.
-        let key = Discontinuity::key_at(merged.at);
-        self.update(Update::PutSetting(key.clone(), merged.value()), deadline).await?;
-        self.update(Update::DeleteSettings(Span::new(Discontinuity::settings().start, key)), deadline).await.map(drop)
+        // do this at the same time all begin at the same record, so each of their records covers what they remove.
+        self.update(Update::PutSetting(Discontinuity::key_at(merged.at), merged.value()), deadline).await?;
+        self.remove_records(first, &merged, deadline).await
+    }
+
+    /// Removes the records from `first` up to, but not including, `kept`.
+    async fn remove_records(
+        &self,
+        first: &Discontinuity,
+        kept: &Discontinuity,
+        deadline: Duration,
+    ) -> Result<(), Error> {
+        if first.at < kept.at {
+            let keys = Span::new(Discontinuity::key_at(first.at), Discontinuity::key_at(kept.at));
+            self.update(Update::DeleteSettings(keys), deadline).await?;
+        }
+        Ok(())
     }
 }

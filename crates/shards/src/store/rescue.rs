@@ -39,7 +39,11 @@ impl Store {
             ..Survey::default()
         };
         survey.next_id = core.table().globals.next_id;
-        for holding in holdings.into_iter().filter(|holding| !holding.is_damaged) {
+        for holding in holdings {
+            if holding.is_damaged {
+                survey.corrupt.push(RangeId(holding.group.0));
+                continue;
+            }
             let Some(replica) = core.replica(RangeId(holding.group.0)) else { continue };
             let state = replica.state();
             let Some(record) = &state.record else { continue };

@@ -186,6 +186,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("restores: refused", "a restore of the etcd store failed with a reason"),
     ("restores: cluster forced", "one member continued alone"),
     ("restores: cluster replaced", "a new cluster started from restored volumes"),
+    ("tenant restores: cluster forced", "one member continued alone with its tenants"),
     ("tenant restores: replaced", "a tenant was replaced by its backup"),
     ("recovery: backup on top of another", "a range was restored from the layers of several backups"),
     ("recovery: restore to a moment", "a backup and the changes after it gave the keys of a later moment"),
@@ -204,6 +205,7 @@ pub const ALL: &[(&str, &str)] = &[
     ("recovery: backup by a command", "a backup was made outside the schedule"),
     ("recovery: earlier timeline restored", "a moment before a discontinuity was restored after it"),
     ("recovery: keyspace restored", "a keyspace was restored into the cluster in use"),
+    ("recovery: cluster restored to a moment", "a new cluster was filled from a backup and the change log"),
     ("recovery: cluster restored", "a new cluster was filled from the backups"),
 ];
 

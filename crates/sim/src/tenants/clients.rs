@@ -96,6 +96,14 @@ fn owner_mark(tenant: u64) -> String {
     format!("{MARK}{tenant:016x} ")
 }
 
+/// The value of a write.
+pub fn written_value(request: Request) -> Option<String> {
+    match request.input.call {
+        RegisterCall::Write(value) => Some(value),
+        _ => None,
+    }
+}
+
 fn range() -> KeyRange {
     KeyRange { key: KEY.into(), ..KeyRange::default() }
 }
@@ -199,6 +207,7 @@ impl Visit {
         let mut world = self.world.lock();
         if let Some(written) =
             world.written.get(&(header.cluster_id, header.revision)).filter(|written| Some(*written) != value.as_ref())
+            && !value.as_ref().is_some_and(|value| world.values_before_force.contains(value))
         {
             world.restored_wrongly = Some(format!(
                 "{:x} had {written:?} at {}, and is restored with {value:?}",
@@ -300,8 +309,11 @@ impl Visit {
         };
         self.note_shown(tenant, revision);
         let value = found.kvs.first().map(|row| self.seen(&tenant.record, &row.value));
-        // What a restored tenant has inherited counts as its initial value.
-        let output = RegisterOutput::Read(value.filter(|value| value.starts_with(&owner_mark(tenant.record.id))));
+        // What a tenant has inherited through a restore or a forced recovery counts as its initial value.
+        let is_own = |value: &String| {
+            value.starts_with(&owner_mark(tenant.record.id)) && !self.world.lock().values_before_force.contains(value)
+        };
+        let output = RegisterOutput::Read(value.filter(is_own));
         self.complete(tenant, number, output);
         Some(())
     }

@@ -4,10 +4,11 @@
 //! The members run the real host of tenants. The default tenant, which only tells it the members, is left out.
 //!
 //! In the profile `tenant-recovery`, the members also run the production code for [`backups`], and the administrator replaces
-//! tenants by restores, and changes their quotas and admissions.
+//! tenants by restores, and changes their quotas and admissions. In some runs, the cluster is [`forced`] after a lost quorum.
 
 mod backups;
 mod clients;
+mod forced;
 mod stale;
 mod subject;
 
@@ -41,7 +42,7 @@ pub const ABOUT: &str = "tenants of the etcd store that come, sleep and go, unde
 pub const RECOVERY_PROFILE: &str = "tenant-recovery";
 /// What that does.
 pub const ABOUT_RECOVERY: &str =
-    "the same with scheduled backups, restores that replace tenants, quotas and admissions";
+    "the same with scheduled backups, restores that replace tenants, forced recovery, quotas and admissions";
 
 const POLL: Duration = Duration::from_millis(100);
 /// When the faults have ended, everything must come to rest within this time.
@@ -86,7 +87,12 @@ fn phases(cluster: &mut Cluster<Tenants>) -> Result<bool, Violation> {
     let mut dice = Dice(&mut random);
     let corrupts_every = dice.percent(50).then(|| dice.millis(500, 4_000));
     let mut corrupted = Duration::ZERO;
+    let has_backups = cluster.subject().world().backups.is_some();
+    let mut forces_at = (has_backups && dice.percent(40)).then(|| plan.duration / 100 * dice.between(20, 90) as u32);
     while cluster.now() < plan.duration {
+        if forces_at.is_some_and(|at| cluster.now() >= at) && forced::force(cluster)? {
+            forces_at = None;
+        }
         if corrupts_every.is_some_and(|pause| cluster.now() >= corrupted + pause) {
             corrupted = cluster.now();
             cluster.act(&Action::Rot(Target::Member(victim.0), RotPlace::State))?;

@@ -47,7 +47,12 @@ pub struct World {
     pub leaving: Option<NodeId>,
     /// A member whose disk is lost.
     pub wiped: Option<NodeId>,
+    /// The member that has continued alone.
+    pub forced: Option<NodeId>,
+    /// The requests since then.
     pub history: Vec<Request>,
+    /// The values that clients have tried to write before.
+    pub values_before_force: BTreeSet<String>,
     /// Tenants whose creation was confirmed, with their names.
     pub created: BTreeMap<u64, String>,
     /// Names that somebody has tried to delete.
@@ -149,7 +154,11 @@ impl Subject for Tenants {
         vec![DIRECTORY]
     }
 
-    fn start(&mut self, birth: Birth) -> Result<Process<TenantMachine>, StartFailure> {
+    fn start(&mut self, mut birth: Birth) -> Result<Process<TenantMachine>, StartFailure> {
+        if self.world().forced == Some(birth.member) {
+            // That is all that the tenants see of `--force-new-cluster`, besides the removal of the other members.
+            birth.incarnation.0 ^= 1;
+        }
         let (member, spawner, scope) = (birth.member, birth.spawner.clone(), birth.scope);
         let roster = self.world().roster.clone();
         roster.send_modify(|roster| {

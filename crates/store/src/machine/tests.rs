@@ -8,6 +8,7 @@ use kontiki_world::{
 };
 
 use super::*;
+use crate::entry::encode_entry;
 use crate::watch::{Hub, OnError, WatchBounds, WatchCreate, WatchKind, WatchResponse};
 
 mod sides;
@@ -78,7 +79,8 @@ impl Machines {
         self.index += 1;
         for (id, member) in MEMBERS.into_iter().zip(&mut self.members) {
             let own = damaged.filter(|(at, _)| *at == id).map_or(command, |(_, other)| other);
-            member.machine.apply(vec![entry(self.index, own)]).unwrap();
+            let command = encode_entry_in(member.machine.fence, 9, self.index, &Proposer::Anonymous, own, 0).slice(1..);
+            member.machine.apply(vec![Committed { command: Some(command), ..entry(self.index, own) }]).unwrap();
         }
     }
 
@@ -92,11 +94,13 @@ impl Machines {
                 let Proposal {
                     proposer: Proposer::Member,
                     command: Command::Alarm { raise: true, member, alarm: Alarm::Corrupt },
+                    epoch,
                     ..
                 } = Proposal::read(payload.slice(1..)).unwrap()
                 else {
                     panic!("nothing else is due");
                 };
+                assert_eq!(epoch, leader.machine.fence, "the fence would reject the alarm");
                 alarms.push(member);
             }
             assert!(leader.machine.question(self.now).is_none(), "the leader asks nobody");
@@ -129,6 +133,18 @@ fn a_falsified_row_is_found_within_ten_seconds_and_the_alarm_names_its_member() 
         assert!(machines.pass(Duration::from_secs(30)).is_empty());
         assert_eq!(machines.members[0].machine.kv.reader().alarms().unwrap(), [(damaged, Alarm::Corrupt)]);
     }
+}
+
+#[test]
+fn the_alarm_about_a_falsified_row_passes_a_fence() {
+    let mut machines = Machines::new();
+    machines.index += 1;
+    for member in &mut machines.members {
+        let command = Some(crate::fence::encode_entry(9, 1, 3).slice(1..));
+        member.machine.apply(vec![Committed { command, ..entry(1, &put("", "")) }]).unwrap();
+    }
+    machines.apply(&put("key", "value"), Some((2, &put("key", "valve"))));
+    assert!(machines.pass(Duration::from_secs(10) + TICK).contains(&2));
 }
 
 #[test]

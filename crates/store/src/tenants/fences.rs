@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_raft::NodeId;
 use kontiki_raft::planted::planted;
 use kontiki_world::before;
 
@@ -72,10 +73,13 @@ impl Host {
     /// in the directory, so it is fenced as soon as it has a leader again.
     fn settled_request<'a>(&self, catalog: &'a Catalog, (id, epoch): Fence) -> Option<&'a FenceRequest> {
         let (request, _) = catalog.fences.get(&id).filter(|(request, _)| request.epoch >= epoch)?;
+        let tenant = self.replica(id).configuration;
         let roster = self.roster.borrow();
-        let voters = &roster.configuration.voters;
-        let failed = voters.iter().filter(|voter| request.leaderless_at.contains(&voter.0)).count();
-        (request.is_recorded || 2 * failed > voters.len()).then_some(request)
+        // While tenants move to new members, their voters are not those of the cluster. A member without a replica knows none.
+        let voters = if tenant.voters.is_empty() { &roster.configuration.voters } else { &tenant.voters };
+        let has_failed =
+            |voter: &&NodeId| request.leaderless_at.contains(&voter.0) || roster.removed.contains(&voter.0);
+        (request.is_recorded || 2 * voters.iter().filter(has_failed).count() > voters.len()).then_some(request)
     }
 
     /// Asks all members to raise these fences, and waits for the result.
@@ -225,7 +229,9 @@ impl Host {
             if !catalog.reads_fences.contains(&own) {
                 return Some(Key::ReadsFences(own));
             }
-            members.iter().all(|id| catalog.reads_fences.contains(&id.0)).then_some(Key::HasFences)
+            // The roster is empty while the default tenant is being repaired.
+            let all_read = !members.is_empty() && members.iter().all(|id| catalog.reads_fences.contains(&id.0));
+            all_read.then_some(Key::HasFences)
         };
         while !self.has_fences() {
             // The catalog is empty until the directory has been read.

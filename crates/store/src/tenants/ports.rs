@@ -9,11 +9,12 @@ use super::host::Host;
 use super::plan::Plan;
 use crate::catalog::{Catalog, Key, PortLayout, Record, State};
 
-/// The layout of a member that starts with `range`. While tenants have ports, no port may come to lead to another tenant.
+/// The layout of a member that starts with `range`. No port may come to lead to another tenant, and members with the same
+/// range must map it in the same way, because clients may reach them through one load balancer.
 fn layout_for(catalog: &Catalog, member: u64, range: &RangeInclusive<u16>) -> PortLayout {
     let fresh = PortLayout::starting_at_first(range);
-    if catalog.ports.is_empty() {
-        return fresh;
+    if let Some(twin) = catalog.port_ranges.iter().find(|(_, other)| *other == range) {
+        return catalog.port_layout(*twin.0).unwrap_or(fresh);
     }
     // A new member may have the address of one that it replaces.
     let like_another = || {
@@ -194,6 +195,20 @@ mod tests {
     #[test]
     fn tenants_move_with_a_range_that_shares_no_port_with_the_former() {
         assert_eq!(layout_for(&catalog(), 1, &(30_000..=30_009)).port(1), Some(30_001));
+    }
+
+    #[test]
+    fn members_with_the_same_range_agree_in_whichever_order_they_got_it() {
+        let wider = 23_999..=24_009;
+        let mut catalog = Catalog::default();
+        catalog.port_ranges.extend([(1, 24_000..=24_009), (2, 24_000..=24_009), (3, 24_001..=24_009)]);
+        let first = layout_for(&catalog, 1, &wider);
+        catalog.port_ranges.insert(1, wider.clone());
+        catalog.port_layouts.insert(1, first);
+        catalog.ports.insert(0, 7);
+        assert_eq!(first.port(0), Some(24_000));
+        assert_eq!(layout_for(&catalog, 2, &wider), first);
+        assert_eq!(layout_for(&catalog, 3, &wider), first);
     }
 
     #[test]

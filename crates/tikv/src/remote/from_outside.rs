@@ -108,7 +108,8 @@ impl Remote {
     /// If it does not answer.
     pub async fn survey(&self, store: StoreId) -> Result<Survey, Error> {
         let survey = envelope::unpack_survey(&self.call_for_rescue(store, None).await?);
-        survey.ok_or_else(|| Error::Unknown(format!("the response of store {store} is not that of this release")))
+        // The store has answered, so this error must not look as if it were lost.
+        survey.ok_or_else(|| Error::Invalid("its response is that of another release".to_owned()))
     }
 
     /// Has a store carry out a step of a rescue. **This can lose acknowledged writes.**

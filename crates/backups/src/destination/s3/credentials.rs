@@ -1,5 +1,6 @@
-//! Finds the credentials for the storage, in the order of Amazon's SDKs: in variables, through a web identity token, in the
-//! credentials file, or at a container's credentials endpoint.
+//! Finds the credentials for the storage, in this order: in environment variables, in the credentials file, through a web
+//! identity token, or at a container's credentials endpoint. The file comes before the token, unlike in some of Amazon's SDKs,
+//! because Kubernetes can inject a token into a pod whose backups have always used a file.
 //!
 //! A service is asked only if the environment names it. In particular, the instance metadata service is never tried. No error
 //! contains a secret.
@@ -48,10 +49,10 @@ impl Provider {
         if from_variables()?.is_some() {
             return Ok(Provider::Variables);
         }
+        let Err(missing) = from_file() else { return Ok(Provider::File) };
         if let Some(issuer) = Issuer::of_web_identity(region, options)? {
             return Ok(Provider::Temporary(Box::new(Temporary::new(issuer))));
         }
-        let Err(missing) = from_file() else { return Ok(Provider::File) };
         let issuer = Issuer::of_container(options)?.ok_or(missing)?;
         Ok(Provider::Temporary(Box::new(Temporary::new(issuer))))
     }

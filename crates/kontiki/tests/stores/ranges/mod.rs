@@ -9,6 +9,7 @@ mod grpc;
 mod inspect;
 mod places;
 mod recovery;
+mod timelines;
 mod web;
 mod zones;
 

@@ -17,7 +17,7 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 }
 
 /// Waits until the changes up to a timestamp are in a place.
-async fn until_saved(terminal: &Terminal, from: &str, at: Timestamp) {
+pub(super) async fn until_saved(terminal: &Terminal, from: &str, at: Timestamp) {
     let reaches = |list: &Value| {
         let end = list["clusters"][0]["restorable"]
             .as_array()

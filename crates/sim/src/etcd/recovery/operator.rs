@@ -12,6 +12,7 @@ use super::restore::{Choice, Refusal, Restored, restore};
 use super::subject::Members;
 use super::truth::{SharedTruth, State, Version};
 use crate::backups::{Backups, run_command};
+use crate::clock::true_time_of_day_ms;
 use crate::cluster::Cluster;
 use crate::marks::SharedMarks;
 use crate::observation::Violation;
@@ -23,6 +24,8 @@ const STEP: Duration = Duration::from_millis(100);
 const RECOVERY: Duration = Duration::from_secs(180);
 /// Long enough for a member to sync what it has received.
 const SYNCS: Duration = Duration::from_secs(3);
+/// Long enough for the recorder to note the time of a revision.
+const RECORDING: Duration = Duration::from_millis(500);
 
 const EXISTED: &str = "a restore yields a state that existed";
 const NOTHING_LOST: &str = "acknowledged writes survive later recoveries";
@@ -61,6 +64,7 @@ impl<'c> Operator<'c> {
         self.backups.storage.set_faults(0);
         self.cluster.heal_all()?;
         self.cluster.run_for(SYNCS)?;
+        self.check_change_log()?;
         self.truth.lock().rests = true;
         self.check_last_state()
     }
@@ -196,16 +200,50 @@ impl<'c> Operator<'c> {
         Ok(Ok(restored))
     }
 
+    /// The store of the leader, and the ID of its history.
+    fn leader(&mut self) -> Result<(u64, Store), Violation> {
+        self.until("the cluster has a leader", |this| {
+            let (_, store) = this.serving().into_iter().find(|(_, store)| store.leadership().borrow().is_leader)?;
+            Some((store.history()?.get(), store))
+        })
+    }
+
+    /// While clients write and nothing fails, times between two backups can be restored, with every write before them.
+    fn check_change_log(&mut self) -> Result<(), Violation> {
+        let deadline = self.cluster.now() + RECOVERY;
+        let mut has_seen_changes = false;
+        while self.cluster.now() < deadline {
+            let (history, leader) = self.leader()?;
+            let revision = leader.reader().revision();
+            self.cluster.run_for(RECORDING)?;
+            let moment = Moment::Time(true_time_of_day_ms(self.cluster.now()));
+            // A short retention can remove a moment soon after the change log has reached it, so the wait varies.
+            let wait = Dice(&mut self.random).millis(500, 8_000);
+            self.cluster.run_for(wait)?;
+            has_seen_changes |= leader.reader().revision() > revision;
+            let Ok(restored) = self.restore(Choice::Exactly(history, moment), 1)? else { continue };
+            let reached = restored.state.version.revision;
+            if reached < revision && leader.leadership().borrow().is_leader {
+                return Err(self.violation(NOTHING_LOST, format!("{moment} is revision {reached}, after {revision}")));
+            }
+            if reached > restored.base_revision || !has_seen_changes {
+                return Ok(());
+            }
+        }
+        // A cluster that is over its quota hardly changes.
+        match has_seen_changes {
+            true => Err(self.violation("backups catch up", "no time between two backups can be restored".to_owned())),
+            false => Ok(()),
+        }
+    }
+
     /// The cluster has its whole ledger, and the backups come to have exactly its state.
     fn check_last_state(&mut self) -> Result<(), Violation> {
         self.until("all requests have ended", |this| (this.truth.lock().working == 0).then_some(()))?;
         let deadline = self.cluster.now() + RECOVERY;
         loop {
-            let (history, store) = self.until("the cluster has a leader", |this| {
-                let (_, store) = this.serving().into_iter().find(|(_, store)| store.leadership().borrow().is_leader)?;
-                Some((store.history()?.get(), store))
-            })?;
-            let restored = self.restore(Choice::Latest(history), 1)?.map(|restored| restored.state);
+            let (history, store) = self.leader()?;
+            let restored = self.restore(Choice::Exactly(history, Moment::Latest), 1)?.map(|restored| restored.state);
             let state = self.state_of(&store)?;
             if restored.as_ref().is_ok_and(|restored| *restored == state) {
                 let lost = self.truth.lock().ledger.difference(&state.ledger).next().cloned();

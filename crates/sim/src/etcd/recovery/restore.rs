@@ -21,8 +21,8 @@ use crate::swarm::Dice;
 /// What the operator asks for.
 #[derive(Clone, Copy, Debug)]
 pub enum Choice {
-    /// The latest state of the history with this ID.
-    Latest(u64),
+    /// This moment of the history with this ID.
+    Exactly(u64, Target),
     /// Any time, any revision or the latest state, of any history.
     Any,
 }
@@ -30,6 +30,8 @@ pub enum Choice {
 /// The volumes of a new cluster.
 pub struct Restored {
     pub target: Target,
+    /// The revision of the backup with which the restore began.
+    pub base_revision: i64,
     pub state: State,
     pub volumes: Vec<SimDisk>,
 }
@@ -73,7 +75,12 @@ pub fn restore(
         let volume = SimDisk::new(random.next_u64());
         let state = restore_member(host, &snapshot, &mut changes, &volume, (member, members))?;
         (own_target, log_index) = (Target::Revision(changes.revision), log_index.or(changes.same_index));
-        let restored = restored.get_or_insert_with(|| Restored { target, state: state.clone(), volumes: Vec::new() });
+        let restored = restored.get_or_insert_with(|| Restored {
+            target,
+            base_revision: chain.base.name.revision,
+            state: state.clone(),
+            volumes: Vec::new(),
+        });
         if restored.state != state {
             return Err(Refusal::Diverged(Box::new([restored.state.clone(), state])));
         }
@@ -85,10 +92,10 @@ pub fn restore(
 
 fn choose(mut found: Vec<History>, choice: Choice, host: &Host, random: &mut Random) -> Option<(History, Target)> {
     found.retain(|history| !history.backups.good.is_empty());
-    if let Choice::Latest(id) = choice {
+    if let Choice::Exactly(id, target) = choice {
         let is_meant = |history: &History| history.repository.name.branch.is_some_and(|branch| branch.history == id);
         let branch = |history: &History| history.repository.name.branch.map(|branch| branch.number);
-        return Some((found.into_iter().filter(is_meant).max_by_key(branch)?, Target::Latest));
+        return Some((found.into_iter().filter(is_meant).max_by_key(branch)?, target));
     }
     let index = Dice(random).pick(&Vec::from_iter(0..found.len()))?;
     let history = found.swap_remove(index);

@@ -10,7 +10,7 @@ use kontiki_shards::{
 use kontiki_txn::{Acquire, Mutation, MutationKind, Prewrite, Timestamp, Write, key};
 
 use super::Scene;
-use super::truth::{ABANDONED, SharedTruth, State, difference};
+use super::truth::{ABANDONED, Setback, SharedTruth, State, difference};
 use crate::executor::Task;
 use crate::observation::Violation;
 use crate::shards::RECOVERY;
@@ -41,7 +41,7 @@ pub fn all(truth: &SharedTruth, worker: &mut impl FnMut() -> Worker) -> Vec<Task
 }
 
 /// The keys of the ledger lie just after the bounds at which the operator splits, so every range has some.
-fn ledger_keys() -> Vec<Bytes> {
+pub fn ledger_keys() -> Vec<Bytes> {
     let bounds = (0..bank::ACCOUNTS).map(bank::key).chain((0..lists::IN_USE).map(lists::key));
     bounds.chain(["a", "m", "y"].map(Bytes::from)).map(|bound| [&bound[..], b"/ledger"].concat().into()).collect()
 }
@@ -55,15 +55,15 @@ fn compare(worker: &Worker, truth: &SharedTruth, key: &Bytes, acknowledged: i64,
     if found >= acknowledged.min(latest) {
         return;
     }
-    let what = format!("the key {key:?} is {found}, although {acknowledged} was acknowledged");
+    let setback = Setback { key: key.clone(), acknowledged, found };
     if truth.upheavals % 2 == 0 {
-        worker.site.fail(ONLY_ANNOUNCED, what);
+        worker.site.fail(ONLY_ANNOUNCED, setback.to_string());
         return;
     }
     if latest == acknowledged {
         truth.acknowledged.insert(key.clone(), found);
     }
-    truth.setbacks.push((key.clone(), what));
+    truth.setbacks.push(setback);
 }
 
 async fn keep_ledger(mut worker: Worker, truth: SharedTruth) {

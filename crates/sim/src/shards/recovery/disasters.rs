@@ -12,6 +12,7 @@ use kontiki_shards_recovery::forced::{Loss, Recovery, RecoveryError, Stores};
 
 use super::Scene;
 use super::clients::{ONLY_ANNOUNCED, check_ledger};
+use super::survivors::Survivors;
 use super::truth::has_key;
 use crate::observation::Violation;
 use crate::script::{Action, Target};
@@ -58,6 +59,9 @@ pub fn strike(scene: &mut Scene<'_, '_>) -> Result<(), Violation> {
     site.state().may_be_torn = true;
     let mut healthy = ranges_that_keep_their_quorum(&site, &victims);
     lose(scene, &victims)?;
+    scene.driver.cluster.act(&Action::StartAll)?;
+    scene.pass(100, 1_000)?;
+    let applied = Survivors::read(scene);
 
     let mut losses = Vec::new();
     let mut attempts = 0;
@@ -75,7 +79,7 @@ pub fn strike(scene: &mut Scene<'_, '_>) -> Result<(), Violation> {
         }
         scene.pass(500, 3_000)?;
     }
-    check_losses(scene, &losses, &healthy)?;
+    check_losses(scene, &losses, &healthy, &applied)?;
     add_stores(scene)
 }
 
@@ -217,7 +221,12 @@ impl Stores for Watched<'_> {
     }
 }
 
-fn check_losses(scene: &mut Scene<'_, '_>, losses: &[Loss], healthy: &[Descriptor]) -> Result<(), Violation> {
+fn check_losses(
+    scene: &mut Scene<'_, '_>,
+    losses: &[Loss],
+    healthy: &[Descriptor],
+    applied: &Survivors,
+) -> Result<(), Violation> {
     check_ledger(scene)?;
     for range in healthy {
         let concerns = |loss: &&Loss| match loss {
@@ -232,8 +241,15 @@ fn check_losses(scene: &mut Scene<'_, '_>, losses: &[Loss], healthy: &[Descripto
         }
     }
     let setbacks = std::mem::take(&mut scene.truth.lock().setbacks);
-    for (key, what) in setbacks {
+    for what in setbacks {
+        let key = what.key.clone();
         scene.driver.site.reach("recovery: acknowledged write lost");
+        let is_lost = |(value, _): &(i64, StoreId)| what.found < what.acknowledged.min(*value);
+        if let Some((value, store)) = applied.highest(scene, &key).filter(is_lost) {
+            return Err(scene
+                .driver
+                .violation(KEEPS_SURVIVORS, format!("store {store} had applied {value}, but {what}")));
+        }
         if let Some(range) = healthy.iter().find(|range| has_key(&range.span, &key)) {
             return Err(scene.driver.violation(KEEPS_QUORUM, format!("{range:?} has its quorum, but {what}")));
         }

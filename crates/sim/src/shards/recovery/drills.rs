@@ -24,6 +24,7 @@ use crate::shards::clients::worker::Worker;
 use crate::shards::driver::Driver;
 use crate::shards::habits::Habits;
 use crate::shards::{RECOVERY, subject};
+use crate::swarm::Dice;
 
 const RESTORE: &str = "a restore has its moment";
 const CATCH_UP: &str = "backups catch up";
@@ -162,10 +163,41 @@ pub fn restore_last_state(scene: &mut Scene<'_, '_>) -> Result<(), Violation> {
         let what = format!("after {CATCH_UP_TIME:?} without faults, {problem}. The stores report {problems:?}");
         return Err(scene.driver.violation(CATCH_UP, what));
     }
-    let (restored, restored_raw) = restore_into_new_cluster(scene)?;
+    let (restored, restored_raw) = restore_into_new_cluster(scene, scene.storage.clone(), Moment::default())?;
     let raw_difference = difference(&restored_raw.into_iter().collect(), &raw.into_iter().collect());
     match difference(&restored, &state).or(raw_difference) {
         Some(difference) => Err(scene.driver.violation(RESTORE, format!("in the restored cluster, {difference}"))),
+        None => Ok(()),
+    }
+}
+
+/// Restores a new cluster to a moment that the listing offers and that needs the change log. Without faults, that must succeed.
+pub fn restore_earlier_state(scene: &mut Scene<'_, '_>) -> Result<(), Violation> {
+    // Retention must not remove the moment before it is restored.
+    let snapshot = scene.storage.copy();
+    let (_, catalog) = scene.terminal.run({
+        let storage = snapshot.clone();
+        move |host, worker| Catalog::read(&repository(host, &worker, &storage))
+    });
+    let until = scene.driver.cluster.now() + RECOVERY;
+    let Some(Ok(catalog)) = scene.driver.wait(catalog, until)? else {
+        return Err(scene.driver.violation(RESTORE, "a destination without faults cannot be listed".to_owned()));
+    };
+    let windows = catalog.windows();
+    let is_offered = |at: &Timestamp| windows.iter().any(|window| window.from < *at && *at <= window.until);
+    let moments: Vec<Timestamp> = scene.truth.lock().snapshots.keys().copied().filter(is_offered).collect();
+    let Some(at) = Dice(&mut scene.random).pick(&moments) else { return Ok(()) };
+
+    let restored = match restore_into_new_cluster(scene, snapshot, Moment { backup: None, time: Some(at) }) {
+        Err(_) if scene.storage.has_lost_files() => return Ok(()),
+        restored => restored?.0,
+    };
+    scene.driver.site.reach("recovery: cluster restored to a moment");
+    let expected = scene.truth.lock().snapshots[&at].clone();
+    match difference(&restored, &expected) {
+        Some(difference) => {
+            Err(scene.driver.violation(RESTORE, format!("in the cluster restored to {at}, {difference}")))
+        }
         None => Ok(()),
     }
 }
@@ -189,18 +221,21 @@ fn await_backup(repository: &Repository, after: Timestamp) -> Option<String> {
 }
 
 /// The time of the old cluster stands still meanwhile.
-fn restore_into_new_cluster(scene: &mut Scene<'_, '_>) -> Result<(State, RawKeys), Violation> {
+fn restore_into_new_cluster(
+    scene: &mut Scene<'_, '_>,
+    storage: ObjectStore,
+    moment: Moment,
+) -> Result<(State, RawKeys), Violation> {
     let old = scene.driver.site.habits;
     let mut plan = crate::swarm::Plan::calm(old.seed, 1);
     plan.settings = old.settings.engine;
     let habits = Habits { cluster: subject::CLUSTER + 100, ..Habits::calm(&plan, old.settings) };
     let (cluster, site) = subject::start(plan, habits, &SharedMarks::default())?;
     let mut driver = Driver::new(cluster, site.clone(), None);
-    let storage = scene.storage.clone();
     let mut terminal = Terminal { site, random: kontiki_world::Random::new(scene.random.next_u64()) };
     let (_, restored) = terminal.run(move |host, worker| {
         let restore = || {
-            let chosen = Catalog::read(&repository(host, &worker, &storage))?.choose(Moment::default())?;
+            let chosen = Catalog::read(&repository(host, &worker, &storage))?.choose(moment)?;
             host.wait(cluster::restore(&target(host, &worker), &chosen))??;
             let at = host.wait(worker.client.timestamp())??;
             Ok::<_, RestoreError>(host.wait(truth::read(&worker.client, at))??)
@@ -210,7 +245,5 @@ fn restore_into_new_cluster(scene: &mut Scene<'_, '_>) -> Result<(State, RawKeys
     });
     let restored = driver.wait(restored, RECOVERY)?.unwrap_or(Err("it does not end".to_owned()));
     scene.driver.site.reach("recovery: cluster restored");
-    restored.map_err(|problem| {
-        scene.driver.violation(CATCH_UP, format!("the restore of the latest state fails: {problem}"))
-    })
+    restored.map_err(|problem| scene.driver.violation(CATCH_UP, format!("the restore of {moment:?} fails: {problem}")))
 }

@@ -6,13 +6,14 @@
 //! code for forced recovery ([`disasters`]), and restores keyspaces and whole clusters ([`drills`]). The properties:
 //!
 //! - A restore yields a state that the cluster had at the reported time, or it fails.
-//! - A forced recovery loses only what it announces, and leaves alone the ranges that have kept their quorum.
+//! - A forced recovery loses only what it announces and what no survivor has applied. It leaves alone the ranges that have kept their quorum.
 //! - What is acknowledged after a recovery is lost neither by a later recovery nor by a restore.
 //! - When the faults have ended, backups and feeds catch up by themselves.
 
 mod clients;
 mod disasters;
 mod drills;
+mod survivors;
 mod truth;
 
 use std::sync::Arc;
@@ -145,6 +146,7 @@ fn play(scene: &mut Scene<'_, '_>, faults_one_in: u64) -> Result<(), Violation> 
         scene.pass(8_000, 25_000)?;
         disasters::strike(scene)?;
     }
+    drills::restore_earlier_state(scene)?;
     scene.heal()?;
     scene.pass(3_000, 6_000)?;
     site.state().rests = true;

@@ -21,9 +21,24 @@ pub struct Truth {
     pub acknowledged: BTreeMap<Bytes, i64>,
     /// Counts the beginnings and the ends of disasters, so it is odd during one.
     pub upheavals: u64,
-    /// The keys of the ledger that have gone back during the present disaster, with a description.
-    pub setbacks: Vec<(Bytes, String)>,
+    /// What has gone back during the present disaster.
+    pub setbacks: Vec<Setback>,
     pub keyspaces: Vec<Keyspace>,
+}
+
+/// A key of the ledger that has a lower value than was acknowledged.
+#[derive(Debug)]
+pub struct Setback {
+    pub key: Bytes,
+    pub acknowledged: i64,
+    pub found: i64,
+}
+
+impl std::fmt::Display for Setback {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Setback { key, acknowledged, found } = self;
+        write!(formatter, "the key {key:?} is {found}, although {acknowledged} was acknowledged")
+    }
 }
 
 #[derive(Clone, Default)]

@@ -1,0 +1,93 @@
+//! Point-in-time recovery across the events that a change log cannot simply follow.
+
+use kontiki_shards::{Client, Operation, Scope, Span};
+use kontiki_txn::{Timestamp, key};
+
+use super::places::until_saved;
+use super::{Operated, commit, keyspace, state};
+use crate::support::wait_for;
+
+const OFTEN: &str = "--backup-changes-interval=1s";
+
+async fn restored_state(from: &str, at: Timestamp) -> String {
+    let target = Operated::start(1, &[]).await;
+    target.terminal.text(&format!("backups restore {from} --time {at}")).await;
+    state(&target.client, None).await.unwrap()
+}
+
+async fn delete_range(client: &Client, span: Span) {
+    client.at_key(&key::encode(&span.start), |_| Operation::Destroy(span.clone())).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn moments_before_and_after_a_forced_recovery_are_restored_without_mixing() {
+    let dir = tempfile::tempdir().unwrap();
+    let to = format!("--backup-to={}", dir.path().display());
+    let from = format!("--from {}", dir.path().display());
+    let mut cluster = Operated::start(3, &[&to, OFTEN]).await;
+    until_saved(&cluster.terminal, &from, Timestamp::ZERO).await;
+    commit(&cluster.client, &[("a", "100")]).await;
+    // A write without store 2 shows that store 3 has everything before it.
+    cluster.kill(2);
+    cluster.terminal.until("put --txn b 0", |_| true).await;
+    cluster.stores[1].start(&[&to, OFTEN]);
+    cluster.kill(3);
+    cluster.terminal.until("get a --txn", |_| true).await;
+
+    // The change log gets a transfer that the survivor misses.
+    let before = commit(&cluster.client, &[("a", "60"), ("lost", "40")]).await;
+    until_saved(&cluster.terminal, &from, before).await;
+    cluster.kill(1);
+    cluster.kill(2);
+    cluster.stores[2].start(&[&to, OFTEN]);
+    cluster.terminal.until("recover 1 2", |_| true).await;
+    cluster.terminal.text("recover 1 2 --accept-loss").await;
+    until_saved(&cluster.terminal, &from, cluster.client.timestamp().await.unwrap()).await;
+    let after = commit(&cluster.client, &[("a", "90"), ("b", "10")]).await;
+    until_saved(&cluster.terminal, &from, after).await;
+
+    assert_eq!(restored_state(&from, before).await, "a=60 b=0 lost=40");
+    assert_eq!(restored_state(&from, after).await, "a=90 b=10");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_range_deletion_in_a_full_keyspace_is_in_the_change_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let from = format!("--from {}", dir.path().display());
+    let cluster = Operated::start(1, &[&format!("--backup-to={}", dir.path().display()), OFTEN]).await;
+    until_saved(&cluster.terminal, &from, Timestamp::ZERO).await;
+    let shop = keyspace(&cluster, "shop --quota 64KiB").await;
+    commit(&shop, &[("kept", "1"), ("old/large", &"v".repeat(70_000))]).await;
+    wait_for(async || {
+        let output = cluster.terminal.run("simple", "put --txn --keyspace shop old/probe 1").await;
+        String::from_utf8_lossy(&output.stderr).contains("quota").then_some(()).ok_or(format!("{output:?}"))
+    })
+    .await;
+
+    let before = cluster.client.timestamp().await.unwrap();
+    let prefix = Scope::span(Scope::TRANSACTIONAL, 1).start;
+    delete_range(&cluster.client, Span::with_prefix(&[&prefix[..], b"old/"].concat())).await;
+    let after = cluster.client.timestamp().await.unwrap();
+    until_saved(&cluster.terminal, &from, after).await;
+
+    for (name, at) in [("before", before), ("after", after)] {
+        cluster.terminal.text(&format!("backups restore {from} --time {at} --keyspace shop --into {name}")).await;
+    }
+    assert!(state(&keyspace(&cluster, "before").await, None).await.unwrap().contains("old/large"));
+    assert_eq!(state(&keyspace(&cluster, "after").await, None).await.unwrap(), "kept=1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_directory_that_the_stores_do_not_share_is_reported() {
+    let dir = tempfile::tempdir().unwrap();
+    let flags = |own: &str| vec![format!("--backup-to={}", dir.path().join(own).display())];
+    let shared = flags("shared");
+    let mut cluster = Operated::start_each(vec![shared.clone(), shared]).await;
+    cluster.kill(2);
+    cluster.stores[1].start(&[&flags("unmounted")[0]]);
+    wait_for(async || {
+        let output = cluster.terminal.run("simple", "backups now").await;
+        String::from_utf8_lossy(&output.stderr).contains("must be shared").then_some(()).ok_or(format!("{output:?}"))
+    })
+    .await;
+}
