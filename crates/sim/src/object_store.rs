@@ -31,6 +31,10 @@ struct Faults {
     /// One in this many operations has a fault. None has if this is zero.
     one_in: u64,
     has_lost_files: bool,
+    /// Every operation fails.
+    is_down: bool,
+    /// Backups and segments stay although they are removed.
+    keeps_files: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,7 +48,13 @@ enum Fault {
 
 impl ObjectStore {
     pub fn new(random: Random, is_encrypted: bool, marks: &SharedMarks) -> ObjectStore {
-        let faults = Arc::new(Mutex::new(Faults { random, one_in: 0, has_lost_files: false }));
+        let faults = Arc::new(Mutex::new(Faults {
+            random,
+            one_in: 0,
+            has_lost_files: false,
+            is_down: false,
+            keeps_files: false,
+        }));
         ObjectStore { files: Memory::default(), key: is_encrypted.then(Key::generate), marks: marks.clone(), faults }
     }
 
@@ -55,6 +65,16 @@ impl ObjectStore {
     /// Gives one in so many operations a fault, or none with zero.
     pub fn set_faults(&self, one_in: u64) {
         self.faults().one_in = one_in;
+    }
+
+    /// Begins or ends an outage.
+    pub fn set_down(&self, is_down: bool) {
+        self.faults().is_down = is_down;
+    }
+
+    /// Undoes the effect of retention from now on, so that a check can still use today's backup later.
+    pub fn keep_files(&self) {
+        self.faults().keeps_files = true;
     }
 
     pub fn has_lost_files(&self) -> bool {
@@ -96,7 +116,10 @@ impl ObjectStore {
             (Fault::LosesReply, "backups: reply lost"),
             (Fault::LosesFile, "backups: file lost"),
         ];
-        let Faults { random, one_in, has_lost_files } = &mut *self.faults();
+        let Faults { random, one_in, has_lost_files, is_down, .. } = &mut *self.faults();
+        if *is_down {
+            return (Some(Fault::Fails), Duration::from_millis(1));
+        }
         let fault = (*one_in > 0 && random.one_in(*one_in)).then(|| FAULTS[random.below(FAULTS.len() as u64) as usize]);
         let longest = match fault {
             Some((Fault::Slow, _)) => TIMEOUT / 2,
@@ -171,7 +194,8 @@ impl Destination for Connection {
     }
 
     fn remove(&self, path: &str) -> Result<(), DestinationError> {
-        self.operate("remove", path, |files| files.remove(path))
+        let stays = self.store.faults().keeps_files && (path.contains("/backups/") || path.contains("/changes/"));
+        self.operate("remove", path, |files| if stays { Ok(()) } else { files.remove(path) })
     }
 
     fn show(&self, path: &str) -> String {

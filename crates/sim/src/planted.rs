@@ -138,7 +138,7 @@ pub const PLANTED: &[Planted] = &[
     Planted { number: 153, profile: "tenants", breaks: &[] },
     Planted { number: 160, profile: "shard-recovery", breaks: &[] },
     Planted { number: 161, profile: "shard-recovery", breaks: &[] },
-    Planted { number: 162, profile: "shard-recovery", breaks: &[] },
+    Planted { number: 162, profile: "shard-recovery", breaks: &["liveness", "backups catch up"] },
     Planted { number: 163, profile: "shard-recovery", breaks: &[] },
     Planted { number: 164, profile: "shard-recovery", breaks: &[] },
     Planted { number: 165, profile: "shard-recovery", breaks: &[] },

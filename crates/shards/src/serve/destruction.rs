@@ -47,7 +47,8 @@ impl Core {
         let has_space = self.full_disk_warning().is_none() && self.check_stores(context).is_ok();
         // Dropping the rows is the only way to get rid of corrupt ones.
         let is_corrupt = lock(&self.damaged).contains_key(&context.replica.id);
-        if let Some(client) = client.filter(|_| has_space && !is_corrupt && self.has_readers_of_changes(context)) {
+        let has_readers = self.has_readers_of_changes(context) && !planted(bug::DESTRUCTION_NOT_RECORDED);
+        if let Some(client) = client.filter(|_| has_space && !is_corrupt && has_readers) {
             // Some clients send the same request through every store. These copies would conflict on every key.
             let _turn = context.replica.deletion_turn.lock().await;
             match self.delete_keys(context, &client, span).await {

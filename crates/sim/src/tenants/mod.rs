@@ -124,7 +124,10 @@ fn phases(cluster: &mut Cluster<Tenants>) -> Result<bool, Violation> {
     wait(cluster, |world| (world.working() == 0).then_some(()).ok_or("requests do not end".to_owned()))?;
     cluster.subject().world().is_closing = true;
     wait(cluster, World::is_read_everywhere)?;
-    wait(cluster, backups::have_caught_up)?;
+    wait(cluster, backups::have_caught_up).map_err(|violation| match violation.property {
+        "liveness" => Violation { property: "backups catch up", ..violation },
+        _ => violation,
+    })?;
     wait(cluster, is_at_rest)?;
     check_files(cluster)?;
     let checked = cluster.subject().world().check();

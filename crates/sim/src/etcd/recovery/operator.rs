@@ -24,6 +24,8 @@ const STEP: Duration = Duration::from_millis(100);
 const RECOVERY: Duration = Duration::from_secs(180);
 /// Long enough for a member to sync what it has received.
 const SYNCS: Duration = Duration::from_secs(3);
+/// Without faults, a backup is made within this time.
+const NEXT_BACKUP: Duration = Duration::from_secs(25);
 /// Long enough for the recorder to note the time of a revision.
 const RECORDING: Duration = Duration::from_millis(500);
 
@@ -65,8 +67,17 @@ impl<'c> Operator<'c> {
         self.cluster.heal_all()?;
         self.cluster.run_for(SYNCS)?;
         self.check_change_log()?;
+
+        // No restart follows this outage, so the running processes must get over it.
+        self.backups.storage.set_down(true);
+        self.cluster.run_for(SYNCS)?;
+        self.backups.storage.set_down(false);
+        self.backups.storage.keep_files();
+        self.cluster.run_for(NEXT_BACKUP)?;
+        let last_base = true_time_of_day_ms(self.cluster.now());
+        self.cluster.run_for(SYNCS)?;
         self.truth.lock().rests = true;
-        self.check_last_state()
+        self.check_last_state(last_base)
     }
 
     fn violation(&self, property: &'static str, what: String) -> Violation {
@@ -216,14 +227,15 @@ impl<'c> Operator<'c> {
             let (history, leader) = self.leader()?;
             let revision = leader.reader().revision();
             self.cluster.run_for(RECORDING)?;
-            let moment = Moment::Time(true_time_of_day_ms(self.cluster.now()));
+            let time = true_time_of_day_ms(self.cluster.now());
+            let moment = Moment::Time(time);
             // A short retention can remove a moment soon after the change log has reached it, so the wait varies.
             let wait = Dice(&mut self.random).millis(500, 8_000);
             self.cluster.run_for(wait)?;
             has_seen_changes |= leader.reader().revision() > revision;
             let Ok(restored) = self.restore(Choice::Exactly(history, moment), 1)? else { continue };
             let reached = restored.state.version.revision;
-            if reached < revision && leader.leadership().borrow().is_leader {
+            if restored.saved_until >= time && reached < revision && leader.leadership().borrow().is_leader {
                 return Err(self.violation(NOTHING_LOST, format!("{moment} is revision {reached}, after {revision}")));
             }
             if reached > restored.base_revision || !has_seen_changes {
@@ -237,13 +249,13 @@ impl<'c> Operator<'c> {
         }
     }
 
-    /// The cluster has its whole ledger, and the backups come to have exactly its state.
-    fn check_last_state(&mut self) -> Result<(), Violation> {
+    /// The cluster has its whole ledger, and the change log comes to lead to exactly its state from a backup before `last_base`.
+    fn check_last_state(&mut self, last_base: u64) -> Result<(), Violation> {
         self.until("all requests have ended", |this| (this.truth.lock().working == 0).then_some(()))?;
         let deadline = self.cluster.now() + RECOVERY;
         loop {
             let (history, store) = self.leader()?;
-            let restored = self.restore(Choice::Exactly(history, Moment::Latest), 1)?.map(|restored| restored.state);
+            let restored = self.restore(Choice::LatestFrom(history, last_base), 1)?.map(|restored| restored.state);
             let state = self.state_of(&store)?;
             if restored.as_ref().is_ok_and(|restored| *restored == state) {
                 let lost = self.truth.lock().ledger.difference(&state.ledger).next().cloned();

@@ -23,6 +23,8 @@ use crate::swarm::Dice;
 pub enum Choice {
     /// This moment of the history with this ID.
     Exactly(u64, Target),
+    /// The latest state of that history, from a backup that is not later than this time.
+    LatestFrom(u64, u64),
     /// Any time, any revision or the latest state, of any history.
     Any,
 }
@@ -32,6 +34,8 @@ pub struct Restored {
     pub target: Target,
     /// The revision of the backup with which the restore began.
     pub base_revision: i64,
+    /// The time of the last saved change. A restore to a later time ends there, and the command says so.
+    pub saved_until: u64,
     pub state: State,
     pub volumes: Vec<SimDisk>,
 }
@@ -78,6 +82,7 @@ pub fn restore(
         let restored = restored.get_or_insert_with(|| Restored {
             target,
             base_revision: chain.base.name.revision,
+            saved_until: chain.until(),
             state: state.clone(),
             volumes: Vec::new(),
         });
@@ -92,6 +97,11 @@ pub fn restore(
 
 fn choose(mut found: Vec<History>, choice: Choice, host: &Host, random: &mut Random) -> Option<(History, Target)> {
     found.retain(|history| !history.backups.good.is_empty());
+    if let Choice::LatestFrom(id, time) = choice {
+        let (mut history, target) = choose(found, Choice::Exactly(id, Target::Latest), host, random)?;
+        history.backups.good.retain(|backup| backup.name.time <= time);
+        return Some((history, target));
+    }
     if let Choice::Exactly(id, target) = choice {
         let is_meant = |history: &History| history.repository.name.branch.is_some_and(|branch| branch.history == id);
         let branch = |history: &History| history.repository.name.branch.map(|branch| branch.number);

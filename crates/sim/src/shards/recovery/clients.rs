@@ -71,10 +71,14 @@ async fn keep_ledger(mut worker: Worker, truth: SharedTruth) {
     while worker.goes_on().await {
         let Some(key) = worker.pick(&keys) else { return };
         let acknowledged = truth.lock().acknowledged.get(key).copied().unwrap_or(0);
+        let disasters_ended = truth.lock().upheavals / 2;
         let options = TxnOptions { pessimistic: false, ..worker.draw_options() };
         let Some(mut transaction) = worker.begin(options).await else { continue };
         if let Ok(found) = transaction.get(key).await {
-            compare(&worker, &truth, key, acknowledged, found);
+            // The losses of a disaster that has ended meanwhile were checked at its end.
+            if truth.lock().upheavals / 2 == disasters_ended {
+                compare(&worker, &truth, key, acknowledged, found);
+            }
             let upheavals = truth.lock().upheavals;
             let value = worker.site.serial().cast_signed();
             let work = transaction.put(key, value_of(value)).await;

@@ -14,6 +14,7 @@ use super::Scene;
 use super::clients::{ONLY_ANNOUNCED, check_ledger};
 use super::survivors::Survivors;
 use super::truth::has_key;
+use super::victims;
 use crate::observation::Violation;
 use crate::script::{Action, Target};
 use crate::shards::RECOVERY;
@@ -44,17 +45,7 @@ pub fn strike(scene: &mut Scene<'_, '_>) -> Result<(), Violation> {
     if survivors.len() < 2 {
         return Ok(());
     }
-    // A survivor that was down for a while has replicas from before splits, merges and moves.
-    let absent = survivors.swap_remove(scene.random.below(survivors.len() as u64) as usize);
-    if !scene.random.one_in(3) {
-        site.stores.lock().absent = Some(absent);
-        scene.driver.cluster.act(&Action::Kill(Target::Member(absent.0)))?;
-        scene.pass(500, 12_000)?;
-    }
-    let mut victims = BTreeSet::new();
-    for _ in 0..=scene.random.below(survivors.len() as u64) {
-        victims.insert(survivors.swap_remove(scene.random.below(survivors.len() as u64) as usize));
-    }
+    let victims = victims::choose(scene, &mut survivors)?;
     scene.truth.lock().upheavals += 1;
     site.state().may_be_torn = true;
     let mut healthy = ranges_that_keep_their_quorum(&site, &victims);

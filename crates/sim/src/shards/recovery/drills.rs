@@ -66,7 +66,13 @@ fn drill(repository: &Repository, worker: &mut Worker, truth: &SharedTruth) -> R
         return Ok(());
     }
     let catalog = Catalog::read(repository)?;
-    let moments: Vec<Timestamp> = truth.lock().snapshots.keys().rev().take(30).copied().collect();
+    let mut moments: Vec<Timestamp> = truth.lock().snapshots.keys().rev().take(30).copied().collect();
+    // The rows of a backup include versions from just after its timestamp, which a later moment would need anyway.
+    if let Some(newest) = catalog.backups.last().filter(|_| worker.random.one_in(3))
+        && let Ok(Ok(Some(_))) = repository.host.wait(truth.record(&worker.client, newest.at))
+    {
+        moments = vec![newest.at];
+    }
     let Some(time) = worker.pick(&moments).copied() else { return Ok(()) };
     let earlier: Vec<Timestamp> = catalog.backups.iter().map(|backup| backup.at).filter(|at| *at <= time).collect();
     let backup = worker.pick(&earlier).copied().filter(|_| worker.random.one_in(2));

@@ -15,6 +15,7 @@ mod disasters;
 mod drills;
 mod survivors;
 mod truth;
+mod victims;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -148,7 +149,11 @@ fn play(scene: &mut Scene<'_, '_>, faults_one_in: u64) -> Result<(), Violation> 
     }
     drills::restore_earlier_state(scene)?;
     scene.heal()?;
-    scene.pass(3_000, 6_000)?;
+    scene.pass(2_000, 3_000)?;
+    // No restart follows this outage, so the running processes must get over it.
+    scene.storage.set_down(true);
+    scene.pass(1_000, 8_000)?;
+    scene.storage.set_down(false);
     site.state().rests = true;
     let until = scene.driver.cluster.now() + RECOVERY;
     for (place, client) in running.into_iter().enumerate() {
