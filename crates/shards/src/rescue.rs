@@ -42,6 +42,8 @@ pub struct Survey {
     pub unapplied: Vec<RangeId>,
     /// The latest timestamp that the store has seen since it started.
     pub newest_timestamp: Timestamp,
+    /// The ID of the last [`Step::Note`] since it started, or zero.
+    pub noted_id: u64,
     /// The ranges whose replica here is corrupt, and is waiting for a repair.
     pub corrupt: Vec<RangeId>,
 }
@@ -79,8 +81,8 @@ pub enum Step {
     Discard(RangeId),
     /// An idle range that has its quorum elects a leader.
     Wake(RangeId),
-    /// Placement gives out only later timestamps once it is forced at this store.
-    NoteTimestamp(Timestamp),
+    /// Once placement is forced at this store, it gives out only later timestamps, and no ID below this one.
+    Note { timestamp: Timestamp, id: u64 },
     /// Placement records a [`Discontinuity`](crate::Discontinuity). If it has its quorum, this must precede every step that can
     /// lose data. Otherwise it does so itself when it is forced.
     RecordDiscontinuity,

@@ -85,7 +85,7 @@ pub fn plan(surveys: &[Survey], lost: &BTreeSet<StoreId>) -> Plan {
     let mut last = Vec::new();
     match placement {
         Some(placement) if !placement.has_quorum() => {
-            fitting.extend(noting_timestamp(surveys, placement.newest.store));
+            fitting.extend(noting(&knowledge, placement.newest.store));
             last.push(force(&placement));
         }
         Some(placement) if surveys.iter().all(|survey| survey.next_id < knowledge.used_ids) => {
@@ -186,9 +186,12 @@ fn discarding(successors: &[Successor<'_>], groups: &BTreeMap<RangeId, Group<'_>
     superseded.map(|(id, group)| (group.newest.store, Step::Discard(*id))).collect()
 }
 
-/// Tells the store at which placement will be forced about timestamps that only others have seen.
-fn noting_timestamp(surveys: &[Survey], store: StoreId) -> Option<(StoreId, Step)> {
-    let newest = surveys.iter().map(|survey| survey.newest_timestamp).max()?;
-    let own = surveys.iter().find(|survey| survey.store == store)?.newest_timestamp;
-    (own < newest).then_some((store, Step::NoteTimestamp(newest)))
+/// Tells the store at which placement will be forced about the timestamps and IDs that are in use. Afterwards it would be too late:
+/// placement serves at once, and a split could get the ID of a range that this recovery has created.
+fn noting(knowledge: &Knowledge<'_>, store: StoreId) -> Option<(StoreId, Step)> {
+    let timestamp = knowledge.surveys.iter().map(|survey| survey.newest_timestamp).max()?;
+    let id = knowledge.used_ids;
+    let own = knowledge.surveys.iter().find(|survey| survey.store == store)?;
+    let is_news = own.newest_timestamp < timestamp || own.noted_id.max(own.next_id) < id;
+    is_news.then_some((store, Step::Note { timestamp, id }))
 }

@@ -140,3 +140,12 @@ fn a_range_is_not_forced_while_a_voter_has_yet_to_apply_its_split() {
     ]);
     assert_eq!(found[0], [(StoreId(2), Step::Wake(RangeId(2)))]);
 }
+
+#[test]
+fn placement_hears_of_the_ranges_that_a_recovery_has_created_before_it_is_forced() {
+    let placement = replica(RangeId::PLACEMENT.0, ["", ""], 0, 0, &[1, 7, 8], 5);
+    let created = new_range(0).0;
+    let found = stages(&[&[placement], &[replica(created, ["", ""], 4, 0, &[2], 5)]]);
+    assert_eq!(found[1], [(StoreId(1), Step::Note { timestamp: Timestamp::ZERO, id: created + 1 })]);
+    assert_eq!(found[2], [(StoreId(1), Step::GoOnAlone { range: RangeId::PLACEMENT, last: 5 })]);
+}

@@ -44,6 +44,8 @@ pub struct Core {
     pub ids: Mutex<Range<u64>>,
     /// The highest timestamp that this store has had from placement.
     pub newest_timestamp: AtomicU64,
+    /// During a forced recovery: one more than the highest ID of a range on any surviving store.
+    pub noted_id: AtomicU64,
     /// The last reports of all stores, and when they arrived here.
     pub heard: Mutex<(Duration, Vec<Heard>)>,
     /// The same for their disks. Stores of an earlier release have no entry.
@@ -139,6 +141,7 @@ impl Core {
             tokens: AtomicU64::new(boot),
             ids: Mutex::default(),
             newest_timestamp: AtomicU64::new(0),
+            noted_id: AtomicU64::new(0),
             heard: Mutex::default(),
             healths: Mutex::default(),
             damaged: Mutex::default(),

@@ -36,6 +36,7 @@ impl Store {
             store: self.id(),
             table: core.all_ranges(),
             newest_timestamp: self.newest_timestamp_seen(),
+            noted_id: core.noted_id.load(Relaxed),
             ..Survey::default()
         };
         survey.next_id = core.table().globals.next_id;
@@ -123,7 +124,10 @@ impl Store {
                 let missing = first.saturating_sub(core.table().globals.next_id);
                 core.update(Update::Allocate(missing), core.deadline()).await?;
             }
-            Step::NoteTimestamp(newest) => drop(core.newest_timestamp.fetch_max(newest.0, Relaxed)),
+            Step::Note { timestamp, id } => {
+                core.newest_timestamp.fetch_max(timestamp.0, Relaxed);
+                core.noted_id.fetch_max(id, Relaxed);
+            }
             Step::RecordDiscontinuity => {
                 core.record_discontinuity(Span::default(), DiscontinuityCause::ForcedRecovery, core.deadline()).await?;
             }

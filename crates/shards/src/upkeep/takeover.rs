@@ -25,7 +25,7 @@ const BELIEVED_AHEAD_MS: u64 = 24 * 3_600_000;
 
 /// Makes the duty durable. `newest` is the latest timestamp that any surviving store has seen.
 pub async fn begin(core: &Core, newest: Timestamp) -> Result<(), Error> {
-    core.storage.writer().set(meta::takeover(), Some(encode(&newest)));
+    core.storage.writer().set(meta::takeover(), Some(encode(&(newest, core.noted_id.load(Relaxed)))));
     core.is_taking_over.store(true, Relaxed);
     core.takeover_begun.notify_one();
     core.save_now().await
@@ -48,7 +48,7 @@ async fn complete(core: &Core) -> Result<(), Error> {
     core.refresh_table(deadline).await?;
     let time = core.time().ok_or_else(|| Error::Unavailable("the clocks have not been compared yet".to_owned()))?;
     let row = core.storage.view().get(&meta::takeover()).map_err(|fault| core.fail(fault))?;
-    let noted = row.and_then(|row| decode::<Timestamp>(&row, "a takeover").ok()).unwrap_or_default();
+    let (noted, noted_id) = row.and_then(|row| decode::<(Timestamp, u64)>(&row, "a takeover").ok()).unwrap_or_default();
     let (globals, next_keyspace) = {
         let table = core.table();
         (table.globals, table.next_keyspace())
@@ -61,7 +61,7 @@ async fn complete(core: &Core) -> Result<(), Error> {
     let discontinuity = Discontinuity { at, span: Span::default(), cause: DiscontinuityCause::ForcedRecovery };
     let keyspace_floor = next_keyspace.saturating_add(KEYSPACES_SKIPPED).to_string();
     let mut updates = vec![
-        Update::Allocate(IDS_SKIPPED),
+        Update::Allocate(noted_id.saturating_sub(globals.next_id) + IDS_SKIPPED),
         Update::Restore { timestamp: at, safe_point: Timestamp::ZERO, keyspaces: Vec::new() },
     ];
     if !planted(bug::RECOVERY_NOT_RECORDED) {
