@@ -37,6 +37,8 @@ pub enum RecoveryError {
     Silent { store: StoreId, cause: Error },
     #[error("store {store} is a member of range {range}, but the store that was asked has not heard of it")]
     UnknownMember { store: StoreId, range: RangeId },
+    #[error("no surviving store that the asked one knows has a copy of placement")]
+    NoPlacement,
     #[error("the recovery makes no progress{}", .0.as_ref().map(|cause| format!(": {cause}")).unwrap_or_default())]
     Stuck(Option<Error>),
     #[error(transparent)]
@@ -56,6 +58,9 @@ impl RecoveryError {
             RecoveryError::UnknownMember { .. } => Some(
                 "If it has survived, run this command with its address in --endpoints. If it is lost too, name it as well.",
             ),
+            RecoveryError::NoPlacement => {
+                Some("Run this command with another survivor in --endpoints. If none has a copy, restore a backup.")
+            }
             RecoveryError::Stuck(_) => {
                 Some("Check the logs and the disks of the stores, and run the same command again.")
             }
@@ -232,6 +237,10 @@ impl Recovery<'_> {
         let answers = join_all(present.map(|store| ask(store.id))).await;
         let surveys: Vec<Survey> = answers.into_iter().filter_map(Result::transpose).collect::<Result<_, _>>()?;
 
+        let mut replicas = surveys.iter().flat_map(|survey| &survey.replicas);
+        if !replicas.any(|replica| replica.descriptor.id == RangeId::PLACEMENT) {
+            return Err(RecoveryError::NoPlacement);
+        }
         // The list of stores comes from one copy of placement, which may be old. A store that it lacks may have the newest data.
         let unknown = members(&surveys).find(|(store, _)| !self.knows(*store) && !self.lost.contains(store));
         match unknown {

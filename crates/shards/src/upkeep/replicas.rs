@@ -9,7 +9,7 @@ use kontiki_engine::Event;
 use kontiki_raft::{GroupId, Incarnation, Index, NodeId};
 use kontiki_world::before;
 
-use crate::api::{Plan, RangeId, RangeInfo, Span};
+use crate::api::{Descriptor, Epoch, Plan, RangeId, RangeInfo, Span};
 use crate::codec::encode;
 use crate::command::Update;
 use crate::lock::lock;
@@ -141,6 +141,11 @@ impl Steward<'_> {
         range.descriptor.has(own) || range.plan.voters.as_ref().is_some_and(|voters| voters.contains(&own))
     }
 
+    /// True if a majority of the voters is up. Until then, an outdated replica may turn out to be the last copy of its keys.
+    fn is_available(&self, range: &Descriptor) -> bool {
+        2 * range.voters.iter().filter(|store| self.core.is_up(**store)).count() > range.voters.len()
+    }
+
     /// Does the next step for a range. True if it should be looked at again soon.
     fn attend(&mut self, id: RangeId) -> bool {
         let (replica, known) = (self.core.replica(id), self.core.table().ranges.get(id).cloned());
@@ -149,19 +154,22 @@ impl Steward<'_> {
             (None, _) => {}
             (Some(replica), Some(range)) if self.belongs_here(&range) => return self.lead(&replica, &range),
             (Some(replica), Some(range)) => {
-                let since = range.descriptor.epoch.members;
-                let is_outdated =
-                    replica.state().record.as_ref().is_none_or(|record| record.bounds.epoch.members <= since);
-                if is_outdated {
-                    self.remove(&replica, Index(since));
+                // A forced replica continues a shorter log, so only its version shows that it is newer than the table.
+                let known = range.descriptor.epoch;
+                let is_outdated = |own: Epoch| own.members <= known.members && own.version <= known.version;
+                let own = replica.state().record.as_ref().map(|record| record.bounds.epoch);
+                if own.is_none_or(|own| is_outdated(own) && self.is_available(&range.descriptor)) {
+                    self.remove(&replica, Index(known.members));
                 }
             }
             (Some(replica), None) => {
                 let bounds = replica.state().record.as_ref().map(|record| record.bounds.clone());
-                let owner = bounds
-                    .as_ref()
-                    .and_then(|own| Some(self.core.table().ranges.at(&own.span.start)?.descriptor.epoch));
-                if bounds.zip(owner).is_some_and(|(own, owner)| owner.version > own.epoch.version) {
+                let owner_of = |own: &Bounds| Some(self.core.table().ranges.at(&own.span.start)?.descriptor.clone());
+                let owner = bounds.as_ref().and_then(owner_of);
+                let is_replaced = |(own, owner): (Bounds, Descriptor)| {
+                    owner.epoch.version > own.epoch.version && self.is_available(&owner)
+                };
+                if bounds.zip(owner).is_some_and(is_replaced) {
                     self.remove(&replica, Index(u64::MAX)); // it was merged into another range
                 }
             }

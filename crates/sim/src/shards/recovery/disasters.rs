@@ -42,7 +42,10 @@ fn members(site: &Site) -> Vec<StoreId> {
 pub fn strike(scene: &mut Scene<'_, '_>) -> Result<(), Violation> {
     let site = scene.driver.site.clone();
     let mut survivors = members(&site);
-    if survivors.len() < 2 {
+    // A store that has just joined has nothing from which a cluster could be recovered.
+    let running = site.stores.lock().running.clone();
+    let has_joined = |id: &StoreId| running.get(id).is_some_and(|(store, _)| store.is_recorded());
+    if survivors.len() < 2 || !survivors.iter().all(has_joined) {
         return Ok(());
     }
     let victims = victims::choose(scene, &mut survivors)?;
@@ -156,7 +159,9 @@ async fn recover(host: &Host, worker: &Worker, losses: &mut Vec<Loss>) -> Result
                 forecast => break forecast,
             };
         };
-        if matches!(forecast, Err(RecoveryError::UnknownMember { .. })) && endpoints.peek().is_some() {
+        if matches!(forecast, Err(RecoveryError::UnknownMember { .. } | RecoveryError::NoPlacement))
+            && endpoints.peek().is_some()
+        {
             continue;
         }
         forecast?;
