@@ -13,6 +13,7 @@ use super::error::{TenantError, check_name};
 use super::follower::UPLOAD;
 use super::host::Host;
 use super::plan::Plan;
+use super::unfinished::UnfinishedRestore;
 use crate::catalog::{Catalog, Key, Limits, Record, State, lineage, successor};
 use crate::error::StoreError;
 use crate::snapshot_file::{SnapshotError, SnapshotFile};
@@ -120,27 +121,6 @@ impl Plan {
             ids.push(other.id);
         }
         ids
-    }
-}
-
-/// Removes a tenant that is still being restored when this is dropped, as after Ctrl-C. If that fails, it expires later.
-struct Unfinished(Arc<Host>, u64);
-
-impl Drop for Unfinished {
-    fn drop(&mut self) {
-        let (host, id) = (Arc::clone(&self.0), self.1);
-        (self.0.site.spawn)(Box::pin(async move {
-            let expire = |catalog: &Catalog, plan: &mut Plan| {
-                let (record, revision) = catalog
-                    .records
-                    .get(&id)
-                    .filter(|(record, _)| matches!(record.state, State::Restoring { .. }))
-                    .ok_or(TenantError::NotFound(String::new()))?;
-                plan.write(&Record { state: State::Restoring { until_ms: 0 }, ..Record::clone(record) }, *revision);
-                Ok(())
-            };
-            drop(host.transact(expire).await);
-        }));
     }
 }
 
@@ -389,12 +369,9 @@ impl Host {
         }));
         let unpacked: Result<(), SnapshotError> = unpacked.await.map_err(|_| StoreError::Stopped)?;
         unpacked?;
-        let _unfinished = Unfinished(Arc::clone(self), new.id);
-        self.transact(|_, plan| {
-            plan.write(&new, 0);
-            Ok(())
-        })
-        .await?;
+        let mut unfinished = UnfinishedRestore { host: Arc::clone(self), record: new.clone(), is_recorded: false };
+        self.transact_unfenced(|_, plan| plan.write(&new, 0)).await?;
+        unfinished.is_recorded = true;
         self.until_copied(&new).await?;
         self.transact(|catalog, plan| {
             let (record, revision) =

@@ -22,7 +22,7 @@ use super::error::TenantError;
 use super::host::Host;
 use super::plan::Plan;
 use crate::bug;
-use crate::catalog::{Catalog, DIRECTORY, FenceRequest, Key, Record, State};
+use crate::catalog::{Catalog, FenceRequest, Key, Record, State};
 use crate::error::StoreError;
 
 /// The pause after a step that has failed.
@@ -143,8 +143,7 @@ impl Host {
     }
 
     async fn work_on(self: Arc<Host>, fence: Fence) {
-        let has_stopped = || self.slot(DIRECTORY).is_none_or(|directory| directory.shared().is_removed);
-        while self.pending_fences().contains(&fence) && !has_stopped() {
+        while self.pending_fences().contains(&fence) && !self.has_stopped() {
             if let Err(error) = self.try_fence(fence).await {
                 tracing::debug!(%error, "cannot fence a tenant; trying again");
                 self.site.sleep(RETRY).await;

@@ -332,6 +332,11 @@ impl Host {
         self.slots().get(&id).cloned()
     }
 
+    /// Whether the engine has stopped, so that no request can succeed any more.
+    pub(super) fn has_stopped(&self) -> bool {
+        self.slot(DIRECTORY).is_none_or(|directory| directory.shared().is_removed)
+    }
+
     /// Makes the engine look at its orders.
     pub(super) fn wake_engine(&self) {
         self.inbox.post(Event::Received(Vec::new()));

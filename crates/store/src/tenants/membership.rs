@@ -143,10 +143,10 @@ impl Host {
             let voters = &Arc::clone(&slot.shared().replica.configuration).voters;
             2 * voters.iter().filter(stays).count() <= voters.len()
         };
-        let dependent = || self.slots().values().filter(needs_it).count();
+        let dependent = || Vec::from_iter(self.slots().values().filter(needs_it).map(|slot| slot.id));
         let deadline = self.site.now() + self.site.template.request_timeout / 2;
         self.catch_up().await?;
-        if dependent() > 0 && is_connected(member) {
+        if !dependent().is_empty() && is_connected(member) {
             let directory = self.directory().await?.store;
             let Reply::LeaseGrant { id: lease, .. } = directory.lease_grant(0, LEAVING_SECONDS).await?.reply else {
                 unreachable!("a grant is answered with its lease");
@@ -156,9 +156,13 @@ impl Host {
                 .await?;
         }
         loop {
-            match dependent() {
+            let dependent = dependent();
+            match dependent.len() {
                 0 => return Ok(()),
                 _ if self.site.now() < deadline => self.site.sleep(LOOK_SOON).await,
+                _ if dependent.iter().all(|id| self.is_stalled_restore(*id)) => {
+                    return self.abandon_restores(&dependent).await;
+                }
                 count => {
                     return Err(TenantError::Invalid(format!(
                         "{count} tenants would have no quorum without member {member:x}, or have not reached this member yet. \

@@ -37,6 +37,7 @@ mod ports;
 mod site;
 mod slot;
 mod tenancy;
+mod unfinished;
 
 pub use crate::catalog::{Limits, NAME_BYTES_MAX, Record, State, lineage};
 pub use admin::{Change, Port, Replace, Which};
