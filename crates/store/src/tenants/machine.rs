@@ -323,7 +323,17 @@ impl StateMachine for TenantMachine {
                 installed.map_err(failure)
             }
         };
-        self.contain(installed)
+        self.contain(installed)?;
+        if self.condition == Condition::Halted && !planted(bug::FAILED_INSTALL_COUNTS) {
+            // After a success the engine would discard the log, and acknowledge the snapshot. Damage is the only error that does not
+            // stop all tenants, and a halted replica keeps its files when it is told to repair itself.
+            return Err(MachineError {
+                group: self.slot.id,
+                damaged: true,
+                ..failure("the snapshot was not installed")
+            });
+        }
+        Ok(())
     }
 
     fn leadership(&mut self, now: Duration, leadership: Leadership) -> Result<(), MachineError> {
