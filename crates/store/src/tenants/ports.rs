@@ -9,12 +9,19 @@ use super::host::Host;
 use super::plan::Plan;
 use crate::catalog::{Catalog, Key, PortLayout, Record, State};
 
-/// The layout of a member that starts with `range`. No port may come to lead to another tenant, and members with the same
-/// range must map it in the same way, because clients may reach them through one load balancer.
+/// The layout of a member that starts with `range`. No port may come to lead to another tenant. Apart from that, members with the
+/// same range must map it in the same way, because clients may reach them through one load balancer.
 fn layout_for(catalog: &Catalog, member: u64, range: &RangeInclusive<u16>) -> PortLayout {
     let fresh = PortLayout::starting_at_first(range);
-    if let Some(twin) = catalog.port_ranges.iter().find(|(_, other)| *other == range) {
-        return catalog.port_layout(*twin.0).unwrap_or(fresh);
+    let own = catalog.last_port_layout(member).filter(|own| own.overlap(range) > 0);
+    let has_clients = own.is_some() && !catalog.ports.is_empty();
+    if !has_clients && let Some(twin) = twin_layout(catalog, range) {
+        return twin;
+    }
+    // Members on one host must divide a range that they were all given, and then still need the same positions.
+    let is_narrowed = own.is_some_and(|own| own.overlap(range) == range.len());
+    if !has_clients && is_narrowed {
+        return fresh;
     }
     // A new member may have the address of one that it replaces.
     let like_another = || {
@@ -32,6 +39,12 @@ fn layout_for(catalog: &Catalog, member: u64, range: &RangeInclusive<u16>) -> Po
     }
 }
 
+/// The layout of a member that has this range.
+fn twin_layout(catalog: &Catalog, range: &RangeInclusive<u16>) -> Option<PortLayout> {
+    let (twin, _) = catalog.port_ranges.iter().find(|(_, other)| *other == range)?;
+    catalog.port_layout(*twin)
+}
+
 impl Host {
     /// Announces this member's range of ports.
     ///
@@ -46,7 +59,14 @@ impl Host {
             let layout = match &ports {
                 Some(range) => {
                     plan.put(&Key::Ports(own), &(range.start(), range.end()));
-                    Some(layout_for(catalog, own, range))
+                    let layout = layout_for(catalog, own, range);
+                    if twin_layout(catalog, range).is_some_and(|twin| twin != layout) {
+                        tracing::warn!(
+                            "another member has the same --tenant-ports, but maps them to other tenants, because the ranges \
+                             used to differ. Do not put both behind one load balancer: see `kontiki tenant list` at each"
+                        );
+                    }
+                    Some(layout)
                 }
                 None => {
                     plan.delete(&Key::Ports(own));
@@ -201,14 +221,27 @@ mod tests {
     fn members_with_the_same_range_agree_in_whichever_order_they_got_it() {
         let wider = 23_999..=24_009;
         let mut catalog = Catalog::default();
-        catalog.port_ranges.extend([(1, 24_000..=24_009), (2, 24_000..=24_009), (3, 24_001..=24_009)]);
+        catalog.port_ranges.extend([(1, 24_000..=24_009), (2, 24_000..=24_009)]);
         let first = layout_for(&catalog, 1, &wider);
         catalog.port_ranges.insert(1, wider.clone());
         catalog.port_layouts.insert(1, first);
         catalog.ports.insert(0, 7);
         assert_eq!(first.port(0), Some(24_000));
         assert_eq!(layout_for(&catalog, 2, &wider), first);
-        assert_eq!(layout_for(&catalog, 3, &wider), first);
+    }
+
+    #[test]
+    fn a_member_keeps_its_ports_although_another_one_maps_its_new_range_differently() {
+        let mut catalog = catalog();
+        catalog.port_ranges.insert(2, 23_999..=24_009);
+        assert_eq!(layout_for(&catalog, 1, &(23_999..=24_009)).port(1), Some(24_001));
+    }
+
+    #[test]
+    fn members_can_divide_a_range_before_any_tenant_has_a_port() {
+        let mut catalog = Catalog::default();
+        catalog.port_ranges.extend([(1, 24_000..=24_019), (2, 24_000..=24_019)]);
+        assert_eq!(layout_for(&catalog, 2, &(24_010..=24_019)).port(0), Some(24_010));
     }
 
     #[test]
