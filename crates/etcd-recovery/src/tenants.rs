@@ -53,6 +53,10 @@ struct Known {
     scheduler: Scheduler<bool>,
     /// The position in its log up to which the last backup has everything, if this member has made that.
     saved_index: Cell<Option<u64>>,
+    /// The name under which it is served. `None` while it is deleted.
+    name: Option<String>,
+    /// It was undeleted, and this member has not backed it up since. Another tenant may have newer backups under its name.
+    is_revived: Cell<bool>,
 }
 
 /// Works until the member stops.
@@ -62,15 +66,25 @@ pub fn run(member: &dyn Member) {
     while member.pause(ROUND) {
         let Some(host) = member.tenants() else { continue };
         known.retain(|id, _| host.record(*id).is_some());
-        for record in host.records().into_iter().filter(|record| record.state == State::Serving) {
+        for record in host.records().into_iter().filter(|record| !matches!(record.state, State::Restoring { .. })) {
             if member.is_stopping() {
                 return;
             }
-            let Known { scheduler, saved_index } = known.entry(record.id).or_insert_with(|| Known {
+            let name = (record.state == State::Serving).then(|| record.name.clone());
+            let fresh = |is_revived: bool| Known {
                 scheduler: Scheduler::new(member.process(), &schedule).listing_rarely(),
                 saved_index: Cell::default(),
-            });
-            scheduler.poll(&Tenant { member, host: &host, record, saved_index });
+                name: name.clone(),
+                is_revived: Cell::new(is_revived),
+            };
+            let tenant = known.entry(record.id).or_insert_with(|| fresh(false));
+            if tenant.name != name {
+                *tenant = fresh(true);
+            }
+            if name.is_some() {
+                let Known { scheduler, saved_index, is_revived, .. } = tenant;
+                scheduler.poll(&Tenant { member, host: &host, record, saved_index, is_revived });
+            }
         }
     }
 }
@@ -80,6 +94,7 @@ struct Tenant<'s> {
     host: &'s Arc<Host>,
     record: Arc<Record>,
     saved_index: &'s Cell<Option<u64>>,
+    is_revived: &'s Cell<bool>,
 }
 
 impl Tenant<'_> {
@@ -105,6 +120,9 @@ impl Subject for Tenant<'_> {
     fn survey(&self) -> Result<Survey<Backup>, BackupError> {
         if !self.role() {
             return Ok(Survey::Standby);
+        }
+        if self.is_revived.get() {
+            return Ok(Survey::NoBackup);
         }
         let repository = self.repository();
         let counts =
@@ -140,6 +158,7 @@ impl Subject for Tenant<'_> {
         let snapshot = Snapshot { header, estimate: stream.estimated_bytes(), timeline, last_change: None };
         let backup = save::save(&repository, &snapshot, &mut save::blobs(&mut stream, &|| member.is_stopping()))?;
         self.saved_index.set(Some(header.index));
+        self.is_revived.set(false);
         let file = save::shown(&repository, &backup.name);
         tracing::debug!(file, revision = header.revision, "saved and verified a backup");
         Ok(Some(backup))

@@ -79,8 +79,8 @@ fn candidates(
     Ok(found)
 }
 
-/// The backup that `chosen` names, or the newest. `own` is the ID of the tenant that has the name now. `unfinished` is called with
-/// a file of each later backup that is incomplete.
+/// The backup that `chosen` names, or the newest, preferably of `own`. That is the ID of the tenant that has the name now.
+/// `unfinished` is called with a file of each later backup that is incomplete.
 pub fn choose(
     whole: &Arc<dyn Destination>,
     name: &str,
@@ -94,7 +94,9 @@ pub fn choose(
     let customer = |(repository, _): &Candidate| lineage(repository.name.cluster);
     // A number is ambiguous even for one customer, because each directory counts for itself.
     if chosen.is_none() && found.windows(2).all(|pair| customer(&pair[0]) == customer(&pair[1])) {
-        found.drain(..found.len().saturating_sub(1));
+        // After a restore was undone, the newest backup is of the tenant that the operator has rejected.
+        let of_own = found.iter().position(|(repository, _)| Some(repository.name.cluster) == own);
+        found = Vec::from_iter(of_own.map(|place| found.swap_remove(place)).or_else(|| found.pop()));
     }
     let is_foreign = |candidate: &Candidate| {
         let is_named = chosen == Some(&candidate.1.name.to_string());

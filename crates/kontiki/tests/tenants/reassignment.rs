@@ -55,3 +55,34 @@ async fn ports_keep_their_tenants_when_the_range_is_widened_at_its_lower_end() {
         assert_eq!(found.unwrap(), owner);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_that_was_undone_does_not_return_with_the_next_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let backups = dir.path().display();
+    let site = Site::start(1, &[&format!("--backup-to={backups}")]).await;
+    site.told("tenant create shop");
+    site.told("ctl --tenant shop put state wrong");
+    site.told("backup now --tenant shop --to wrong");
+    site.told("ctl --tenant shop put state good");
+    let mut number = 0;
+    let mut until_newest_backup_has = |state: &str| {
+        until("the newest backup has the state", || {
+            number += 1;
+            site.insists(&format!("tenant restore try{number} --from {backups} --of shop"));
+            site.get(&format!("try{number}"), "state") == state
+        });
+    };
+    site.told(&format!("backup now --tenant shop --to {backups}"));
+    until_newest_backup_has("good");
+    site.told("tenant restore shop --replace --from wrong");
+    until_newest_backup_has("wrong");
+
+    site.told("tenant undelete shop --as former");
+    site.told("tenant delete shop");
+    site.told("tenant delete former");
+    site.told("tenant undelete former --as shop");
+    until_newest_backup_has("good");
+    site.told(&format!("tenant restore shop --replace --from {backups}"));
+    assert_eq!(site.get("shop", "state"), "good");
+}
