@@ -107,8 +107,13 @@ impl Record {
 
     /// True if it may have rows in one of these blocks.
     pub fn is_damaged(&self, blocks: &[Damage]) -> bool {
+        self.is_damaged_in(&self.bounds.span, blocks)
+    }
+
+    /// The same for a part of its keys.
+    pub fn is_damaged_in(&self, span: &Span, blocks: &[Damage]) -> bool {
         let is_hit = |piece: &Piece| blocks.iter().any(|block| block.span.overlaps(piece));
-        !blocks.is_empty() && self.layout.all_pieces(&self.bounds.span).iter().any(is_hit)
+        !blocks.is_empty() && self.layout.all_pieces(span).iter().any(is_hit)
     }
 
     /// The contents of its two rows.

@@ -35,6 +35,9 @@ pub enum DiscontinuityCause {
     ForcedRecovery,
     /// A span was removed together with its history.
     Destruction,
+    /// The removal of a span has begun, and may take effect at any moment. It affects all feeds of the span, however late they
+    /// begin, until a [`DiscontinuityCause::Destruction`] replaces it.
+    UnfinishedDestruction,
 }
 
 impl Discontinuity {
@@ -42,6 +45,10 @@ impl Discontinuity {
     #[must_use]
     pub fn settings() -> Span {
         Span::with_prefix(PREFIX.as_bytes())
+    }
+
+    pub(crate) fn is_unfinished(&self) -> bool {
+        self.cause == DiscontinuityCause::UnfinishedDestruction
     }
 
     /// No two events have the same timestamp, so they never replace each other.
@@ -76,6 +83,7 @@ impl fmt::Display for Discontinuity {
         let event = match self.cause {
             DiscontinuityCause::ForcedRecovery => "the cluster was recovered from a lost quorum",
             DiscontinuityCause::Destruction => "DeleteRange removed a span of keys together with its history",
+            DiscontinuityCause::UnfinishedDestruction => "DeleteRange began to remove a span of keys with its history",
         };
         write!(formatter, "{event} at timestamp {}", self.at)
     }

@@ -225,7 +225,7 @@ impl Policy {
     /// The latest event that ends a feed of these bounds that has all changes up to `after`.
     #[must_use]
     pub fn discontinuity_after(&self, after: Timestamp, span: &Span) -> Option<&Discontinuity> {
-        let mut later = self.discontinuities.iter().rev().take_while(|event| event.at > after);
+        let mut later = self.discontinuities.iter().rev().filter(|event| event.at > after || event.is_unfinished());
         later.find(|event| event.span.intersect(span).is_some())
     }
 

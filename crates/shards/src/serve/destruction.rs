@@ -45,18 +45,25 @@ impl Core {
         // Without free space the versions could not be written, and whoever deletes then needs the space at once.
         // The quota of a keyspace does not matter, because deletions pass it.
         let has_space = self.full_disk_warning().is_none() && self.check_stores(context).is_ok();
-        // Dropping the rows is the only way to get rid of corrupt ones.
-        let is_corrupt = lock(&self.damaged).contains_key(&context.replica.id);
         let has_readers = self.has_readers_of_changes(context) && !planted(bug::DESTRUCTION_NOT_RECORDED);
-        if let Some(client) = client.filter(|_| has_space && !is_corrupt && has_readers) {
+        if let Some(client) = client.filter(|_| has_space && has_readers && !self.is_beyond_repair(context, span)) {
             // Some clients send the same request through every store. These copies would conflict on every key.
             let _turn = context.replica.deletion_turn.lock().await;
             match self.delete_keys(context, &client, span).await {
-                Err(Error::Storage(_)) => {}
+                Err(Error::Storage(_)) if self.is_beyond_repair(context, span) => {}
                 deleted => return deleted.map(|()| Response::Done),
             }
         }
         self.drop_rows(context, span).await
+    }
+
+    /// True if rows of this span are corrupt, and no other replica has them. Dropping the rows is the only way to get rid of them.
+    fn is_beyond_repair(&self, context: &RequestContext, span: &Span) -> bool {
+        let damage = self.storage.damage();
+        let Some(record) = context.replica.state().record.clone() else { return false };
+        let is_corrupt =
+            span.encoded().intersect(&record.bounds.span).is_some_and(|own| record.is_damaged_in(&own, &damage));
+        is_corrupt && self.whole_copies(context.replica.id, &record).is_empty()
     }
 
     fn has_readers_of_changes(&self, context: &RequestContext) -> bool {
@@ -80,13 +87,13 @@ impl Core {
         if planted(bug::DESTRUCTION_NOT_RECORDED) {
             return self.propose(context, &command, None).await;
         }
-        // The first record counts even if this store crashes. The second is for readers that begin in between.
+        // After an error the entry may still be applied, so the record stays unfinished. `upkeep/destructions.rs` closes it.
         let _paused = FeedsPaused::at(&context.replica);
-        let record = || self.record_discontinuity(bounds.clone(), DiscontinuityCause::Destruction, self.deadline());
-        record().await?;
-        let cleared = self.propose(&self.renewed(context), &command, None).await;
-        record().await?;
-        cleared
+        let cause = DiscontinuityCause::UnfinishedDestruction;
+        let unfinished = self.record_discontinuity(bounds, cause, self.deadline()).await?;
+        let cleared = self.propose(&self.renewed(context), &command, None).await?;
+        self.finish_destruction(&unfinished).await?;
+        Ok(cleared)
     }
 
     /// Deletes the keys of this range in a span. An attempt that fails leaves less work for the next one.

@@ -6,7 +6,7 @@ use crate::api::{Discontinuity, DiscontinuityCause, Error, Span};
 use crate::command::Update;
 use crate::serve::core::Core;
 
-/// Above this many records, the older half is merged into one. Deleting a large span leaves two for each range.
+/// Above this many records, the older half is merged into one. Deleting a large span leaves one for each range.
 const RECORDS_MAX: usize = if cfg!(debug_assertions) { 8 } else { 256 };
 
 impl Core {
@@ -16,11 +16,20 @@ impl Core {
         span: Span,
         cause: DiscontinuityCause,
         deadline: Duration,
-    ) -> Result<(), Error> {
+    ) -> Result<Discontinuity, Error> {
         let at = self.timestamps(1, deadline).await?;
         let new = Discontinuity { at, span, cause };
         self.update(Update::PutSetting(Discontinuity::key_at(at), new.value()), deadline).await?;
-        self.merge_old_discontinuities(deadline).await
+        self.merge_old_discontinuities(deadline).await?;
+        Ok(new)
+    }
+
+    /// Replaces the record of an unfinished destruction, whose entry must have been applied or lost.
+    pub async fn finish_destruction(&self, unfinished: &Discontinuity) -> Result<(), Error> {
+        let deadline = self.deadline();
+        self.record_discontinuity(unfinished.span.clone(), DiscontinuityCause::Destruction, deadline).await?;
+        let key = Span::only(&Discontinuity::key_at(unfinished.at));
+        self.update(Update::DeleteSettings(key), deadline).await.map(drop)
     }
 
     async fn merge_old_discontinuities(&self, deadline: Duration) -> Result<(), Error> {
@@ -29,6 +38,7 @@ impl Core {
             return Ok(());
         }
         let old = &policy.discontinuities[..policy.discontinuities.len() - RECORDS_MAX / 2];
+        let old = &old[..old.iter().position(Discontinuity::is_unfinished).unwrap_or(old.len())];
         // A forced recovery affects all keys, so it makes the records before it redundant. It is not merged with later ones, which
         // would end the feeds of all keys at their time.
         let recovery = old.iter().rposition(|event| event.cause == DiscontinuityCause::ForcedRecovery);

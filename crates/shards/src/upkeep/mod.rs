@@ -1,10 +1,11 @@
 //! The tasks of a store that no client waits for. Each looks at the present state, does the next step, and looks again. So
 //! none of them has anything to remember when a leader changes or the process ends.
 
-pub mod blockers;
+mod blockers;
 mod collector;
 mod compaction;
 mod comparison;
+mod destructions;
 mod digests;
 mod heartbeat;
 mod leadership;
@@ -48,6 +49,7 @@ pub fn tasks(core: &Arc<Core>) -> Vec<Task> {
         Box::pin(digests::compare(Arc::clone(core))),
         Box::pin(scheduler::run(Arc::clone(core))),
         Box::pin(takeover::run(Arc::clone(core))),
+        Box::pin(destructions::run(Arc::clone(core))),
     ]
 }
 

@@ -1,6 +1,7 @@
 //! Stores in this process, with real files and connections: their ranges split, merge and move, and keep their keys.
 #![allow(clippy::unwrap_used)]
 
+mod destruction;
 mod disks;
 mod placement;
 mod raw;

@@ -1,0 +1,55 @@
+//! `DeleteRange` without a change log, which removes rows with their history.
+
+use kontiki_shards::{Backup, DiscontinuityCause, Operation, Request, Span, StoreId, TxnOptions};
+
+use crate::support::{Cluster, settings, target, until};
+
+async fn with_one_key() -> Cluster {
+    let cluster = Cluster::start(1, settings()).await;
+    cluster.client.run(TxnOptions::default(), async |txn| txn.put(b"old/key", b"value").await).await.unwrap();
+    cluster
+}
+
+async fn causes(cluster: &Cluster) -> Vec<DiscontinuityCause> {
+    cluster.client.policy().await.unwrap().discontinuities.iter().map(|event| event.cause).collect()
+}
+
+async fn destroy(cluster: &Cluster) {
+    let request = Request::Range(target(&cluster.ranges().await[0]), Operation::Destroy(Span::with_prefix(b"old/")));
+    cluster.stores.store(StoreId(1)).call(request).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_destruction_ends_only_the_feeds_from_before_it() {
+    let cluster = with_one_key().await;
+    let before = cluster.client.timestamp().await.unwrap();
+    destroy(&cluster).await;
+    let after = cluster.client.timestamp().await.unwrap();
+
+    assert_eq!(causes(&cluster).await, [DiscontinuityCause::Destruction]);
+    let policy = cluster.client.policy().await.unwrap();
+    assert!(policy.discontinuity_after(before, &Span::default()).is_some());
+    assert!(policy.discontinuity_after(after, &Span::default()).is_none());
+}
+
+#[tokio::test]
+async fn an_interrupted_destruction_also_ends_the_feeds_that_began_during_it() {
+    let cluster = with_one_key().await;
+    let store = cluster.stores.store(StoreId(1));
+    // A backup stops the request between its first record and the log.
+    store.call(Request::Backup(Backup::Hold(1))).await.unwrap();
+    let interrupt = async {
+        until("it has begun", async || causes(&cluster).await == [DiscontinuityCause::UnfinishedDestruction]).await;
+        cluster.client.timestamp().await.unwrap()
+    };
+    let during = tokio::select! {
+        biased;
+        during = interrupt => during,
+        () = destroy(&cluster) => panic!("the backup has not held it up"),
+    };
+    assert!(cluster.client.policy().await.unwrap().discontinuity_after(during, &Span::default()).is_some());
+    store.call(Request::Backup(Backup::End(1))).await.unwrap();
+
+    until("its record is closed", async || causes(&cluster).await == [DiscontinuityCause::Destruction]).await;
+    assert!(cluster.client.policy().await.unwrap().discontinuity_after(during, &Span::default()).is_some());
+}
