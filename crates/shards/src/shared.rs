@@ -9,7 +9,7 @@ use kontiki_txn::{Fault, Timestamp};
 use kontiki_world::{Clock, Entropy};
 use tokio::sync::{Notify, watch};
 
-use crate::api::{Error, Hold, Policy, Profile, RangeId, StoreId, StoreInfo};
+use crate::api::{Error, Hold, Policy, Profile, RangeId, Span, StoreId, StoreInfo};
 use crate::clocks::{Clocks, Time};
 use crate::lives::Lives;
 use crate::lock::lock;
@@ -39,6 +39,8 @@ pub struct StoreContext {
     /// What this store wants placement to record about it.
     pub profile: Mutex<Profile>,
     safe_point: AtomicU64,
+    /// The stores that have been up for long enough to be sure of it.
+    pub steady_stores: Mutex<BTreeSet<StoreId>>,
     pub is_closed: AtomicBool,
     /// True from the order to force placement here until the [takeover](crate::upkeep::takeover) is complete.
     pub is_taking_over: AtomicBool,
@@ -148,6 +150,7 @@ impl StoreContext {
             policy: Mutex::default(),
             profile: Mutex::default(),
             safe_point: AtomicU64::new(0),
+            steady_stores: Mutex::default(),
             is_closed: AtomicBool::new(false),
             is_taking_over: AtomicBool::new(false),
             unreported: PendingRanges::default(),
@@ -236,6 +239,15 @@ impl StoreContext {
     /// The policy, as far as this store knows it.
     pub fn policy(&self) -> Arc<Policy> {
         self.known_policy().unwrap_or_default()
+    }
+
+    /// True if every range with keys of this span has a majority of its voters up. Until then, an outdated replica may turn out to
+    /// be the last copy of these keys.
+    pub fn is_available(&self, span: &Span) -> bool {
+        let steady = lock(&self.steady_stores).clone();
+        let has_majority =
+            |voters: &[StoreId]| 2 * voters.iter().filter(|id| steady.contains(id)).count() > voters.len();
+        self.table().ranges.within(span).all(|range| has_majority(&range.descriptor.voters))
     }
 
     /// The safe point of garbage collection, as far as this store knows it.

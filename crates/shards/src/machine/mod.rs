@@ -257,6 +257,13 @@ impl StateMachine for Machine {
         if self.shared.storage.is_full() {
             return Ok(false);
         }
+        // A snapshot lacks the keys that were split off meanwhile. A range that does not need this vote can wait until they are safe.
+        let own = self.replica.state().record.as_ref().map(|record| record.bounds.span.clone());
+        let is_needed =
+            self.replica.id == RangeId::PLACEMENT || meta.configuration.is_voter(NodeId(self.shared.id().0));
+        if !is_needed && own.is_some_and(|span| !self.shared.is_available(&span)) {
+            return Ok(false);
+        }
         let staging = Staging::new(&self.shared, &self.replica, meta.clone()).map_err(stop(self.replica.id))?;
         self.staging = Some(Arc::new(staging));
         Ok(true)

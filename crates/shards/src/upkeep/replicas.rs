@@ -9,7 +9,7 @@ use kontiki_engine::Event;
 use kontiki_raft::{GroupId, Incarnation, Index, NodeId};
 use kontiki_world::before;
 
-use crate::api::{Descriptor, Epoch, Plan, RangeId, RangeInfo, Span};
+use crate::api::{Descriptor, Epoch, Plan, RangeId, RangeInfo, Span, StoreId};
 use crate::codec::encode;
 use crate::command::Update;
 use crate::lock::lock;
@@ -27,8 +27,14 @@ const ROUNDS_FOR_SNAPSHOT: u32 = 30;
 
 pub async fn run(core: Arc<Core>) {
     let (tick, interval) = (core.settings.engine.tick, core.settings.report_interval);
-    let mut steward =
-        Steward { core: &core, waits: BTreeMap::new(), behind: Vec::new(), returning: Vec::new(), cut_off: core.now() };
+    let mut steward = Steward {
+        core: &core,
+        waits: BTreeMap::new(),
+        behind: Vec::new(),
+        returning: Vec::new(),
+        cut_off: core.now(),
+        up_since: BTreeMap::new(),
+    };
     let (mut next_round, mut next_try, mut open) = (core.now(), core.now(), BTreeSet::new());
     loop {
         let until = if open.is_empty() { next_round } else { next_round.min(next_try) };
@@ -65,6 +71,8 @@ struct Steward<'c> {
     returning: Vec<Arc<Replica>>,
     /// When this store has last been out of touch with placement, as it is at its start.
     cut_off: Duration,
+    /// Since when each store that is up has been so in every round.
+    up_since: BTreeMap<StoreId, Duration>,
 }
 
 impl Steward<'_> {
@@ -77,6 +85,7 @@ impl Steward<'_> {
         let (core, now, forgotten) = (self.core, self.core.now(), self.rounds(ROUNDS_FOR_SNAPSHOT));
         self.waits.retain(|_, (_, until)| now < *until + forgotten);
         self.behind.clear();
+        self.follow_stores();
         if now >= lock(&core.heard).0 + core.silence_max() {
             self.cut_off = now;
         }
@@ -141,9 +150,16 @@ impl Steward<'_> {
         range.descriptor.has(own) || range.plan.voters.as_ref().is_some_and(|voters| voters.contains(&own))
     }
 
-    /// True if a majority of the voters is up. Until then, an outdated replica may turn out to be the last copy of its keys.
-    fn is_available(&self, range: &Descriptor) -> bool {
-        2 * range.voters.iter().filter(|store| self.core.is_up(**store)).count() > range.voters.len()
+    /// Finds the stores that are certainly up. A new leader of placement takes all stores for up until they have been silent for
+    /// the usual time, so a store must be up for longer than that.
+    fn follow_stores(&mut self) {
+        let core = self.core;
+        let now = core.now();
+        let known: Vec<StoreId> = core.table().stores.keys().copied().collect();
+        let up = known.into_iter().filter(|store| core.is_up(*store));
+        self.up_since = up.map(|store| (store, self.up_since.get(&store).copied().unwrap_or(now))).collect();
+        let steady = self.up_since.iter().filter(|(_, since)| now > **since + core.silence_max() + self.rounds(1));
+        *lock(&core.steady_stores) = steady.map(|(store, _)| *store).collect();
     }
 
     /// Does the next step for a range. True if it should be looked at again soon.
@@ -154,11 +170,18 @@ impl Steward<'_> {
             (None, _) => {}
             (Some(replica), Some(range)) if self.belongs_here(&range) => return self.lead(&replica, &range),
             (Some(replica), Some(range)) => {
-                // A forced replica continues a shorter log, so only its version shows that it is newer than the table.
+                // A forced replica continues a shorter log, so the table may seem newer until the recovery has raised its version.
+                if replica
+                    .state()
+                    .led_by(self.core.id())
+                    .is_some_and(|record| record.other_voters(self.core.id()).is_empty())
+                {
+                    return false;
+                }
                 let known = range.descriptor.epoch;
                 let is_outdated = |own: Epoch| own.members <= known.members && own.version <= known.version;
-                let own = replica.state().record.as_ref().map(|record| record.bounds.epoch);
-                if own.is_none_or(|own| is_outdated(own) && self.is_available(&range.descriptor)) {
+                let own = replica.state().record.as_ref().map(|record| record.bounds.clone());
+                if own.is_none_or(|own| is_outdated(own.epoch) && self.core.is_available(&own.span)) {
                     self.remove(&replica, Index(known.members));
                 }
             }
@@ -167,7 +190,7 @@ impl Steward<'_> {
                 let owner_of = |own: &Bounds| Some(self.core.table().ranges.at(&own.span.start)?.descriptor.clone());
                 let owner = bounds.as_ref().and_then(owner_of);
                 let is_replaced = |(own, owner): (Bounds, Descriptor)| {
-                    owner.epoch.version > own.epoch.version && self.is_available(&owner)
+                    owner.epoch.version > own.epoch.version && self.core.is_available(&own.span)
                 };
                 if bounds.zip(owner).is_some_and(is_replaced) {
                     self.remove(&replica, Index(u64::MAX)); // it was merged into another range
