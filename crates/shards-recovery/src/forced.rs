@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::{LocalBoxFuture, join_all};
 use kontiki_backups::Host;
-use kontiki_shards::rescue::{Plan, Step, Survey, plan};
+use kontiki_shards::rescue::{Patience, Plan, Step, Survey, plan, plan_with};
 use kontiki_shards::{
     Client, Error, Placement, RangeId, Request, Response, Span, Steer, StoreId, StoreInfo, StoreState,
 };
@@ -14,6 +14,8 @@ use kontiki_shards::{
 use crate::bug::{self, planted};
 
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
+/// Ranges that might regain their quorum are forced if none of them has done so for this long.
+const PATIENCE: Duration = Duration::from_secs(15);
 /// The recovery gives up if its plan has stayed the same for this long.
 const STUCK: Duration = Duration::from_secs(30);
 /// The ranges get this many rounds for the reports that allow a lost store to be removed.
@@ -127,6 +129,27 @@ pub struct Retirement {
     pub draining: Vec<StoreId>,
 }
 
+/// Follows the first stage of the plans. Clients keep changing the ranges that work, so a different plan alone is no progress.
+struct Waiting {
+    /// The fewest steps that it has had.
+    fewest: usize,
+    /// When it first had so few.
+    since: Duration,
+}
+
+impl Waiting {
+    fn follow(&mut self, plan: &Plan, now: Duration) {
+        let steps = plan.stages[0].len();
+        if steps < self.fewest && self.patience(now) == Patience::Waits {
+            *self = Waiting { fewest: steps, since: now };
+        }
+    }
+
+    fn patience(&self, now: Duration) -> Patience {
+        if now > self.since + PATIENCE { Patience::Exhausted } else { Patience::Waits }
+    }
+}
+
 /// The recovery of one cluster.
 pub struct Recovery<'a> {
     pub host: &'a Host,
@@ -155,10 +178,12 @@ impl Recovery<'_> {
         let mut unchanged_since = self.host.now();
         let mut trouble = None;
         let mut needs_conclusion = false;
+        let mut waiting = Waiting { fewest: usize::MAX, since: self.host.now() };
         loop {
             let surveys = self.surveys().await?;
             widen(losses, &surveys);
-            let now = plan(&surveys, self.lost);
+            let now = plan_with(&surveys, self.lost, waiting.patience(self.host.now()));
+            waiting.follow(&now, self.host.now());
             let steps = match now.stages.iter().position(|steps| !steps.is_empty()) {
                 None if now.is_settled && needs_conclusion => return self.conclude(&surveys, losses).await,
                 None if now.is_settled => return Ok(()),

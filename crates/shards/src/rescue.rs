@@ -21,10 +21,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::{Descriptor, RangeId, RangeInfo, Span, StoreId};
 
-pub use planner::plan;
+pub use planner::{plan, plan_with};
 
 /// Placement may have forgotten IDs that it has given to stores. They are far fewer than this.
 pub(crate) const IDS_SKIPPED: u64 = 1 << 24;
+/// Clients may have cached versions of a range that only the lost stores knew. They are far fewer than this. If one came to mean
+/// other bounds, a scan would skip keys without an error.
+pub(crate) const VERSIONS_SKIPPED: u64 = 1 << 16;
 
 /// What a store has.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +49,8 @@ pub struct Survey {
     pub noted_id: u64,
     /// The ranges whose replica here is corrupt, and is waiting for a repair.
     pub corrupt: Vec<RangeId>,
+    /// The ranges that were forced here since the store started, and whose version has not been raised yet.
+    pub unfitted: Vec<RangeId>,
 }
 
 /// A replica on a store that is left.
@@ -86,6 +91,15 @@ pub enum Step {
     /// Placement records a [`Discontinuity`](crate::Discontinuity). If it has its quorum, this must precede every step that can
     /// lose data. Otherwise it does so itself when it is forced.
     RecordDiscontinuity,
+}
+
+/// What becomes of a range that would have a quorum if its corrupt or missing replicas at the surviving stores were restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Patience {
+    /// The plan waits for these replicas.
+    Waits,
+    /// The range is forced.
+    Exhausted,
 }
 
 /// What is to be done.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::{Survey, Survivor};
+use super::{Patience, Survey, Survivor};
 use crate::api::{Descriptor, RangeId, Span, StoreId};
 use crate::bug::{self, planted};
 
@@ -39,6 +39,8 @@ pub enum Quorum {
     Present,
     /// A majority will have one when this store has applied the split of this range.
     AfterSplit(StoreId, RangeId),
+    /// A majority will have one if corrupt replicas are repaired, and missing ones get their snapshots. That may never happen.
+    Expected,
     Lost,
 }
 
@@ -80,17 +82,25 @@ fn replicas(surveys: &[Survey]) -> Vec<Located<'_>> {
 }
 
 /// The ranges of which a replica has survived, including placement.
-pub fn groups<'s>(surveys: &'s [Survey], lost: &BTreeSet<StoreId>) -> BTreeMap<RangeId, Group<'s>> {
+pub fn groups<'s>(surveys: &'s [Survey], lost: &BTreeSet<StoreId>, patience: Patience) -> BTreeMap<RangeId, Group<'s>> {
     let mut holders: BTreeSet<(RangeId, StoreId)> = BTreeSet::new();
+    let mut expected: BTreeSet<(RangeId, StoreId)> = BTreeSet::new();
     for survey in surveys {
-        let intact = survey.replicas.iter().map(|replica| replica.descriptor.id);
-        holders.extend(intact.chain(survey.corrupt.iter().copied()).map(|range| (range, survey.store)));
+        holders.extend(survey.replicas.iter().map(|replica| (replica.descriptor.id, survey.store)));
+        // A store creates the replicas that its own copy of the table assigns to it.
+        let assigned =
+            survey.table.iter().map(|range| &range.descriptor).filter(|range| range.voters.contains(&survey.store));
+        let awaited = assigned.map(|range| range.id).chain(survey.corrupt.iter().copied());
+        expected.extend(awaited.map(|range| (range, survey.store)));
     }
     let mut groups = without_quorums(surveys);
     for (id, group) in &mut groups {
         let holds = |store| holders.contains(&(*id, store));
+        let will_hold = |store| holds(store) || expected.contains(&(*id, store));
         if is_quorum(group.newest.replica, holds) {
             group.quorum = Quorum::Present;
+        } else if patience == Patience::Waits && is_quorum(group.newest.replica, will_hold) {
+            group.quorum = Quorum::Expected;
         }
         group.has_applied_quorum = is_majority(&group.newest.replica.descriptor.voters, holds);
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::claims::{self, Claim, Group, Part, Quorum};
-use super::{IDS_SKIPPED, Plan, Step, Survey};
+use super::{IDS_SKIPPED, Patience, Plan, Step, Survey, VERSIONS_SKIPPED};
 use crate::api::{Descriptor, RangeId, Span, StoreId};
 use crate::bug::{self, planted};
 
@@ -28,7 +28,7 @@ struct Knowledge<'s> {
     surveys: &'s [Survey],
     /// The ranges that any copy of placement describes, without repetitions.
     table: Vec<&'s Descriptor>,
-    /// Higher than that of any range.
+    /// Higher than any range has had, even at the lost stores.
     version: u64,
     /// One more than the highest ID of a range.
     used_ids: u64,
@@ -43,7 +43,7 @@ impl<'s> Knowledge<'s> {
         table.dedup();
         let replicas = surveys.iter().flat_map(|survey| &survey.replicas).map(|replica| &replica.descriptor);
         let described = || replicas.clone().chain(table.iter().copied());
-        let version = described().map(|range| range.epoch.version).max().unwrap_or(0) + 1;
+        let version = described().map(|range| range.epoch.version).max().unwrap_or(0) + 1 + VERSIONS_SKIPPED;
         let used_ids = described().map(|range| range.id.0 + 1).max().unwrap_or(0);
         let next_id = surveys.iter().map(|survey| survey.next_id).max().unwrap_or(0);
         Knowledge { surveys, table, version, used_ids, first_new_id: next_id.max(used_ids) + IDS_SKIPPED }
@@ -61,13 +61,19 @@ impl<'s> Knowledge<'s> {
 /// The steps for the stores of `surveys`, if those in `lost` never return.
 #[must_use]
 pub fn plan(surveys: &[Survey], lost: &BTreeSet<StoreId>) -> Plan {
+    plan_with(surveys, lost, Patience::Exhausted)
+}
+
+/// The same for a caller that can wait for ranges to regain their quorum.
+#[must_use]
+pub fn plan_with(surveys: &[Survey], lost: &BTreeSet<StoreId>, patience: Patience) -> Plan {
     let knowledge = Knowledge::of(surveys);
-    let mut groups = claims::groups(surveys, lost);
+    let mut groups = claims::groups(surveys, lost, patience);
     let placement = groups.remove(&RangeId::PLACEMENT);
     let successors = successors(claims::divide(surveys, &groups), &knowledge);
 
     let mut forcing = Vec::new();
-    let mut is_settled = true;
+    let mut is_settled = placement.is_none_or(|placement| placement.quorum != Quorum::Expected);
     for successor in &successors {
         let Origin::Kept(group) = &successor.origin else { continue };
         // A frozen range never changes again, so its log cannot bring anything to light.
@@ -75,10 +81,16 @@ pub fn plan(surveys: &[Survey], lost: &BTreeSet<StoreId>) -> Plan {
         match group.quorum {
             Quorum::Lost => forcing.push(force(group)),
             Quorum::AfterSplit(store, parent) => forcing.push((store, Step::Wake(parent))),
+            Quorum::Expected => forcing.push((group.newest.store, Step::Wake(successor.id))),
             Quorum::Present if !is_current => forcing.push((group.newest.store, Step::Wake(successor.id))),
             Quorum::Present => {}
         }
         is_settled &= is_current && group.has_applied_quorum;
+    }
+    // A forced range serves its outdated bounds until it is fitted, so nothing is forced while that would have to wait.
+    let is_expected = |successor: &Successor<'_>| matches!(&successor.origin, Origin::Kept(group) if group.quorum == Quorum::Expected);
+    if successors.iter().any(is_expected) {
+        forcing.retain(|(_, step)| matches!(step, Step::Wake(_)));
     }
     let mut fitting = fitting(&successors, &knowledge);
     fitting.extend(discarding(&successors, &groups));
@@ -146,6 +158,7 @@ fn fitting(successors: &[Successor<'_>], knowledge: &Knowledge<'_>) -> Vec<(Stor
     });
     let waits = |source: &Descriptor| source.frozen && may_absorb_source;
 
+    let unfitted: BTreeSet<RangeId> = knowledge.surveys.iter().flat_map(|survey| survey.unfitted.clone()).collect();
     let version = knowledge.version;
     let mut steps = Vec::new();
     for (place, Successor { id, span, next, origin }) in successors.iter().enumerate() {
@@ -156,7 +169,7 @@ fn fitting(successors: &[Successor<'_>], knowledge: &Knowledge<'_>) -> Vec<(Stor
                 let differs = own.span != span || group.furthest.next != next || knowledge.outranks(own, &span);
                 // Fitting discards the rows beyond the new end, so those that are needed must be copied first.
                 let is_source = sources.contains(&(group.newest.store, range));
-                if differs && !own.frozen && !is_source {
+                if (differs || unfitted.contains(&range)) && !own.frozen && !is_source {
                     steps.push((group.newest.store, Step::Fit { range, end: span.end, next, version }));
                 }
             }

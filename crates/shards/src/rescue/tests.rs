@@ -35,9 +35,12 @@ fn a_replica_that_has_missed_splits_gives_way_and_a_gap_becomes_a_range() {
     let found = stages(&[&[replica(2, ["", "p"], 1, 0, &[1], 5)], &[replica(3, ["g", "p"], 3, 4, &[2], 5)]]);
     let new = RangeId(100 + IDS_SKIPPED + 2);
     let expected = [
-        (StoreId(1), Step::Fit { range: RangeId(2), end: "g".into(), next: Some(RangeId(3)), version: 4 }),
-        (StoreId(2), Step::Fit { range: RangeId(3), end: "p".into(), next: Some(new), version: 4 }),
-        (StoreId(1), Step::Create { range: new, span: Span::new("p", ""), next: None, version: 4 }),
+        (
+            StoreId(1),
+            Step::Fit { range: RangeId(2), end: "g".into(), next: Some(RangeId(3)), version: 4 + VERSIONS_SKIPPED },
+        ),
+        (StoreId(2), Step::Fit { range: RangeId(3), end: "p".into(), next: Some(new), version: 4 + VERSIONS_SKIPPED }),
+        (StoreId(1), Step::Create { range: new, span: Span::new("p", ""), next: None, version: 4 + VERSIONS_SKIPPED }),
     ];
     assert_eq!(found[1], expected);
 }
@@ -62,8 +65,11 @@ fn keys_that_only_an_outdated_replica_of_a_range_has_are_salvaged() {
     let found = stages(&[&[replica(2, ["", ""], 1, 0, &[1, 7, 8], 5)], &[replica(2, ["", "g"], 2, 3, &[2], 9)]]);
     let (range, source) = (new_range(1), RangeId(2));
     let expected = [
-        (StoreId(2), Step::Fit { range: source, end: "g".into(), next: Some(range), version: 3 }),
-        (StoreId(1), Step::Salvage { range, span: Span::new("g", ""), next: None, version: 3, source }),
+        (StoreId(2), Step::Fit { range: source, end: "g".into(), next: Some(range), version: 3 + VERSIONS_SKIPPED }),
+        (
+            StoreId(1),
+            Step::Salvage { range, span: Span::new("g", ""), next: None, version: 3 + VERSIONS_SKIPPED, source },
+        ),
     ];
     assert_eq!(found, [vec![], expected.to_vec(), vec![]]);
 }
@@ -73,8 +79,14 @@ fn a_range_keeps_its_end_until_the_keys_beyond_a_newer_range_are_salvaged() {
     let found = stages(&[&[replica(2, ["", ""], 1, 0, &[1], 5)], &[replica(3, ["g", "p"], 3, 4, &[2], 5)]]);
     let (range, source) = (new_range(2), RangeId(2));
     let expected = [
-        (StoreId(2), Step::Fit { range: RangeId(3), end: "p".into(), next: Some(range), version: 4 }),
-        (StoreId(1), Step::Salvage { range, span: Span::new("p", ""), next: None, version: 4, source }),
+        (
+            StoreId(2),
+            Step::Fit { range: RangeId(3), end: "p".into(), next: Some(range), version: 4 + VERSIONS_SKIPPED },
+        ),
+        (
+            StoreId(1),
+            Step::Salvage { range, span: Span::new("p", ""), next: None, version: 4 + VERSIONS_SKIPPED, source },
+        ),
     ];
     assert_eq!(found[1], expected);
 }
@@ -86,8 +98,16 @@ fn a_frozen_replica_from_before_a_merge_and_a_split_is_never_merged_again() {
     let found = stages(&[&[stale], std::slice::from_ref(&healthy), std::slice::from_ref(&healthy)]);
     let (range, source, next) = (new_range(1), RangeId(3), Some(RangeId(4)));
     let expected = [
-        (StoreId(1), Step::Create { range: new_range(0), span: Span::new("", "b"), next: Some(range), version: 5 }),
-        (StoreId(1), Step::Salvage { range, span: Span::new("b", "g"), next, version: 5, source }),
+        (
+            StoreId(1),
+            Step::Create {
+                range: new_range(0),
+                span: Span::new("", "b"),
+                next: Some(range),
+                version: 5 + VERSIONS_SKIPPED,
+            },
+        ),
+        (StoreId(1), Step::Salvage { range, span: Span::new("b", "g"), next, version: 5 + VERSIONS_SKIPPED, source }),
     ];
     assert_eq!(found, [vec![], expected.to_vec(), vec![]]);
 }
@@ -97,7 +117,7 @@ fn a_frozen_replica_is_salvaged_only_when_no_range_can_absorb_it() {
     let stale = frozen(replica(3, ["b", ""], 2, 0, &[1, 7, 8], 5));
     let healthy = replica(4, ["g", ""], 4, 0, &[2], 5);
     let found = stages(&[&[replica(2, ["", "b"], 2, 3, &[1], 5), stale], &[healthy]]);
-    let fit = Step::Fit { range: RangeId(2), end: "b".into(), next: Some(new_range(1)), version: 5 };
+    let fit = Step::Fit { range: RangeId(2), end: "b".into(), next: Some(new_range(1)), version: 5 + VERSIONS_SKIPPED };
     assert_eq!(found[1], [(StoreId(1), fit)]);
 }
 
@@ -109,7 +129,7 @@ fn a_range_with_its_quorum_keeps_its_keys_against_a_forced_one_with_a_higher_ver
         std::slice::from_ref(&healthy),
         std::slice::from_ref(&healthy),
     ]);
-    let fit = Step::Fit { range: RangeId(2), end: "g".into(), next: Some(RangeId(4)), version: 10 };
+    let fit = Step::Fit { range: RangeId(2), end: "g".into(), next: Some(RangeId(4)), version: 10 + VERSIONS_SKIPPED };
     assert!(found[1].contains(&(StoreId(1), fit)), "{found:?}");
 }
 
@@ -148,4 +168,33 @@ fn placement_hears_of_the_ranges_that_a_recovery_has_created_before_it_is_forced
     let found = stages(&[&[placement], &[replica(created, ["", ""], 4, 0, &[2], 5)]]);
     assert_eq!(found[1], [(StoreId(1), Step::Note { timestamp: Timestamp::ZERO, id: created + 1 })]);
     assert_eq!(found[2], [(StoreId(1), Step::GoOnAlone { range: RangeId::PLACEMENT, last: 5 })]);
+}
+
+/// The first stage for a range at the stores 1, 2 and 7, of which only the first has an intact replica.
+fn first_stage_with(second: Survey, patience: Patience) -> Vec<(StoreId, Step)> {
+    let first =
+        Survey { store: StoreId(1), replicas: vec![replica(2, ["", ""], 1, 0, &[1, 2, 7], 5)], ..Survey::default() };
+    let [stage, ..] =
+        plan_with(&[first, Survey { store: StoreId(2), ..second }], &BTreeSet::from([StoreId(7)]), patience).stages;
+    stage
+}
+
+#[test]
+fn a_range_that_needs_a_corrupt_or_missing_replica_is_forced_only_after_a_wait() {
+    let descriptor = replica(2, ["", ""], 1, 0, &[1, 2, 7], 5).descriptor;
+    let awaits_snapshot = Survey { table: vec![RangeInfo { descriptor, ..RangeInfo::default() }], ..Survey::default() };
+    let awaits_repair = Survey { corrupt: vec![RangeId(2)], ..Survey::default() };
+    for second in [awaits_snapshot, awaits_repair] {
+        assert_eq!(first_stage_with(second.clone(), Patience::Waits), [(StoreId(1), Step::Wake(RangeId(2)))]);
+        let force = Step::GoOnAlone { range: RangeId(2), last: 5 };
+        assert_eq!(first_stage_with(second, Patience::Exhausted), [(StoreId(1), force)]);
+    }
+}
+
+#[test]
+fn a_forced_range_skips_the_versions_that_clients_may_have_cached() {
+    let replicas = vec![replica(2, ["", ""], 4, 0, &[1], 5)];
+    let survey = Survey { store: StoreId(1), replicas, unfitted: vec![RangeId(2)], ..Survey::default() };
+    let fit = Step::Fit { range: RangeId(2), end: "".into(), next: None, version: 5 + VERSIONS_SKIPPED };
+    assert_eq!(plan(&[survey], &BTreeSet::new()).stages[1], [(StoreId(1), fit)]);
 }

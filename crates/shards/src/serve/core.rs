@@ -46,6 +46,10 @@ pub struct Core {
     pub newest_timestamp: AtomicU64,
     /// During a forced recovery: one more than the highest ID of a range on any surviving store.
     pub noted_id: AtomicU64,
+    /// The ranges that were forced here, each with the version that it had then.
+    pub forced: Mutex<BTreeMap<RangeId, u64>>,
+    /// The version of each replica in the last survey for a forced recovery.
+    pub surveyed: Mutex<BTreeMap<RangeId, u64>>,
     /// The last reports of all stores, and when they arrived here.
     pub heard: Mutex<(Duration, Vec<Heard>)>,
     /// The same for their disks. Stores of an earlier release have no entry.
@@ -67,7 +71,7 @@ pub struct Core {
     /// Notified after a round has raised resolved timestamps.
     pub resolved: Notify,
     /// The transactions whose locks hold back feeds. No other lock may be taken while this one is held.
-    pub blockers: Mutex<crate::upkeep::blockers::Blockers>,
+    pub blockers: Mutex<crate::serve::blockers::Blockers>,
     /// The client with which this store calls the others, once it has one. A strong reference could keep the store alive.
     pub own_client: Mutex<std::sync::Weak<crate::client::Client>>,
     /// Notified after [`StoreContext::is_taking_over`] was set.
@@ -142,6 +146,8 @@ impl Core {
             ids: Mutex::default(),
             newest_timestamp: AtomicU64::new(0),
             noted_id: AtomicU64::new(0),
+            forced: Mutex::default(),
+            surveyed: Mutex::default(),
             heard: Mutex::default(),
             healths: Mutex::default(),
             damaged: Mutex::default(),

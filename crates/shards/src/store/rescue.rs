@@ -12,11 +12,12 @@ use tokio::sync::oneshot;
 use crate::api::{DiscontinuityCause, Epoch, Error, RangeId, Request, Span, StoreId, Target};
 use crate::backup::Captured;
 use crate::command::{Command, Update};
+use crate::lock::lock;
 use crate::machine::Machine;
 use crate::machine::salvage::{Source, salvage};
 use crate::record::{Bounds, FIRST_INCARNATION, Record, Usage, first_members};
 use crate::replica::Replica;
-use crate::rescue::{Step, Survey, Survivor};
+use crate::rescue::{Step, Survey, Survivor, VERSIONS_SKIPPED};
 use crate::storage::Layout;
 use crate::store::Store;
 use crate::store::recovery::entries_after;
@@ -52,6 +53,10 @@ impl Store {
             if record.applied.index < holding.last.index && !follows_leader {
                 survey.unapplied.push(replica.id);
             }
+            let forced_at = lock(&core.forced).get(&replica.id).copied();
+            if forced_at.is_some_and(|version| record.bounds.epoch.version <= version + VERSIONS_SKIPPED) {
+                survey.unfitted.push(replica.id);
+            }
             let stores = |ids: &Vec<NodeId>| ids.iter().map(|id| StoreId(id.0)).collect();
             survey.replicas.push(Survivor {
                 descriptor: record.descriptor(replica.id),
@@ -60,6 +65,8 @@ impl Store {
                 voters: [&holding.members.voters, &holding.members.outgoing].map(stores),
             });
         }
+        let versions = survey.replicas.iter().map(|replica| (replica.descriptor.id, replica.descriptor.epoch.version));
+        *lock(&core.surveyed) = versions.collect();
         Ok(survey)
     }
 
@@ -97,7 +104,12 @@ impl Store {
                 self.force(RangeId::PLACEMENT);
                 core.await_takeover(core.deadline()).await?;
             }
-            Step::GoOnAlone { range, .. } => self.force(range),
+            Step::GoOnAlone { range, .. } => {
+                let replica = core.replica(range).ok_or(Error::RangeNotFound { range })?;
+                let version = replica.state().record.as_ref().map_or(0, |record| record.bounds.epoch.version);
+                lock(&core.forced).insert(range, version);
+                self.force(range);
+            }
             Step::Fit { range, end, next, version } => {
                 let replica = core.replica(range).ok_or(Error::RangeNotFound { range })?;
                 let leader = replica.state().leader;
@@ -105,6 +117,10 @@ impl Store {
                     self.wake(range).await;
                     return Err(Error::NotLeader { range, leader });
                 };
+                // If the range has absorbed its neighbour since the plan was made, the planned end would discard those keys.
+                if lock(&core.surveyed).get(&range) != Some(&context.version) {
+                    return Err(Error::Invalid(format!("range {range} has changed meanwhile: try again")));
+                }
                 core.propose(&context, &Command::Fit { end, next, version }, None).await?;
             }
             Step::Create { range, span, next, version } => {
