@@ -239,11 +239,11 @@ impl Repository {
         Ok(())
     }
 
-    pub fn read_layer(
+    pub fn read_layer<T>(
         &self,
         layer: &Layer,
-        read: impl FnOnce(&Layer, &mut dyn Read) -> Result<(), FileError>,
-    ) -> Result<(), BackupError> {
+        read: impl FnOnce(&Layer, &mut dyn Read) -> Result<T, FileError>,
+    ) -> Result<T, BackupError> {
         self.read(&self.layer_path(layer.backup, layer.range), |file| read(layer, file))
     }
 

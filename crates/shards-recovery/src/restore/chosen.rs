@@ -7,15 +7,14 @@ use futures_util::Stream;
 use kontiki_backups::time::show;
 use kontiki_shards::Span;
 use kontiki_shards::backup::{Block, Contents, Manifest, Piece};
-use kontiki_txn::{Fault, KeyChange, Timestamp};
+use kontiki_txn::{KeyChange, Timestamp};
 
 use super::error::RestoreError;
+use super::piece::PieceReader;
+use super::portions::Sink;
 use crate::error::BackupError;
 use crate::progress::{Observer, Stage};
 use crate::repository::{Backup, Repository, Segment};
-
-/// A portion has about this many bytes, and each item counts at least a thousandth of that.
-const PORTION_BYTES: usize = 1 << 20;
 
 /// What leads to a moment.
 #[derive(Clone, Debug)]
@@ -30,9 +29,6 @@ pub struct Chosen {
     /// The backup before this one, and how near to the moment its changes lead.
     pub(super) earlier: Option<(Backup, Timestamp)>,
 }
-
-/// Takes the next item. Returns false if no more are wanted.
-pub(super) type Sink<'s, T> = &'s mut dyn FnMut(T) -> bool;
 
 impl Chosen {
     pub(super) fn unusable_segment(&self, cause: BackupError, segment: &Segment) -> RestoreError {
@@ -71,17 +67,10 @@ impl Chosen {
         files.values().sum()
     }
 
-    /// The rows of each piece that has keys of a span. This blocks.
-    pub fn contents(&self, span: &Span) -> impl Iterator<Item = Result<Contents, BackupError>> {
-        let read = |piece: Piece| {
-            let mut contents = Contents::default();
-            for layer in &piece.layers {
-                self.repository.read_layer(layer, |layer, file| contents.add(layer, file))?;
-            }
-            Ok(contents)
-        };
+    /// Opens each piece that has keys of a span. This blocks.
+    pub fn pieces(&self, span: &Span) -> impl Iterator<Item = Result<PieceReader<'_>, BackupError>> {
         let parts = self.manifest.pieces.iter().filter_map(move |piece| piece.span.intersect(span));
-        parts.map(|part| self.manifest.piece_for(&part)).map(read)
+        parts.map(|part| PieceReader::open(&self.repository, self.manifest.piece_for(&part)))
     }
 
     /// Passes on the changes after the backup and up to the moment, each once and those of a key in order. This blocks.
@@ -132,26 +121,4 @@ impl Chosen {
             Ok(next.map(|item| (item, (Ok(()), receiver))))
         })
     }
-}
-
-/// Passes items on in portions. Returns false if no more are wanted.
-pub(super) fn in_portions<T>(
-    items: impl Iterator<Item = Result<T, Fault>>,
-    bytes: impl Fn(&T) -> usize,
-    send: Sink<'_, Vec<T>>,
-) -> Result<bool, BackupError> {
-    let mut portion = Vec::new();
-    let mut sum = 0;
-    for item in items {
-        let item = item.map_err(BackupError::Row)?;
-        sum += bytes(&item).max(PORTION_BYTES >> 10);
-        if sum > PORTION_BYTES && !portion.is_empty() {
-            sum = bytes(&item);
-            if !send(std::mem::take(&mut portion)) {
-                return Ok(false);
-            }
-        }
-        portion.push(item);
-    }
-    Ok(portion.is_empty() || send(portion))
 }

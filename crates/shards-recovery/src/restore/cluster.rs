@@ -14,8 +14,10 @@ use kontiki_shards::{
 use kontiki_txn::{KeyChange, Timestamp};
 
 use super::catalog::Moment;
-use super::chosen::{Chosen, Sink, in_portions};
+use super::chosen::Chosen;
 use super::error::{Occupant, RestoreError};
+use super::piece::Versions;
+use super::portions::{Sink, in_portions};
 use crate::error::BackupError;
 use crate::progress::{Observer, Stage};
 
@@ -102,12 +104,10 @@ pub async fn restore(target: &Target, chosen: &Chosen) -> Result<Permissions, Re
 /// The versions keep their timestamps, so their order does not matter, and the past can be read as before.
 fn rows(chosen: &Chosen, send: Sink<'_, Vec<Row>>) -> Result<(), BackupError> {
     let rows_of = |changes: Vec<KeyChange>| changes.iter().flat_map(Contents::rows_of).collect();
-    for contents in chosen.contents(&Span::default()) {
-        let contents = contents?;
-        let wants_more = in_portions(contents.raw_rows().map(Ok), row_bytes, send)?
-            && in_portions(contents.changes(chosen.backup.at), KeyChange::bytes, &mut |changes| {
-                send(rows_of(changes))
-            })?;
+    for piece in chosen.pieces(&Span::default()) {
+        let piece = piece?;
+        let wants_more = in_portions(piece.raw_rows().map(Ok), row_bytes, send)?
+            && piece.versions(chosen.backup.at, Versions::All, &mut |changes| send(rows_of(changes)))?;
         if !wants_more {
             return Ok(());
         }

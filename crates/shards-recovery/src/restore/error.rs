@@ -114,7 +114,7 @@ impl RestoreError {
                 format!("If the cluster runs, wait for its next backup. Or restore the last state before, with --time {end}.")
             }
             RestoreError::NotSaved { windows, .. } => format!(
-                "{} Changes take some seconds to get there, and up to a minute to show that there were none.",
+                "{} If the time is recent, try again: changes take some seconds to get there, and up to a minute to show that there were none.",
                 restorable(windows)
             ),
             RestoreError::UnusableBackup { earlier: None, .. } => {

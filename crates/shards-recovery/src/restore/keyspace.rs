@@ -12,9 +12,11 @@ use kontiki_shards::{
 };
 use kontiki_txn::{KeyChange, key};
 
-use super::chosen::{Chosen, Sink, in_portions};
+use super::chosen::Chosen;
 use super::cluster::Target;
 use super::error::RestoreError;
+use super::piece::Versions;
+use super::portions::{Sink, in_portions};
 use crate::error::BackupError;
 use crate::progress::Stage;
 
@@ -194,8 +196,8 @@ fn read_raw(
         value,
         ttl,
     };
-    for contents in chosen.contents(&Scope::span(Scope::RAW, source).encoded()) {
-        if !in_portions(contents?.raw_values(now_seconds).map(|value| value.map(put)), put_bytes, send)? {
+    for piece in chosen.pieces(&Scope::span(Scope::RAW, source).encoded()) {
+        if !in_portions(piece?.raw_values(now_seconds).map(|value| value.map(put)), put_bytes, send)? {
             break;
         }
     }
@@ -203,8 +205,8 @@ fn read_raw(
 }
 
 fn read_values(chosen: &Chosen, source: u32, send: Sink<'_, Vec<KeyChange>>) -> Result<(), BackupError> {
-    for contents in chosen.contents(&Scope::span(Scope::TRANSACTIONAL, source).encoded()) {
-        if !in_portions(contents?.values(chosen.backup.at), KeyChange::bytes, send)? {
+    for piece in chosen.pieces(&Scope::span(Scope::TRANSACTIONAL, source).encoded()) {
+        if !piece?.versions(chosen.backup.at, Versions::Newest, send)? {
             break;
         }
     }

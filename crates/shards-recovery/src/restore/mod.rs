@@ -8,6 +8,8 @@ mod chosen;
 pub mod cluster;
 mod error;
 pub mod keyspace;
+pub mod piece;
+mod portions;
 
 pub use catalog::{Catalog, Moment, Window};
 pub use chosen::Chosen;

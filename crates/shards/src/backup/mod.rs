@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 pub use blocks::{Block, BlockReader, BlockWriter, FileError};
 pub use capture::{CaptureError, Captured, Head};
-pub use contents::Contents;
+pub use contents::{Contents, SkippedValues};
 pub use layers::{Digests, LayerWriter};
 pub use manifest::{Job, Layer, Manifest, Order, Outcome, Piece, Summary};
 
