@@ -201,8 +201,11 @@ fn prepare(
     if let Some(missing) = repository.missing(manifest.layers(), &files) {
         return Err(BackupError::LayerNotShared { path: repository.destination.show(&missing) });
     }
+    let files_kind = if backup.is_scheduled { Files::Backups } else { Files::ManualBackups };
+    let announced = repository.host.wait(timeline::announce(client, files_kind, backup.at))?;
+    // A command may lack the permission. If the stores find its backup, they begin a new timeline, which is safe.
     if backup.is_scheduled {
-        repository.host.wait(timeline::announce(client, Files::Backups, backup.at))??;
+        announced?;
     }
     let written = files.values().filter(|file| file.backup == backup.at).map(|file| file.bytes).sum();
     Ok((manifest, written))

@@ -5,7 +5,7 @@
 //! apply changes of the new timeline to a backup of the old one.
 //!
 //! A timeline also ends when all disks are put back to an earlier time, as with the snapshots of virtual machines. Nothing in the
-//! cluster knows that. So segments and scheduled backups are announced in placement before they are written, and a file that
+//! cluster knows that. So segments and backups are announced in placement before they are written, and a file that
 //! placement has not heard of shows that the cluster has forgotten some of its past.
 
 use bytes::Bytes;
@@ -17,27 +17,32 @@ use crate::repository::{Backup, ChangeLog};
 
 const ANNOUNCED: &str = "/kontiki/backups/announced/";
 
-/// Backups and segments are written concurrently, so each kind has a setting of its own.
+/// Backups and segments are written concurrently, so each kind has settings of its own.
 #[derive(Clone, Copy, Debug)]
 pub enum Files {
     Backups,
+    /// Backups outside the schedule.
+    ManualBackups,
     Changes,
 }
 
 impl Files {
-    fn setting(self) -> Bytes {
+    fn prefix(self) -> String {
         let kind = match self {
             Files::Backups => "backups",
+            Files::ManualBackups => "manual",
             Files::Changes => "changes",
         };
-        format!("{ANNOUNCED}{kind}").into()
+        format!("{ANNOUNCED}{kind}/")
     }
 }
 
 /// Tells placement that a file with the state up to this timestamp follows.
 pub async fn announce(client: &Client, files: Files, until: Timestamp) -> Result<(), BackupError> {
-    let setting = Placement::PutSetting(files.setting(), until.to_string().into());
-    client.call(Request::Placement(setting)).await?;
+    // The timestamp is in the key, so that the late announcement of a deposed leader cannot replace a newer one.
+    let key = Bytes::from(format!("{}{:020}", files.prefix(), until.0));
+    client.call(Request::Placement(Placement::PutSetting(key.clone(), Bytes::new()))).await?;
+    client.call(Request::Placement(Placement::DeleteSettings(Span::new(files.prefix(), key)))).await?;
     Ok(())
 }
 
@@ -55,14 +60,23 @@ pub async fn start(client: &Client, backups: &[Backup], log: &ChangeLog) -> Resu
     };
     let start = client.policy().await?.timeline_start();
     let is_forgotten = |files: Files, newest: Option<Timestamp>| {
-        let setting = settings.iter().find(|setting| setting.key == files.setting());
-        let announced = setting.and_then(|setting| str::from_utf8(&setting.value).ok()?.parse().ok());
-        // Earlier releases announce nothing.
-        announced.zip(newest).is_some_and(|(announced, newest)| Timestamp(announced).max(start) < newest)
+        let prefix = files.prefix();
+        let timestamps = settings.iter().filter_map(|setting| setting.key.strip_prefix(prefix.as_bytes()));
+        let announced = timestamps.filter_map(|digits| str::from_utf8(digits).ok()?.parse().ok()).max();
+        // Earlier releases announce nothing, so their files may also be from a past that the cluster has forgotten.
+        newest.is_some_and(|newest| Timestamp(announced.unwrap_or(0)).max(start) < newest)
     };
-    let newest_scheduled = backups.iter().rfind(|backup| backup.is_scheduled).map(|backup| backup.at);
-    if is_forgotten(Files::Backups, newest_scheduled) || is_forgotten(Files::Changes, log.end()) {
-        tracing::warn!("the backups are newer than anything that this cluster remembers, so a new timeline begins");
+    let newest_backup =
+        |is_scheduled| backups.iter().rfind(|it| it.is_scheduled == is_scheduled).map(|backup| backup.at);
+    let newest_files = [
+        (Files::Backups, newest_backup(true)),
+        (Files::ManualBackups, newest_backup(false)),
+        (Files::Changes, log.end()),
+    ];
+    if newest_files.into_iter().any(|(files, newest)| is_forgotten(files, newest)) {
+        tracing::warn!(
+            "this cluster has no record of its newest backups, as after an upgrade or a return to older disks, so a new timeline begins"
+        );
         client.decide(&Decision::Restored(now)).await?;
         return Ok(now);
     }

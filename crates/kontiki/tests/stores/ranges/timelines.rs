@@ -91,3 +91,33 @@ async fn a_backup_directory_that_the_stores_do_not_share_is_reported() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_manual_backup_that_the_disks_have_forgotten_is_not_continued() {
+    let dir = tempfile::tempdir().unwrap();
+    let to = format!("--backup-to={}", dir.path().join("backups").display());
+    let from = format!("--from {}", dir.path().join("backups").display());
+    let mut cluster = Operated::start(1, &[&to, OFTEN]).await;
+    until_saved(&cluster.terminal, &from, commit(&cluster.client, &[("a", "100")]).await).await;
+    cluster.kill(1);
+    let data_dir = cluster.stores[0].data_dir();
+    let copy = dir.path().join("copy");
+    assert!(std::process::Command::new("cp").arg("-a").args([&data_dir, &copy]).status().unwrap().success());
+
+    // Without a change log, only the manual backup has this transfer.
+    cluster.stores[0].start(&[&to, "--backup-changes-interval=0"]);
+    cluster.terminal.until("get a --txn", |_| true).await;
+    commit(&cluster.client, &[("a", "60"), ("forgotten", "40")]).await;
+    cluster.terminal.until("backups now", |_| true).await;
+    cluster.kill(1);
+    std::fs::remove_dir_all(&data_dir).unwrap();
+    std::fs::rename(&copy, &data_dir).unwrap();
+
+    cluster.stores[0].start(&[&to, OFTEN]);
+    cluster.terminal.until("get a --txn", |_| true).await;
+    until_saved(&cluster.terminal, &from, cluster.client.timestamp().await.unwrap()).await;
+    let after = commit(&cluster.client, &[("a", "90"), ("b", "10")]).await;
+    until_saved(&cluster.terminal, &from, after).await;
+    assert_eq!(restored_state(&from, after).await, "a=90 b=10");
+    assert!(cluster.terminal.text(&format!("backups list {from}")).await.contains("A new timeline began"));
+}

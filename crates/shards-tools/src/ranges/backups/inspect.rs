@@ -41,6 +41,10 @@ pub async fn list(all: Vec<Catalog>) -> Result<Answer, Failure> {
             added.values().sum(),
         );
         let _ = write!(text, "Cluster {cluster} in {}, with {} of rows:\n{table}", printable(&folder), size(bytes));
+        for start in &found.log.timelines {
+            let start = show(start.physical());
+            let _ = writeln!(text, "A new timeline began at {start}. Later states may lack writes from before it.");
+        }
         let _ = writeln!(text, "It can be restored {}.\n", Window::describe_all(&found.windows()));
         let moment = |at: Timestamp| json!({ "timestamp": at.to_string(), "time": show(at.physical()) });
         let backup = |it: &Backup| json!({ "backup": it.at.to_string(), "time": show(it.at.physical()), "bytes": added_by(it), "scheduled": it.is_scheduled });
@@ -49,6 +53,7 @@ pub async fn list(all: Vec<Catalog>) -> Result<Answer, Failure> {
             "folder": folder,
             "bytes": bytes,
             "backups": found.backups.iter().map(backup).collect::<Value>(),
+            "timelines": found.log.timelines.iter().copied().map(moment).collect::<Value>(),
             "restorable": found.windows().into_iter().map(|Window { from, until: to }| json!({ "from": moment(from), "to": moment(to) })).collect::<Value>(),
         }));
     }
