@@ -1,6 +1,7 @@
 //! Where backups are kept: a directory, or a prefix in a bucket. All calls block.
 
 use std::path::Path;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,6 +37,15 @@ pub fn open(
 ) -> Result<Arc<dyn Destination>, InvalidSetting> {
     let plain = open_plain(address, options, prefix)?;
     Ok(Arc::new(Encrypted::new(plain, &options.age_key_file, prefix)?))
+}
+
+/// The path of a destination that is a directory. Direct access to it has no timeout, so this first checks that it responds.
+pub fn responsive_directory(destination: &dyn Destination) -> Result<Option<PathBuf>, DestinationError> {
+    let Some(directory) = destination.local("") else { return Ok(None) };
+    match destination.list("") {
+        Err(timeout @ DestinationError::Failed { cause: Cause::Interrupted(_), .. }) => Err(timeout),
+        Ok(_) | Err(_) => Ok(Some(directory)),
+    }
 }
 
 fn open_directory(path: &str) -> Arc<dyn Destination> {

@@ -210,7 +210,7 @@ async fn what_is_no_whole_snapshot_is_refused_by_name() {
         ("flipped.db", &flipped[..], "is damaged: expected sha256 ["),
         ("short.db", &whole[..whole.len() - 100], "snapshot missing hash: the file is cut short"),
         ("etcd.db", &bolt, "bbolt"),
-        ("empty.db", &[], "no snapshot of Kontiki's"),
+        ("empty.db", &[], "is empty"),
     ] {
         std::fs::write(dir.join(name), bytes).unwrap();
         for words in [&["snapshot", "status", name][..], &["snapshot", "restore", name, "--data-dir=restored"]] {

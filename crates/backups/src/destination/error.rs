@@ -3,7 +3,6 @@
 use std::io;
 use std::sync::Arc;
 
-use super::s3::CredentialsError;
 use crate::host::Interrupted;
 
 /// Why a destination cannot do what was asked. Paths are complete, as people would type them.
@@ -78,6 +77,28 @@ impl DestinationError {
     pub fn is_archived(&self) -> bool {
         matches!(self, DestinationError::Failed { cause: Cause::Archived(_), .. })
     }
+}
+
+/// Why there are no credentials.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum CredentialsError {
+    #[error("needs both {0} and {1}, but only one is set")]
+    Incomplete(&'static str, &'static str),
+    #[error(
+        "needs keys: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE{detail}. On Kubernetes, \
+         AWS_WEB_IDENTITY_TOKEN_FILE and AWS_CONTAINER_CREDENTIALS_FULL_URI also work"
+    )]
+    Missing { detail: String },
+    #[error("{variable} {problem}")]
+    InvalidVariable { variable: &'static str, problem: &'static str },
+    #[error(
+        "has a web identity token, but no service to exchange it: the storage is not Amazon S3, so set AWS_ENDPOINT_URL_STS"
+    )]
+    NoTokenService,
+    #[error("the token file {path} cannot be read: {problem}")]
+    TokenFile { path: String, problem: String },
+    #[error("{issuer} gives no credentials: {problem}")]
+    Issuer { issuer: String, problem: String },
 }
 
 /// A setting that is wrong.

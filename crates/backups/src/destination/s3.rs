@@ -24,7 +24,6 @@ use self::credentials::Provider;
 use self::http::{Client, Request, Response};
 use self::xml::{After, Page};
 pub use address::DestinationOptions;
-pub use credentials::CredentialsError;
 
 /// The length of a part, unless a file is too large for that.
 const PART_BYTES: u64 = 8 << 20;

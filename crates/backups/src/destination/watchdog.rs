@@ -285,7 +285,10 @@ mod tests {
             watched.remove("other").unwrap_err(),
         ];
         assert!(errors.iter().all(|error| error.to_string().contains("there was no response")), "{errors:?}");
-        let last = (0..THREADS_MAX).map(|_| watched.list("").unwrap_err()).last().unwrap();
+        for _ in 0..THREADS_MAX {
+            watched.list("").unwrap_err();
+        }
+        let last = watched.list("").unwrap_err();
         assert!(last.to_string().contains("still hang"), "{last}");
         assert_eq!(watched.running.load(Relaxed), THREADS_MAX);
 

@@ -153,6 +153,8 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
             "To give the other members the same state, use: --backup {name} --revision {revision}{index}"
         );
     }
+    // The restore is complete, so a failure to look for tenants must not undo it.
+    drop(args.source.mention_tenants(location));
     print_text(&text)
 }
 
@@ -166,6 +168,8 @@ fn fetch(repository: &Repository, backup: &Backup, data_dir: &Path) -> Result<Sn
         file.map_err(|error| error.to_string().replace(&path.display().to_string(), &shown))
     };
     let file = if let Some(local) = repository.destination.local(&path) {
+        // Opening it through the destination has a timeout.
+        drop(repository.destination.read(&path).map_err(|error| error.to_string())?);
         open(&local)?
     } else {
         let beside = directory_of(data_dir);

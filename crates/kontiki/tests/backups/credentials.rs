@@ -62,7 +62,7 @@ fn answer(mut stream: TcpStream, requests: &Mutex<Vec<String>>) -> Option<()> {
 }
 
 /// The program with these variables, and none of this machine.
-fn with_variables(variables: &[(&str, &str)]) -> Command {
+pub(super) fn with_variables(variables: &[(&str, &str)]) -> Command {
     let mut command = kontiki();
     command.env_clear().envs(variables.iter().copied()).stdin(Stdio::null());
     command
@@ -126,26 +126,4 @@ fn a_credentials_file_is_used_although_a_token_was_injected() {
         command.args(["backup", "list", "--from=s3://bucket/b", "--s3-endpoint", &storage.endpoint]).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     assert_eq!(Vec::from_iter(storage.bucket().access_keys.clone()), ["from-file"]);
-}
-
-#[tokio::test]
-async fn archived_encrypted_backups_block_neither_listing_nor_new_backups() {
-    let storage = Mock::start();
-    let cluster = Cluster::start(1, &[]).await;
-    let key = cluster.directory().join("key");
-    std::fs::write(&key, crate::support::AGE_KEY).unwrap();
-    let succeeds = |words: &[&str]| {
-        let mut command = with_variables(&[("AWS_ACCESS_KEY_ID", "key"), ("AWS_SECRET_ACCESS_KEY", "secret")]);
-        command.arg("backup").args(words).args(["--s3-endpoint", &storage.endpoint, "--age-key-file"]).arg(&key);
-        let output = command.output().unwrap();
-        assert!(output.status.success(), "{words:?}: {output:?}");
-    };
-    let endpoints = format!("--endpoints={}", cluster.client_url(0));
-    succeeds(&["now", "--to=s3://bucket/b", &endpoints]);
-    let first: Vec<String> = storage.bucket().objects.keys().cloned().collect();
-    storage.bucket().archived.extend(first);
-
-    succeeds(&["list", "--from=s3://bucket/b"]);
-    succeeds(&["now", "--to=s3://bucket/b", &endpoints]);
-    succeeds(&["verify", "--from=s3://bucket/b"]);
 }

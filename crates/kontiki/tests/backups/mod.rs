@@ -9,6 +9,7 @@ use serde_json::Value;
 use crate::support::{Cluster, PATIENCE, http_get, run};
 
 mod accounts;
+mod archives;
 mod credentials;
 mod histories;
 pub mod mock;

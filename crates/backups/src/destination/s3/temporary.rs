@@ -15,9 +15,10 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use rusty_s3::Credentials;
 
 use super::address::{DestinationOptions, amazon_endpoint, is_amazon};
-use super::credentials::{CredentialsError, credentials, variable};
+use super::credentials::{credentials, variable};
 use super::http::{Client, Request, Response};
 use super::refusal::element;
+use crate::destination::error::CredentialsError;
 use crate::time;
 
 const TOKEN_FILE: &str = "AWS_WEB_IDENTITY_TOKEN_FILE";
@@ -95,7 +96,10 @@ impl Issuer {
         protocol: Protocol,
         options: &DestinationOptions,
     ) -> Result<Issuer, CredentialsError> {
-        let ca_file = Some(options.ca_file.trim()).filter(|path| !path.is_empty()).map(PathBuf::from);
+        // The CA of a private storage has not signed the certificates of Amazon.
+        let is_public =
+            url.host().is_some_and(|host| host.ends_with(".amazonaws.com") || host.ends_with(".amazonaws.com.cn"));
+        let ca_file = Some(options.ca_file.trim()).filter(|path| !path.is_empty() && !is_public).map(PathBuf::from);
         match Client::new(url.scheme_str() == Some("https"), ca_file, "") {
             Ok(client) => Ok(Issuer { url, client: client.named_by(setting), protocol }),
             Err(problem) => Err(CredentialsError::Issuer { issuer: setting.to_owned(), problem }),

@@ -24,7 +24,8 @@ pub async fn survey(args: &SourceArgs, connection: &Connection) -> Result<Vec<Ca
     let named = name.strip_prefix(DIRECTORY).and_then(|id| id.parse::<u64>().ok());
     let address = if named.is_some() { format!("{around}/") } else { whole.clone() };
     let place = flags::open("from", &address, &args.place.options(&|key| connection.setting(key)))?;
-    if let Some(folder) = place.local("").filter(|folder| !folder.is_dir()) {
+    let folder = kontiki_backups::destination::responsive_directory(&*place).map_err(Failure::caused_by)?;
+    if let Some(folder) = folder.filter(|folder| !folder.is_dir()) {
         let advice = folder
             .is_file()
             .then(|| "For a single file, use `kontiki ranges check` or `kontiki ranges restore`.".to_owned());
