@@ -107,6 +107,20 @@ fn marks_that_are_not_reached_fail_where_they_are_required() {
 }
 
 #[test]
+fn the_recovery_profiles_run_for_a_time() {
+    for profile in ["etcd-recovery", "tenant-recovery"] {
+        held(&["--minutes", "0.001", "--from", "3", "--jobs", "1", "--profile", profile]);
+    }
+}
+
+#[test]
+fn the_log_of_the_members_is_written_to_a_file() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    held(&["--seed", "3", "--profile", "etcd-recovery", "--trace", "--log-file", log.path().to_str().unwrap()]);
+    assert!(std::fs::read_to_string(log).unwrap().contains("verified a backup"));
+}
+
+#[test]
 fn profiles_are_listed() {
     let out = held(&["--profiles"]);
     for name in ["default", "calm", "network", "disk", "clocks", "membership", "crashes", "storm", "leaders", "groups"]

@@ -45,6 +45,9 @@ pub struct SimArgs {
     /// Print every event as it happens
     #[arg(long, value_name = "FORM", num_args = 0..=1, default_missing_value = "text")]
     trace: Option<TraceForm>,
+    /// With --trace: write the log messages of all simulated members to this file
+    #[arg(long, value_name = "FILE", requires = "trace")]
+    log_file: Option<String>,
     /// If a seed fails, find the smallest script that still fails, and print it
     #[arg(long)]
     shrink: bool,

@@ -90,7 +90,13 @@ pub fn run(args: &SimArgs, order: &Order) -> Result<bool, String> {
 /// Seeds for a run that ends with its time. They are chosen by their faults, unless a script gives all of them the same, or
 /// the profile has many groups.
 fn endless(first: u64, order: &Order) -> Result<Seeds, String> {
-    let own_kinds = [mistakes::PROFILE, tenants::PROFILE, kontiki_sim::etcd::FOLLOW_UPS];
+    let own_kinds = [
+        mistakes::PROFILE,
+        tenants::PROFILE,
+        tenants::RECOVERY_PROFILE,
+        kontiki_sim::etcd::FOLLOW_UPS,
+        kontiki_sim::etcd::recovery::PROFILE,
+    ];
     let is_own_kind = is_sharded(order) || own_kinds.contains(&&*order.profile);
     if order.script.is_some() || GroupsProfile::named(&order.profile).is_some() || is_own_kind {
         return Ok(Box::new(first..u64::MAX));

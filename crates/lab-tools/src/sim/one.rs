@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
 
+use kontiki_cli::logging::LogSettings;
 use kontiki_cli::output::print;
 use kontiki_sim::{Failure, Lesson, Line, Order, Report, shrink};
 
@@ -18,6 +19,9 @@ pub fn run(args: &SimArgs, order: &Order) -> Result<bool, String> {
         let script = kontiki_sim::script(order).map_err(|error| error.to_string())?;
         print(script.as_bytes())?;
         return Ok(true);
+    }
+    if let Some(path) = &args.log_file {
+        LogSettings::to_file(path.clone()).start().map_err(|error| error.to_string())?;
     }
     let outcome = match args.trace {
         // Runs in this process, so that a failed assertion appears after the trace that led to it.
