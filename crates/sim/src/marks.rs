@@ -117,7 +117,8 @@ mod tests {
         assert_eq!(ALL.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len(), ALL.len());
         let not_required = NOT_REQUIRED.iter().map(|(name, _)| name).collect::<BTreeSet<_>>().len();
         let of_others = required_of_groups().chain(required_of_shards()).chain(required_of_tenants());
-        let of_any: BTreeSet<&str> = required().chain(of_others).collect();
+        let with_backups = [RECOVERY, RESTORES, TENANT_RESTORES].into_iter().flat_map(required_with_backups);
+        let of_any: BTreeSet<&str> = required().chain(of_others).chain(with_backups).collect();
         assert_eq!(of_any.len() + not_required, ALL.len(), "whatever is not required is a mark");
     }
 

@@ -7,6 +7,9 @@ use kontiki_shards::{Labels, Level, Settings, Space, StoreId};
 use crate::random::{purpose, stream};
 use crate::swarm::{Dice, Plan};
 
+/// The ID of the cluster, unless the habits have another.
+pub const CLUSTER: u64 = 7;
+
 /// The habits of the stores and the clients of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Habits {
@@ -67,7 +70,7 @@ impl Habits {
         let (dies_at, last_joins_at) = (sometime(25), sometime(30).unwrap_or_default());
         Habits {
             seed: plan.seed,
-            cluster: super::subject::CLUSTER,
+            cluster: CLUSTER,
             stores: plan.founders,
             settings,
             victim: plan.damageable.first().copied().map(StoreId),

@@ -25,8 +25,6 @@ pub use super::site::FOUNDER;
 
 /// The data directory of each store.
 pub const DIR: &str = "/store";
-/// The ID of the cluster, unless the habits have another.
-pub const CLUSTER: u64 = 7;
 /// The cluster that a machine founds by mistake.
 const SECOND_CLUSTER: u64 = 8;
 /// The numbers of the clients that stores have begin here.
@@ -131,8 +129,10 @@ impl Subject for Shards {
             let client = Worker::new(&site, FIRST_CLIENT + id.0).client;
             let backups = stores.lock().backups.clone();
             if let Some(backups) = backups {
+                // This is what `kontiki store --backup-to` runs.
+                let schedule = backups.schedule(&site.spawner, &host);
                 let service =
-                    super::recovery::run_backups(backups, site.spawner.clone(), host, store.clone(), client.clone());
+                    kontiki_shards_recovery::backup::service::run(host, store.clone(), client.clone(), schedule);
                 site.spawner.spawn_in(scope, Box::pin(service));
             }
             store.tend(client).await;

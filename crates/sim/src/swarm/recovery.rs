@@ -22,8 +22,11 @@ impl Plan {
     /// time means nothing with a wrong clock.
     pub(super) fn draw_faults_beside_disasters(&mut self) {
         let is_wanted = |(family, _): &(Family, u64)| {
-            use Family::{BadLinks, Crash, CrashAll, CrashInWork, Kill, Partition, Pause, Reset, SlowDisk};
-            matches!(family, Crash | CrashAll | CrashInWork | Kill | Pause | Partition | BadLinks | Reset | SlowDisk)
+            use Family::{BadLinks, Crash, CrashAll, CrashInWork, FullDisk, Kill, Partition, Pause, Reset, SlowDisk};
+            matches!(
+                family,
+                Crash | CrashAll | CrashInWork | Kill | Pause | Partition | BadLinks | Reset | SlowDisk | FullDisk
+            )
         };
         let families: Vec<_> = Profile::Default.families().filter(is_wanted).collect();
         self.script = faults::script_of(self, &families, false, None);

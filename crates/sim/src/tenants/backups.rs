@@ -11,7 +11,7 @@ use kontiki_raft::NodeId;
 use kontiki_store::SnapshotFile;
 use kontiki_store::tenants::{Host, Record, State};
 
-use super::subject::{SharedWorld, World};
+use super::world::{SharedWorld, World};
 use crate::backups::{Backups, host_of, run_command};
 use crate::etcd::recovery::download;
 use crate::executor::{Spawner, Task};

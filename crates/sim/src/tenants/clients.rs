@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_kv::{AuthCommand, AuthReply, Command, KeyRange, PutRequest, RangeRequest, Reply};
-use kontiki_lincheck::{
-    Checker, History, Operation, Register, RegisterCall, RegisterInput, RegisterOutput, Return, Verdict,
-};
+use kontiki_lincheck::{Checker, History, Register, RegisterCall, RegisterInput, RegisterOutput, Return, Verdict};
 use kontiki_raft::NodeId;
 use kontiki_store::tenants::{Change, Host, Record, Replace, State, Tenant, Which, lineage};
 use kontiki_store::{Caller, TokenText, WatchCreate, WatchKind};
@@ -15,7 +13,7 @@ use kontiki_world::Random;
 use sha2::{Digest as _, Sha256};
 
 use super::backups;
-use super::subject::{SharedWorld, World};
+use super::world::{Deletion, Request, SharedWorld, World};
 use crate::etcd::front::answer;
 use crate::etcd::{self, Answer};
 use crate::executor::Spawner;
@@ -30,9 +28,6 @@ const LASTING: u64 = 4;
 /// With more requests at a member, the search for their order would take too long.
 const WORKING_MAX: usize = 8;
 const STEPS_MAX: u64 = 1_000_000;
-
-/// A write or a read of the key.
-pub type Request = Operation<RegisterInput<u64, String>, RegisterOutput<String>>;
 
 /// What a client does at a member.
 pub enum Errand {
@@ -51,6 +46,8 @@ struct Visit {
     member: NodeId,
     host: Arc<Host>,
     random: Random,
+    /// The revision of the directory in which the tenant was looked up.
+    directory_revision: i64,
 }
 
 /// Begins work at random members, for as long as the run lasts.
@@ -77,7 +74,9 @@ pub fn visit(world: &SharedWorld, spawner: &Spawner, member: NodeId, seed: u64, 
     };
     resident.working += 1;
     let host = Arc::clone(&resident.host);
-    let mut visit = Visit { world: world.clone(), spawner: spawner.clone(), member, host, random: Random::new(seed) };
+    let random = Random::new(seed);
+    let mut visit =
+        Visit { world: world.clone(), spawner: spawner.clone(), member, host, random, directory_revision: 0 };
     let task = async move {
         match errand {
             Errand::Any => visit.act().await,
@@ -145,7 +144,7 @@ impl Visit {
             8..12 => drop(self.host.undelete(&name, &name).await.ok()?),
             30..38 => self.read_serializable(&name).await?,
             _ => {
-                let tenant = self.host.enter(self.host.find(&name).await.ok()?).await.ok()?;
+                let tenant = self.enter(&name).await?;
                 match kind {
                     12..16 => self.lease(&tenant).await?,
                     16..24 => self.watch(&tenant).await,
@@ -159,6 +158,12 @@ impl Visit {
         Some(())
     }
 
+    async fn enter(&mut self, name: &str) -> Option<Tenant> {
+        let record = self.host.find(name).await.ok()?;
+        self.directory_revision = *self.host.changes().borrow();
+        self.host.enter(record).await.ok()
+    }
+
     async fn delete(&mut self, name: String) -> Option<()> {
         let is_fenced = self.host.has_fences();
         let keep = Duration::from_secs(self.random.below(3) * 5);
@@ -170,10 +175,13 @@ impl Visit {
     /// Records that a tenant is served no longer, and sends clients to the other members, which may not have heard of it.
     fn note_end(&mut self, former: &Record) -> Option<()> {
         // A tenant without a quorum is deleted before it is fenced.
-        if self.host.is_fence_pending(former.id) {
+        let is_undeleted = self.host.record(former.id).is_some_and(|record| record.state == State::Serving);
+        if self.host.is_fence_pending(former.id) || is_undeleted {
             return None;
         }
-        self.world.lock().ended.insert(former.id, (former.epoch + 1, self.now()));
+        let directory_revision = *self.host.changes().borrow();
+        let deletion = Deletion { epoch: former.epoch + 1, directory_revision, acknowledged: self.now() };
+        self.world.lock().ended.insert(former.id, deletion);
         let others: Vec<NodeId> = self.world.lock().hosts().map(|(id, _)| id).filter(|id| *id != self.member).collect();
         for member in others {
             let errand = Errand::Read { name: former.name.clone(), mark: "tenants: asked after deletion" };
@@ -231,22 +239,25 @@ impl Visit {
         world.history[number].result = Return::Done { time: self.now(), output };
         let Record { id, epoch, .. } = *tenant.record;
         let began = world.history[number].invoke;
-        if world.ended.get(&id).is_some_and(|&(fence, acknowledged)| epoch < fence && began > acknowledged) {
+        // A cluster of one member needs no fences, so there an undeleted tenant has its former epoch.
+        let is_stale =
+            |deletion: &Deletion| epoch < deletion.epoch && self.directory_revision < deletion.directory_revision;
+        if world.ended.get(&id).is_some_and(|deletion| is_stale(deletion) && began > deletion.acknowledged) {
             world.served_after_end = Some(format!("member {} has served {id:x} after its deletion", self.member));
         }
     }
 
     async fn write_then_probe(&mut self, name: String, reader: NodeId, mark: &'static str) -> Option<()> {
-        let tenant = self.host.enter(self.host.find(&name).await.ok()?).await.ok()?;
+        let tenant = self.enter(&name).await?;
         self.write(&tenant).await?;
         visit(&self.world, &self.spawner, reader, self.random.next_u64(), Errand::Read { name, mark });
         Some(())
     }
 
-    async fn probe(&self, name: &str, mark: &'static str) -> Option<()> {
+    async fn probe(&mut self, name: &str, mark: &'static str) -> Option<()> {
         self.world.lock().marks.lock().reach(mark);
         self.read_serializable(name).await?;
-        let tenant = self.host.enter(self.host.find(name).await.ok()?).await.ok()?;
+        let tenant = self.enter(name).await?;
         self.read(&tenant).await
     }
 
@@ -384,7 +395,8 @@ impl Visit {
         }
     }
 
-    async fn read_last(&self) -> Option<()> {
+    async fn read_last(&mut self) -> Option<()> {
+        self.directory_revision = *self.host.changes().borrow();
         let is_unread = |record: &Arc<Record>| {
             record.state == State::Serving && !self.world.lock().last_reads.contains(&(self.member, record.id))
         };

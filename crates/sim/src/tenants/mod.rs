@@ -3,14 +3,15 @@
 //!
 //! The members run the real host of tenants. The default tenant, which only tells it the members, is left out.
 //!
-//! In the profile `tenant-recovery`, the members also run the production code for [`backups`], and the administrator replaces
-//! tenants by restores, and changes their quotas and admissions. In some runs, the cluster is [`forced`] after a lost quorum.
+//! In the profile `tenant-recovery`, the members also run the production code for backups, and the administrator replaces
+//! tenants by restores, and changes their quotas and admissions. In some runs, the cluster is forced after a lost quorum.
 
 mod backups;
 mod clients;
 mod forced;
 mod stale;
 mod subject;
+mod world;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -20,8 +21,8 @@ use kontiki_raft::NodeId;
 use kontiki_store::tenants::{Host, Replica, lineage};
 use kontiki_world::data_dir::read_file;
 
-use self::subject::{Tenants, World};
-
+use self::subject::Tenants;
+use self::world::World;
 use crate::backups::Backups;
 use crate::cluster::Cluster;
 use crate::marks::SharedMarks;

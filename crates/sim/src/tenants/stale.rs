@@ -7,7 +7,7 @@ use kontiki_raft::NodeId;
 use kontiki_store::tenants::State;
 
 use super::clients::{Errand, visit};
-use super::subject::{SharedWorld, World};
+use super::world::{SharedWorld, World};
 use crate::executor::{Scope, Spawner};
 use crate::random::{purpose, stream};
 use crate::swarm::Dice;

@@ -1,7 +1,7 @@
 //! Disaster recovery of the etcd store, with all its features at once.
 //!
 //! The members run the production code for scheduled backups, the change log and retention, against an
-//! [object store](crate::object_store) with faults. Meanwhile [`clients`] write, delete ranges, compact, exceed the quota, and use
+//! object store with faults. Meanwhile clients write, delete ranges, compact, exceed the quota, and use
 //! leases and users. An operator replaces members, forces a new cluster, and runs the production code for restores, both as a drill
 //! and to replace the cluster. The properties:
 //!

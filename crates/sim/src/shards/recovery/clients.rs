@@ -9,7 +9,7 @@ use kontiki_shards::{
 };
 use kontiki_txn::{Acquire, Mutation, MutationKind, Prewrite, Timestamp, Write, key};
 
-use super::Scene;
+use super::scene::Scene;
 use super::truth::{ABANDONED, Setback, SharedTruth, State, difference};
 use crate::executor::Task;
 use crate::observation::Violation;
@@ -56,7 +56,7 @@ fn compare(worker: &Worker, truth: &SharedTruth, key: &Bytes, acknowledged: i64,
         return;
     }
     let setback = Setback { key: key.clone(), acknowledged, found };
-    if truth.upheavals % 2 == 0 {
+    if truth.upheavals.is_multiple_of(2) {
         worker.site.fail(ONLY_ANNOUNCED, setback.to_string());
         return;
     }

@@ -10,8 +10,8 @@ use kontiki_shards::rescue::{Step, Survey};
 use kontiki_shards::{Descriptor, Error, Placement, RangeId, Request, Response, Span, Steer, StoreId};
 use kontiki_shards_recovery::forced::{Loss, Recovery, RecoveryError, Stores};
 
-use super::Scene;
 use super::clients::{ONLY_ANNOUNCED, check_ledger};
+use super::scene::Scene;
 use super::survivors::Survivors;
 use super::truth::has_key;
 use super::victims;
@@ -29,6 +29,8 @@ const KEEPS_SURVIVORS: &str = "a recovery keeps the keys that a survivor has";
 /// The faults end if a recovery has not succeeded after this many attempts.
 const ATTEMPTS_WITH_FAULTS: u32 = 3;
 const ATTEMPTS_MAX: u32 = 8;
+/// A store counts as down when it has missed four reports, and the others hear of that with their next one.
+const NOTICED_AFTER_REPORTS: u32 = 6;
 /// No command may take longer.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -54,12 +56,19 @@ pub fn strike(scene: &mut Scene<'_, '_>) -> Result<(), Violation> {
     let mut healthy = ranges_that_keep_their_quorum(&site, &victims);
     lose(scene, &victims)?;
     scene.driver.cluster.act(&Action::StartAll)?;
-    scene.pass(100, 1_000)?;
-    let applied = Survivors::read(scene);
+    // Until the survivors have noticed the loss, they go on removing replicas that were moved or merged away.
+    let is_hasty = scene.random.one_in(5);
+    if !is_hasty {
+        let settings = site.habits.settings;
+        let noticed = NOTICED_AFTER_REPORTS * settings.report_interval
+            + settings.engine.tick * settings.engine.raft.election_timeout_ticks;
+        scene.pass(noticed.as_millis() as u64, noticed.as_millis() as u64 + 1_000)?;
+    }
+    let mut applied = if is_hasty { Survivors::default() } else { Survivors::read(scene) };
 
     let mut losses = Vec::new();
     let mut attempts = 0;
-    while let Err(problem) = attempt_recovery(scene, &mut losses)? {
+    while let Err(problem) = attempt_recovery(scene, &applied, &mut losses)? {
         attempts += 1;
         site.journal.say("operator", format!("the recovery has failed: {problem}"));
         if attempts == ATTEMPTS_MAX {
@@ -70,6 +79,8 @@ pub fn strike(scene: &mut Scene<'_, '_>) -> Result<(), Violation> {
             site.reach("recovery: store lost during a recovery");
             healthy.clear();
             lose(scene, &BTreeSet::from([next]))?;
+            // Outdated replicas were removed when their ranges worked again, perhaps at the store that is now lost.
+            applied = Survivors::default();
         }
         scene.pass(500, 3_000)?;
     }
@@ -110,14 +121,19 @@ fn ranges_that_keep_their_quorum(site: &Site, victims: &BTreeSet<StoreId>) -> Ve
 }
 
 /// Runs `kontiki ranges recover --accept-loss`, and sometimes interrupts it. The inner error says why it has not succeeded.
-fn attempt_recovery(scene: &mut Scene<'_, '_>, losses: &mut Vec<Loss>) -> Result<Result<(), String>, Violation> {
+fn attempt_recovery(
+    scene: &mut Scene<'_, '_>,
+    applied: &Survivors,
+    losses: &mut Vec<Loss>,
+) -> Result<Result<(), String>, Violation> {
     let site = scene.driver.site.clone();
     scene.driver.cluster.act(&Action::StartAll)?;
     scene.pass(100, 3_000)?;
     let is_interrupted = scene.random.one_in(3) && !site.stores.lock().healed;
-    let (host, outcome) = scene.terminal.run(|host, worker| {
+    let applied = applied.clone();
+    let (host, outcome) = scene.terminal.run(move |host, worker| {
         let mut losses = Vec::new();
-        let outcome = host.wait(recover(host, &worker, &mut losses));
+        let outcome = host.wait(recover(host, &worker, &applied, &mut losses));
         (losses, outcome)
     });
     if is_interrupted {
@@ -139,9 +155,14 @@ fn attempt_recovery(scene: &mut Scene<'_, '_>, losses: &mut Vec<Loss>) -> Result
     })
 }
 
-async fn recover(host: &Host, worker: &Worker, losses: &mut Vec<Loss>) -> Result<(), RecoveryError> {
+async fn recover(
+    host: &Host,
+    worker: &Worker,
+    applied: &Survivors,
+    losses: &mut Vec<Loss>,
+) -> Result<(), RecoveryError> {
     let mut lost = worker.site.stores.lock().lost.clone();
-    let stores = Watched { wire: &worker.wire, site: &worker.site };
+    let stores = Watched { wire: &worker.wire, site: &worker.site, applied };
     let mut endpoints = members(&worker.site).into_iter().peekable();
     while let Some(endpoint) = endpoints.next() {
         let known = match worker.client.call_store(endpoint, Request::Placement(Placement::Cluster)).await {
@@ -176,6 +197,7 @@ async fn recover(host: &Host, worker: &Worker, losses: &mut Vec<Loss>) -> Result
 struct Watched<'w> {
     wire: &'w Wire,
     site: &'w Site,
+    applied: &'w Survivors,
 }
 
 impl Watched<'_> {
@@ -199,6 +221,7 @@ impl Stores for Watched<'_> {
 
     fn rescue(&self, store: StoreId, step: Step) -> LocalBoxFuture<'_, Result<(), Error>> {
         self.site.journal.say("operator", format!("tells store {store} {step:?}"));
+        self.applied.before_step(self.site, &step);
         if let Step::Create { range, .. } | Step::Salvage { range, .. } = &step {
             self.site.state().created.insert(*range);
         }

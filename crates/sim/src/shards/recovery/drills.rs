@@ -10,19 +10,20 @@ use kontiki_shards_recovery::backup::make::{self, Plan};
 use kontiki_shards_recovery::repository::Repository;
 use kontiki_shards_recovery::restore::cluster::{self, Target};
 use kontiki_shards_recovery::restore::keyspace::KeyspaceRestore;
+use kontiki_shards_recovery::restore::piece::Versions;
 use kontiki_shards_recovery::restore::{Catalog, Chosen, Moment, RestoreError};
 use kontiki_shards_recovery::{BackupError, Silent, verify};
 use kontiki_txn::{KeyChange, Timestamp};
 use tokio::sync::oneshot;
 
+use super::scene::{Scene, Terminal};
 use super::truth::{self, ABANDONED, SharedTruth, State, difference};
-use super::{Scene, Terminal};
 use crate::marks::SharedMarks;
 use crate::object_store::ObjectStore;
 use crate::observation::Violation;
 use crate::shards::clients::worker::Worker;
 use crate::shards::driver::Driver;
-use crate::shards::habits::Habits;
+use crate::shards::habits::{CLUSTER, Habits};
 use crate::shards::{RECOVERY, subject};
 use crate::swarm::Dice;
 
@@ -35,7 +36,7 @@ type RawKeys = Vec<(Bytes, Bytes)>;
 
 fn repository(host: &Host, worker: &Worker, storage: &ObjectStore) -> Repository {
     let destination = storage.connect(&worker.site.spawner, &host.threads);
-    Repository { host: host.clone(), destination, cluster: subject::CLUSTER }
+    Repository { host: host.clone(), destination, cluster: CLUSTER }
 }
 
 fn target(host: &Host, worker: &Worker) -> Target {
@@ -97,19 +98,19 @@ fn drill(repository: &Repository, worker: &mut Worker, truth: &SharedTruth) -> R
 /// The transactional keys that the files give for a moment.
 fn read_files(chosen: &Chosen) -> Result<State, BackupError> {
     let mut state = State::new();
-    let mut apply = |change: KeyChange| match change.value {
-        Some(value) => state.insert(change.key, value),
-        None => state.remove(&change.key),
-    };
-    for contents in chosen.contents(&Span::default()) {
-        for value in contents?.values(chosen.backup.at) {
-            apply(value.map_err(BackupError::Row)?);
+    let mut apply = |changes: Vec<KeyChange>| {
+        for change in changes {
+            match change.value {
+                Some(value) => state.insert(change.key, value),
+                None => state.remove(&change.key),
+            };
         }
-    }
-    chosen.changes(&mut |changes| {
-        changes.into_iter().for_each(|change| drop(apply(change)));
         true
-    })?;
+    };
+    for piece in chosen.pieces(&Span::default()) {
+        piece?.versions(chosen.backup.at, Versions::Newest, &mut apply)?;
+    }
+    chosen.changes(&mut apply)?;
     state.split_off(ABANDONED.as_bytes());
     Ok(state)
 }
@@ -133,7 +134,7 @@ async fn restore_keyspace(
     let prefix = Scope::span(Scope::TRANSACTIONAL, source.id).start;
     let own =
         |(key, value): (&Bytes, &Bytes)| Some((Bytes::copy_from_slice(key.strip_prefix(&prefix[..])?), value.clone()));
-    let is_undisturbed = upheavals % 2 == 0 && truth.lock().upheavals == upheavals;
+    let is_undisturbed = upheavals.is_multiple_of(2) && truth.lock().upheavals == upheavals;
     if let Some(difference) =
         difference(&restored, &expected.iter().filter_map(own).collect()).filter(|_| is_undisturbed)
     {
@@ -235,7 +236,7 @@ fn restore_into_new_cluster(
     let old = scene.driver.site.habits;
     let mut plan = crate::swarm::Plan::calm(old.seed, 1);
     plan.settings = old.settings.engine;
-    let habits = Habits { cluster: subject::CLUSTER + 100, ..Habits::calm(&plan, old.settings) };
+    let habits = Habits { cluster: CLUSTER + 100, ..Habits::calm(&plan, old.settings) };
     let (cluster, site) = subject::start(plan, habits, &SharedMarks::default())?;
     let mut driver = Driver::new(cluster, site.clone(), None);
     let mut terminal = Terminal { site, random: kontiki_world::Random::new(scene.random.next_u64()) };

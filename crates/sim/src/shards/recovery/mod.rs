@@ -13,86 +13,28 @@
 mod clients;
 mod disasters;
 mod drills;
+mod scene;
 mod survivors;
 mod truth;
 mod victims;
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_backups::Host;
-use kontiki_shards::{Client, Store};
 use kontiki_world::Random;
-use tokio::sync::oneshot;
 
+use self::scene::{FIRST_CLIENT, Scene, Terminal};
 use self::truth::SharedTruth;
 use super::clients::worker::Worker;
 use super::clients::{bank, operator};
 use super::driver::{Driver, OnLine};
 use super::habits::Habits;
-use super::site::Site;
 use super::{RECOVERY, ending, subject};
-use crate::backups::{Backups, run_command};
-use crate::executor::Spawner;
+use crate::backups::Backups;
 use crate::marks::SharedMarks;
-use crate::object_store::ObjectStore;
 use crate::observation::Violation;
 use crate::order::Report;
 use crate::random::{purpose, stream};
 use crate::swarm::{Dice, Plan};
-
-/// The numbers of the clients of this profile begin here.
-const FIRST_CLIENT: u64 = 1 << 21;
-
-/// What `kontiki store --backup-to` runs in a process.
-pub async fn run_backups(backups: Backups, spawner: Spawner, host: Host, store: Store, client: Client) {
-    let schedule = backups.schedule(&spawner, &host);
-    kontiki_shards_recovery::backup::service::run(host, store, client, schedule).await;
-}
-
-/// The machine of the operator, on which commands run.
-struct Terminal {
-    site: Arc<Site>,
-    random: Random,
-}
-
-impl Terminal {
-    /// Starts a command. Stopping the host that this returns interrupts it.
-    fn run<T: Send + 'static>(
-        &mut self,
-        command: impl FnOnce(&Host, Worker) -> T + Send + 'static,
-    ) -> (Host, oneshot::Receiver<T>) {
-        let worker = Worker::new(&self.site, 2 * FIRST_CLIENT + self.site.serial());
-        run_command(&self.site.spawner, self.random.next_u64(), move |host| command(host, worker))
-    }
-}
-
-/// Everything that the operator works with.
-struct Scene<'d, 'a> {
-    driver: &'d mut Driver<'a>,
-    terminal: Terminal,
-    truth: SharedTruth,
-    storage: ObjectStore,
-    random: Random,
-}
-
-impl Scene<'_, '_> {
-    /// Lets between so many milliseconds pass.
-    fn pass(&mut self, least: u64, most: u64) -> Result<(), Violation> {
-        let until = self.driver.cluster.now() + Duration::from_millis(least + self.random.below(most - least));
-        while self.driver.cluster.now() < until {
-            self.driver.step()?;
-        }
-        Ok(())
-    }
-
-    /// Ends all faults. Stores that are lost stay down.
-    fn heal(&mut self) -> Result<(), Violation> {
-        self.storage.set_faults(0);
-        self.driver.site.stores.lock().healed = true;
-        self.driver.cluster.heal_all()
-    }
-}
 
 /// Makes a run.
 pub(crate) fn run(plan: Plan, on_line: OnLine<'_>) -> (Report, Result<(), Violation>) {
@@ -103,7 +45,7 @@ pub(crate) fn run(plan: Plan, on_line: OnLine<'_>) -> (Report, Result<(), Violat
     let mut dice = Dice(&mut random);
     let habits = Habits {
         // The other machines replace the stores that are lost.
-        stores: dice.between(3, 5),
+        stores: dice.between(3, 6).min(5),
         dies_at: None,
         rots_every: None,
         cuts_every: None,

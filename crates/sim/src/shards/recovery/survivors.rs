@@ -1,18 +1,34 @@
 //! What the survivors of a disaster have applied. A recovery may lose the writes after that, but none before.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use kontiki_raft::NodeId;
-use kontiki_shards::{Column, Row, Store, StoreId};
+use kontiki_shards::rescue::Step;
+use kontiki_shards::{Column, RangeId, Row, Store, StoreId};
 use kontiki_txn::{Change, KeyChange, Memory, Snapshot as _};
 
-use super::Scene;
 use super::clients::ledger_keys;
+use super::scene::Scene;
+use super::truth::has_key;
 use crate::shards::clients::worker::number_in;
+use crate::shards::site::Site;
 
-/// The ledger at each surviving store, with the number of the process that had it.
-pub struct Survivors(BTreeMap<StoreId, (u64, BTreeMap<Bytes, i64>)>);
+/// The highest value of a key at one store, and the range whose replica has it.
+type Ledger = BTreeMap<Bytes, (i64, RangeId)>;
+
+/// It can be shared with the thread of the command.
+#[derive(Clone, Default)]
+pub struct Survivors(Arc<Mutex<Known>>);
+
+#[derive(Default)]
+struct Known {
+    /// The ledger at each surviving store, with the number of the process that had it.
+    ledgers: BTreeMap<StoreId, (u64, Ledger)>,
+    /// The ranges whose bounds the recovery has changed.
+    fitted: BTreeSet<RangeId>,
+}
 
 impl Survivors {
     pub fn read(scene: &Scene<'_, '_>) -> Survivors {
@@ -20,7 +36,31 @@ impl Survivors {
         let read = |(id, (store, _)): (&StoreId, &(Store, _))| {
             (*id, (scene.driver.cluster.lives(NodeId(id.0)), applied_ledger(store)))
         };
-        Survivors(running.iter().map(read).collect())
+        let ledgers = running.iter().map(read).collect();
+        Survivors(Arc::new(Mutex::new(Known { ledgers, fitted: BTreeSet::new() })))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Known> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Is told about each step before it is taken, and forgets the keys that a survivor has lost through no fault of the recovery.
+    ///
+    /// That happens if an outdated replica catches up from a snapshot, because its range has kept its quorum. The snapshot lacks
+    /// the keys that were split off meanwhile.
+    pub fn before_step(&self, site: &Site, step: &Step) {
+        let Known { ledgers, fitted } = &mut *self.lock();
+        for (store, replicas) in site.stores.replicas() {
+            let Some((_, ledger)) = ledgers.get_mut(&store) else { continue };
+            ledger.retain(|key, (_, range)| {
+                let has_range = replicas.iter().any(|replica| replica.descriptor.id == *range);
+                let has_own_copy = replicas.iter().any(|replica| has_key(&replica.descriptor.span, key));
+                has_own_copy || !has_range || fitted.contains(range)
+            });
+        }
+        if let Step::Fit { range, .. } = step {
+            fitted.insert(*range);
+        }
     }
 
     /// A store that has had a value of this key, and the highest such value.
@@ -29,23 +69,25 @@ impl Survivors {
         // A power cut can take entries that a store has applied, if only the lost stores had synced them.
         let has_kept_all =
             |id: &StoreId, life: u64| !lost.contains(id) && scene.driver.cluster.lives(NodeId(id.0)) == life;
-        let reliable = self.0.iter().filter(|(id, (life, _))| has_kept_all(id, *life));
-        reliable.filter_map(|(id, (_, ledger))| Some((*ledger.get(key)?, *id))).max()
+        let known = self.lock();
+        let reliable = known.ledgers.iter().filter(|(id, (life, _))| has_kept_all(id, *life));
+        reliable.filter_map(|(id, (_, ledger))| Some((ledger.get(key)?.0, *id))).max()
     }
 }
 
 /// The highest committed value of each key of the ledger, in any replica of a store.
-fn applied_ledger(store: &Store) -> BTreeMap<Bytes, i64> {
+fn applied_ledger(store: &Store) -> Ledger {
     let keys = ledger_keys();
-    let mut ledger: BTreeMap<Bytes, i64> = BTreeMap::new();
+    let mut ledger = Ledger::new();
     for replica in store.replicas() {
         let versions = versions_of(store.rows(replica.descriptor.id).unwrap_or_default());
         for (row, content) in versions.scan(kontiki_txn::Column::Write, &[], &[], false).flatten() {
             let Ok(Some(change)) = KeyChange::read(&versions, &row, &content, false) else { continue };
             if let Some(value) = change.value.filter(|_| keys.contains(&change.key)).and_then(|value| number_in(&value))
             {
-                let highest = ledger.entry(change.key).or_default();
-                *highest = value.max(*highest);
+                let found = (value, replica.descriptor.id);
+                let highest = ledger.entry(change.key).or_insert(found);
+                *highest = found.max(*highest);
             }
         }
     }

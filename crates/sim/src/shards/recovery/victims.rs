@@ -3,18 +3,24 @@
 //! A recovery is hardest if a survivor was down for a while, so that its replicas are from before splits, merges and moves. Random
 //! choices seldom leave such a replica as the only copy of some keys, so these are aimed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kontiki_shards::{RangeId, StoreId};
+use bytes::Bytes;
+use kontiki_shards::{Descriptor, Operation, Span, Steer, StoreId};
+use kontiki_txn::key;
 
-use super::Scene;
+use super::clients::ledger_keys;
+use super::scene::Scene;
 use crate::observation::Violation;
 use crate::script::{Action, Target};
+use crate::shards::clients::operator::steer;
+use crate::shards::clients::worker::Worker;
 use crate::swarm::Dice;
 
 /// The longest wait for the right moment.
 const AMBUSH: Duration = Duration::from_secs(15);
+const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 /// Returns the victims. They are removed from `others`, and so is one store that is certain to survive.
 pub fn choose(scene: &mut Scene<'_, '_>, others: &mut Vec<StoreId>) -> Result<BTreeSet<StoreId>, Violation> {
@@ -24,12 +30,12 @@ pub fn choose(scene: &mut Scene<'_, '_>, others: &mut Vec<StoreId>) -> Result<BT
     let mut aimed = None;
     if merging.is_some() || !scene.random.one_in(4) {
         let replicas = scene.driver.site.stores.replicas().remove(&absent).unwrap_or_default();
-        let known: BTreeSet<RangeId> = replicas.iter().map(|replica| replica.descriptor.id).collect();
+        let ranges: Vec<Descriptor> = replicas.into_iter().map(|replica| replica.descriptor).collect();
         scene.driver.site.stores.lock().absent = Some(absent);
         scene.driver.cluster.act(&Action::Kill(Target::Member(absent.0)))?;
-        scene.pass(500, 12_000)?;
-        if !scene.random.one_in(3) {
-            aimed = wait_for(scene, |scene| holders_of_new_range(scene, &known, others))?;
+        scene.pass(500, 8_000)?;
+        if !scene.random.one_in(4) {
+            aimed = tear_apart(scene, &ranges, others)?;
         }
     }
     if let Some(victims) = aimed {
@@ -62,20 +68,50 @@ fn store_with_frozen_replica(scene: &mut Scene<'_, '_>) -> Option<StoreId> {
     stores.find(|(_, replicas)| replicas.iter().any(|replica| replica.descriptor.frozen)).map(|(store, _)| store)
 }
 
-/// All stores that have a range which is not among the `known` ones, if another one of the `candidates` is left.
-fn holders_of_new_range(
+/// Splits a range of the absent store, and moves one part to a candidate that lacks the other. Returns the candidates that have the
+/// other part. If they are lost, the absent store has the only copy of that part, and a survivor has a newer one of its neighbour.
+fn tear_apart(
     scene: &mut Scene<'_, '_>,
-    known: &BTreeSet<RangeId>,
+    ranges: &[Descriptor],
     candidates: &[StoreId],
+) -> Result<Option<BTreeSet<StoreId>>, Violation> {
+    let has_frozen = ranges.iter().any(|range| range.frozen);
+    let divides = |bound: &Bytes| {
+        let mut eligible = ranges.iter().filter(|range| range.frozen || !has_frozen);
+        eligible.any(|range| range.span.contains(bound) && range.span.start != *bound)
+    };
+    let bounds: Vec<Bytes> = ledger_keys().iter().map(|key| key::encode(key).into()).filter(divides).collect();
+    let Some(bound) = Dice(&mut scene.random).pick(&Vec::from_iter(&bounds)).cloned() else { return Ok(None) };
+    let moves_upper = has_frozen != scene.random.one_in(5);
+    let worker = scene.terminal.worker();
+    let task = scene.driver.spawn(separate(worker, bound, moves_upper, candidates.to_vec()));
+    let until = scene.driver.cluster.now() + 2 * AMBUSH;
+    Ok(scene.driver.wait(task, until)?.flatten())
+}
+
+async fn separate(
+    worker: Worker,
+    bound: Bytes,
+    moves_upper: bool,
+    candidates: Vec<StoreId>,
 ) -> Option<BTreeSet<StoreId>> {
-    let mut holders: BTreeMap<RangeId, BTreeSet<StoreId>> = BTreeMap::new();
-    for (store, replicas) in scene.driver.site.stores.replicas() {
-        let new = replicas.iter().map(|replica| replica.descriptor.id).filter(|range| !known.contains(range));
-        for range in new.filter(|_| candidates.contains(&store)) {
-            holders.entry(range).or_default().insert(store);
+    let until = worker.site.spawner.now() + AMBUSH;
+    while worker.site.spawner.now() < until {
+        worker.site.spawner.sleep(LOOK_AGAIN).await;
+        let Ok(ranges) = worker.client.ranges(Span::default()).await else { continue };
+        let Some([lower, upper]) = ranges.windows(2).find(|pair| pair[1].descriptor.span.start == bound) else {
+            let _ = worker.client.at_key(&bound, |_| Operation::Split(vec![bound.clone()])).await; // the next look shows the result
+            continue;
+        };
+        let (moved, doomed) = if moves_upper { (upper, lower) } else { (lower, upper) };
+        let (moved, doomed) = (&moved.descriptor, &doomed.descriptor);
+        let (victims, refuges): (BTreeSet<StoreId>, BTreeSet<StoreId>) =
+            candidates.iter().partition(|store| doomed.has(**store));
+        if moved.voters.iter().any(|store| refuges.contains(store)) {
+            return Some(victims).filter(|victims| !victims.is_empty());
         }
+        let order = Steer::Move { range: moved.id, from: *moved.voters.first()?, to: *refuges.first()? };
+        let _ = steer(&worker, order).await; // the result is in the trace
     }
-    holders.retain(|_, stores| stores.len() < candidates.len());
-    let ranges: Vec<RangeId> = holders.keys().copied().collect();
-    holders.remove(&Dice(&mut scene.random).pick(&ranges)?)
+    None
 }

@@ -1,0 +1,67 @@
+//! What the operator of this profile works with.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kontiki_backups::Host;
+use kontiki_world::Random;
+use tokio::sync::oneshot;
+
+use super::truth::SharedTruth;
+use crate::backups::run_command;
+use crate::object_store::ObjectStore;
+use crate::observation::Violation;
+use crate::shards::clients::worker::Worker;
+use crate::shards::driver::Driver;
+use crate::shards::site::Site;
+
+/// The numbers of the clients of this profile begin here.
+pub const FIRST_CLIENT: u64 = 1 << 21;
+
+/// The machine of the operator, on which commands run.
+pub struct Terminal {
+    pub site: Arc<Site>,
+    pub random: Random,
+}
+
+impl Terminal {
+    pub fn worker(&self) -> Worker {
+        Worker::new(&self.site, 2 * FIRST_CLIENT + self.site.serial())
+    }
+
+    /// Starts a command. Stopping the host that this returns interrupts it.
+    pub fn run<T: Send + 'static>(
+        &mut self,
+        command: impl FnOnce(&Host, Worker) -> T + Send + 'static,
+    ) -> (Host, oneshot::Receiver<T>) {
+        let worker = self.worker();
+        run_command(&self.site.spawner, self.random.next_u64(), move |host| command(host, worker))
+    }
+}
+
+/// Everything that the operator works with.
+pub struct Scene<'d, 'a> {
+    pub driver: &'d mut Driver<'a>,
+    pub terminal: Terminal,
+    pub truth: SharedTruth,
+    pub storage: ObjectStore,
+    pub random: Random,
+}
+
+impl Scene<'_, '_> {
+    /// Lets between so many milliseconds pass.
+    pub fn pass(&mut self, least: u64, most: u64) -> Result<(), Violation> {
+        let until = self.driver.cluster.now() + Duration::from_millis(least + self.random.below(most - least));
+        while self.driver.cluster.now() < until {
+            self.driver.step()?;
+        }
+        Ok(())
+    }
+
+    /// Ends all faults. Stores that are lost stay down.
+    pub fn heal(&mut self) -> Result<(), Violation> {
+        self.storage.set_faults(0);
+        self.driver.site.stores.lock().healed = true;
+        self.driver.cluster.heal_all()
+    }
+}
