@@ -4,24 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use kontiki_backups::scheduler::Schedule;
 use kontiki_backups::{Host, Interrupted, time};
 use kontiki_store::Store;
 use tokio::sync::mpsc;
 
+pub use crate::shared::BackupSettings;
 use crate::shared::BackupState;
 use crate::{recorder, schedule, tenants};
 
 /// How long a stopping member waits for its last changes to be saved, and for an unfinished backup to be removed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Where and when a member makes backups.
-#[derive(Clone, Debug)]
-pub struct BackupSettings {
-    pub schedule: Schedule,
-    /// True if the member also makes backups while it does not lead.
-    pub by_all: bool,
-}
 
 /// The running backups of a member. Dropping it stops its host.
 pub struct BackupService {

@@ -15,11 +15,18 @@ use crate::names::Timeline;
 use crate::notes::Journal;
 use crate::repository::Repository;
 use crate::segment::Record;
-use crate::service::BackupSettings;
 use crate::tail::Tail;
 
 /// How often the threads look for work.
 pub const TICK: Duration = Duration::from_millis(100);
+
+/// Where and when a member makes backups.
+#[derive(Clone, Debug)]
+pub struct BackupSettings {
+    pub schedule: Schedule,
+    /// True if the member also makes backups while it does not lead.
+    pub by_all: bool,
+}
 
 /// The state of a member's backups.
 pub struct BackupState {

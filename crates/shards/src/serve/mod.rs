@@ -2,6 +2,7 @@
 
 mod admission;
 mod backup;
+pub mod blockers;
 pub mod bounds;
 mod budget;
 mod census;

@@ -18,6 +18,7 @@ use crate::api::Span;
 use crate::bug::{self, planted};
 use crate::client::{Client, Progress, TxnError};
 use crate::lock::lock;
+use crate::serve::blockers::Blocker;
 use crate::serve::core::Core;
 use crate::serve::routing::RequestContext;
 use crate::shared::PendingRanges;
@@ -29,18 +30,6 @@ const GRACE: Duration = Duration::from_secs(30);
 /// What is known about a transaction is forgotten when none of its locks has been in the way for this long.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
 const LOCKS_AT_A_TIME: u32 = if cfg!(debug_assertions) { 8 } else { 1_024 };
-
-/// The transactions whose locks have held back feeds at this store, by their start timestamps.
-pub type Blockers = BTreeMap<Timestamp, Blocker>;
-
-/// A transaction with a lock that holds back a feed.
-#[derive(Clone, Copy, Debug)]
-pub struct Blocker {
-    first_seen: Duration,
-    last_seen: Duration,
-    /// It commits at this timestamp or later, if at all. Its primary lock guarantees that.
-    pub min_commit: Timestamp,
-}
 
 pub async fn run(core: &Core, client: &Client, stuck: &PendingRanges) {
     loop {
