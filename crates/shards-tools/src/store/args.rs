@@ -98,7 +98,7 @@ pub struct StoreArgs {
     #[arg(long, value_name = "DURATION", value_parser = time::<200>)]
     pub request_timeout: Option<Duration>,
     #[command(flatten, next_help_heading = "Where this store is")]
-    pub place: DestinationArgs,
+    pub place: PlaceArgs,
 
     #[command(flatten, next_help_heading = "Ranges (use the same values for all stores)")]
     pub ranges: RangeArgs,
@@ -113,7 +113,7 @@ pub struct StoreArgs {
 
 /// The labels of a store.
 #[derive(Args, Debug)]
-pub struct DestinationArgs {
+pub struct PlaceArgs {
     /// The zone of this store. The replicas of each range are spread over the zones, so that three zones survive the loss of one
     #[arg(long, value_name = "NAME", value_parser = label)]
     zone: Option<String>,
@@ -184,7 +184,7 @@ pub struct LogArgs {
 impl StoreArgs {
     /// What the store says about itself.
     pub fn profile(&self) -> Result<Profile, String> {
-        let (mut profile, DestinationArgs { zone, rack, host }) = (Profile::default(), &self.place);
+        let (mut profile, PlaceArgs { zone, rack, host }) = (Profile::default(), &self.place);
         for (level, label) in Level::ALL.into_iter().zip([zone, rack, host]) {
             label.iter().try_for_each(|label| profile.labels.set(level, label))?;
         }
