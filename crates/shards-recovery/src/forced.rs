@@ -1,4 +1,4 @@
-//! Forced recovery: continues without stores that are lost for good. [`kontiki_shards::rescue`] makes the plans that this carries
+//! Forced recovery: continues without stores that are permanently lost. [`kontiki_shards::rescue`] makes the plans that this carries
 //! out.
 
 use std::collections::BTreeSet;
@@ -52,7 +52,7 @@ impl RecoveryError {
     pub fn advice(&self) -> Option<&'static str> {
         match self {
             RecoveryError::Refused { .. } => Some(
-                "It needs a certificate that may steer, if there are rights. If it runs an earlier release, upgrade it.",
+                "With access control, use a certificate with the right `steer`. If the store runs an earlier release, upgrade it.",
             ),
             RecoveryError::Silent { .. } => {
                 Some("It may have the newest data, so start it. If it is lost too, name it as well.")

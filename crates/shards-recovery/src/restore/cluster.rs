@@ -46,7 +46,7 @@ pub struct Target {
 pub enum Permissions {
     /// The backup has none.
     None,
-    /// They are in force. The restoring certificate was `added` if it was not allowed to steer.
+    /// They are in force. The restoring certificate was `added` if it lacked the permission to administer.
     Restored { added: Option<String> },
     /// The cluster has refused them for this reason, so every client may do everything.
     Refused(String),

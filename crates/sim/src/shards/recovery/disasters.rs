@@ -1,4 +1,4 @@
-//! Stores are lost for good, and the operator follows the runbook: recover, then add new stores.
+//! Stores are permanently lost, and the operator follows the runbook: recover, then add new stores.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 //!
 //! The stores run the production code for scheduled backups, the change log and retention, against an
 //! [object store](crate::object_store) with faults. Meanwhile ranges split, merge and move, garbage is collected, and [`clients`]
-//! use keyspaces, quotas and range deletions, and die holding locks. An operator loses stores for good and runs the production
+//! use keyspaces, quotas and range deletions, and die holding locks. An operator permanently loses stores and runs the production
 //! code for forced recovery ([`disasters`]), and restores keyspaces and whole clusters ([`drills`]). The properties:
 //!
 //! - A restore yields a state that the cluster had at the reported time, or it fails.
