@@ -25,7 +25,9 @@ impl Schedule {
         warnings: &mut Vec<String>,
     ) -> Result<Option<Schedule>, ConfigError> {
         let span = |flag| span_of(&text(flag)).map_err(|problem| value_error(flag, problem));
-        let (interval, age, changes) = (span(TIMES[0])?, span(TIMES[1])?, span(TIMES[2])?);
+        let interval = span(TIMES[0])?;
+        let age = span(TIMES[1])?;
+        let changes = span(TIMES[2])?;
         if interval < Duration::from_secs(1) {
             return Err(value_error("backup-interval", "must be at least 1s. For no backups, leave out --backup-to"));
         }

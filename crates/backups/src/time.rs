@@ -42,7 +42,9 @@ pub fn of_compact(text: &str) -> Option<u64> {
 /// Reads a duration in Go's form (`1h30m`), with days and weeks (`7d`), or in words (`10 minutes`).
 pub fn span_of(text: &str) -> Result<Duration, String> {
     let expected = || format!("{text:?} is not a duration such as 30s, 1h30m or 7d");
-    let (mut rest, mut total, mut follows_hours) = (text.trim(), Duration::ZERO, false);
+    let mut rest = text.trim();
+    let mut total = Duration::ZERO;
+    let mut follows_hours = false;
     if rest == "0" {
         return Ok(total);
     }

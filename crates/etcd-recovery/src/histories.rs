@@ -56,7 +56,8 @@ pub fn histories(destination: &Arc<dyn Destination>, chosen: Option<&str>) -> Re
 
 /// What no history has inherited from a folder of an earlier version, divided where it cannot be of one history.
 fn without_history(repository: &Repository, heirs: &[&History]) -> Result<Vec<History>, BackupError> {
-    let (Backups { mut good, mut unfinished }, segments) = (repository.backups()?, repository.segments()?.whole);
+    let Backups { mut good, mut unfinished } = repository.backups()?;
+    let segments = repository.segments()?.whole;
     let mut inherited: BTreeSet<BackupName> = BTreeSet::new();
     for heir in heirs {
         let revisions = heir.backups.good.iter().map(|backup| backup.name.revision);

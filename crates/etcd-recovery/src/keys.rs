@@ -23,7 +23,8 @@ pub fn check_command(repository: &Repository) -> Result<(), BackupError> {
 
 /// The same for a member. All folders of its history count, because without the key it may not recognize its own.
 pub(crate) fn check_writer(shared: &BackupState, history: u64) -> Result<(), BackupError> {
-    let (place, mut found) = (&shared.schedule.destination, Vec::new());
+    let place = &shared.schedule.destination;
+    let mut found = Vec::new();
     for name in Repository::branches(place, shared.store.status().cluster_id, history)? {
         let repository = Repository::open(place, name)?;
         let backups = scheduled(&repository.backups()?.good);

@@ -105,7 +105,8 @@ impl Past {
 
 /// The branch of a history that has the member's past, or else a new one. `taken` is one that belongs to a copy.
 pub fn branch(shared: &BackupState, history: u64, taken: Option<RepositoryName>) -> Result<Repository, BackupError> {
-    let (place, cluster) = (&shared.schedule.destination, shared.store.status().cluster_id);
+    let place = &shared.schedule.destination;
+    let cluster = shared.store.status().cluster_id;
     let mut found = Vec::new();
     let names = Repository::branches(place, cluster, history)?;
     for name in &names {

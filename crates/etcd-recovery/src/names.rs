@@ -140,7 +140,8 @@ impl SegmentName {
     pub fn read(text: &str) -> Option<SegmentName> {
         let parts: Vec<&str> = text.rsplit_once('.')?.0.split('-').collect();
         let [timeline, first, last, until] = parts[..] else { return None };
-        let (first, last) = (revision_of(first)?, revision_of(last)?);
+        let first = revision_of(first)?;
+        let last = revision_of(last)?;
         let name = SegmentName {
             timeline: Timeline::read(timeline)?,
             first,

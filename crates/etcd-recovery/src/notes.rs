@@ -198,7 +198,8 @@ impl Journal {
 fn statements(store: &Store, time: u64) -> Result<[Note; 2], BackupError> {
     let start = store.reader().begin_journal().inspect_err(|error| store.read_failed(error))?;
     let commands = start.accounts.commands().into_iter().map(|command| Command::Auth(command).encode()).collect();
-    let (index, revision) = (start.index, start.revision + 1);
+    let index = start.index;
+    let revision = start.revision + 1;
     let note = |what| Note { index, time, revision, made_revision: false, what: Some(what) };
     Ok([What::Accounts(Accounts { commands }), What::Leases(Leases { ttls: start.leases.into_iter().collect() })]
         .map(note))

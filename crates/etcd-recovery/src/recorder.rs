@@ -174,7 +174,8 @@ impl Recorder<'_> {
 
     /// Writes the notes that no revision has followed yet, if there are new ones.
     fn save_notes(&mut self, chosen: &Chosen, is_due: bool) -> Result<(), BackupError> {
-        let (shared, next) = (self.shared, self.saved + 1);
+        let shared = self.shared;
+        let next = self.saved + 1;
         if shared.store.reader().revision() >= next {
             return Ok(()); // they go with that revision
         }

@@ -180,7 +180,8 @@ impl<'c> Changes<'c> {
 
     /// Says exactly what was restored.
     pub fn describe(&self) -> String {
-        let (base, revision) = (self.chain.base.name, self.revision);
+        let base = self.chain.base.name;
+        let revision = self.revision;
         let when = |(moment, is_late)| format!("at {}{}", if is_late { "or before " } else { "" }, time::show(moment));
         let mut text = format!(
             "The keys are those of revision {revision}, which was made {}: backup {} (revision {}) and {} later revisions.\n",

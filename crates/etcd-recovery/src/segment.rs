@@ -92,7 +92,8 @@ impl Record {
         let record = |events: &[&Event]| {
             let ids: BTreeSet<i64> = events.iter().map(|event| event.kv.lease).filter(|id| *id != 0).collect();
             let leases = ids.into_iter().map(|id| Lease { id, ttl: reader.lease(id).ok().flatten() }).collect();
-            let (revision, changes) = (events[0].kv.mod_revision, events.iter().map(change).collect());
+            let revision = events[0].kv.mod_revision;
+            let changes = events.iter().map(change).collect();
             Record { revision, time, is_late, changes, leases, compacted, ..Record::default() }
         };
         events.chunk_by(|one, next| one.kv.mod_revision == next.kv.mod_revision).map(record).collect()

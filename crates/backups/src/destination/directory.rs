@@ -49,7 +49,8 @@ impl Destination for Directory {
     }
 
     fn write_stream(&self, path: &str, from: &mut dyn Read, _: u64) -> Result<(), DestinationError> {
-        let (part, path) = (self.0.join(format!("{path}{PART}")), self.0.join(path));
+        let part = self.0.join(format!("{path}{PART}"));
+        let path = self.0.join(path);
         let parent = path.parent().unwrap_or(&self.0);
         make_folder(parent).map_err(failed("make the folder", parent))?;
         let written = fill(&part, from).and_then(|()| fs::rename(&part, &path)).and_then(|()| sync_folder(parent));

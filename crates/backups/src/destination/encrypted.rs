@@ -140,7 +140,8 @@ impl Encrypted {
     /// The two paths that a file can have, each with true if it is encrypted. That of a new file is first.
     fn forms(&self, path: &str) -> [(String, bool); 2] {
         let (file, part) = path.strip_suffix(PART).map_or((path, ""), |file| (file, PART));
-        let (plain, encrypted) = ((path.to_owned(), false), (format!("{file}{EXTENSION}{part}"), true));
+        let plain = (path.to_owned(), false);
+        let encrypted = (format!("{file}{EXTENSION}{part}"), true);
         if self.keys.is_some() { [encrypted, plain] } else { [plain, encrypted] }
     }
 
@@ -241,8 +242,8 @@ impl Destination for Encrypted {
         if self.keys.is_none() && !self.is_mixed.load(Relaxed) {
             return Ok(listed);
         }
-        let (lengths, key) =
-            (|| self.lengths.lock().unwrap_or_else(PoisonError::into_inner), (path.to_owned(), listed));
+        let lengths = || self.lengths.lock().unwrap_or_else(PoisonError::into_inner);
+        let key = (path.to_owned(), listed);
         if let Some(length) = lengths().get(&key) {
             return Ok(*length);
         }

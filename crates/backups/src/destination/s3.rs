@@ -125,7 +125,8 @@ impl S3 {
 
     /// All parts but the last are as long as the first. Cloudflare's R2 takes no others.
     fn send_parts(&self, path: &str, id: &str, mut part: Bytes, from: &mut dyn Read) -> Result<(), DestinationError> {
-        let (mut tags, length) = (Vec::new(), part.len() as u64);
+        let mut tags = Vec::new();
+        let length = part.len() as u64;
         for number in 1..=PARTS_MAX {
             let response = self.call(("write", path), &[], |keys, key| {
                 Request::put(self.bucket.upload_part(keys, key, number, id), &part, VALID)
@@ -140,7 +141,8 @@ impl S3 {
     }
 
     fn complete(&self, path: &str, id: &str, tags: &[String]) -> Result<(), DestinationError> {
-        let (began, attempts) = (Instant::now(), std::cell::Cell::new(0));
+        let began = Instant::now();
+        let attempts = std::cell::Cell::new(0);
         let response = self.call(("write", path), &[StatusCode::NOT_FOUND], |keys, key| {
             attempts.set(attempts.get() + 1);
             let action = self.bucket.complete_multipart_upload(keys, key, id, tags.iter().map(String::as_str));
@@ -217,7 +219,9 @@ impl Destination for S3 {
     fn list(&self, directory: &str) -> Result<Listing, DestinationError> {
         let start = format!("{}{directory}", self.prefix);
         let name = |key: &str| Some(key.strip_prefix(&start)?.trim_end_matches('/').to_owned());
-        let (mut files, mut folders, mut asked) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
+        let mut files = BTreeMap::new();
+        let mut folders = BTreeSet::new();
+        let mut asked = Vec::new();
         loop {
             let page = self.page(directory, asked.last())?;
             files.extend(page.files.iter().filter_map(|(key, bytes)| Some((name(key)?, *bytes))));

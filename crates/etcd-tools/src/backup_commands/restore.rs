@@ -86,7 +86,8 @@ fn summary(found: &History) -> String {
 }
 
 fn keys_at_end(repository: &Repository, chain: &Chain) -> Result<u64, BackupError> {
-    let (mut keys, mut revision) = (save::keys(repository, &chain.base)?, chain.base.name.revision);
+    let mut keys = save::keys(repository, &chain.base)?;
+    let mut revision = chain.base.name.revision;
     for name in &chain.segments {
         let records = segment::read(repository, name)?;
         keys = keys.saturating_add_signed(records.iter().filter(|it| it.revision > revision).map(Record::growth).sum());
@@ -161,7 +162,8 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
 /// Opens a backup's snapshot. One from another machine is copied beside the data directory, because the folder for
 /// temporary files is often small. The copy ends with the process.
 fn fetch(repository: &Repository, backup: &Backup, data_dir: &Path) -> Result<SnapshotFile, String> {
-    let (path, shown) = (repository.backup_path(&backup.name, SNAPSHOT), save::shown(repository, &backup.name));
+    let path = repository.backup_path(&backup.name, SNAPSHOT);
+    let shown = save::shown(repository, &backup.name);
     let open = |path: &Path| {
         let progress = Progress::of_bytes("checking", backup.bytes);
         let file = SnapshotFile::open(path, true, &mut |bytes| progress.advance(bytes));

@@ -136,7 +136,8 @@ fn found(
     progress: &mut dyn FnMut(u64),
 ) -> Result<Restored, SnapshotError> {
     let incarnation = Incarnation(entropy().max(1));
-    let (name, token) = (&options.name, &options.initial_cluster_token);
+    let name = &options.name;
+    let token = &options.initial_cluster_token;
     let mut identity = Identity::founded(name, &options.initial_cluster, token, incarnation)?;
     let target = Target::prepare(&options.data_dir, options.wal_dir.as_deref())?;
     let unfinished = options.data_dir.join(UNFINISHED);

@@ -35,11 +35,9 @@ pub async fn list(all: Vec<Catalog>) -> Result<Answer, Failure> {
         );
         let row = |it: &Backup| vec![it.at.to_string(), show(it.at.physical()), size(added_by(it)), by(it).to_owned()];
         let table = Table::new(&["backup", "time", "added", "made by"], found.backups.iter().map(row).collect()).draw();
-        let (cluster, folder, bytes) = (
-            found.repository.cluster,
-            found.repository.destination.show(&found.repository.directory()),
-            added.values().sum(),
-        );
+        let cluster = found.repository.cluster;
+        let folder = found.repository.destination.show(&found.repository.directory());
+        let bytes = added.values().sum();
         let _ = write!(text, "Cluster {cluster} in {}, with {} of rows:\n{table}", printable(&folder), size(bytes));
         for start in &found.log.timelines {
             let start = show(start.physical());
@@ -63,7 +61,8 @@ pub async fn list(all: Vec<Catalog>) -> Result<Answer, Failure> {
 pub async fn verify(all: Vec<Catalog>, reads_all: bool) -> Result<Answer, Failure> {
     let (mut text, mut clusters, mut is_intact) = (String::new(), Vec::new(), true);
     for found in all {
-        let (cluster, times) = (found.repository.cluster, Window::describe_all(&found.windows()));
+        let cluster = found.repository.cluster;
+        let times = Window::describe_all(&found.windows());
         let host = found.repository.host.clone();
         let read = move || Ok::<_, BackupError>(verify::verify(&found, reads_all, &ProgressLine::default()));
         let Verification { files, problems } = host.unblock(read).await.map_err(restore_failed)?;
