@@ -10,7 +10,7 @@ use kontiki_shards::{Request, Space, Span, Steer};
 use rustix::process::Signal;
 
 use super::cluster::{Store, client, status, until_voters};
-use crate::support::{eventually, run};
+use crate::support::{eventually, run, wait_for};
 
 fn get(store: &Store, path: &str) -> String {
     let (mut stream, mut response) = (TcpStream::connect(&store.address).unwrap(), String::new());
@@ -235,7 +235,11 @@ async fn a_replica_that_has_returned_stays_a_voter_although_its_store_starts_lon
     let range = async || client.ranges(Span::default()).await.unwrap().remove(0).descriptor;
     client.call(Request::Steer(Steer::Replicas(1))).await.unwrap();
     let is_empty = |store: &&Store| get(store, "/metrics").contains("kontiki_store_replicas 0");
-    eventually(|| if stores.iter().filter(is_empty).count() == 2 { Ok(()) } else { Err(stores[0].log()) });
+    wait_for(async || match stores.iter().filter(is_empty).count() {
+        2 => Ok(()),
+        empty => Err(format!("{empty} stores are empty: {:?}", client.ranges(Span::default()).await)),
+    })
+    .await;
     let returning = stores.iter().position(|store| is_empty(&store)).unwrap();
     client.call(Request::Steer(Steer::Replicas(3))).await.unwrap();
     until_voters(&client, &[1, 2, 3]).await;

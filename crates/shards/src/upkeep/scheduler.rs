@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use kontiki_engine::Event;
-use kontiki_raft::{Configuration, GroupId};
+use kontiki_raft::{Configuration, GroupId, Term};
 
-use crate::api::{RangeId, StoreId, StoreInfo, StoreLoad, StoreState};
+use crate::api::{Policy, RangeId, StoreId, StoreInfo, StoreLoad, StoreState};
 use crate::command::Update;
 use crate::lock::lock;
 use crate::placement::balance::{self, Fitness};
@@ -20,6 +20,18 @@ use crate::serve::core::Core;
 const RANGES_PER_PAUSE: usize = 1_000;
 /// A disk is nearly full if less than a fifth of it is free, and less than this. Others may use most of a large one.
 const TIGHT_BYTES_MAX: u64 = 2 << 30;
+
+/// Everything on which the plans of a round depend.
+#[derive(PartialEq)]
+struct Inputs {
+    term: Term,
+    /// Stands for the ranges and the globals of the table.
+    updates: u64,
+    /// It is published a moment after its update is counted.
+    policy: Arc<Policy>,
+    fitness: BTreeMap<StoreId, Fitness>,
+    wrong_clocks: Vec<StoreId>,
+}
 
 pub async fn run(core: Arc<Core>) {
     let interval = core.settings.report_interval;
@@ -37,7 +49,11 @@ pub async fn run(core: Arc<Core>) {
             core.placement.state().led_by(core.id()).map(|record| (record.configuration.clone(), record.applied.term));
         let heard = lock(&core.heard).0;
         let Some((present, term)) = led.filter(|_| core.now() < heard + 2 * interval) else { continue };
-        let (globals, stores) = (core.table().globals, core.stores.borrow().clone());
+        // The engine applies updates on another thread. If they were counted later, one that this round has missed would count
+        // as seen, and an idle cluster would never plan for it.
+        let updates = core.table().updates;
+        let globals = core.table().globals;
+        let stores = core.stores.borrow().clone();
         if stores.iter().any(|store| core.heard_of(store.id).is_none()) {
             continue; // it has just joined, and would count as silent
         }
@@ -56,13 +72,14 @@ pub async fn run(core: Arc<Core>) {
             leader.filter(|to| globals.balancing && rank(to) < rank(&core.id())),
         );
         let wrong_clocks: Vec<StoreId> = lock(&core.clocks).wrong.keys().copied().collect();
-        let applied = (term, core.table().updates);
-        if settled.as_ref() == Some(&(applied, fitness.clone(), wrong_clocks.clone())) {
+        let inputs = Inputs { term, updates, policy, fitness, wrong_clocks };
+        if settled.as_ref() == Some(&inputs) {
             continue;
         }
+        let Inputs { policy, fitness, wrong_clocks, .. } = &inputs;
         let plans =
-            balance::plans(&core.all_ranges(), (&globals, &policy), &fitness, &wrong_clocks, core.settings.range_bytes);
-        settled = plans.is_empty().then_some((applied, fitness, wrong_clocks));
+            balance::plans(&core.all_ranges(), (&globals, policy), fitness, wrong_clocks, core.settings.range_bytes);
+        settled = plans.is_empty().then_some(inputs);
         if !plans.is_empty()
             && let Err(error) = core.update(Update::Plans(plans), core.now() + core.settings.election_timeout()).await
         {
