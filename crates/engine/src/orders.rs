@@ -113,7 +113,8 @@ impl<S> Orders<S> {
     }
 
     /// Makes this replica the only member of its group, like [`GroupStart::force_new_cluster`](crate::GroupStart). Entries
-    /// that only others have are lost, and a majority of the former members must never run again. A damaged replica ignores it.
+    /// that only others have are lost, and a majority of the former members must never run again. A damaged replica ignores it,
+    /// and so does one that is writing the final part of a snapshot.
     pub fn go_on_alone(&self, group: GroupId) {
         self.lock().push(Order::GoOnAlone(group));
     }

@@ -95,10 +95,7 @@ impl<S: StateMachine> Engine<S> {
                     let is_ready = group.keeps_up(to) && !group.node().hands_over() && !shared.away.contains(&to);
                     if is_ready { group.input(shared, Input::TransferLeadership(Some(to))) } else { Ok(()) }
                 })?,
-                Order::GoOnAlone(group) => {
-                    self.forget_history(group);
-                    self.with(group, |group, shared| group.input(shared, Input::ForceNewCluster))?;
-                }
+                Order::GoOnAlone(group) => self.go_on_alone(group)?,
                 Order::Halt(group) => self.halt(group)?,
                 Order::EraseCompacted => self.shared.log.erase_compacted(),
                 Order::Followers(group, answer) => answer(self.followers(group)),
@@ -109,6 +106,16 @@ impl<S: StateMachine> Engine<S> {
             }
         }
         Ok(())
+    }
+
+    fn go_on_alone(&mut self, id: GroupId) -> Result<(), EngineError> {
+        // The new history gives other entries the indexes of a snapshot that is on its way.
+        if self.groups.get_mut(id).is_some_and(|group| !group.abandon_snapshot()) {
+            tracing::warn!(group = id.0, "the replica is not forced, because it is about to install a snapshot");
+            return Ok(());
+        }
+        self.forget_history(id);
+        self.with(id, |group, shared| group.input(shared, Input::ForceNewCluster))
     }
 
     fn split_timeout(&self) -> Duration {

@@ -27,7 +27,7 @@ impl<S: StateMachine> Group<S> {
         }
         // Only a leader's snapshot replaces one that is still arriving, because a former leader may continue to send.
         let kept_out = self.receiving.as_ref().is_some_and(|incoming| incoming.excludes(from, shared.now));
-        if kept_out && self.node.leader() != Some(from) {
+        if kept_out && self.node.leader() != Some(from) || self.decides_alone() {
             self.replica.acknowledge_part(shared, from, meta, (sequence, false));
             return Ok(());
         }
@@ -35,6 +35,20 @@ impl<S: StateMachine> Group<S> {
         let begin = |job| shared.parts.push((group, job));
         let taken = Incoming::take(&mut self.receiving, &mut self.replica.machine, now, part, begin)?;
         self.part_taken(shared, from, meta, sequence, taken)
+    }
+
+    /// True if no other member can have committed anything that this one lacks. A snapshot with later entries is then from before
+    /// a forced recovery. It must not even be written, because a restart would install it.
+    fn decides_alone(&self) -> bool {
+        let own = self.node.id();
+        let members = self.node.configuration();
+        members.voters == [own] && !members.is_joint() && self.node.leader().is_none_or(|leader| leader == own)
+    }
+
+    /// Gives up the snapshot that is arriving. False if it is too late for that.
+    pub fn abandon_snapshot(&mut self) -> bool {
+        self.receiving.take_if(|incoming| !incoming.is_complete());
+        self.receiving.is_none()
     }
 
     /// A part was written on another thread, or some were read.

@@ -23,6 +23,8 @@ pub struct Incoming {
     pub(super) next: u64,
     /// Number of parts that are written.
     pub(super) written: u64,
+    /// True from the arrival of the final part until it is written.
+    pub(super) is_complete: bool,
     /// When the last part arrived.
     pub(super) heard: Duration,
     /// Identifies this transfer, so that late results of earlier ones are ignored.
@@ -136,6 +138,11 @@ impl Incoming {
         now.saturating_sub(self.heard) < TRANSFER_TIMEOUT
     }
 
+    /// True if all parts have arrived, so that the snapshot may be durable at any moment.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
     /// True if parts are still arriving from a member other than `from`.
     #[must_use]
     pub fn excludes(&self, from: NodeId, now: Duration) -> bool {
@@ -176,11 +183,12 @@ impl Incoming {
                     return Ok(Part::Refused);
                 }
                 let (meta, token) = (meta.clone(), Arc::default());
-                *incoming = Some(Incoming { from, meta, next: 0, written: 0, heard: now, token });
+                *incoming = Some(Incoming { from, meta, next: 0, written: 0, is_complete: false, heard: now, token });
             }
         }
         let Some(current) = incoming else { return Ok(Part::Refused) };
         current.next += 1;
+        current.is_complete = last;
         if let Some(job) = machine.receive_job(rows, last) {
             begin(PartJob { token: Arc::clone(&current.token), last, job });
             return Ok(Part::Pending(None));

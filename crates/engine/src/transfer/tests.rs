@@ -43,7 +43,15 @@ fn outgoing(now: Duration) -> Outgoing {
 }
 
 fn incoming(next: u64, written: u64) -> Incoming {
-    Incoming { from: SENDER, meta: meta(9), next, written, heard: Duration::ZERO, token: Arc::default() }
+    Incoming {
+        from: SENDER,
+        meta: meta(9),
+        next,
+        written,
+        is_complete: false,
+        heard: Duration::ZERO,
+        token: Arc::default(),
+    }
 }
 
 /// A receiver without a state machine.

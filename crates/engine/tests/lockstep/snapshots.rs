@@ -162,3 +162,36 @@ fn a_checkpoint_that_ends_after_a_snapshot_was_installed_is_ignored() {
     rig.pass(ms(50));
     assert_eq!(rig.ledger(3).checkpointed().position.index.0, rig.applied(1), "the next one counts");
 }
+
+#[test]
+fn a_replica_is_not_forced_while_it_writes_a_complete_snapshot() {
+    let mut rig = behind(|settings| settings.snapshot_window = 10);
+    rig.hold(3, &[Work::Part]);
+    rig.heal();
+    rig.until(|rig| parts(rig).len() == 6);
+    rig.isolate(3);
+    rig.member(3).engine.orders().go_on_alone(GROUP);
+    rig.pass(ms(50));
+    assert!(!rig.leads(3));
+
+    rig.hold(3, &[]);
+    rig.member(3).engine.orders().go_on_alone(GROUP);
+    rig.until(|rig| rig.leads(3));
+    assert_eq!(rig.marks(3).len(), 20);
+}
+
+#[test]
+fn a_forced_replica_writes_no_snapshot_of_its_former_group() {
+    let mut rig = behind(|_| ());
+    let meta = rig.ledger(1).checkpointed();
+    rig.deliver(1, 3, first_part(meta.clone()));
+    rig.member(3).engine.orders().go_on_alone(GROUP);
+    rig.until(|rig| rig.leads(3));
+    rig.forget();
+
+    let rows = Bytes::from_static(b"rows");
+    rig.deliver(1, 3, Frame::SnapshotChunk { group: GROUP, meta: meta.clone(), sequence: 1, last: true, rows });
+    rig.deliver(1, 3, first_part(meta));
+    assert_eq!(answers(&rig, 1), [(1, false), (0, false)]);
+    assert!(rig.begun(3, Work::Part).is_empty());
+}
