@@ -85,8 +85,8 @@ impl Repository {
         if destination.list(&format!("{name}/"))?.files.iter().any(|(file, _)| file == inherited::FILE) {
             let path = format!("{name}/{}", inherited::FILE);
             let inherited = match destination.read_all(&path) {
-                // This file never expires, so it is among the first that a lifecycle rule archives.
-                Err(error) if error.is_archived() => None,
+                // This file never expires, so a lifecycle rule archives it, and it outlives the key that encrypted it.
+                Err(error) if error.is_archived() || error.is_undecryptable() => None,
                 read => Inherited::decode(&read?),
             };
             match inherited {
@@ -213,5 +213,25 @@ impl Repository {
         }
         segments.whole.sort();
         Ok(segments)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use kontiki_backups::destination::{Encrypted, Memory};
+
+    use super::*;
+    use crate::names::Branch;
+
+    #[test]
+    fn a_list_of_inherited_backups_that_cannot_be_decrypted_blocks_nothing() {
+        let name = RepositoryName { cluster: 1, branch: Some(Branch { history: 2, number: 1 }) };
+        let storage = Memory::default();
+        storage.write(&format!("{name}/{}.age", inherited::FILE), b"ciphertext").unwrap();
+        let without_key: Arc<dyn Destination> = Arc::new(Encrypted::new(Arc::new(storage), "", "").unwrap());
+        let repository = Repository::open(&without_key, name).unwrap();
+        assert_eq!(*repository.inherited, Inherited::default());
     }
 }

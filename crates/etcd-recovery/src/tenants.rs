@@ -147,7 +147,12 @@ impl Subject for Tenant<'_> {
         let backups = repository.backups()?;
         let mut receipts = backups.good.iter().rev().map(|backup| repository.backup_path(&backup.name, RECEIPT));
         repository.destination.check_key(&mut receipts)?;
-        retention::clean(&repository, &backups, Some(self.member.id()), member.process().time_of_day_ms())?;
+        // A destination that refuses deletions must still get new backups.
+        if let Err(error) =
+            retention::clean(&repository, &backups, Some(member.id()), member.process().time_of_day_ms())
+        {
+            tracing::warn!(%error, tenant = self.record.name, "cannot remove an unfinished backup");
+        }
 
         let open = member.process().wait(self.host.visit(Arc::clone(&self.record)))?;
         let open = open.map_err(|error| BackupError::Source(Box::new(error)))?;

@@ -74,6 +74,14 @@ impl DestinationError {
         }
     }
 
+    /// True if the file is there, but none of the keys decrypts it.
+    pub fn is_undecryptable(&self) -> bool {
+        matches!(
+            self,
+            DestinationError::NoKey { .. } | DestinationError::OtherKey { .. } | DestinationError::NotEncrypted { .. }
+        )
+    }
+
     pub fn is_archived(&self) -> bool {
         matches!(self, DestinationError::Failed { cause: Cause::Archived(_), .. })
     }

@@ -95,7 +95,8 @@ pub fn choose(
     // A number is ambiguous even for one customer, because each directory counts for itself.
     if chosen.is_none() && found.windows(2).all(|pair| customer(&pair[0]) == customer(&pair[1])) {
         // After a restore was undone, the newest backup is of the tenant that the operator has rejected.
-        let of_own = found.iter().position(|(repository, _)| Some(repository.name.cluster) == own);
+        // One tenant can have several directories, and the last one has its newest backup.
+        let of_own = found.iter().rposition(|(repository, _)| Some(repository.name.cluster) == own);
         found = Vec::from_iter(of_own.map(|place| found.swap_remove(place)).or_else(|| found.pop()));
     }
     let is_foreign = |candidate: &Candidate| {
@@ -109,4 +110,31 @@ pub fn choose(
     found
         .pop()
         .ok_or_else(|| ChoiceError::NoBackup { chosen: chosen.map(str::to_owned), directory: directory.show("") })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use kontiki_backups::destination::Memory;
+
+    use super::*;
+    use crate::names::{Branch, RepositoryName};
+    use crate::repository::RECEIPT;
+
+    #[test]
+    fn the_newest_backup_of_a_tenant_is_chosen_from_all_its_directories() {
+        let whole: Arc<dyn Destination> = Arc::new(Memory::default());
+        let tenant = 7 << 32;
+        for (number, time) in [(1, 3_000), (2, 2_000)] {
+            let name = RepositoryName { cluster: tenant, branch: Some(Branch { history: tenant, number }) };
+            let repository = Repository::new(&directory_of(&whole, "shop"), name);
+            let backup = BackupName { number: 1, time, revision: 5, member: 1, timeline: None };
+            for extension in [SNAPSHOT, RECEIPT] {
+                repository.destination.write(&repository.backup_path(&backup, extension), b"content").unwrap();
+            }
+        }
+        let (_, backup) = choose(&whole, "shop", Some(tenant), None, &mut |_| ()).unwrap();
+        assert_eq!(backup.name.time, 3_000);
+    }
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use clap::Args;
-use kontiki_backups::destination::{Destination, DestinationOptions};
+use kontiki_backups::destination::{Destination, DestinationOptions, responsive_directory};
 use kontiki_backups::flags::{self, DestinationArgs};
 use kontiki_cli::Failure;
 use kontiki_cli::file_kinds::{RANGES_FOLDER, refuse_ranges_backup, refuse_store_dir};
@@ -55,11 +55,14 @@ impl PlaceFlags {
 impl Location {
     /// Opens the place, or another address with the same settings.
     pub fn open(&self, address: &str) -> Result<Arc<dyn Destination>, Failure> {
-        refuse_store_dir(Path::new(address))?;
-        refuse_ranges_backup(Path::new(address))?;
-        let (place, is_sharded) = (flags::open(self.flag, address, &self.options)?, |name: &str| {
+        let place = flags::open(self.flag, address, &self.options)?;
+        if responsive_directory(&*place).map_err(Failure::caused_by)?.is_some() {
+            refuse_store_dir(Path::new(address))?;
+            refuse_ranges_backup(Path::new(address))?;
+        }
+        let is_sharded = |name: &str| {
             name.strip_prefix(RANGES_FOLDER).is_some_and(|id| id.trim_end_matches('/').parse::<u64>().is_ok())
-        });
+        };
         // Both stores may share a place. A command that writes may be the first one of the etcd store there.
         let folders = if self.flag == "from" {
             place.list("").map(|listed| listed.directories).unwrap_or_default()

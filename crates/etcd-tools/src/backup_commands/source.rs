@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use clap::Args;
-use kontiki_backups::destination::{Destination, Subdirectory, responsive_directory};
+use kontiki_backups::destination::{Destination, Subdirectory};
 use kontiki_cli::Failure;
 use kontiki_etcd_recovery::histories::{History, histories};
 use kontiki_etcd_recovery::names::RepositoryName;
@@ -41,7 +41,7 @@ impl Source {
     /// Lists the files of all chosen histories.
     pub fn survey(&self, location: &Location) -> Result<Vec<History>, Failure> {
         let place = location.open(&location.address)?;
-        let folder = responsive_directory(&*place).map_err(Failure::caused_by)?;
+        let folder = place.local("");
         if let Some(folder) = folder.as_ref().filter(|folder| !folder.is_dir()) {
             return Err(Failure::error(format!("--from: there is no folder {}", folder.display())));
         }

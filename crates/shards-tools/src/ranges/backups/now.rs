@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use kontiki_backups::destination::DestinationOptions;
+use kontiki_backups::destination::{DestinationOptions, responsive_directory};
 use kontiki_backups::{Host, flags};
 use kontiki_cli::Failure;
 use kontiki_cli::file_kinds::refuse_store_dir;
@@ -32,9 +32,11 @@ pub async fn run(
     let progress = Progress::of_steps("Ranges saved:");
     let host = Host::real();
     let made = if let Some((to, options)) = to {
-        refuse_store_dir(to.as_ref())
-            .map_err(|_| Failure::arguments(format!("--to: {to} is the data directory of a store")))?;
         let destination = flags::open("to", to, &options)?;
+        if let Some(directory) = responsive_directory(&*destination).map_err(Failure::caused_by)? {
+            refuse_store_dir(&directory)
+                .map_err(|_| Failure::arguments(format!("--to: {to} is the data directory of a store")))?;
+        }
         let repository = Repository { host, destination, cluster: cluster.status.cluster };
         let plan = Arc::new(Plan { is_full, ..Plan::default() });
         let own_plan = Arc::clone(&plan);
