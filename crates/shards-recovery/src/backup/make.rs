@@ -72,7 +72,7 @@ fn attempt(repository: &Repository, client: &Client, plan: &Plan) -> Result<(Bac
     let host = &repository.host;
     let backups = repository.backups()?;
     let (base, previous) = base(repository, &backups, plan)?;
-    // A command that writes the files itself may use any destination, and may lack the permission to begin a timeline.
+    // A command that writes the files itself may use any destination, whose files say nothing about the timeline of the stores.
     if plan.by_stores {
         host.wait(timeline::start(client, &backups, &repository.change_log()?))??;
     }
@@ -203,7 +203,7 @@ fn prepare(
     }
     let files_kind = if backup.is_scheduled { Files::Backups } else { Files::ManualBackups };
     let announced = repository.host.wait(timeline::announce(client, files_kind, backup.at))?;
-    // A command may lack the permission. If the stores find its backup, they begin a new timeline, which is safe.
+    // A manual backup is worth having without it. If the stores find that backup, they begin a new timeline, which is safe.
     if backup.is_scheduled {
         announced?;
     }

@@ -16,6 +16,8 @@ use crate::error::BackupError;
 use crate::repository::{Backup, ChangeLog};
 
 const ANNOUNCED: &str = "/kontiki/backups/announced/";
+/// Manual backups go to any destination, so a later one proves nothing about an earlier one. This many stay on record.
+const MANUAL_BACKUPS_KEPT: usize = 64;
 
 /// Backups and segments are written concurrently, so each kind has settings of its own.
 #[derive(Clone, Copy, Debug)]
@@ -35,15 +37,48 @@ impl Files {
         };
         format!("{ANNOUNCED}{kind}/")
     }
+
+    /// The timestamp is in the key, so that the late announcement of a deposed leader cannot replace a newer one.
+    fn key(self, until: Timestamp) -> Bytes {
+        Bytes::from(format!("{}{:020}", self.prefix(), until.0))
+    }
 }
 
 /// Tells placement that a file with the state up to this timestamp follows.
 pub async fn announce(client: &Client, files: Files, until: Timestamp) -> Result<(), BackupError> {
-    // The timestamp is in the key, so that the late announcement of a deposed leader cannot replace a newer one.
-    let key = Bytes::from(format!("{}{:020}", files.prefix(), until.0));
+    let key = files.key(until);
     client.call(Request::Placement(Placement::PutSetting(key.clone(), Bytes::new()))).await?;
-    client.call(Request::Placement(Placement::DeleteSettings(Span::new(files.prefix(), key)))).await?;
+    let oldest_kept = match files {
+        Files::Backups | Files::Changes => Some(key),
+        Files::ManualBackups => {
+            let announced = announced(client, files).await?;
+            announced.iter().nth_back(MANUAL_BACKUPS_KEPT - 1).map(|oldest| files.key(*oldest))
+        }
+    };
+    if let Some(key) = oldest_kept {
+        client.call(Request::Placement(Placement::DeleteSettings(Span::new(files.prefix(), key)))).await?;
+    }
     Ok(())
+}
+
+/// The timestamps of the announcements that placement has, in order.
+async fn announced(client: &Client, files: Files) -> Result<Vec<Timestamp>, BackupError> {
+    let prefix = files.prefix();
+    let request = Request::Placement(Placement::Settings(Span::with_prefix(prefix.as_bytes())));
+    let Response::Settings(_, settings) = client.call(request).await? else {
+        return Err(BackupError::UnexpectedResponse);
+    };
+    let numbers = settings.iter().filter_map(|setting| setting.key.strip_prefix(prefix.as_bytes()));
+    Ok(numbers.filter_map(|digits| str::from_utf8(digits).ok()?.parse().ok()).map(Timestamp).collect())
+}
+
+/// True if placement has not heard of the newest file of a kind.
+async fn is_forgotten(client: &Client, files: Files, newest: Timestamp) -> Result<bool, BackupError> {
+    let announced = announced(client, files).await?;
+    Ok(match files {
+        Files::Backups | Files::Changes => announced.last().is_none_or(|last| *last < newest),
+        Files::ManualBackups => !announced.contains(&newest),
+    })
 }
 
 /// The beginning of the present timeline. Whoever writes a file calls this first, because an announcement overwrites the evidence.
@@ -54,31 +89,25 @@ pub async fn start(client: &Client, backups: &[Backup], log: &ChangeLog) -> Resu
     if now <= newest_file {
         return Err(BackupError::FilesFromTheFuture(newest_file));
     }
-    let request = Request::Placement(Placement::Settings(Span::with_prefix(ANNOUNCED.as_bytes())));
-    let Response::Settings(_, settings) = client.call(request).await? else {
-        return Err(BackupError::UnexpectedResponse);
-    };
     let start = client.policy().await?.timeline_start();
-    let is_forgotten = |files: Files, newest: Option<Timestamp>| {
-        let prefix = files.prefix();
-        let timestamps = settings.iter().filter_map(|setting| setting.key.strip_prefix(prefix.as_bytes()));
-        let announced = timestamps.filter_map(|digits| str::from_utf8(digits).ok()?.parse().ok()).max();
-        // Earlier releases announce nothing, so their files may also be from a past that the cluster has forgotten.
-        newest.is_some_and(|newest| Timestamp(announced.unwrap_or(0)).max(start) < newest)
-    };
-    let newest_backup =
-        |is_scheduled| backups.iter().rfind(|it| it.is_scheduled == is_scheduled).map(|backup| backup.at);
+    let newest_scheduled = backups.iter().rfind(|backup| backup.is_scheduled);
+    // If the cluster remembers a scheduled backup, it also remembers the manual ones before it.
+    let newest_manual = backups.last().filter(|backup| !backup.is_scheduled);
     let newest_files = [
-        (Files::Backups, newest_backup(true)),
-        (Files::ManualBackups, newest_backup(false)),
+        (Files::Backups, newest_scheduled.map(|backup| backup.at)),
+        (Files::ManualBackups, newest_manual.map(|backup| backup.at)),
         (Files::Changes, log.end()),
     ];
-    if newest_files.into_iter().any(|(files, newest)| is_forgotten(files, newest)) {
-        tracing::warn!(
-            "this cluster has no record of its newest backups, as after an upgrade or a return to older disks, so a new timeline begins"
-        );
-        client.decide(&Decision::Restored(now)).await?;
-        return Ok(now);
+    for (files, newest) in newest_files {
+        let Some(newest) = newest.filter(|newest| *newest > start) else { continue };
+        // Earlier releases announce nothing, so their files may also be from a past that the cluster has forgotten.
+        if is_forgotten(client, files, newest).await? {
+            tracing::warn!(
+                "this cluster has no record of its newest backups, as after an upgrade or a return to older disks, so a new timeline begins"
+            );
+            client.decide(&Decision::Restored(now)).await?;
+            return Ok(now);
+        }
     }
     Ok(start)
 }
