@@ -55,10 +55,7 @@ impl Core {
             return;
         }
         let deadline = self.now() + 2 * self.settings.election_timeout();
-        let refreshed = match self.await_takeover(deadline).await {
-            Ok(()) => self.refresh_table(deadline).await,
-            Err(error) => Err(error),
-        };
+        let refreshed = self.refresh_table_after_takeover(deadline).await;
         let policy = self.policy();
         for (page, (_, span, position)) in pages.iter_mut().zip(&request.parts) {
             if let Some(event) = policy.discontinuity_after(position.resolved, span) {

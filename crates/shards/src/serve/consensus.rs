@@ -59,6 +59,13 @@ pub fn check_size(bytes: usize) -> Result<(), Error> {
     if bytes > REQUEST_BYTES_MAX { Err(too_large) } else { Ok(()) }
 }
 
+/// What an update does while this store completes the forced recovery of placement.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Takeover {
+    Awaited,
+    Ignored,
+}
+
 impl Core {
     /// Refuses to add data to a range that is in a full keyspace, or has a replica on a full store.
     pub fn check_quota(&self, context: &RequestContext) -> Result<(), Error> {
@@ -177,8 +184,7 @@ impl Core {
 
     /// Changes what placement knows. An update whose fate is unknown is repeated, unless that could undo a client's write.
     pub async fn update(&self, update: Update, deadline: Duration) -> Result<Response, Error> {
-        self.await_takeover(deadline).await?;
-        self.update_at_once(update, deadline).await
+        self.propose_update(update, Takeover::Awaited, deadline).await
     }
 
     /// Waits while this store completes the forced recovery of placement.
@@ -192,12 +198,30 @@ impl Core {
         self.wait_for(&self.table_changed, deadline, is_complete).await.ok_or_else(late)
     }
 
+    /// Like [`Core::refresh_table`], but if placement was forced here, the table also has the updates of the takeover.
+    pub async fn refresh_table_after_takeover(&self, deadline: Duration) -> Result<(), Error> {
+        // In this order, because the refresh may be waiting for a leader at the moment when placement is forced.
+        self.refresh_table(deadline).await?;
+        self.await_takeover(deadline).await
+    }
+
     /// Like [`Core::update`], but also during a takeover.
     pub async fn update_at_once(&self, update: Update, deadline: Duration) -> Result<Response, Error> {
+        self.propose_update(update, Takeover::Ignored, deadline).await
+    }
+
+    async fn propose_update(&self, update: Update, takeover: Takeover, deadline: Duration) -> Result<Response, Error> {
+        let is_held_back = || takeover == Takeover::Awaited && self.is_taking_over.load(Relaxed);
+        let allocates = matches!(update, Update::Allocate(_));
         let may_repeat = !matches!(update, Update::PutSetting(..) | Update::DeleteSettings(_));
         let (command, mut doubt) = (Command::Placement(update), None);
         loop {
             let mut context = self.placement_context(deadline).await.map_err(|error| doubt.clone().unwrap_or(error))?;
+            // The leader for which this has waited may be a forced one, which has not yet skipped what the lost ones gave out.
+            if is_held_back() {
+                self.await_takeover(deadline).await.map_err(|error| doubt.clone().unwrap_or(error))?;
+                continue;
+            }
             // A proposal can get lost only on its way to another store. On slow disks, no short attempt would ever succeed.
             if context.leads || !may_repeat {
                 context.deadline = deadline;
@@ -207,6 +231,8 @@ impl Core {
             match self.propose(&context, &command, None).await {
                 Err(error @ Error::Unknown(_)) if may_repeat => doubt = Some(error),
                 Err(Error::NotLeader { .. } | Error::Busy) => self.pause(self.settings.engine.tick).await,
+                // Only the forced replica has committed this entry, so the lost ones may have given out the same IDs.
+                Ok(_) if allocates && is_held_back() => {}
                 result => return result,
             }
         }

@@ -62,8 +62,7 @@ impl Core {
     }
 
     async fn create_keyspace(&self, name: String, deadline: Duration) -> Result<Response, Error> {
-        self.await_takeover(deadline).await?;
-        self.refresh_table(deadline).await?;
+        self.refresh_table_after_takeover(deadline).await?;
         let floor = {
             let table = self.table();
             let is_new = table.keyspaces().iter().all(|keyspace| keyspace.name != name);
