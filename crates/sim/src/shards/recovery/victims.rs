@@ -24,7 +24,15 @@ const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 /// Returns the victims. They are removed from `others`, and so is one store that is certain to survive.
 pub fn choose(scene: &mut Scene<'_, '_>, others: &mut Vec<StoreId>) -> Result<BTreeSet<StoreId>, Violation> {
-    let merging = if scene.random.one_in(2) { wait_for(scene, store_with_frozen_replica)? } else { None };
+    let merging = match scene.random.below(4) {
+        0 => wait_for(scene, store_with_frozen_replica)?,
+        1 => {
+            let worker = scene.terminal.worker();
+            drop(scene.driver.spawn(merge_across_stores(worker)));
+            wait_for(scene, store_with_half_of_a_merge)?
+        }
+        _ => None,
+    };
     let place = others.iter().position(|store| Some(*store) == merging);
     let absent = others.swap_remove(place.unwrap_or_else(|| scene.random.below(others.len() as u64) as usize));
     let mut aimed = None;
@@ -68,6 +76,42 @@ fn store_with_frozen_replica(scene: &mut Scene<'_, '_>) -> Option<StoreId> {
     stores.find(|(_, replicas)| replicas.iter().any(|replica| replica.descriptor.frozen)).map(|(store, _)| store)
 }
 
+/// A store with a frozen replica that can be torn apart, and without the range that absorbs it. After a disaster, that range may be
+/// a new one with a high version, which must not absorb the outdated replica.
+fn store_with_half_of_a_merge(scene: &mut Scene<'_, '_>) -> Option<StoreId> {
+    for (store, replicas) in scene.driver.site.stores.replicas() {
+        let ranges = || replicas.iter().map(|replica| &replica.descriptor);
+        let has_previous = |range: &Descriptor| ranges().any(|previous| previous.span.end == range.span.start);
+        if ranges().any(|range| range.frozen && !has_previous(range) && !inner_bounds(range).is_empty()) {
+            return Some(store);
+        }
+    }
+    None
+}
+
+/// Merges a range that can be torn apart into one that lacks one of its stores.
+async fn merge_across_stores(worker: Worker) {
+    let until = worker.site.spawner.now() + AMBUSH;
+    while worker.site.spawner.now() < until {
+        worker.site.spawner.sleep(LOOK_AGAIN).await;
+        let Ok(ranges) = worker.client.ranges(Span::default()).await else { continue };
+        for pair in ranges.windows(2) {
+            let previous = &pair[0].descriptor;
+            let range = &pair[1].descriptor;
+            let is_suitable = range.voters.iter().any(|store| !previous.has(*store)) && !inner_bounds(range).is_empty();
+            if is_suitable && worker.client.at_key(&range.span.start, |_| Operation::Merge).await.is_ok() {
+                return;
+            }
+        }
+    }
+}
+
+/// The keys of the ledger at which a range can be split, in the form of bounds.
+fn inner_bounds(range: &Descriptor) -> Vec<Bytes> {
+    let bounds = ledger_keys().into_iter().map(|key| Bytes::from(key::encode(&key)));
+    bounds.filter(|bound| range.span.contains(bound) && range.span.start != *bound).collect()
+}
+
 /// Splits a range of the absent store, and moves one part to a candidate that lacks the other. Returns the candidates that have the
 /// other part. If they are lost, the absent store has the only copy of that part, and a survivor has a newer one of its neighbour.
 fn tear_apart(
@@ -76,11 +120,8 @@ fn tear_apart(
     candidates: &[StoreId],
 ) -> Result<Option<BTreeSet<StoreId>>, Violation> {
     let has_frozen = ranges.iter().any(|range| range.frozen);
-    let divides = |bound: &Bytes| {
-        let mut eligible = ranges.iter().filter(|range| range.frozen || !has_frozen);
-        eligible.any(|range| range.span.contains(bound) && range.span.start != *bound)
-    };
-    let bounds: Vec<Bytes> = ledger_keys().iter().map(|key| key::encode(key).into()).filter(divides).collect();
+    let eligible = ranges.iter().filter(|range| range.frozen || !has_frozen);
+    let bounds: Vec<Bytes> = eligible.flat_map(inner_bounds).collect();
     let Some(bound) = Dice(&mut scene.random).pick(&Vec::from_iter(&bounds)).cloned() else { return Ok(None) };
     let moves_upper = has_frozen != scene.random.one_in(5);
     let worker = scene.terminal.worker();
