@@ -98,6 +98,15 @@ impl Loss {
         }
     }
 
+    /// The losses of a plan that belong to none of its steps.
+    fn of_frozen_ranges(plan: &Plan) -> impl Iterator<Item = Loss> {
+        plan.outdated.iter().map(|(store, range)| Loss::Outdated {
+            source: range.id,
+            span: range.span.clone(),
+            store: *store,
+        })
+    }
+
     /// The keys that are affected.
     pub fn span(&self) -> Option<&Span> {
         match self {
@@ -168,8 +177,9 @@ impl Recovery<'_> {
         if let Some(store) = self.lost.iter().copied().find(|store| !exists(*store)) {
             return Err(RecoveryError::NoSuchStore(store));
         }
-        let steps = plan(&surveys, self.lost).stages.concat();
-        Ok(steps.iter().filter_map(|(store, step)| Loss::of(&surveys, *store, step)).collect())
+        let plan = plan(&surveys, self.lost);
+        let of_steps = plan.stages.iter().flatten().filter_map(|(store, step)| Loss::of(&surveys, *store, step));
+        Ok(of_steps.chain(Loss::of_frozen_ranges(&plan)).collect())
     }
 
     /// Recovers the ranges and placement. Each loss is added before its step is taken, so `losses` is complete also after an error.
@@ -182,8 +192,13 @@ impl Recovery<'_> {
         loop {
             let surveys = self.surveys().await?;
             widen(losses, &surveys);
+            // An earlier run may have been interrupted just before its conclusion.
+            needs_conclusion |= surveys.iter().any(|survey| !survey.forced.is_empty());
             let now = plan_with(&surveys, self.lost, waiting.patience(self.host.now()));
             waiting.follow(&now, self.host.now());
+            if needs_conclusion {
+                announce(losses, Loss::of_frozen_ranges(&now)); // a freeze may have come to light only now
+            }
             let steps = match now.stages.iter().position(|steps| !steps.is_empty()) {
                 None if now.is_settled && needs_conclusion => return self.conclude(&surveys, losses).await,
                 None if now.is_settled => return Ok(()),
@@ -215,13 +230,11 @@ impl Recovery<'_> {
         let expected: Vec<Loss> = steps.iter().filter_map(|(store, step)| Loss::of(surveys, *store, step)).collect();
         let forces_placement = plan.stages[2].iter().any(|(_, step)| matches!(step, Step::GoOnAlone { .. }));
         // Feeds and the change log must end before they can see a range that has lost writes. Without placement they stand still.
-        if steps.iter().any(|(_, step)| may_lose_data(step)) && !forces_placement {
-            self.record_discontinuity(surveys).await?;
-        }
-        for loss in expected {
-            if !losses.contains(&loss) {
-                losses.push(loss);
+        if steps.iter().any(|(_, step)| may_lose_data(step)) {
+            if !forces_placement {
+                self.record_discontinuity(surveys).await?;
             }
+            announce(losses, expected.into_iter().chain(Loss::of_frozen_ranges(plan)));
         }
         join_all(steps.iter().map(|(store, step)| self.take(*store, step))).await.into_iter().collect()
     }
@@ -245,6 +258,9 @@ impl Recovery<'_> {
         let has_forced_placement = losses.iter().any(|loss| matches!(loss, Loss::Decisions { .. }));
         if !has_forced_placement {
             self.record_discontinuity(surveys).await?;
+        }
+        for survey in surveys.iter().filter(|survey| !survey.forced.is_empty()) {
+            self.take(survey.store, &Step::Finish).await?;
         }
         Ok(())
     }
@@ -314,6 +330,14 @@ impl Recovery<'_> {
             self.host.pause(LOOK_AGAIN).await;
         }
         Ok(retirement)
+    }
+}
+
+fn announce(losses: &mut Vec<Loss>, new: impl Iterator<Item = Loss>) {
+    for loss in new {
+        if !losses.contains(&loss) {
+            losses.push(loss);
+        }
     }
 }
 

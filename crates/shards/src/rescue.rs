@@ -49,8 +49,8 @@ pub struct Survey {
     pub noted_id: u64,
     /// The ranges whose replica here is corrupt, and is waiting for a repair.
     pub corrupt: Vec<RangeId>,
-    /// The ranges that were forced here since the store started, and whose version has not been raised yet.
-    pub unfitted: Vec<RangeId>,
+    /// The ranges that were forced here since the last [`Step::Finish`], each with the version that it had then.
+    pub forced: Vec<(RangeId, u64)>,
 }
 
 /// A replica on a store that is left.
@@ -91,6 +91,8 @@ pub enum Step {
     /// Placement records a [`Discontinuity`](crate::Discontinuity). If it has its quorum, this must precede every step that can
     /// lose data. Otherwise it does so itself when it is forced.
     RecordDiscontinuity,
+    /// The store forgets which ranges were forced there, because nothing is left to do for them.
+    Finish,
 }
 
 /// What becomes of a range that would have a quorum if its corrupt or missing replicas at the surviving stores were restored.
@@ -110,4 +112,7 @@ pub struct Plan {
     pub stages: [Vec<(StoreId, Step)>; 3],
     /// False while ranges are still on their way to the state that the plan expects of them.
     pub is_settled: bool,
+    /// Frozen ranges that need no step, each with a store that has it. The range before may have absorbed one of them in the
+    /// entries that are lost, so its keys can lose writes although it has its quorum.
+    pub outdated: Vec<(StoreId, Descriptor)>,
 }

@@ -241,13 +241,14 @@ impl StoreContext {
         self.known_policy().unwrap_or_default()
     }
 
-    /// True if every range with keys of this span has a majority of its voters up. Until then, an outdated replica may turn out to
+    /// True if every key of this span is in a range with a majority of its voters up. Until then, an outdated replica may turn out to
     /// be the last copy of these keys.
     pub fn is_available(&self, span: &Span) -> bool {
         let steady = lock(&self.steady_stores).clone();
         let has_majority =
             |voters: &[StoreId]| 2 * voters.iter().filter(|id| steady.contains(id)).count() > voters.len();
-        self.table().ranges.within(span).all(|range| has_majority(&range.descriptor.voters))
+        let table = self.table();
+        table.ranges.covers(span) && table.ranges.within(span).all(|range| has_majority(&range.descriptor.voters))
     }
 
     /// The safe point of garbage collection, as far as this store knows it.

@@ -53,6 +53,22 @@ impl Ranges {
         self.at(&span.start).into_iter().chain(later)
     }
 
+    /// True if no key of a span lies in a gap.
+    pub fn covers(&self, span: &Span) -> bool {
+        let mut next = &span.start;
+        for range in self.within(span) {
+            let own = &range.descriptor.span;
+            if !own.contains(next) {
+                return false;
+            }
+            if own.end.is_empty() || !span.ends_after(&own.end) {
+                return true;
+            }
+            next = &own.end;
+        }
+        false
+    }
+
     pub fn insert(&mut self, range: RangeInfo) {
         self.by_start.insert(range.descriptor.span.start.clone(), range.descriptor.id);
         self.by_id.insert(range.descriptor.id, range);
@@ -125,6 +141,20 @@ mod tests {
     fn range(id: u64, start: &'static str, end: &'static str, version: u64) -> RangeInfo {
         let (id, span, epoch) = (RangeId(id), Span::new(start, end), Epoch { version, members: 1 });
         RangeInfo { descriptor: Descriptor { id, span, epoch, ..Descriptor::default() }, ..RangeInfo::default() }
+    }
+
+    #[test]
+    fn a_span_with_a_gap_is_not_covered() {
+        let mut ranges = Ranges::default();
+        for known in [range(2, "b", "g", 2), range(3, "g", "k", 2), range(4, "p", "", 2)] {
+            ranges.insert(known);
+        }
+        for (start, end) in [("b", "k"), ("c", "d"), ("p", ""), ("q", "z")] {
+            assert!(ranges.covers(&Span::new(start, end)), "{start} to {end}");
+        }
+        for (start, end) in [("", "c"), ("c", "l"), ("c", ""), ("k", "p"), ("l", "z")] {
+            assert!(!ranges.covers(&Span::new(start, end)), "{start} to {end}");
+        }
     }
 
     #[test]

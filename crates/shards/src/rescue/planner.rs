@@ -33,6 +33,8 @@ struct Knowledge<'s> {
     /// One more than the highest ID of a range.
     used_ids: u64,
     first_new_id: u64,
+    /// The highest version at which each range was forced.
+    forced: BTreeMap<RangeId, u64>,
 }
 
 impl<'s> Knowledge<'s> {
@@ -46,7 +48,17 @@ impl<'s> Knowledge<'s> {
         let version = described().map(|range| range.epoch.version).max().unwrap_or(0) + 1 + VERSIONS_SKIPPED;
         let used_ids = described().map(|range| range.id.0 + 1).max().unwrap_or(0);
         let next_id = surveys.iter().map(|survey| survey.next_id).max().unwrap_or(0);
-        Knowledge { surveys, table, version, used_ids, first_new_id: next_id.max(used_ids) + IDS_SKIPPED }
+        let mut forced = BTreeMap::new();
+        for (range, version) in surveys.iter().flat_map(|survey| &survey.forced) {
+            let highest = forced.entry(*range).or_insert(*version);
+            *highest = (*version).max(*highest);
+        }
+        Knowledge { surveys, table, version, used_ids, first_new_id: next_id.max(used_ids) + IDS_SKIPPED, forced }
+    }
+
+    /// True if the range was forced, and has not yet skipped the versions that it may have had at the lost stores.
+    fn may_repeat_versions(&self, own: &Descriptor) -> bool {
+        self.forced.get(&own.id).is_some_and(|forced_at| own.epoch.version <= forced_at + VERSIONS_SKIPPED)
     }
 
     /// True if placement would reject the reports of a range with these keys, and have its replicas removed.
@@ -105,7 +117,26 @@ pub fn plan_with(surveys: &[Survey], lost: &BTreeSet<StoreId>, patience: Patienc
         }
         Some(_) | None => {}
     }
-    Plan { stages: [forcing, fitting, last], is_settled }
+    Plan { stages: [forcing, fitting, last], is_settled, outdated: outdated(&successors, &knowledge) }
+}
+
+/// See [`Plan::outdated`].
+fn outdated(successors: &[Successor<'_>], knowledge: &Knowledge<'_>) -> Vec<(StoreId, Descriptor)> {
+    let mut outdated = Vec::new();
+    let mut follows_loss = false;
+    for successor in successors {
+        match &successor.origin {
+            Origin::Kept(group) if group.has_quorum() && !knowledge.forced.contains_key(&successor.id) => {
+                // The lost entries may have absorbed several frozen ranges in a row.
+                follows_loss &= group.descriptor().frozen;
+                if follows_loss {
+                    outdated.push((group.newest.store, group.descriptor().clone()));
+                }
+            }
+            Origin::Kept(_) | Origin::Salvaged(_) | Origin::Empty => follows_loss = true,
+        }
+    }
+    outdated
 }
 
 fn force(group: &Group<'_>) -> (StoreId, Step) {
@@ -158,18 +189,19 @@ fn fitting(successors: &[Successor<'_>], knowledge: &Knowledge<'_>) -> Vec<(Stor
     });
     let waits = |source: &Descriptor| source.frozen && may_absorb_source;
 
-    let unfitted: BTreeSet<RangeId> = knowledge.surveys.iter().flat_map(|survey| survey.unfitted.clone()).collect();
     let version = knowledge.version;
     let mut steps = Vec::new();
     for (place, Successor { id, span, next, origin }) in successors.iter().enumerate() {
-        let (range, span, next) = (*id, span.clone(), *next);
+        let range = *id;
+        let span = span.clone();
+        let next = *next;
         match origin {
             Origin::Kept(group) => {
                 let own = group.descriptor();
                 let differs = own.span != span || group.furthest.next != next || knowledge.outranks(own, &span);
                 // Fitting discards the rows beyond the new end, so those that are needed must be copied first.
                 let is_source = sources.contains(&(group.newest.store, range));
-                if (differs || unfitted.contains(&range)) && !own.frozen && !is_source {
+                if (differs || knowledge.may_repeat_versions(own)) && !own.frozen && !is_source {
                     steps.push((group.newest.store, Step::Fit { range, end: span.end, next, version }));
                 }
             }

@@ -122,6 +122,21 @@ fn a_frozen_replica_is_salvaged_only_when_no_range_can_absorb_it() {
 }
 
 #[test]
+fn a_frozen_range_with_its_quorum_is_outdated_if_the_range_before_it_has_lost_entries() {
+    let merging = frozen(replica(3, ["m", ""], 2, 0, &[1, 2, 7], 5));
+    let outdated_after = |previous: &[Survivor]| {
+        let survey = |store, replicas| Survey { store: StoreId(store), replicas, ..Survey::default() };
+        let surveys =
+            [survey(1, [previous, std::slice::from_ref(&merging)].concat()), survey(2, vec![merging.clone()])];
+        plan(&surveys, &BTreeSet::from([7, 8].map(StoreId))).outdated
+    };
+    assert_eq!(outdated_after(&[replica(2, ["", "m"], 2, 3, &[1], 5)]), []);
+    let expected = [(StoreId(1), merging.descriptor.clone())];
+    assert_eq!(outdated_after(&[replica(2, ["", "m"], 2, 3, &[1, 7, 8], 5)]), expected);
+    assert_eq!(outdated_after(&[]), expected);
+}
+
+#[test]
 fn a_range_with_its_quorum_keeps_its_keys_against_a_forced_one_with_a_higher_version() {
     let healthy = replica(4, ["g", ""], 4, 0, &[2, 3, 7], 5);
     let found = stages(&[
@@ -194,7 +209,10 @@ fn a_range_that_needs_a_corrupt_or_missing_replica_is_forced_only_after_a_wait()
 #[test]
 fn a_forced_range_skips_the_versions_that_clients_may_have_cached() {
     let replicas = vec![replica(2, ["", ""], 4, 0, &[1], 5)];
-    let survey = Survey { store: StoreId(1), replicas, unfitted: vec![RangeId(2)], ..Survey::default() };
+    let survey = Survey { store: StoreId(1), replicas, forced: vec![(RangeId(2), 4)], ..Survey::default() };
     let fit = Step::Fit { range: RangeId(2), end: "".into(), next: None, version: 5 + VERSIONS_SKIPPED };
-    assert_eq!(plan(&[survey], &BTreeSet::new()).stages[1], [(StoreId(1), fit)]);
+    assert_eq!(plan(std::slice::from_ref(&survey), &BTreeSet::new()).stages[1], [(StoreId(1), fit)]);
+
+    let fitted = Survey { replicas: vec![replica(2, ["", ""], 5 + VERSIONS_SKIPPED, 0, &[1], 6)], ..survey };
+    assert_eq!(plan(&[fitted], &BTreeSet::new()).stages[1], []);
 }

@@ -23,6 +23,8 @@ pub enum Kind {
     Shape = b'r',
     /// An area that receives a snapshot.
     Staged = b's',
+    /// A range was forced at this store, and that recovery is unfinished.
+    Forced = b'u',
 }
 
 const PREFIX_BYTES: usize = 5;

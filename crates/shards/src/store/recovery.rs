@@ -33,7 +33,8 @@ use crate::storage::{Area, View};
 /// Entries are read in portions of this size.
 const READ_BYTES: u64 = 4 << 20;
 
-fn rows(view: &View, kind: Kind) -> Result<BTreeMap<u64, Bytes>, Fault> {
+/// The store's own rows of one kind, by the number of their range or area.
+pub(super) fn rows(view: &View, kind: Kind) -> Result<BTreeMap<u64, Bytes>, Fault> {
     view.scan(kind.all(), false).map(|row| row.map(|(key, value)| (meta::number(&key), value))).collect()
 }
 

@@ -1,35 +1,55 @@
 //! A store's part in a [rescue](crate::rescue). Only the steps that concern placement need it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use kontiki_engine::{FIRST_STATE, Holding};
-use kontiki_raft::{GroupId, Index, NodeId};
+use kontiki_raft::{Configuration, GroupId, Index, LogPosition, NodeId};
 use kontiki_txn::Timestamp;
 use kontiki_world::before;
 use tokio::sync::oneshot;
 
 use crate::api::{DiscontinuityCause, Epoch, Error, RangeId, Request, Span, StoreId, Target};
 use crate::backup::Captured;
+use crate::codec::{decode, encode};
 use crate::command::{Command, Update};
 use crate::lock::lock;
 use crate::machine::Machine;
 use crate::machine::salvage::{Source, salvage};
 use crate::record::{Bounds, FIRST_INCARNATION, Record, Usage, first_members};
 use crate::replica::Replica;
-use crate::rescue::{Step, Survey, Survivor, VERSIONS_SKIPPED};
+use crate::rescue::{Step, Survey, Survivor};
 use crate::storage::Layout;
+use crate::storage::meta::Kind;
 use crate::store::Store;
-use crate::store::recovery::entries_after;
+use crate::store::recovery::{entries_after, rows};
 use crate::upkeep::takeover;
+
+/// A recovery that has not asked for a survey for this long was interrupted, and its ranges no longer wait for new replicas.
+const RECOVERY_SILENCE: Duration = Duration::from_secs(30);
+
+fn survivor(id: RangeId, record: &Record, last: LogPosition, members: &Configuration) -> Survivor {
+    let stores = |ids: &Vec<NodeId>| ids.iter().map(|id| StoreId(id.0)).collect();
+    Survivor {
+        descriptor: record.descriptor(id),
+        next: record.bounds.next,
+        last: (last.term.0, last.index.0),
+        voters: [&members.voters, &members.outgoing].map(stores),
+    }
+}
 
 impl Store {
     /// What this store has, for [`rescue::plan`](crate::rescue::plan).
     ///
     /// # Errors
-    /// If the store is stopping.
+    /// If the store is stopping, or its disk hangs.
     pub async fn survey(&self) -> Result<Survey, Error> {
         let core = &*self.0;
+        // A snapshot that is still being written would make its replica newer than the one that the plan forces.
+        let written = before(&*core.clock, core.deadline(), core.in_background(|_| Ok(()))).await.flatten();
+        written.ok_or_else(|| Error::Unavailable(format!("the disk of store {} does not respond", self.id())))?;
         let (sender, holdings) = oneshot::channel::<Vec<Holding>>();
         core.orders.holdings(|holdings| drop(sender.send(holdings)));
         let holdings = self.engine_answer(holdings).await?;
@@ -38,9 +58,14 @@ impl Store {
             table: core.all_ranges(),
             newest_timestamp: self.newest_timestamp_seen(),
             noted_id: core.noted_id.load(Relaxed),
+            forced: self.forced_ranges()?,
             ..Survey::default()
         };
+        if !survey.forced.is_empty() {
+            *lock(&core.recovers_until) = core.now() + RECOVERY_SILENCE;
+        }
         survey.next_id = core.table().globals.next_id;
+        let held: BTreeSet<RangeId> = holdings.iter().map(|holding| RangeId(holding.group.0)).collect();
         for holding in holdings {
             if holding.is_damaged {
                 survey.corrupt.push(RangeId(holding.group.0));
@@ -53,17 +78,13 @@ impl Store {
             if record.applied.index < holding.last.index && !follows_leader {
                 survey.unapplied.push(replica.id);
             }
-            let forced_at = lock(&core.forced).get(&replica.id).copied();
-            if forced_at.is_some_and(|version| record.bounds.epoch.version <= version + VERSIONS_SKIPPED) {
-                survey.unfitted.push(replica.id);
-            }
-            let stores = |ids: &Vec<NodeId>| ids.iter().map(|id| StoreId(id.0)).collect();
-            survey.replicas.push(Survivor {
-                descriptor: record.descriptor(replica.id),
-                next: record.bounds.next,
-                last: (holding.last.term.0, holding.last.index.0),
-                voters: [&holding.members.voters, &holding.members.outgoing].map(stores),
-            });
+            survey.replicas.push(survivor(replica.id, record, holding.last, &holding.members));
+        }
+        // A range that was just split off gets its log only after a write to the disk. Until then its keys would look like a gap.
+        for replica in core.ranges().into_iter().filter(|replica| !held.contains(&replica.id)) {
+            let state = replica.state();
+            let Some(record) = state.record.as_ref().filter(|record| record.applied == FIRST_STATE) else { continue };
+            survey.replicas.push(survivor(replica.id, record, FIRST_STATE, &record.configuration));
         }
         let versions = survey.replicas.iter().map(|replica| (replica.descriptor.id, replica.descriptor.epoch.version));
         *lock(&core.surveyed) = versions.collect();
@@ -107,7 +128,10 @@ impl Store {
             Step::GoOnAlone { range, .. } => {
                 let replica = core.replica(range).ok_or(Error::RangeNotFound { range })?;
                 let version = replica.state().record.as_ref().map_or(0, |record| record.bounds.epoch.version);
-                lock(&core.forced).insert(range, version);
+                // If the recovery is interrupted, its next run must know what is left to do, even after a restart.
+                core.storage.writer().set(Kind::Forced.of(range), Some(encode(&version)));
+                core.save_now().await?;
+                *lock(&core.recovers_until) = core.now() + RECOVERY_SILENCE;
                 self.force(range);
             }
             Step::Fit { range, end, next, version } => {
@@ -147,8 +171,26 @@ impl Store {
             Step::RecordDiscontinuity => {
                 core.record_discontinuity(Span::default(), DiscontinuityCause::ForcedRecovery, core.deadline()).await?;
             }
+            Step::Finish => {
+                for (range, _) in self.forced_ranges()? {
+                    core.storage.writer().set(Kind::Forced.of(range), None);
+                }
+                *lock(&core.recovers_until) = Duration::ZERO;
+                core.save_now().await?;
+            }
         }
         Ok(())
+    }
+
+    fn forced_ranges(&self) -> Result<Vec<(RangeId, u64)>, Error> {
+        let fail = |fault| self.0.fail(fault);
+        let rows = rows(&self.0.storage.view(), Kind::Forced).map_err(fail)?;
+        let mut forced = Vec::new();
+        for (range, row) in rows {
+            let version = decode(&row, "the version of a forced range").map_err(fail)?;
+            forced.push((RangeId(range), version));
+        }
+        Ok(forced)
     }
 
     fn force(&self, range: RangeId) {

@@ -34,6 +34,7 @@ pub async fn run(core: Arc<Core>) {
         returning: Vec::new(),
         cut_off: core.now(),
         up_since: BTreeMap::new(),
+        placement_term: 0,
     };
     let (mut next_round, mut next_try, mut open) = (core.now(), core.now(), BTreeSet::new());
     loop {
@@ -61,18 +62,26 @@ enum Matter {
     HandOver,
 }
 
+/// A replica that has not applied all splits that the table knows.
+struct Behind {
+    span: Span,
+    /// Its range has gone on without this store, so only a forced recovery would make it apply them.
+    has_left: bool,
+}
+
 struct Steward<'c> {
     core: &'c Arc<Core>,
     /// Since when something is waited for, and until when.
     waits: BTreeMap<(RangeId, Matter), (Duration, Duration)>,
-    /// The keys of replicas that have not applied all splits that the table knows.
-    behind: Vec<Span>,
+    behind: Vec<Behind>,
     /// New replicas of ranges that this store has had before.
     returning: Vec<Arc<Replica>>,
     /// When this store has last been out of touch with placement, as it is at its start.
     cut_off: Duration,
     /// Since when each store that is up has been so in every round.
     up_since: BTreeMap<StoreId, Duration>,
+    /// The term of placement in the last round.
+    placement_term: u64,
 }
 
 impl Steward<'_> {
@@ -108,11 +117,14 @@ impl Steward<'_> {
             if state.record.as_ref().is_some_and(is_stranger) {
                 forsaken.push(Arc::clone(&replica));
             }
+            let has_left = known.as_ref().is_some_and(|known| !known.has(core.id()));
             let is_behind = |own: &Bounds| {
                 known.is_some_and(|known| known.epoch.version >= own.epoch.version && known.span != own.span)
             };
             match &state.record {
-                Some(record) if is_behind(&record.bounds) => self.behind.push(record.bounds.span.clone()),
+                Some(record) if is_behind(&record.bounds) => {
+                    self.behind.push(Behind { span: record.bounds.span.clone(), has_left });
+                }
                 None if has_waited(state.reshaped.max(state.received)) => forsaken.push(Arc::clone(&replica)),
                 Some(_) | None => {}
             }
@@ -151,10 +163,15 @@ impl Steward<'_> {
     }
 
     /// Finds the stores that are certainly up. A new leader of placement takes all stores for up until they have been silent for
-    /// the usual time, so a store must be up for longer than that.
+    /// the usual time, so a store must be up for longer than that within one term.
     fn follow_stores(&mut self) {
         let core = self.core;
         let now = core.now();
+        let term = core.placement.state().term;
+        if term != self.placement_term {
+            self.placement_term = term;
+            self.up_since.clear();
+        }
         let known: Vec<StoreId> = core.table().stores.keys().copied().collect();
         let up = known.into_iter().filter(|store| core.is_up(*store));
         self.up_since = up.map(|store| (store, self.up_since.get(&store).copied().unwrap_or(now))).collect();
@@ -207,7 +224,9 @@ impl Steward<'_> {
         if range.descriptor.voters.contains(&core.id()) && !has_returned {
             // A voter gets its replica from a split, unless it has skipped that with a snapshot. With an empty replica in
             // the way, the split would throw away its rows, which may be the last copy. So this waits for the next survey.
-            let is_expected = self.behind.iter().any(|span| span.contains(&range.descriptor.span.start));
+            let span = &range.descriptor.span;
+            let mut parents = self.behind.iter().filter(|parent| parent.span.contains(&span.start));
+            let is_expected = parents.any(|parent| !parent.has_left || !core.is_available(span));
             let timeout = self.rounds(1);
             if now < self.waits.entry((id, Matter::Split)).or_insert((now, now)).0 + timeout || is_expected {
                 return;
@@ -264,6 +283,10 @@ impl Steward<'_> {
         let led =
             replica.state().led_by(core.id()).map(|record| (record.configuration.clone(), record.bounds.epoch.members));
         let Some((present, members)) = led else { return false };
+        // A new member of a forced range may have an outdated replica of it, and would drop the keys that are yet to be salvaged.
+        if present.voters.len() == 1 && now < *lock(&core.recovers_until) {
+            return false;
+        }
         // Without a plan, learners are left over from one that was given up. But an old table may just not have the plan yet.
         let unchanged = (members == range.descriptor.epoch.members).then_some(&range.descriptor.voters);
         let Some(voters) = range.plan.voters.as_ref().or(unchanged) else { return false };

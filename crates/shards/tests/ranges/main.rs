@@ -5,6 +5,7 @@ mod destruction;
 mod disks;
 mod placement;
 mod raw;
+mod recovery;
 mod reshaping;
 mod support;
 mod transactions;
