@@ -72,13 +72,17 @@ async fn announced(client: &Client, files: Files) -> Result<Vec<Timestamp>, Back
     Ok(numbers.filter_map(|digits| str::from_utf8(digits).ok()?.parse().ok()).map(Timestamp).collect())
 }
 
-/// True if placement has not heard of the newest file of a kind.
-async fn is_forgotten(client: &Client, files: Files, newest: Timestamp) -> Result<bool, BackupError> {
+/// True if placement has not heard of one of the files with these timestamps.
+async fn is_forgotten(client: &Client, files: Files, found: &[Timestamp]) -> Result<bool, BackupError> {
+    if found.is_empty() {
+        return Ok(false);
+    }
     let announced = announced(client, files).await?;
-    Ok(match files {
-        Files::Backups | Files::Changes => announced.last().is_none_or(|last| *last < newest),
-        Files::ManualBackups => !announced.contains(&newest),
-    })
+    let is_known = |at: &Timestamp| match files {
+        Files::Backups | Files::Changes => announced.last().is_some_and(|last| last >= at),
+        Files::ManualBackups => announced.contains(at),
+    };
+    Ok(!found.iter().all(is_known))
 }
 
 /// The beginning of the present timeline. Whoever writes a file calls this first, because an announcement overwrites the evidence.
@@ -92,16 +96,16 @@ pub async fn start(client: &Client, backups: &[Backup], log: &ChangeLog) -> Resu
     let start = client.policy().await?.timeline_start();
     let newest_scheduled = backups.iter().rfind(|backup| backup.is_scheduled);
     // If the cluster remembers a scheduled backup, it also remembers the manual ones before it.
-    let newest_manual = backups.last().filter(|backup| !backup.is_scheduled);
+    let later_manual = backups.iter().rev().take_while(|backup| !backup.is_scheduled);
     let newest_files = [
-        (Files::Backups, newest_scheduled.map(|backup| backup.at)),
-        (Files::ManualBackups, newest_manual.map(|backup| backup.at)),
-        (Files::Changes, log.end()),
+        (Files::Backups, Vec::from_iter(newest_scheduled.map(|backup| backup.at))),
+        (Files::ManualBackups, later_manual.map(|backup| backup.at).collect()),
+        (Files::Changes, Vec::from_iter(log.end())),
     ];
-    for (files, newest) in newest_files {
-        let Some(newest) = newest.filter(|newest| *newest > start) else { continue };
+    for (files, mut found) in newest_files {
+        found.retain(|at| *at > start);
         // Earlier releases announce nothing, so their files may also be from a past that the cluster has forgotten.
-        if is_forgotten(client, files, newest).await? {
+        if is_forgotten(client, files, &found).await? {
             tracing::warn!(
                 "this cluster has no record of its newest backups, as after an upgrade or a return to older disks, so a new timeline begins"
             );

@@ -113,9 +113,11 @@ async fn a_manual_backup_that_the_disks_have_forgotten_is_not_continued() {
     std::fs::remove_dir_all(&data_dir).unwrap();
     std::fs::rename(&copy, &data_dir).unwrap();
 
-    // A later backup to another destination must not pass for a record of the forgotten one.
+    // Later backups must not pass for a record of the forgotten one.
     cluster.stores[0].start(&[]);
-    cluster.terminal.until(&format!("backups now --to {}", dir.path().join("elsewhere").display()), |_| true).await;
+    for folder in ["elsewhere", "backups"] {
+        cluster.terminal.until(&format!("backups now --to {}", dir.path().join(folder).display()), |_| true).await;
+    }
     cluster.kill(1);
 
     cluster.stores[0].start(&[&to, OFTEN]);
