@@ -1,7 +1,7 @@
 //! Forced recovery: continues without stores that are permanently lost. [`kontiki_shards::rescue`] makes the plans that this carries
 //! out.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::{LocalBoxFuture, join_all};
@@ -37,6 +37,8 @@ pub enum RecoveryError {
     NotLost(StoreId),
     #[error("store {store} does not answer: {cause}")]
     Silent { store: StoreId, cause: Error },
+    #[error("the disk of store {0} does not respond")]
+    DiskHangs(StoreId),
     #[error("store {store} is a member of range {range}, but the store that was asked has not heard of it")]
     UnknownMember { store: StoreId, range: RangeId },
     #[error("no surviving store that the asked one knows has a copy of placement")]
@@ -63,7 +65,7 @@ impl RecoveryError {
             RecoveryError::NoPlacement => {
                 Some("Run this command with another survivor in --endpoints. If none has a copy, restore a backup.")
             }
-            RecoveryError::Stuck(_) => {
+            RecoveryError::Stuck(_) | RecoveryError::DiskHangs(_) => {
                 Some("Check the logs and the disks of the stores, and run the same command again.")
             }
             RecoveryError::NoSuchStore(_) | RecoveryError::NotLost(_) | RecoveryError::Cluster(_) => None,
@@ -96,6 +98,19 @@ impl Loss {
             Step::Create { span, .. } => Some(Loss::Keys(span)),
             _ => None,
         }
+    }
+
+    /// The losses of the ranges that have been forced so far, perhaps by a run that was interrupted. Such a range applies the rest
+    /// of its log, and can gain keys by a merge in it.
+    fn of_forced_ranges(surveys: &[Survey]) -> Vec<Loss> {
+        let mut losses = Vec::new();
+        for survey in surveys {
+            for (range, forced) in &survey.forced {
+                let Some(span) = span_of(surveys, *range) else { continue };
+                losses.push(Loss::LatestWrites { range: *range, span, store: survey.store, last: forced.last });
+            }
+        }
+        losses
     }
 
     /// The losses of a plan that belong to none of its steps.
@@ -179,7 +194,10 @@ impl Recovery<'_> {
         }
         let plan = plan(&surveys, self.lost);
         let of_steps = plan.stages.iter().flatten().filter_map(|(store, step)| Loss::of(&surveys, *store, step));
-        Ok(of_steps.chain(Loss::of_frozen_ranges(&plan)).collect())
+        let mut losses = Vec::new();
+        announce(&mut losses, Loss::of_forced_ranges(&surveys));
+        announce(&mut losses, of_steps.chain(Loss::of_frozen_ranges(&plan)));
+        Ok(losses)
     }
 
     /// Recovers the ranges and placement. Each loss is added before its step is taken, so `losses` is complete also after an error.
@@ -191,7 +209,7 @@ impl Recovery<'_> {
         let mut waiting = Waiting { fewest: usize::MAX, since: self.host.now() };
         loop {
             let surveys = self.surveys().await?;
-            widen(losses, &surveys);
+            announce(losses, Loss::of_forced_ranges(&surveys));
             // An earlier run may have been interrupted just before its conclusion.
             needs_conclusion |= surveys.iter().any(|survey| !survey.forced.is_empty());
             let now = plan_with(&surveys, self.lost, waiting.patience(self.host.now()));
@@ -267,10 +285,11 @@ impl Recovery<'_> {
 
     /// Asks all stores. Exactly those that are not lost must answer.
     async fn surveys(&self) -> Result<Vec<Survey>, RecoveryError> {
-        let ask = async |store: StoreId| match (self.stores.survey(store).await, self.lost.contains(&store)) {
+        let ask = async |store: StoreId| match (self.survey(store).await, self.lost.contains(&store)) {
             (Ok(survey), false) => Ok(Some(survey)),
             (Err(Error::Invalid(reason)), _) => Err(RecoveryError::Refused { store, reason }),
-            (Ok(_), true) => Err(RecoveryError::NotLost(store)),
+            (Ok(_) | Err(Error::Busy), true) => Err(RecoveryError::NotLost(store)),
+            (Err(Error::Busy), false) => Err(RecoveryError::DiskHangs(store)),
             (Err(_), true) => Ok(None),
             (Err(cause), false) => Err(RecoveryError::Silent { store, cause }),
         };
@@ -287,6 +306,19 @@ impl Recovery<'_> {
         match unknown {
             Some((store, range)) => Err(RecoveryError::UnknownMember { store, range }),
             None => Ok(surveys),
+        }
+    }
+
+    /// Asks one store, and waits for it if it is a survivor that is still writing.
+    async fn survey(&self, store: StoreId) -> Result<Survey, Error> {
+        let until = self.host.now() + STUCK;
+        loop {
+            match self.stores.survey(store).await {
+                Err(Error::Busy) if self.host.now() < until && !self.lost.contains(&store) => {
+                    self.host.pause(LOOK_AGAIN).await;
+                }
+                answer => return answer,
+            }
         }
     }
 
@@ -333,10 +365,28 @@ impl Recovery<'_> {
     }
 }
 
-fn announce(losses: &mut Vec<Loss>, new: impl Iterator<Item = Loss>) {
+/// Adds the losses that are new. A forced range is listed once, with the widest bounds that it has had.
+fn announce(losses: &mut Vec<Loss>, new: impl IntoIterator<Item = Loss>) {
+    let forced_range = |loss: &Loss| match loss {
+        Loss::LatestWrites { range, .. } => Some(*range),
+        Loss::Decisions { .. } | Loss::Outdated { .. } | Loss::Keys(_) => None,
+    };
+    let mut places: BTreeMap<RangeId, usize> =
+        losses.iter().enumerate().filter_map(|(place, loss)| Some((forced_range(loss)?, place))).collect();
     for loss in new {
-        if !losses.contains(&loss) {
-            losses.push(loss);
+        let Some(range) = forced_range(&loss) else {
+            if !losses.contains(&loss) {
+                losses.push(loss);
+            }
+            continue;
+        };
+        let place = *places.entry(range).or_insert(losses.len());
+        match losses.get_mut(place) {
+            None => losses.push(loss),
+            Some(known) if loss.span().zip(known.span()).is_some_and(|(now, before)| now.covers(before)) => {
+                *known = loss
+            }
+            Some(_) => {}
         }
     }
 }
@@ -358,15 +408,4 @@ fn common_steps(now: &[(StoreId, Step)], before: &[(StoreId, Step)]) -> Vec<(Sto
     let earlier: BTreeSet<(StoreId, RangeId)> = before.iter().filter_map(forcing).collect();
     // Waking a range does no harm.
     now.iter().filter(|step| forcing(step).is_none_or(|forced| earlier.contains(&forced))).cloned().collect()
-}
-
-/// A forced range applies the rest of its log, and can gain keys by a merge in it.
-fn widen(losses: &mut [Loss], surveys: &[Survey]) {
-    for loss in losses {
-        if let Loss::LatestWrites { range, span, .. } = loss
-            && let Some(wider) = span_of(surveys, *range).filter(|now| now.covers(span))
-        {
-            *span = wider;
-        }
-    }
 }

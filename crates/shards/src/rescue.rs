@@ -4,7 +4,7 @@
 //! begins again, until none is left. So it can be interrupted at any point.
 //!
 //! 1. In each range without a quorum, the replica with the newest log is forced to continue alone. It then applies all of its log,
-//!    which may bring new ranges to light.
+//!    which may bring new ranges to light. It serves nothing yet, because its bounds may be outdated.
 //! 2. The surviving replicas may be from different times, and then they overlap or leave gaps. Each key goes to the replica with
 //!    its newest state. A range gives up the keys that it does not get. Keys that only an outdated replica has are copied into a
 //!    new range, and gaps become empty ranges.
@@ -49,8 +49,25 @@ pub struct Survey {
     pub noted_id: u64,
     /// The ranges whose replica here is corrupt, and is waiting for a repair.
     pub corrupt: Vec<RangeId>,
-    /// The ranges that were forced here since the last [`Step::Finish`], each with the version that it had then.
-    pub forced: Vec<(RangeId, u64)>,
+    /// The ranges that were forced here since the last [`Step::Finish`].
+    pub forced: Vec<(RangeId, Forced)>,
+}
+
+/// The state in which a replica was forced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Forced {
+    /// The version of its range.
+    pub version: u64,
+    /// The index of the last entry in its log.
+    pub last: u64,
+}
+
+impl Forced {
+    /// False while a range with this version has yet to skip the versions that it may have had at the lost stores.
+    pub(crate) fn is_fitted_at(self, version: u64) -> bool {
+        version > self.version + VERSIONS_SKIPPED
+    }
 }
 
 /// A replica on a store that is left.

@@ -21,6 +21,7 @@ use crate::lock::lock;
 use crate::question::Answer;
 use crate::record::Record;
 use crate::replica::commits::Commits;
+use crate::rescue::Forced;
 use crate::storage::{Generation, RangeRows};
 
 /// A replica of a range, or of placement.
@@ -87,6 +88,8 @@ pub struct State {
     pub digests: (u64, BTreeMap<StoreId, u64>),
     /// Set while the rows differ from those of another replica.
     pub mismatch: Option<Mismatch>,
+    /// Set from the order to force this replica until that recovery has finished.
+    pub forced: Option<Forced>,
 }
 
 /// What the digests of a range say about a replica that differs from another one.
@@ -127,6 +130,15 @@ impl Replica {
 }
 
 impl State {
+    /// True if this replica was forced, and its bounds have not been compared with those of the other survivors yet. Until then,
+    /// another range may have newer rows of its keys.
+    pub fn awaits_fit(&self, own: StoreId) -> bool {
+        let Some(forced) = self.forced else { return false };
+        // With other voters, the order was never carried out, and the range has regained its quorum.
+        let alone = self.led_by(own).filter(|record| record.other_voters(own).is_empty());
+        alone.is_some_and(|record| !forced.is_fitted_at(record.bounds.epoch.version))
+    }
+
     /// The record, if this store leads and has applied everything that earlier leaders have committed.
     ///
     /// An entry of its own term proves that: terms never fall along the log, so no entry of an earlier term can follow. Until

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::claims::{self, Claim, Group, Part, Quorum};
-use super::{IDS_SKIPPED, Patience, Plan, Step, Survey, VERSIONS_SKIPPED};
+use super::{Forced, IDS_SKIPPED, Patience, Plan, Step, Survey, VERSIONS_SKIPPED};
 use crate::api::{Descriptor, RangeId, Span, StoreId};
 use crate::bug::{self, planted};
 
@@ -33,8 +33,8 @@ struct Knowledge<'s> {
     /// One more than the highest ID of a range.
     used_ids: u64,
     first_new_id: u64,
-    /// The highest version at which each range was forced.
-    forced: BTreeMap<RangeId, u64>,
+    /// The ranges that this recovery has forced.
+    forced: BTreeMap<RangeId, Forced>,
 }
 
 impl<'s> Knowledge<'s> {
@@ -48,17 +48,21 @@ impl<'s> Knowledge<'s> {
         let version = described().map(|range| range.epoch.version).max().unwrap_or(0) + 1 + VERSIONS_SKIPPED;
         let used_ids = described().map(|range| range.id.0 + 1).max().unwrap_or(0);
         let next_id = surveys.iter().map(|survey| survey.next_id).max().unwrap_or(0);
-        let mut forced = BTreeMap::new();
-        for (range, version) in surveys.iter().flat_map(|survey| &survey.forced) {
-            let highest = forced.entry(*range).or_insert(*version);
-            *highest = (*version).max(*highest);
-        }
+        // If a range was forced at several stores, the highest version counts.
+        let mut forced: Vec<(RangeId, Forced)> = surveys.iter().flat_map(|survey| survey.forced.clone()).collect();
+        forced.sort_by_key(|(_, forced)| forced.version);
+        let forced = forced.into_iter().collect();
         Knowledge { surveys, table, version, used_ids, first_new_id: next_id.max(used_ids) + IDS_SKIPPED, forced }
     }
 
     /// True if the range was forced, and has not yet skipped the versions that it may have had at the lost stores.
     fn may_repeat_versions(&self, own: &Descriptor) -> bool {
-        self.forced.get(&own.id).is_some_and(|forced_at| own.epoch.version <= forced_at + VERSIONS_SKIPPED)
+        self.forced.get(&own.id).is_some_and(|forced| !forced.is_fitted_at(own.epoch.version))
+    }
+
+    /// True if the range has a quorum without the help of this recovery.
+    fn has_kept_quorum(&self, group: &Group<'_>) -> bool {
+        group.has_quorum() && !self.forced.contains_key(&group.descriptor().id)
     }
 
     /// True if placement would reject the reports of a range with these keys, and have its replicas removed.
@@ -126,12 +130,14 @@ fn outdated(successors: &[Successor<'_>], knowledge: &Knowledge<'_>) -> Vec<(Sto
     let mut follows_loss = false;
     for successor in successors {
         match &successor.origin {
-            Origin::Kept(group) if group.has_quorum() && !knowledge.forced.contains_key(&successor.id) => {
+            Origin::Kept(group) if knowledge.has_kept_quorum(group) => {
                 // The lost entries may have absorbed several frozen ranges in a row.
                 follows_loss &= group.descriptor().frozen;
                 if follows_loss {
                     outdated.push((group.newest.store, group.descriptor().clone()));
                 }
+                // The range that this one expects at its end has had the following keys since, and is lost.
+                follows_loss |= group.furthest.next != successor.next;
             }
             Origin::Kept(_) | Origin::Salvaged(_) | Origin::Empty => follows_loss = true,
         }
@@ -154,7 +160,7 @@ fn successors<'s>(parts: Vec<Part<'s>>, knowledge: &Knowledge<'s>) -> Vec<Succes
             // A frozen range takes no command, and its merge would bring all its former keys into the range before it.
             let fits = own.span == span
                 && group.furthest.next == next
-                && (group.has_quorum() || !knowledge.outranks(own, &span));
+                && (knowledge.has_kept_quorum(group) || !knowledge.outranks(own, &span));
             // A range never changes its start.
             own.span.start == span.start && (!own.frozen || fits || planted(bug::FROZEN_REPLICA_KEEPS_BOUNDS))
         };

@@ -134,6 +134,23 @@ fn a_frozen_range_with_its_quorum_is_outdated_if_the_range_before_it_has_lost_en
     let expected = [(StoreId(1), merging.descriptor.clone())];
     assert_eq!(outdated_after(&[replica(2, ["", "m"], 2, 3, &[1, 7, 8], 5)]), expected);
     assert_eq!(outdated_after(&[]), expected);
+    // It was absorbed, and then a range that is lost was split off at the same key.
+    assert_eq!(outdated_after(&[replica(2, ["", "m"], 4, 4, &[1], 9)]), expected);
+}
+
+#[test]
+fn a_forced_range_that_turns_out_to_be_frozen_is_salvaged_if_placement_knows_a_newer_one() {
+    let newer = replica(4, ["m", ""], 4, 0, &[7, 8, 9], 5).descriptor;
+    let survey = Survey {
+        store: StoreId(1),
+        replicas: vec![replica(2, ["", "m"], 2, 3, &[1], 5), frozen(replica(3, ["m", ""], 2, 0, &[1], 7))],
+        table: vec![RangeInfo { descriptor: newer, ..RangeInfo::default() }],
+        next_id: 100,
+        forced: vec![(RangeId(3), Forced { version: 2, last: 5 })],
+        ..Survey::default()
+    };
+    let fit = Step::Fit { range: RangeId(2), end: "m".into(), next: Some(new_range(1)), version: 5 + VERSIONS_SKIPPED };
+    assert_eq!(plan(&[survey], &BTreeSet::from([7, 8, 9].map(StoreId))).stages[1], [(StoreId(1), fit)]);
 }
 
 #[test]
@@ -209,7 +226,12 @@ fn a_range_that_needs_a_corrupt_or_missing_replica_is_forced_only_after_a_wait()
 #[test]
 fn a_forced_range_skips_the_versions_that_clients_may_have_cached() {
     let replicas = vec![replica(2, ["", ""], 4, 0, &[1], 5)];
-    let survey = Survey { store: StoreId(1), replicas, forced: vec![(RangeId(2), 4)], ..Survey::default() };
+    let survey = Survey {
+        store: StoreId(1),
+        replicas,
+        forced: vec![(RangeId(2), Forced { version: 4, last: 4 })],
+        ..Survey::default()
+    };
     let fit = Step::Fit { range: RangeId(2), end: "".into(), next: None, version: 5 + VERSIONS_SKIPPED };
     assert_eq!(plan(std::slice::from_ref(&survey), &BTreeSet::new()).stages[1], [(StoreId(1), fit)]);
 

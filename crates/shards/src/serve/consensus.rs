@@ -59,6 +59,14 @@ pub fn check_size(bytes: usize) -> Result<(), Error> {
     if bytes > REQUEST_BYTES_MAX { Err(too_large) } else { Ok(()) }
 }
 
+#[cold]
+fn unfinished_recovery(replica: &Replica) -> Error {
+    Error::Unavailable(format!(
+        "the recovery of range {} has not finished: run `kontiki ranges recover` again",
+        replica.id
+    ))
+}
+
 /// What an update does while this store completes the forced recovery of placement.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Takeover {
@@ -102,6 +110,9 @@ impl Core {
         {
             let mut state = replica.state();
             context.check(&state)?;
+            if state.awaits_fit(self.id()) && !matches!(command, Command::Fit { .. }) {
+                return Err(unfinished_recovery(replica));
+            }
             // The entry may be applied after its caller has given up. If the latches ended with the caller, the next write of
             // these keys could be worked out from rows that lack it.
             let ticket = latched.as_mut().and_then(|latched| latched.ticket.take());
@@ -136,6 +147,9 @@ impl Core {
         let is_first = {
             let mut state = replica.state();
             context.check(&state)?;
+            if state.awaits_fit(self.id()) {
+                return Err(unfinished_recovery(replica));
+            }
             state.reads.push(sender);
             state.reads.len() == 1
         };

@@ -46,8 +46,6 @@ pub struct Core {
     pub newest_timestamp: AtomicU64,
     /// During a forced recovery: one more than the highest ID of a range on any surviving store.
     pub noted_id: AtomicU64,
-    /// Until this time, a recovery that has forced ranges here counts as running.
-    pub recovers_until: Mutex<Duration>,
     /// The version of each replica in the last survey for a forced recovery.
     pub surveyed: Mutex<BTreeMap<RangeId, u64>>,
     /// The last reports of all stores, and when they arrived here.
@@ -146,7 +144,6 @@ impl Core {
             ids: Mutex::default(),
             newest_timestamp: AtomicU64::new(0),
             noted_id: AtomicU64::new(0),
-            recovers_until: Mutex::default(),
             surveyed: Mutex::default(),
             heard: Mutex::default(),
             healths: Mutex::default(),

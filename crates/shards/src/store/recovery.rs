@@ -26,6 +26,7 @@ use crate::machine::apply::Applying;
 use crate::machine::snapshot::{self, Staged};
 use crate::record::{FIRST_INCARNATION, Record};
 use crate::replica::Replica;
+use crate::rescue::Forced;
 use crate::shared::StoreContext;
 use crate::storage::meta::{self, Kind};
 use crate::storage::{Area, View};
@@ -33,9 +34,17 @@ use crate::storage::{Area, View};
 /// Entries are read in portions of this size.
 const READ_BYTES: u64 = 4 << 20;
 
-/// The store's own rows of one kind, by the number of their range or area.
-pub(super) fn rows(view: &View, kind: Kind) -> Result<BTreeMap<u64, Bytes>, Fault> {
+fn rows(view: &View, kind: Kind) -> Result<BTreeMap<u64, Bytes>, Fault> {
     view.scan(kind.all(), false).map(|row| row.map(|(key, value)| (meta::number(&key), value))).collect()
+}
+
+/// The ranges that were forced here by a recovery that has not finished.
+pub(super) fn forced_ranges(view: &View) -> Result<Vec<(RangeId, Forced)>, Fault> {
+    let mut forced = Vec::new();
+    for (range, row) in rows(view, Kind::Forced)? {
+        forced.push((RangeId(range), decode(&row, "the record of a forced range")?));
+    }
+    Ok(forced)
 }
 
 /// Fills the registry. The caller must make a checkpoint afterwards.
@@ -56,6 +65,7 @@ pub fn recover(
         staged.push((Area(area as u32), whole));
     }
     shared.is_taking_over.store(view.get(&meta::takeover())?.is_some(), Relaxed);
+    let forced = forced_ranges(&view)?;
     drop(view);
 
     let ids: BTreeSet<u64> = logs.keys().map(|group| group.0).chain(records.keys().copied()).collect();
@@ -82,6 +92,11 @@ pub fn recover(
     repeat_splits(shared, engine.log(), &mut orphans)?;
     // The log of their parent is damaged. The engine gets their state from other stores.
     orphans.into_iter().for_each(|id| register(shared, id, FIRST_INCARNATION, None));
+    for (range, forced) in forced {
+        if let Some(replica) = shared.replica(range) {
+            replica.state().forced = Some(forced);
+        }
+    }
     Ok(())
 }
 

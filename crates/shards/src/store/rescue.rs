@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use kontiki_engine::{FIRST_STATE, Holding};
 use kontiki_raft::{Configuration, GroupId, Index, LogPosition, NodeId};
@@ -13,22 +12,19 @@ use tokio::sync::oneshot;
 
 use crate::api::{DiscontinuityCause, Epoch, Error, RangeId, Request, Span, StoreId, Target};
 use crate::backup::Captured;
-use crate::codec::{decode, encode};
+use crate::codec::encode;
 use crate::command::{Command, Update};
 use crate::lock::lock;
 use crate::machine::Machine;
 use crate::machine::salvage::{Source, salvage};
 use crate::record::{Bounds, FIRST_INCARNATION, Record, Usage, first_members};
 use crate::replica::Replica;
-use crate::rescue::{Step, Survey, Survivor};
+use crate::rescue::{Forced, Step, Survey, Survivor};
 use crate::storage::Layout;
 use crate::storage::meta::Kind;
 use crate::store::Store;
-use crate::store::recovery::{entries_after, rows};
+use crate::store::recovery::{entries_after, forced_ranges};
 use crate::upkeep::takeover;
-
-/// A recovery that has not asked for a survey for this long was interrupted, and its ranges no longer wait for new replicas.
-const RECOVERY_SILENCE: Duration = Duration::from_secs(30);
 
 fn survivor(id: RangeId, record: &Record, last: LogPosition, members: &Configuration) -> Survivor {
     let stores = |ids: &Vec<NodeId>| ids.iter().map(|id| StoreId(id.0)).collect();
@@ -44,12 +40,13 @@ impl Store {
     /// What this store has, for [`rescue::plan`](crate::rescue::plan).
     ///
     /// # Errors
-    /// If the store is stopping, or its disk hangs.
+    /// If the store is stopping. [`Error::Busy`] if it is still writing to its disk.
     pub async fn survey(&self) -> Result<Survey, Error> {
         let core = &*self.0;
         // A snapshot that is still being written would make its replica newer than the one that the plan forces.
-        let written = before(&*core.clock, core.deadline(), core.in_background(|_| Ok(()))).await.flatten();
-        written.ok_or_else(|| Error::Unavailable(format!("the disk of store {} does not respond", self.id())))?;
+        // The wait is short, because a store that gives no answer could be taken for lost.
+        let until = core.now() + core.settings.election_timeout();
+        before(&*core.clock, until, core.in_background(|_| Ok(()))).await.ok_or(Error::Busy)?;
         let (sender, holdings) = oneshot::channel::<Vec<Holding>>();
         core.orders.holdings(|holdings| drop(sender.send(holdings)));
         let holdings = self.engine_answer(holdings).await?;
@@ -61,9 +58,6 @@ impl Store {
             forced: self.forced_ranges()?,
             ..Survey::default()
         };
-        if !survey.forced.is_empty() {
-            *lock(&core.recovers_until) = core.now() + RECOVERY_SILENCE;
-        }
         survey.next_id = core.table().globals.next_id;
         let held: BTreeSet<RangeId> = holdings.iter().map(|holding| RangeId(holding.group.0)).collect();
         for holding in holdings {
@@ -125,13 +119,14 @@ impl Store {
                 self.force(RangeId::PLACEMENT);
                 core.await_takeover(core.deadline()).await?;
             }
-            Step::GoOnAlone { range, .. } => {
+            Step::GoOnAlone { range, last } => {
                 let replica = core.replica(range).ok_or(Error::RangeNotFound { range })?;
                 let version = replica.state().record.as_ref().map_or(0, |record| record.bounds.epoch.version);
+                let forced = Forced { version, last };
                 // If the recovery is interrupted, its next run must know what is left to do, even after a restart.
-                core.storage.writer().set(Kind::Forced.of(range), Some(encode(&version)));
+                core.storage.writer().set(Kind::Forced.of(range), Some(encode(&forced)));
+                replica.state().forced = Some(forced);
                 core.save_now().await?;
-                *lock(&core.recovers_until) = core.now() + RECOVERY_SILENCE;
                 self.force(range);
             }
             Step::Fit { range, end, next, version } => {
@@ -174,23 +169,18 @@ impl Store {
             Step::Finish => {
                 for (range, _) in self.forced_ranges()? {
                     core.storage.writer().set(Kind::Forced.of(range), None);
+                    if let Some(replica) = core.replica(range) {
+                        replica.state().forced = None;
+                    }
                 }
-                *lock(&core.recovers_until) = Duration::ZERO;
                 core.save_now().await?;
             }
         }
         Ok(())
     }
 
-    fn forced_ranges(&self) -> Result<Vec<(RangeId, u64)>, Error> {
-        let fail = |fault| self.0.fail(fault);
-        let rows = rows(&self.0.storage.view(), Kind::Forced).map_err(fail)?;
-        let mut forced = Vec::new();
-        for (range, row) in rows {
-            let version = decode(&row, "the version of a forced range").map_err(fail)?;
-            forced.push((RangeId(range), version));
-        }
-        Ok(forced)
+    fn forced_ranges(&self) -> Result<Vec<(RangeId, Forced)>, Error> {
+        forced_ranges(&self.0.storage.view()).map_err(|fault| self.0.fail(fault))
     }
 
     fn force(&self, range: RangeId) {
@@ -266,11 +256,14 @@ impl Store {
 
     async fn start_range(&self, replica: Arc<Replica>, record: Record) -> Result<(), Error> {
         let core = &*self.0;
-        replica.state().record = Some(record);
-        // No log of another range has this first state, so it must be durable before the group exists.
-        let group = Machine::new_group(&core.shared, replica);
+        let shared = Arc::clone(&core.shared);
         let orders = core.orders.clone();
-        core.save_then(move || orders.create(group));
+        // No log of another range has this first state, so it must be durable before the group exists. Nor may a survey or a
+        // report show it earlier, because the source of its keys would be given up.
+        core.save_then(move || {
+            replica.state().record = Some(record);
+            orders.create(Machine::new_group(&shared, replica));
+        });
         core.save_now().await
     }
 }

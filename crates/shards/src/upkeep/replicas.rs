@@ -284,7 +284,7 @@ impl Steward<'_> {
             replica.state().led_by(core.id()).map(|record| (record.configuration.clone(), record.bounds.epoch.members));
         let Some((present, members)) = led else { return false };
         // A new member of a forced range may have an outdated replica of it, and would drop the keys that are yet to be salvaged.
-        if present.voters.len() == 1 && now < *lock(&core.recovers_until) {
+        if present.voters.len() == 1 && replica.state().forced.is_some() {
             return false;
         }
         // Without a plan, learners are left over from one that was given up. But an old table may just not have the plan yet.

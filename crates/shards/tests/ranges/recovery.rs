@@ -1,32 +1,72 @@
-//! What a store remembers of a forced recovery.
+//! Forced ranges and a forced placement, until their recovery has finished.
 
-use kontiki_shards::rescue::Step;
-use kontiki_shards::{Steer, StoreId};
+use std::time::Duration;
 
-use crate::support::{Cluster, settings, until};
+use kontiki_shards::rescue::{Step, Survey, plan};
+use kontiki_shards::{Error, Operation, Placement, RangeId, Request, Response, Settings, Steer, Store, StoreId};
+
+use crate::support::{Cluster, key, settings, target, until};
+
+async fn survey(store: &Store) -> Survey {
+    loop {
+        match store.survey().await {
+            Err(Error::Busy) => {}
+            survey => return survey.unwrap(),
+        }
+    }
+}
 
 #[tokio::test]
-async fn a_forced_range_stays_on_record_and_alone_until_the_recovery_finishes() {
+async fn a_forced_range_waits_for_the_rest_of_its_recovery_even_after_a_restart() {
     let mut cluster = Cluster::start(1, settings()).await;
+    cluster.fill(0..10).await;
     let own = StoreId(1);
-    let range = cluster.ranges().await.remove(0).descriptor;
-    cluster.stores.store(own).rescue(Step::GoOnAlone { range: range.id, last: 0 }).await.unwrap();
+    let range = cluster.ranges().await.remove(0);
+    cluster.stores.store(own).rescue(Step::GoOnAlone { range: range.descriptor.id, last: 0 }).await.unwrap();
     cluster.stores.restart(own).await.unwrap();
     let store = cluster.stores.store(own);
-    assert_eq!(store.survey().await.unwrap().forced, [(range.id, range.epoch.version)]);
+    assert_eq!(survey(&store).await.forced[0].0, range.descriptor.id);
+    until("a split is refused", async || {
+        let split = store.call(Request::Range(target(&range), Operation::Split(vec![key(5)]))).await;
+        split.unwrap_err().to_string().contains("has not finished")
+    })
+    .await;
+
+    let steps = plan(&[survey(&store).await], &[].into()).stages.concat();
+    let [(_, fit @ Step::Fit { .. })] = &steps[..] else { panic!("{steps:?}") };
+    store.rescue(fit.clone()).await.unwrap();
+    cluster.assert_has(0..10).await;
 
     let other = cluster.stores.add().await.unwrap();
     cluster.steer(Steer::Replicas(2)).await.unwrap();
-    until("a replica is planned", async || {
-        store.survey().await.unwrap();
-        cluster.ranges().await[0].plan.voters.is_some()
-    })
-    .await;
+    until("a replica is planned", async || cluster.ranges().await[0].plan.voters.is_some()).await;
     // Many rounds, in each of which the leader would add it.
     tokio::time::sleep(10 * settings().report_interval).await;
     assert!(!cluster.ranges().await[0].descriptor.has(other));
 
     store.rescue(Step::Finish).await.unwrap();
-    assert_eq!(store.survey().await.unwrap().forced, []);
+    assert_eq!(survey(&store).await.forced, []);
     until("the range has the replica", async || cluster.ranges().await[0].descriptor.has(other)).await;
+}
+
+#[tokio::test]
+async fn requests_that_have_waited_for_a_forced_placement_get_nothing_that_the_lost_stores_may_have_given_out() {
+    let settings = Settings { request_timeout: Duration::from_secs(60), ..settings() };
+    let mut cluster = Cluster::start(3, settings).await;
+    for lost in [1, 2] {
+        cluster.stores.stop(StoreId(lost)).await;
+    }
+    // After a restart, the survivor knows no leader.
+    cluster.stores.restart(StoreId(3)).await.unwrap();
+    let store = cluster.stores.store(StoreId(3));
+    // The requests are polled first, so they are waiting when placement is forced.
+    let (id, keyspace, forced) = futures_util::future::join3(
+        store.call(Request::Placement(Placement::NewId)),
+        store.call(Request::Steer(Steer::CreateKeyspace("new".to_owned()))),
+        store.rescue(Step::GoOnAlone { range: RangeId::PLACEMENT, last: 0 }),
+    )
+    .await;
+    forced.unwrap();
+    assert!(matches!(id, Ok(Response::Number(id)) if id > 1 << 24), "{id:?}");
+    assert!(matches!(keyspace, Ok(Response::Number(number)) if number > 1 << 16), "{keyspace:?}");
 }
