@@ -104,8 +104,12 @@ impl Core {
             while let Some(context) =
                 self.own_context(&replica).filter(|context| context.term == term && self.now() < deadline)
             {
-                if self.barrier(&RequestContext { deadline, ..context }).await.is_ok() {
-                    return Some(RangeInfo { descriptor, leader: Some(self.id()), term, ..RangeInfo::default() });
+                match self.barrier(&RequestContext { deadline, ..context }).await {
+                    Ok(()) => {
+                        return Some(RangeInfo { descriptor, leader: Some(self.id()), term, ..RangeInfo::default() });
+                    }
+                    Err(Error::Unavailable(_)) => break,
+                    Err(_) => {}
                 }
             }
             None

@@ -147,9 +147,6 @@ impl Core {
         let is_first = {
             let mut state = replica.state();
             context.check(&state)?;
-            if state.awaits_fit(self.id()) {
-                return Err(unfinished_recovery(replica));
-            }
             state.reads.push(sender);
             state.reads.len() == 1
         };
@@ -158,7 +155,11 @@ impl Core {
         }
         match before(&*self.clock, context.deadline, receiver).await {
             // What was applied meanwhile may have been a split, after which another range has newer rows of these keys.
-            Some(Ok(())) => context.check(&replica.state()).map(|_| ()),
+            Some(Ok(())) => {
+                let state = replica.state();
+                context.check(&state)?;
+                if state.awaits_fit(self.id()) { Err(unfinished_recovery(replica)) } else { Ok(()) }
+            }
             Some(Err(_)) => Err(Error::NotLeader { range: replica.id, leader: None }),
             None => Err(Error::Unavailable(format!("no quorum of range {} has answered in time", replica.id))),
         }
