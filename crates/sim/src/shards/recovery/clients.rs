@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_shards::{
-    Client, Decision, Error, Feed, Keyspace, Operation, Response, Scope, Space, Span, Steer, TxnError, TxnOptions,
+    Client, Decision, Descriptor, Error, Feed, Keyspace, Operation, Response, Scope, Space, Span, Steer, TxnError,
+    TxnOptions,
 };
 use kontiki_txn::{Acquire, Mutation, MutationKind, Prewrite, Timestamp, Write, key};
 
@@ -44,6 +45,12 @@ pub fn all(truth: &SharedTruth, worker: &mut impl FnMut() -> Worker) -> Vec<Task
 pub fn ledger_keys() -> Vec<Bytes> {
     let bounds = (0..bank::ACCOUNTS).map(bank::key).chain((0..lists::IN_USE).map(lists::key));
     bounds.chain(["a", "m", "y"].map(Bytes::from)).map(|bound| [&bound[..], b"/ledger"].concat().into()).collect()
+}
+
+/// The keys of the ledger at which a range can be split, in the form of bounds.
+pub fn inner_bounds(range: &Descriptor) -> Vec<Bytes> {
+    let bounds = ledger_keys().into_iter().map(|key| Bytes::from(key::encode(&key)));
+    bounds.filter(|bound| range.span.contains(bound) && range.span.start != *bound).collect()
 }
 
 /// Compares a value of the ledger with the one that was acknowledged before it was read.

@@ -13,6 +13,7 @@
 mod clients;
 mod disasters;
 mod drills;
+mod half_merge;
 mod scene;
 mod survivors;
 mod truth;

@@ -17,6 +17,9 @@ use crate::shards::site::Site;
 
 /// The numbers of the clients of this profile begin here.
 pub const FIRST_CLIENT: u64 = 1 << 21;
+/// The longest wait for the right moment of a disaster.
+pub const AMBUSH: Duration = Duration::from_secs(15);
+pub const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 /// The machine of the operator, on which commands run.
 pub struct Terminal {
@@ -56,6 +59,22 @@ impl Scene<'_, '_> {
             self.driver.step()?;
         }
         Ok(())
+    }
+
+    /// Lets time pass until something is found. `None` after the timeout.
+    pub fn wait_for<T>(
+        &mut self,
+        timeout: Duration,
+        find: impl Fn(&Scene<'_, '_>) -> Option<T>,
+    ) -> Result<Option<T>, Violation> {
+        let until = self.driver.cluster.now() + timeout;
+        while self.driver.cluster.now() < until {
+            if let Some(found) = find(self) {
+                return Ok(Some(found));
+            }
+            self.driver.step()?;
+        }
+        Ok(None)
     }
 
     /// Ends all faults. Stores that are lost stay down.

@@ -4,44 +4,35 @@
 //! choices seldom leave such a replica as the only copy of some keys, so these are aimed.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_shards::{Descriptor, Operation, Span, Steer, StoreId};
-use kontiki_txn::key;
 
-use super::clients::ledger_keys;
-use super::scene::Scene;
+use super::clients::inner_bounds;
+use super::half_merge::{self, HalfMerge};
+use super::scene::{AMBUSH, LOOK_AGAIN, Scene};
 use crate::observation::Violation;
 use crate::script::{Action, Target};
 use crate::shards::clients::operator::steer;
 use crate::shards::clients::worker::Worker;
 use crate::swarm::Dice;
 
-/// The longest wait for the right moment.
-const AMBUSH: Duration = Duration::from_secs(15);
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
-
 /// Returns the victims. They are removed from `others`, and so is one store that is certain to survive.
 pub fn choose(scene: &mut Scene<'_, '_>, others: &mut Vec<StoreId>) -> Result<BTreeSet<StoreId>, Violation> {
-    let merging = match scene.random.below(4) {
-        0 => wait_for(scene, store_with_frozen_replica)?,
-        1 => {
-            let worker = scene.terminal.worker();
-            drop(scene.driver.spawn(merge_across_stores(worker)));
-            wait_for(scene, store_with_half_of_a_merge)?
-        }
-        _ => None,
-    };
+    if others.len() >= half_merge::STORES_MIN
+        && scene.random.one_in(2)
+        && let Some(found) = half_merge::find(scene)?
+    {
+        return strand(scene, others, found);
+    }
+    let merging = if scene.random.one_in(3) { scene.wait_for(AMBUSH, store_with_frozen_replica)? } else { None };
     let place = others.iter().position(|store| Some(*store) == merging);
     let absent = others.swap_remove(place.unwrap_or_else(|| scene.random.below(others.len() as u64) as usize));
     let mut aimed = None;
     if merging.is_some() || !scene.random.one_in(4) {
         let replicas = scene.driver.site.stores.replicas().remove(&absent).unwrap_or_default();
         let ranges: Vec<Descriptor> = replicas.into_iter().map(|replica| replica.descriptor).collect();
-        scene.driver.site.stores.lock().absent = Some(absent);
-        scene.driver.cluster.act(&Action::Kill(Target::Member(absent.0)))?;
-        scene.pass(500, 8_000)?;
+        take_down(scene, absent)?;
         if !scene.random.one_in(4) {
             aimed = tear_apart(scene, &ranges, others)?;
         }
@@ -57,59 +48,30 @@ pub fn choose(scene: &mut Scene<'_, '_>, others: &mut Vec<StoreId>) -> Result<BT
     Ok(victims)
 }
 
-fn wait_for<T>(
+/// Takes the store down with its half of a merge, and chooses all others but one.
+fn strand(
     scene: &mut Scene<'_, '_>,
-    find: impl Fn(&mut Scene<'_, '_>) -> Option<T>,
-) -> Result<Option<T>, Violation> {
-    let until = scene.driver.cluster.now() + AMBUSH;
-    while scene.driver.cluster.now() < until {
-        if let Some(found) = find(scene) {
-            return Ok(Some(found));
-        }
-        scene.driver.step()?;
-    }
-    Ok(None)
+    others: &mut Vec<StoreId>,
+    found: HalfMerge,
+) -> Result<BTreeSet<StoreId>, Violation> {
+    others.retain(|store| *store != found.store);
+    take_down(scene, found.store)?;
+    let worker = scene.terminal.worker();
+    let task = scene.driver.spawn(half_merge::shelter_upper_keys(worker, found.frozen, others.clone()));
+    let until = scene.driver.cluster.now() + 2 * AMBUSH;
+    let refuge = scene.driver.wait(task, until)?.flatten().unwrap_or(others[0]);
+    Ok(others.extract_if(.., |store| *store != refuge).collect())
 }
 
-fn store_with_frozen_replica(scene: &mut Scene<'_, '_>) -> Option<StoreId> {
+fn take_down(scene: &mut Scene<'_, '_>, store: StoreId) -> Result<(), Violation> {
+    scene.driver.site.stores.lock().absent = Some(store);
+    scene.driver.cluster.act(&Action::Kill(Target::Member(store.0)))?;
+    scene.pass(500, 8_000)
+}
+
+fn store_with_frozen_replica(scene: &Scene<'_, '_>) -> Option<StoreId> {
     let mut stores = scene.driver.site.stores.replicas().into_iter();
     stores.find(|(_, replicas)| replicas.iter().any(|replica| replica.descriptor.frozen)).map(|(store, _)| store)
-}
-
-/// A store with a frozen replica that can be torn apart, and without the range that absorbs it. After a disaster, that range may be
-/// a new one with a high version, which must not absorb the outdated replica.
-fn store_with_half_of_a_merge(scene: &mut Scene<'_, '_>) -> Option<StoreId> {
-    for (store, replicas) in scene.driver.site.stores.replicas() {
-        let ranges = || replicas.iter().map(|replica| &replica.descriptor);
-        let has_previous = |range: &Descriptor| ranges().any(|previous| previous.span.end == range.span.start);
-        if ranges().any(|range| range.frozen && !has_previous(range) && !inner_bounds(range).is_empty()) {
-            return Some(store);
-        }
-    }
-    None
-}
-
-/// Merges a range that can be torn apart into one that lacks one of its stores.
-async fn merge_across_stores(worker: Worker) {
-    let until = worker.site.spawner.now() + AMBUSH;
-    while worker.site.spawner.now() < until {
-        worker.site.spawner.sleep(LOOK_AGAIN).await;
-        let Ok(ranges) = worker.client.ranges(Span::default()).await else { continue };
-        for pair in ranges.windows(2) {
-            let previous = &pair[0].descriptor;
-            let range = &pair[1].descriptor;
-            let is_suitable = range.voters.iter().any(|store| !previous.has(*store)) && !inner_bounds(range).is_empty();
-            if is_suitable && worker.client.at_key(&range.span.start, |_| Operation::Merge).await.is_ok() {
-                return;
-            }
-        }
-    }
-}
-
-/// The keys of the ledger at which a range can be split, in the form of bounds.
-fn inner_bounds(range: &Descriptor) -> Vec<Bytes> {
-    let bounds = ledger_keys().into_iter().map(|key| Bytes::from(key::encode(&key)));
-    bounds.filter(|bound| range.span.contains(bound) && range.span.start != *bound).collect()
 }
 
 /// Splits a range of the absent store, and moves one part to a candidate that lacks the other. Returns the candidates that have the
