@@ -1,6 +1,6 @@
 //! All members but one are lost in the middle of their work, and that one continues with `--force-new-cluster`.
 
-use kontiki_raft::NodeId;
+use kontiki_raft::{GroupId, NodeId};
 
 use super::subject::Tenants;
 use crate::cluster::Cluster;
@@ -9,7 +9,7 @@ use crate::script::{Action, Target};
 
 /// Forces a founder that runs and has a copy of every tenant that it knows. Returns false if there is none at present.
 ///
-/// What only the lost members had is forgotten. The survivor must keep every revision that it has shown, and all other properties hold
+/// What only the lost members had is forgotten. The survivor must keep every revision that it has shown and written, and all other properties hold
 /// again for what is acknowledged from now on.
 pub fn force(cluster: &mut Cluster<Tenants>) -> Result<bool, Violation> {
     let victim = cluster.subject().victim;
@@ -29,6 +29,12 @@ pub fn force(cluster: &mut Cluster<Tenants>) -> Result<bool, Violation> {
         cluster.subject().world().remove(member);
         cluster.act(&Action::Crash(Target::Member(member.0)))?;
     }
+    // A member applies what the others have committed, even if its own disk hangs. Only the lost members have these entries then.
+    let is_durable = |tenant: u64| {
+        let node = cluster.engine(survivor).and_then(|engine| engine.node(GroupId(tenant)));
+        node.is_none_or(|node| node.applied() <= node.durable_index())
+    };
+    cluster.subject().world().shown.retain(|(member, tenant), _| *member != survivor || is_durable(*tenant));
     cluster.act(&Action::Kill(Target::Member(survivor.0)))?;
     {
         let mut world = cluster.subject().world();

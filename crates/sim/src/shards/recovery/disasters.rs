@@ -15,6 +15,7 @@ use super::scene::Scene;
 use super::survivors::Survivors;
 use super::truth::has_key;
 use super::victims;
+use crate::clock::true_time_of_day_ms;
 use crate::observation::Violation;
 use crate::script::{Action, Target};
 use crate::shards::RECOVERY;
@@ -31,6 +32,8 @@ const ATTEMPTS_WITH_FAULTS: u32 = 3;
 const ATTEMPTS_MAX: u32 = 8;
 /// A store counts as down when it has missed four reports, and the others hear of that with their next one.
 const NOTICED_AFTER_REPORTS: u32 = 6;
+/// Timestamps that are no further ahead have passed by the time that placement is forced.
+const LEAD_MS: u64 = 500;
 /// No command may take longer.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -129,6 +132,11 @@ fn attempt_recovery(
     let site = scene.driver.site.clone();
     scene.driver.cluster.act(&Action::StartAll)?;
     scene.pass(100, 3_000)?;
+    // Slow disks let the timestamps run ahead of the clocks. A survivor that was cut off cannot know how far, so like a real
+    // operator, this one takes longer than that.
+    let newest_ms = site.state().timestamps.newest().physical();
+    let has_caught_up = |scene: &Scene<'_, '_>| true_time_of_day_ms(scene.driver.cluster.now()) + LEAD_MS >= newest_ms;
+    scene.wait_for(COMMAND_TIMEOUT, |scene| has_caught_up(scene).then_some(()))?;
     let is_interrupted = scene.random.one_in(3) && !site.stores.lock().healed;
     let applied = applied.clone();
     let (host, outcome) = scene.terminal.run(move |host, worker| {
