@@ -170,7 +170,9 @@ impl Waiting {
     }
 
     fn patience(&self, now: Duration) -> Patience {
-        if now > self.since + PATIENCE { Patience::Exhausted } else { Patience::Waits }
+        // The first survey may take long, and the wait begins only with the first plan.
+        let has_begun = self.fewest < usize::MAX;
+        if has_begun && now > self.since + PATIENCE { Patience::Exhausted } else { Patience::Waits }
     }
 }
 

@@ -17,7 +17,7 @@ use crate::repository::{Backup, ChangeLog};
 
 const ANNOUNCED: &str = "/kontiki/backups/announced/";
 /// Manual backups go to any destination, so a later one proves nothing about an earlier one. This many stay on record.
-const MANUAL_BACKUPS_KEPT: usize = 64;
+const MANUAL_BACKUPS_KEPT: usize = 1_000;
 
 /// Backups and segments are written concurrently, so each kind has settings of its own.
 #[derive(Clone, Copy, Debug)]

@@ -166,15 +166,26 @@ impl Store {
             Step::RecordDiscontinuity => {
                 core.record_discontinuity(Span::default(), DiscontinuityCause::ForcedRecovery, core.deadline()).await?;
             }
-            Step::Finish => {
-                for (range, _) in self.forced_ranges()? {
-                    core.storage.writer().set(Kind::Forced.of(range), None);
-                    if let Some(replica) = core.replica(range) {
-                        replica.state().forced = None;
-                    }
-                }
-                core.save_now().await?;
+            Step::Finish => self.finish().await?,
+        }
+        Ok(())
+    }
+
+    async fn finish(&self) -> Result<(), Error> {
+        let core = &*self.0;
+        let ranges = self.forced_ranges()?;
+        for (range, _) in &ranges {
+            core.storage.writer().set(Kind::Forced.of(*range), None);
+        }
+        if let Err(error) = core.save_now().await {
+            // A restart would bring the rows back, so the next run must see that this step is still due.
+            for (range, forced) in &ranges {
+                core.storage.writer().set(Kind::Forced.of(*range), Some(encode(forced)));
             }
+            return Err(error);
+        }
+        for replica in ranges.iter().filter_map(|(range, _)| core.replica(*range)) {
+            replica.state().forced = None;
         }
         Ok(())
     }
