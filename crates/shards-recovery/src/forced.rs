@@ -18,6 +18,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(200);
 const PATIENCE: Duration = Duration::from_secs(15);
 /// The recovery gives up if its plan has stayed the same for this long.
 const STUCK: Duration = Duration::from_secs(30);
+/// A survivor counts as silent if it has not answered for this long.
+const RECONNECT: Duration = Duration::from_secs(3);
 /// The ranges get this many rounds for the reports that allow a lost store to be removed.
 const REMOVAL_ROUNDS: u32 = 15;
 
@@ -311,16 +313,21 @@ impl Recovery<'_> {
         }
     }
 
-    /// Asks one store, and waits for it if it is a survivor that is still writing.
+    /// Asks one store. A survivor is asked again if it is still writing, or if a connection has failed: a recovery takes hundreds
+    /// of surveys, and a new run would begin its wait for missing replicas again.
     async fn survey(&self, store: StoreId) -> Result<Survey, Error> {
-        let until = self.host.now() + STUCK;
+        let began = self.host.now();
         loop {
-            match self.stores.survey(store).await {
-                Err(Error::Busy) if self.host.now() < until && !self.lost.contains(&store) => {
-                    self.host.pause(LOOK_AGAIN).await;
-                }
-                answer => return answer,
+            let answer = self.stores.survey(store).await;
+            let timeout = match &answer {
+                Ok(_) | Err(Error::Invalid(_)) => return answer,
+                Err(Error::Busy) => STUCK,
+                Err(_) => RECONNECT,
+            };
+            if self.lost.contains(&store) || self.host.now() >= began + timeout {
+                return answer;
             }
+            self.host.pause(LOOK_AGAIN).await;
         }
     }
 
