@@ -26,6 +26,10 @@ use crate::store::Store;
 use crate::store::recovery::{entries_after, forced_ranges};
 use crate::upkeep::takeover;
 
+fn has_changed(range: RangeId) -> Error {
+    Error::Invalid(format!("range {range} has changed meanwhile: try again"))
+}
+
 fn survivor(id: RangeId, record: &Record, last: LogPosition, members: &Configuration) -> Survivor {
     let stores = |ids: &Vec<NodeId>| ids.iter().map(|id| StoreId(id.0)).collect();
     Survivor {
@@ -113,6 +117,9 @@ impl Store {
             next,
             frozen: false,
         };
+        if let Step::GoOnAlone { range, last } = step {
+            self.check_unchanged(range, last)?;
+        }
         match step {
             Step::GoOnAlone { range: RangeId::PLACEMENT, .. } => {
                 takeover::begin(core, self.newest_timestamp_seen()).await?;
@@ -137,8 +144,8 @@ impl Store {
                     return Err(Error::NotLeader { range, leader });
                 };
                 // If the range has absorbed its neighbour since the plan was made, the planned end would discard those keys.
-                if lock(&core.surveyed).get(&range) != Some(&context.version) {
-                    return Err(Error::Invalid(format!("range {range} has changed meanwhile: try again")));
+                if lock(&core.surveyed).get(&range) != Some(&context.version) || version <= context.version {
+                    return Err(has_changed(range));
                 }
                 core.propose(&context, &Command::Fit { end, next, version }, None).await?;
             }
@@ -169,6 +176,13 @@ impl Store {
             Step::Finish => self.finish().await?,
         }
         Ok(())
+    }
+
+    /// An order to force a replica can arrive late, when an earlier one has been carried out and the range works again.
+    fn check_unchanged(&self, range: RangeId, last: u64) -> Result<(), Error> {
+        let replica = self.0.replica(range).ok_or(Error::RangeNotFound { range })?;
+        let has_gone_on = replica.state().record.as_ref().is_some_and(|record| record.applied.index.0 > last);
+        if has_gone_on { Err(has_changed(range)) } else { Ok(()) }
     }
 
     async fn finish(&self) -> Result<(), Error> {

@@ -16,13 +16,27 @@ async fn survey(store: &Store) -> Survey {
     }
 }
 
+/// The order to force a replica as it is now.
+async fn forcing(store: &Store, range: RangeId) -> Step {
+    let replicas = survey(store).await.replicas;
+    let replica = replicas.iter().find(|replica| replica.descriptor.id == range).unwrap();
+    Step::GoOnAlone { range, last: replica.last.1 }
+}
+
 #[tokio::test]
 async fn a_forced_range_waits_for_the_rest_of_its_recovery_even_after_a_restart() {
     let mut cluster = Cluster::start(1, settings()).await;
     cluster.fill(0..10).await;
     let own = StoreId(1);
     let range = cluster.ranges().await.remove(0);
-    cluster.stores.store(own).rescue(Step::GoOnAlone { range: range.descriptor.id, last: 0 }).await.unwrap();
+    // The range has its quorum here, so its log can grow between the survey and the order.
+    let mut order = Step::Finish;
+    until("the range is forced", async || {
+        let store = cluster.stores.store(own);
+        order = forcing(&store, range.descriptor.id).await;
+        store.rescue(order.clone()).await.is_ok()
+    })
+    .await;
     cluster.stores.restart(own).await.unwrap();
     let store = cluster.stores.store(own);
     assert_eq!(survey(&store).await.forced[0].0, range.descriptor.id);
@@ -47,6 +61,9 @@ async fn a_forced_range_waits_for_the_rest_of_its_recovery_even_after_a_restart(
     store.rescue(Step::Finish).await.unwrap();
     assert_eq!(survey(&store).await.forced, []);
     until("the range has the replica", async || cluster.ranges().await[0].descriptor.has(other)).await;
+    for late in [order, fit.clone()] {
+        assert!(store.rescue(late).await.unwrap_err().to_string().contains("has changed"));
+    }
 }
 
 #[tokio::test]
@@ -59,11 +76,12 @@ async fn requests_that_have_waited_for_a_forced_placement_get_nothing_that_the_l
     // After a restart, the survivor knows no leader.
     cluster.stores.restart(StoreId(3)).await.unwrap();
     let store = cluster.stores.store(StoreId(3));
+    let order = forcing(&store, RangeId::PLACEMENT).await;
     // The requests are polled first, so they are waiting when placement is forced.
     let (id, keyspace, forced) = futures_util::future::join3(
         store.call(Request::Placement(Placement::NewId)),
         store.call(Request::Steer(Steer::CreateKeyspace("new".to_owned()))),
-        store.rescue(Step::GoOnAlone { range: RangeId::PLACEMENT, last: 0 }),
+        store.rescue(order),
     )
     .await;
     forced.unwrap();
