@@ -40,6 +40,21 @@ fn survivor(id: RangeId, record: &Record, last: LogPosition, members: &Configura
     }
 }
 
+/// Writes the rows of forced ranges again if [`Step::Finish`] fails or is cancelled before their deletion is durable.
+/// These ranges still get no replicas, so the next run of the recovery must see that the step is due.
+struct Unfinished<'a> {
+    store: &'a Store,
+    ranges: Vec<(RangeId, Forced)>,
+}
+
+impl Drop for Unfinished<'_> {
+    fn drop(&mut self) {
+        for (range, forced) in &self.ranges {
+            self.store.0.storage.writer().set(Kind::Forced.of(*range), Some(encode(forced)));
+        }
+    }
+}
+
 impl Store {
     /// What this store has, for [`rescue::plan`](crate::rescue::plan).
     ///
@@ -191,13 +206,9 @@ impl Store {
         for (range, _) in &ranges {
             core.storage.writer().set(Kind::Forced.of(*range), None);
         }
-        if let Err(error) = core.save_now().await {
-            // A restart would bring the rows back, so the next run must see that this step is still due.
-            for (range, forced) in &ranges {
-                core.storage.writer().set(Kind::Forced.of(*range), Some(encode(forced)));
-            }
-            return Err(error);
-        }
+        let mut unfinished = Unfinished { store: self, ranges };
+        core.save_now().await?;
+        let ranges = std::mem::take(&mut unfinished.ranges);
         for replica in ranges.iter().filter_map(|(range, _)| core.replica(*range)) {
             replica.state().forced = None;
         }

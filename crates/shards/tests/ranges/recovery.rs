@@ -58,6 +58,14 @@ async fn a_forced_range_waits_for_the_rest_of_its_recovery_even_after_a_restart(
     tokio::time::sleep(10 * settings().report_interval).await;
     assert!(!cluster.ranges().await[0].descriptor.has(other));
 
+    // The operator's connection drops while the last step waits for the disk.
+    let has_finished = tokio::select! {
+        biased;
+        outcome = store.rescue(Step::Finish) => outcome.is_ok(),
+        () = std::future::ready(()) => false,
+    };
+    assert_eq!(survey(&store).await.forced.is_empty(), has_finished);
+
     store.rescue(Step::Finish).await.unwrap();
     assert_eq!(survey(&store).await.forced, []);
     until("the range has the replica", async || cluster.ranges().await[0].descriptor.has(other)).await;
