@@ -6,8 +6,8 @@
 use bytes::Bytes;
 use futures_util::FutureExt;
 use http::{HeaderMap, HeaderValue};
-use kontiki_net::grpc::{self, Budget, MessageReader, PREFIX, Reading};
-use kontiki_net::gzip;
+use kontiki_rpc_server::grpc::{self, Budget, MessageReader, PREFIX, Reading};
+use kontiki_rpc_server::gzip;
 use tonic::Status;
 
 use crate::http2::{self, DATA, END_HEADERS, END_STREAM, HEADERS};

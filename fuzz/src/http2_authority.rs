@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use http::{HeaderMap, Uri};
-use kontiki_net::fuzzing::filter;
+use kontiki_rpc_server::fuzzing::filter;
 
 use crate::http2::{self, DATA, END_HEADERS, FRAME_HEADER_BYTES, HEADERS, PING};
 use crate::memory::{self, KIB};

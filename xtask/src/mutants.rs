@@ -43,7 +43,7 @@ Changes these crates (default: all seven that a write passes) in small ways and 
   --again              try those that nothing noticed the last time
 ";
 
-const CRATES: [&str; 7] = ["raft", "log", "engine", "kv", "sealed", "store", "transport"];
+const CRATES: [&str; 7] = ["raft", "log", "engine", "kv", "checksummed-file", "store", "transport"];
 
 /// A change in a certain file.
 #[derive(Clone, Debug)]

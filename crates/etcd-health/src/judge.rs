@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kontiki_api::rpc::{AlarmMember, AlarmType, Member, StatusResponse};
-use kontiki_verdict::{Remedy, State};
+use kontiki_health::{Remedy, State};
 
 use super::facts::{Answer, Facts};
 use super::messages::{HISTORY_CONFLICT, MemberError};
@@ -63,7 +63,7 @@ pub fn judge(facts: &Facts) -> Report {
     let sightings: Vec<_> = members.iter().map(|member| (member, sight(member))).collect();
     let is_alone = |answer: &&Answer| answer.status.as_ref().is_err_and(|trouble| trouble.cause == Cause::Alone);
     let mut verdict =
-        kontiki_verdict::judge(&match facts.answers.iter().find(is_alone).filter(|_| answered.is_empty()) {
+        kontiki_health::judge(&match facts.answers.iter().find(is_alone).filter(|_| answered.is_empty()) {
             Some(answer) => alone(&answer.endpoint),
             None => observation(&sightings, is_listed, facts, &findings),
         });
@@ -515,7 +515,7 @@ fn own_words(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: 
 fn space(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<Finding>) {
     for row in rows.iter().filter(|row| answered.contains_key(&row.id) && row.quota > 0) {
         let percent = row.db_size.saturating_mul(100) / row.quota;
-        let size = |bytes: i64| kontiki_verdict::size(u64::try_from(bytes).unwrap_or_default());
+        let size = |bytes: i64| kontiki_health::size(u64::try_from(bytes).unwrap_or_default());
         // The alarm is raised only by the next write, which is refused.
         if row.db_size >= row.quota && !findings.iter().any(|finding| finding.id == "alarm-nospace") {
             let what = format!(

@@ -1,7 +1,7 @@
-//! Puts the reports of the members into the terms of the [verdict](kontiki_verdict).
+//! Puts the reports of the members into the terms of the [verdict](kontiki_health).
 
 use kontiki_api::rpc::{Member, StatusResponse};
-use kontiki_verdict::{Condition, Group, Observation};
+use kontiki_health::{Condition, Group, Observation};
 
 use super::facts::Facts;
 use super::messages::MemberError;
@@ -31,7 +31,7 @@ pub fn observation(members: &[Sighting<'_>], is_listed: bool, facts: &Facts, fin
             Err(_) => Condition::Silent,
         };
         let name = if member.name.is_empty() { format!("member {:x}", member.id) } else { member.name.clone() };
-        kontiki_verdict::Member { name, condition }
+        kontiki_health::Member { name, condition }
     };
     let group = Group {
         voters: (0..members.len()).filter(|place| !members[*place].0.is_learner).collect(),
@@ -41,7 +41,7 @@ pub fn observation(members: &[Sighting<'_>], is_listed: bool, facts: &Facts, fin
             .as_ref()
             .map_or_else(|trouble| (!trouble.is_on_this_side()).then_some(false), |()| Some(true)),
     };
-    let trouble = |finding: &Finding| kontiki_verdict::Trouble {
+    let trouble = |finding: &Finding| kontiki_health::Trouble {
         stops_writes: finding.id == "alarm-nospace",
         what: sentence(&finding.what),
         action: sentence(&finding.advice),
@@ -49,7 +49,7 @@ pub fn observation(members: &[Sighting<'_>], is_listed: bool, facts: &Facts, fin
     // Such a leader refuses writes until another member has taken over.
     let full_leader =
         members.iter().find(|(member, status)| status.is_ok_and(|it| it.leader == member.id && is_full(it)));
-    let refusal = full_leader.map(|(member, _)| kontiki_verdict::Trouble {
+    let refusal = full_leader.map(|(member, _)| kontiki_health::Trouble {
         stops_writes: true,
         what: format!("The disk of {}, the leader, is full.", member.name),
         action: "Make room on it.".to_owned(),
@@ -77,7 +77,7 @@ pub fn sentence(text: &str) -> String {
 pub fn alone(endpoint: &str) -> Observation {
     let members = [(endpoint, Condition::CutOff), ("the other members", Condition::Silent)];
     Observation {
-        members: members.map(|(name, condition)| kontiki_verdict::Member { name: name.to_owned(), condition }).into(),
+        members: members.map(|(name, condition)| kontiki_health::Member { name: name.to_owned(), condition }).into(),
         groups: vec![Group { voters: vec![0, 1], is_vital: true, is_confirmed: Some(false) }],
         recovery: RECOVERY.to_owned(),
         ..Observation::default()

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use kontiki_sealed::{BlockDamage, block_text, damage_in, format_text, is_full};
+use kontiki_checksummed_file::{BlockDamage, block_text, damage_in, format_text, is_full};
 
 use crate::table::Table;
 

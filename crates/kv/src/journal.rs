@@ -1,6 +1,6 @@
 //! Follows the changes of users, roles and leases.
 
-use kontiki_sealed::lock::read;
+use kontiki_checksummed_file::lock::read;
 
 use crate::apply::journal::JournalEntry;
 use crate::apply::lease;

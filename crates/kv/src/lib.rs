@@ -80,7 +80,7 @@ pub use file::checkpoint::{Checkpoint, CheckpointDone, Retired};
 pub use file::sealed::seal_blocks;
 pub use file::value_log::{KeptSegments, LogPart, ValueLog};
 pub use journal::JournalStart;
-pub use kontiki_sealed::{BlockDamage, DamageKind};
+pub use kontiki_checksummed_file::{BlockDamage, DamageKind};
 pub use kv::{Batch, Kv, Options};
 pub use read::events::EventPage;
 pub use reader::Reader;

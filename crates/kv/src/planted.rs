@@ -2,8 +2,8 @@
 //! `planted` is the constant `false`.
 
 #[cfg(feature = "planted")]
-pub use kontiki_sealed::planted::plant;
-pub use kontiki_sealed::planted::planted;
+pub use kontiki_checksummed_file::planted::plant;
+pub use kontiki_checksummed_file::planted::planted;
 
 /// The bugs that can be planted in this crate, with their numbers in `docs/internals/planted-bugs.md`.
 pub(crate) mod bug {

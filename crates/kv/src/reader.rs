@@ -9,7 +9,7 @@ mod users;
 use std::sync::{Arc, RwLock};
 
 use bytes::Bytes;
-use kontiki_sealed::lock::read;
+use kontiki_checksummed_file::lock::read;
 
 use crate::apply::lease::{self, LeaseRow};
 use crate::apply::membership::{self, Standing};

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_sealed::lock::write;
+use kontiki_checksummed_file::lock::write;
 use redb::StorageBackend;
 
 use crate::apply::auth::{self, Auth, Proposer};
@@ -264,6 +264,6 @@ impl Reader {
     /// All users and roles, in the order of their names.
     #[must_use]
     pub fn accounts(&self) -> Accounts {
-        Accounts::of(&kontiki_sealed::lock::read(&self.state).auth)
+        Accounts::of(&kontiki_checksummed_file::lock::read(&self.state).auth)
     }
 }

@@ -8,8 +8,8 @@ use futures_util::future::{BoxFuture, Either};
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::{Request, Response};
-use kontiki_net::grpc::Unsent;
-use kontiki_net::{Arrival, Body, Calls, Limits, Service, Settings, calls, open_files_limit};
+use kontiki_rpc_server::grpc::Unsent;
+use kontiki_rpc_server::{Arrival, Body, Calls, Limits, Service, Settings, calls, open_files_limit};
 use kontiki_store::StoreError;
 use tonic::Status;
 

@@ -3,7 +3,7 @@
 //! [`serve`] accepts clients on the sockets in [`ServerOptions`]. Each folder of the source has one job, and uses only
 //! those below it:
 //!
-//! - `endpoint`: what each kind of listener serves, and with which limits. `kontiki-net` has the connections themselves.
+//! - `endpoint`: what each kind of listener serves, and with which limits. `kontiki-rpc-server` has the connections themselves.
 //! - `selection`: to which tenant a request belongs. `tenant_ports` opens their ports, and `share` limits what they use.
 //! - `web`: the JSON gateway, health, version, metrics and, with the feature `console`, the console.
 //! - `call`: a gRPC call from its headers to its status, and the dispatch to its service, for protobuf and JSON alike.
@@ -38,7 +38,7 @@ mod traffic;
 mod web;
 
 pub use convert::{delete_range_request, put_request, txn_request};
-pub use kontiki_net::{Limits, ListenSocket, Listener, raise_open_files_limit};
+pub use kontiki_rpc_server::{Limits, ListenSocket, Listener, raise_open_files_limit};
 pub use methods::calls;
 pub use metrics::registry::{MetricFamily, MetricKind, metric_families};
 pub use options::{Console, Feature, ServerOptions, Versions};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_net::{Limits, Listener};
+use kontiki_rpc_server::{Limits, Listener};
 
 use crate::traces::Traces;
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use http::{Request, Uri, header};
-use kontiki_net::Arrival;
+use kontiki_rpc_server::Arrival;
 use kontiki_store::StoreError;
 use kontiki_store::tenants::{Host, Record, State, TenantError};
 use tonic::Status;

@@ -4,7 +4,7 @@ use std::mem::take;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use kontiki_net::{ListenSocket, OpenConnections, Serving};
+use kontiki_rpc_server::{ListenSocket, OpenConnections, Serving};
 use kontiki_store::Store;
 
 use crate::arrival::ListenerKind;

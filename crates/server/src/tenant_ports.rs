@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_net::{ListenSocket, Listener, OpenConnections, Serving, Settings};
+use kontiki_rpc_server::{ListenSocket, Listener, OpenConnections, Serving, Settings};
 use kontiki_store::tenants::Host;
 
 use crate::arrival::ListenerKind;

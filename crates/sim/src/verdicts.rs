@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use kontiki_health::{Remedy, State, Verdict};
 use kontiki_raft::NodeId;
-use kontiki_verdict::{Remedy, State, Verdict};
 use kontiki_world::Random;
 use tokio::sync::oneshot;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{HeaderValue, Request, Response, StatusCode, header};
-use kontiki_net::{Arrival, Body, Calls, Limits, Service, Settings, calls, open_files_limit};
+use kontiki_rpc_server::{Arrival, Body, Calls, Limits, Service, Settings, calls, open_files_limit};
 
 use crate::access::Caller;
 use crate::grpc::STREAM_WINDOW;

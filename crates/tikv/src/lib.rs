@@ -21,7 +21,7 @@ mod web;
 
 pub use endpoint::LIMITS;
 pub use introduction::Introduction;
-pub use kontiki_net::Limits;
+pub use kontiki_rpc_server::Limits;
 pub use remote::{Remote, client};
 pub use serve::{ServerOptions, serve, serve_waiting, serve_with_limits};
 

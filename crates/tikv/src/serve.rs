@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_net::{Limits, ListenSocket, Listener, Serving};
+use kontiki_rpc_server::{Limits, ListenSocket, Listener, Serving};
 use kontiki_shards::{Store, Waiting};
 use kontiki_tls::{Acceptor, Connector};
 use tokio::sync::watch;

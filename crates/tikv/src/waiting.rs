@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::{HeaderValue, Request, Response, Version, header};
-use kontiki_net::{Arrival, Body, Calls, Limits, Service, Settings, calls};
+use kontiki_rpc_server::{Arrival, Body, Calls, Limits, Service, Settings, calls};
 use kontiki_shards::{Error, Waiting};
 use tokio::sync::watch;
 use tonic::Status;

@@ -1,6 +1,6 @@
 //! Formats values as Go's standard library does, because etcdctl's output contains them.
 
-pub use kontiki_verdict::size;
+pub use kontiki_health::size;
 
 use std::fmt::Write;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! The result of `status` as text for people: one sentence, the members, and then the findings with advice.
 
 use kontiki_cli::output::gotext;
-use kontiki_verdict::State;
+use kontiki_health::State;
 
 use super::report::{Report, Role, Row, Weight};
 

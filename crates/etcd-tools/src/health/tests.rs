@@ -243,7 +243,7 @@ fn the_store_and_its_readers_have_the_same_mark_for_two_histories() {
 #[test]
 fn a_member_over_its_quota_takes_no_write_even_without_the_alarm() {
     let report = judge(&facts((1..=3).map(|id| answer(id, |status| status.db_size = 2_100_000_000)).collect()));
-    assert_eq!((report.verdict.state, report.writable), (kontiki_verdict::State::Down, Some(false)));
+    assert_eq!((report.verdict.state, report.writable), (kontiki_health::State::Down, Some(false)));
 }
 
 #[test]

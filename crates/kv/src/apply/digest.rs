@@ -5,7 +5,7 @@
 //! replace, refusals, leases and alarms.
 
 use bytes::Bytes;
-use kontiki_sealed::lock::read;
+use kontiki_checksummed_file::lock::read;
 
 use crate::apply::recorder::Replaced;
 use crate::error::{KvError, OperationError};

@@ -1,7 +1,7 @@
 //! Writes a revision: new versions of keys, their leases, and the events.
 
 use bytes::Bytes;
-use kontiki_sealed::lock::write;
+use kontiki_checksummed_file::lock::write;
 
 use crate::apply::recorder::Recorder;
 use crate::apply::state::State;

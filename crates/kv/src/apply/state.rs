@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_sealed::lock::write;
+use kontiki_checksummed_file::lock::write;
 
 use crate::apply::auth::Auth;
 use crate::apply::digest::Digest;

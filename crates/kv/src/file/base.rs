@@ -4,8 +4,8 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use kontiki_sealed::lock::lock;
-use kontiki_sealed::{FORMAT, Handle, Sealed};
+use kontiki_checksummed_file::lock::lock;
+use kontiki_checksummed_file::{FORMAT, Handle, Sealed};
 use redb::{
     Database, ReadOnlyDatabase, ReadTransaction, ReadableDatabase, ReadableTable, StorageBackend, WriteTransaction,
 };

@@ -6,7 +6,7 @@ mod memory;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_sealed::lock::read;
+use kontiki_checksummed_file::lock::read;
 use redb::WriteTransaction;
 
 use crate::error::{KvError, storage};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Mutex, MutexGuard};
 
-use kontiki_sealed::lock::lock;
+use kontiki_checksummed_file::lock::lock;
 use redb::StorageBackend;
 
 /// The size of the pieces in which changes are kept.

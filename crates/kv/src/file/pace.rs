@@ -1,6 +1,6 @@
 //! The pace of a checkpoint: it is written as slowly as possible, so that other threads have the processors.
 
-use kontiki_sealed::lock::read;
+use kontiki_checksummed_file::lock::read;
 
 use crate::memory::memtable::{Memtable, SharedMemtable};
 

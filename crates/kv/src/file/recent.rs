@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
-use kontiki_sealed::lock::lock;
+use kontiki_checksummed_file::lock::lock;
 
 use crate::rows::large_value::SMALL_BYTES_MAX;
 use crate::rows::place::ChangePosition;

@@ -1,8 +1,8 @@
-//! Opens the file with checksums below redb, which is in `kontiki-sealed`.
+//! Opens the file with checksums below redb, which is in `kontiki-checksummed-file`.
 
 use std::sync::Arc;
 
-use kontiki_sealed::{Buffering, FORMAT, Handle, OpenError, Sealed};
+use kontiki_checksummed_file::{Buffering, FORMAT, Handle, OpenError, Sealed};
 use redb::StorageBackend;
 
 use crate::error::KvError;

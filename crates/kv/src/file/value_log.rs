@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::{fmt, io};
 
 use bytes::Bytes;
-use kontiki_sealed::lock::lock;
+use kontiki_checksummed_file::lock::lock;
 
 use crate::error::KvError;
 use crate::planted::{bug, planted};

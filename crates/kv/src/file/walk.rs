@@ -6,7 +6,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use kontiki_sealed::Sealed;
+use kontiki_checksummed_file::Sealed;
 use redb::{BackendError, ConcurrencyMode, ReadOnlyDatabase, StorageBackend};
 
 use crate::error::{KvError, opening};

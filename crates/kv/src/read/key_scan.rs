@@ -3,7 +3,7 @@
 //! Each layer returns the newest version that it has of a key, at or below the revision. A newer layer has only newer
 //! versions, so the newest layer that has the key decides.
 
-use kontiki_sealed::lock::read;
+use kontiki_checksummed_file::lock::read;
 
 use crate::error::KvError;
 use crate::file::base::Base;

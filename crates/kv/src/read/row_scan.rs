@@ -1,7 +1,7 @@
 //! All rows of a table in the order of keys, from all layers.
 
 use bytes::Bytes;
-use kontiki_sealed::lock::read;
+use kontiki_checksummed_file::lock::read;
 
 use crate::error::KvError;
 use crate::read::view::View;

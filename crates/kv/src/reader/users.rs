@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kontiki_sealed::lock::read;
+use kontiki_checksummed_file::lock::read;
 
 use super::Reader;
 use crate::apply::auth::{Need, Role, Subject, Token, User, permit_all, user_to_check};

@@ -1,6 +1,6 @@
 //! Commands need a limited amount of memory, however much they change, and this does not affect what they do.
 
-use kontiki_sealed::lock::read;
+use kontiki_checksummed_file::lock::read;
 
 use super::*;
 use crate::apply::auth::Proposer;

@@ -101,7 +101,7 @@ fn restored(mark: [i64; 7], row: Option<(Table, &[u8], &[u8])>) -> Result<Disk, 
     for (table, key, value) in row.into_iter().chain([(Table::Meta, &b"mark"[..], &mark[..])]) {
         piece.add(table, key, value);
     }
-    piece.add(Table::Meta, b"format", &kontiki_sealed::FORMAT.to_be_bytes());
+    piece.add(Table::Meta, b"format", &kontiki_checksummed_file::FORMAT.to_be_bytes());
 
     let disk = Disk::default();
     let mut sink = SnapshotSink::create(disk.clone(), 3)?;

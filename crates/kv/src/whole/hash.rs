@@ -2,7 +2,7 @@
 //! and the removal of old history do not change them. Each version has its own checksum, and these are added, so the
 //! order in which layers and tables are read does not matter.
 
-use kontiki_sealed::lock::read;
+use kontiki_checksummed_file::lock::read;
 
 use crate::error::{Failure, KvError};
 use crate::memory::memtable::SharedMemtable;

@@ -8,7 +8,7 @@ use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 
-use kontiki_sealed::lock::read;
+use kontiki_checksummed_file::lock::read;
 use redb::ReadableDatabase;
 
 use crate::apply::state::State;

@@ -6,7 +6,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_sealed::FORMAT;
+use kontiki_checksummed_file::FORMAT;
 use redb::{
     CursorError, Durability, ReadOnlyDatabase, ReadTransaction, ReadableDatabase, StorageBackend, WriteTransaction,
 };

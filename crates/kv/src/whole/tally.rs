@@ -1,7 +1,7 @@
 //! Checks the pieces of a snapshot and summarizes them, without writing them anywhere.
 
 use bytes::Bytes;
-use kontiki_sealed::FORMAT;
+use kontiki_checksummed_file::FORMAT;
 
 use crate::error::KvError;
 use crate::file::base::{FORMAT_ROW, MARK_ROW, Mark};

@@ -108,7 +108,7 @@ async fn cve_2018_16886_a_certificate_is_nobody_through_the_gateway() {
     let smuggled = Caller { common_name: Some("root".into()), ..gateway_caller(None) };
     assert_eq!(users(&server, smuggled).await.unwrap_err().message(), empty);
     assert!(is_certified(request.extensions()));
-    let body = kontiki_net::Body::from(Bytes::new());
+    let body = kontiki_rpc_server::Body::from(Bytes::new());
     let mut post = Request::post("/v3/auth/user/list").body(body).unwrap();
     post.extensions_mut().insert(CommonName("root".into()));
     let response = crate::web::respond(&server, crate::arrival::ListenerKind::Clients, true, post).await;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::Request;
-use kontiki_net::grpc::Unsent;
+use kontiki_rpc_server::grpc::Unsent;
 use tonic::{Code, Status};
 
 use self::dispatch::{Binary, UnaryResponse};

@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use h2::RecvStream;
-use kontiki_net::grpc::{MessageReader, PREFIX, ReadError, Reading, prefix};
+use kontiki_rpc_server::grpc::{MessageReader, PREFIX, ReadError, Reading, prefix};
 use prost::Message;
 use tonic::Status;
 

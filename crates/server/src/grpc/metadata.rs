@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, header};
-use kontiki_net::grpc::{is_gzip, timeout};
+use kontiki_rpc_server::grpc::{is_gzip, timeout};
 use kontiki_store::TokenText;
 use tonic::Status;
 

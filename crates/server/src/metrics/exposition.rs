@@ -4,9 +4,9 @@ use std::sync::PoisonError;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, UNIX_EPOCH};
 
+use kontiki_health::State;
 use kontiki_kv::{KeyRange, RangeRequest};
 use kontiki_store::{BackupFigures, HistogramSnapshot, Statistics, Status, Store};
-use kontiki_verdict::State;
 use kontiki_world::platform;
 use tonic::Code;
 

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
-use kontiki_net::ConnectionCounters;
+use kontiki_rpc_server::ConnectionCounters;
 use tonic::Code;
 
 use crate::methods::{Kind, METHOD_COUNT, Method};

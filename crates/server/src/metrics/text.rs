@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::ops::{Deref, DerefMut};
 
-use kontiki_net::metrics::Text as Writer;
+use kontiki_rpc_server::metrics::Text as Writer;
 
 use super::registry::{MetricFamily, MetricKind, family, metric_families};
 

@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use kontiki_api::kv::KeyValue;
 use kontiki_api::rpc::{self, ResponseHeader};
 use kontiki_kv::{Failure, Found, RangePages, RangeRequest};
-use kontiki_net::BrokenOff;
+use kontiki_rpc_server::BrokenOff;
 use prost::Message;
 use serde::Serialize;
 use tokio::sync::mpsc;

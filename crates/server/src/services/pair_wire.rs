@@ -21,7 +21,7 @@ pub(crate) const KVS: u32 = 2;
 /// If the response is longer than clients accept.
 pub(crate) fn encode_range(mut response: rpc::RangeResponse) -> Result<Bytes, Status> {
     let length = response.encoded_len();
-    let prefix = kontiki_net::grpc::prefix(length)?;
+    let prefix = kontiki_rpc_server::grpc::prefix(length)?;
     let mut buffer = BytesMut::with_capacity(grpc::PREFIX + length);
     buffer.extend_from_slice(&prefix);
     if let Some(header) = response.header.take() {

@@ -53,7 +53,7 @@ pub(crate) struct Server {
     pub(crate) tenant: Option<Arc<tenant::Scope>>,
     /// Figures for the plots of the console.
     #[cfg(feature = "console")]
-    pub(crate) timeline: Arc<kontiki_net::metrics::Timeline>,
+    pub(crate) timeline: Arc<kontiki_rpc_server::metrics::Timeline>,
     /// Becomes true when the server stops. Streams then end.
     pub(crate) stopping: watch::Receiver<bool>,
     leadership: watch::Receiver<Leadership>,

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::fmt::Write as _;
 
 use http::{Method, Response, StatusCode};
-use kontiki_net::Body;
+use kontiki_rpc_server::Body;
 use kontiki_world::platform::{self, ThreadUsage};
 use serde_json::json;
 

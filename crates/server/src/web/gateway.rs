@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use http::{HeaderMap, HeaderName, HeaderValue, Method as Verb, Request, Response, StatusCode, Version};
-use kontiki_net::Body;
+use kontiki_rpc_server::Body;
 use tokio::sync::mpsc;
 use tonic::Status;
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
-use kontiki_net::Body;
+use kontiki_rpc_server::Body;
 use serde::Serialize;
 use tonic::{Code, Status};
 

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use http::{HeaderValue, Response, header};
 use kontiki_api::election::LeaderRequest;
 use kontiki_api::rpc;
-use kontiki_net::Body;
+use kontiki_rpc_server::Body;
 use prost::Message;
 use serde::Serialize;
 use serde::de::DeserializeOwned;

@@ -23,7 +23,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
 use kontiki_etcd_health::judge::judge;
-use kontiki_net::{Body, gzip, metrics};
+use kontiki_rpc_server::{Body, gzip, metrics};
 
 use crate::arrival::ListenerKind;
 use crate::metrics::exposition::{self, Sources};

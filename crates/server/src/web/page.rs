@@ -5,9 +5,9 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header};
-use kontiki_net::gzip;
 use kontiki_pages::console::FILES;
 use kontiki_pages::{File, find};
+use kontiki_rpc_server::gzip;
 use sha2::{Digest, Sha256};
 
 /// A file as it is sent.
@@ -39,7 +39,7 @@ pub fn file(path: &str, headers: &HeaderMap, client_urls: &[String]) -> Response
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
         return response;
     };
-    let policy = kontiki_net::page_policy(client_urls);
+    let policy = kontiki_rpc_server::page_policy(client_urls);
     let tag = tag(ready.file, &policy);
     let is_known = headers.get_all(header::IF_NONE_MATCH).iter().any(|known| {
         let tags = known.to_str().unwrap_or_default().split(',');

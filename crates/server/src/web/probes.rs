@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use http::{Method, Response, StatusCode};
 use kontiki_kv::{Alarm, KeyRange, RangeRequest};
-use kontiki_net::Body;
+use kontiki_rpc_server::Body;
 use tonic::Status;
 
 use super::responses::{get_expected, json, not_found, text};

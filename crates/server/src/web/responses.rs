@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Response, StatusCode, header};
-use kontiki_net::Body;
+use kontiki_rpc_server::Body;
 
 pub(super) fn only_get(method: &Method, answer: impl FnOnce() -> Response<Body>) -> Response<Body> {
     if method == Method::GET { answer() } else { get_expected() }

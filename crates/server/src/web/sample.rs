@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use http::{HeaderMap, Method, Response, StatusCode, header};
 use kontiki_api::rpc::RangeRequest;
-use kontiki_net::Body;
+use kontiki_rpc_server::Body;
 use serde_json::{Value, json};
 use tonic::Status;
 

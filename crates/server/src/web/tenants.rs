@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use http::{Method, Request, Response, StatusCode, header};
 use kontiki_kv::Member;
-use kontiki_net::Body;
+use kontiki_rpc_server::Body;
 use kontiki_store::ChangeAuth;
 use kontiki_store::tenants::{Change, Host, Record, Replace, State, TenantError, Which, check_name};
 use serde::Deserialize;

@@ -10,9 +10,9 @@ use kontiki_cli::doctor::words::shell;
 use kontiki_cli::doctor::{Process, Referral, Specialist, disks, machine, now};
 use kontiki_cli::file_kinds::is_store_dir;
 use kontiki_cli::output::Form;
+use kontiki_health::State;
 use kontiki_shards::health::Health;
 use kontiki_shards::{StoreState, findings};
-use kontiki_verdict::State;
 use tokio::net::TcpStream;
 
 use super::args::Connection;

@@ -7,12 +7,12 @@ use std::time::Duration;
 use kontiki_cli::Failure;
 use kontiki_cli::output::gotext::size;
 use kontiki_cli::output::table::Table;
+use kontiki_health::{State, Verdict};
 use kontiki_shards::health::Health;
 use kontiki_shards::{ClusterStatus, Level, Placement, Policy, RangeInfo, Span, StoreId, StoreState, StoreStatus};
 use kontiki_tikv::operator::findings::{self, Finding, count};
 use kontiki_tikv::operator::json;
 use kontiki_tikv::operator::keys::{self, Form};
-use kontiki_verdict::{State, Verdict};
 use serde_json::{Value, json};
 
 use super::answer::{Answer, cell};

@@ -116,7 +116,7 @@ pub(crate) fn check_file(path: &str) -> Result<(), String> {
 
 async fn serve(args: &StoreArgs, schedule: Option<Schedule>) -> Result<(), Problem> {
     let mut signals = Signals::listen()?;
-    let _ = kontiki_net::raise_open_files_limit(); // a failure is logged, and the store can run with the old limit
+    let _ = kontiki_rpc_server::raise_open_files_limit(); // a failure is logged, and the store can run with the old limit
     check_file_limit()?;
     let (options, server, contacts) = prepare(args)?;
     let address = options.client_url.clone();

@@ -11,7 +11,7 @@ use std::time::Duration;
 use crate::{Client, Closure, ClusterStatus, Placement, RangeInfo, Request, Response, Setting, Span};
 use crate::{StoreId, StoreInfo, StoreLoad, StoreState, StoreStatus};
 use futures_util::future::{BoxFuture, join_all, join3};
-use kontiki_verdict::{Condition, Group, Member, Observation, Remedy, Trouble, Verdict, judge};
+use kontiki_health::{Condition, Group, Member, Observation, Remedy, Trouble, Verdict, judge};
 
 use crate::api::{Policy, Survival};
 use crate::findings::{self, Finding};

@@ -9,8 +9,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_checksummed_file::{Buffering, Handle, OpenError, Sealed};
 use kontiki_lsm::Tree;
-use kontiki_sealed::{Buffering, Handle, OpenError, Sealed};
 use kontiki_world::{Disk, File, remedy};
 use redb::{ReadableDatabase, ReadableTable, TableDefinition};
 use serde::Deserialize;

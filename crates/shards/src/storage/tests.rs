@@ -176,8 +176,11 @@ fn former_state(seed: u64) -> (SimDisk, Vec<(Bytes, Bytes)>) {
     disk.create_dir_all(Path::new("/store")).unwrap();
     let file = disk.open(Path::new("/store/state"), OpenMode::New).unwrap();
     disk.sync_dir(Path::new("/store")).unwrap();
-    let sealed = kontiki_sealed::Sealed::open(conversion::Blocks(file), 3, kontiki_sealed::Buffering::USUAL).unwrap();
-    let database = redb::Builder::new().create_with_backend(kontiki_sealed::Handle(Arc::new(sealed))).unwrap();
+    let sealed =
+        kontiki_checksummed_file::Sealed::open(conversion::Blocks(file), 3, kontiki_checksummed_file::Buffering::USUAL)
+            .unwrap();
+    let database =
+        redb::Builder::new().create_with_backend(kontiki_checksummed_file::Handle(Arc::new(sealed))).unwrap();
     let mut row =
         |area, number: u32| (row_key(Area(area), Column::Plain, &number.to_be_bytes()).into(), noise(random, 500));
     let rows: Vec<(Bytes, Bytes)> = (0..600).map(|number| row(1, number)).collect();

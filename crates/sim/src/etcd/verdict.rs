@@ -7,10 +7,10 @@ use kontiki_api::rpc::{AlarmMember, AlarmType, Member, ResponseHeader, StatusRes
 use kontiki_etcd_health::facts::{Answer, Facts};
 use kontiki_etcd_health::judge::judge;
 use kontiki_etcd_health::trouble::Trouble;
+use kontiki_health::Verdict;
 use kontiki_kv::{Alarm, Command};
 use kontiki_raft::NodeId;
 use kontiki_store::Store;
-use kontiki_verdict::Verdict;
 
 use super::directory::Directory;
 use super::requests::put;

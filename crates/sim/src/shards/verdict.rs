@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all, select_ok};
+use kontiki_health::Verdict;
 use kontiki_raft::NodeId;
 use kontiki_shards::health::{Absence, Checkup, Examiner, Health};
 use kontiki_shards::{
     Operation, Placement, Raw, RawPut, Request, Response, Settings, Space, StoreId, StoreInfo, Target, Warning,
 };
-use kontiki_verdict::Verdict;
 use tokio::sync::oneshot;
 
 use super::clients::operator;
@@ -89,7 +89,7 @@ impl Product for Stores {
             let client = this.worker().client;
             let ask = |id| Box::pin(client.call_store(id, Request::Placement(Placement::Cluster)));
             let Ok((Response::Cluster(status), _)) = select_ok(this.ids().map(ask)).await else {
-                return kontiki_verdict::judge(&kontiki_verdict::Observation::default());
+                return kontiki_health::judge(&kontiki_health::Observation::default());
             };
             Health::look(*status, &client, &this).await.verdict
         })

@@ -18,7 +18,7 @@ use futures_util::FutureExt;
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::Request;
-use kontiki_net::grpc::{timeout, within};
+use kontiki_rpc_server::grpc::{timeout, within};
 use tonic::{Code, Status};
 
 use crate::access::Caller;

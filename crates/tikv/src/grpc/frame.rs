@@ -1,7 +1,7 @@
 //! A message with the five bytes that precede it on a stream: whether it is compressed, and its length.
 
 use bytes::Bytes;
-use kontiki_net::grpc::{Budget, Charge, PREFIX, Room, Unsent, prefix};
+use kontiki_rpc_server::grpc::{Budget, Charge, PREFIX, Room, Unsent, prefix};
 use tonic::Status;
 
 /// An encoded message that is about to be sent.

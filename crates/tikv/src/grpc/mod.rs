@@ -1,4 +1,4 @@
-//! What this store's gRPC adds to the framing in `kontiki-net`: its limits, and the texts of its errors. The server and
+//! What this store's gRPC adds to the framing in `kontiki-rpc-server`: its limits, and the texts of its errors. The server and
 //! [`Remote`](crate::Remote) both use it.
 
 mod frame;
@@ -7,11 +7,11 @@ use bytes::Bytes;
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::{HeaderMap, HeaderValue};
-use kontiki_net::grpc::{ReadError, Reading, is_gzip, refuse_with, respond_unary};
+use kontiki_rpc_server::grpc::{ReadError, Reading, is_gzip, refuse_with, respond_unary};
 use tonic::Status;
 
 pub(crate) use frame::{Frame, decode};
-pub(crate) use kontiki_net::grpc::{Budget, Charge, Message, MessageReader, ResponseStream};
+pub(crate) use kontiki_rpc_server::grpc::{Budget, Charge, Message, MessageReader, ResponseStream};
 
 /// Limit for a request. It is higher than what a store takes, so that the store can give its more exact error.
 pub(crate) const MESSAGE_BYTES_MAX: usize = kontiki_shards::REQUEST_BYTES_MAX + (4 << 20);

@@ -1,8 +1,8 @@
 //! The cluster as JSON. Timestamps and the ID of the cluster are strings, because many readers round such large numbers.
 
+use kontiki_health::{Condition, State};
 use kontiki_shards::health::Health;
 use kontiki_shards::{ClusterStatus, Keyspace, Labels, RangeInfo, StoreState, StoreStatus, Survival};
-use kontiki_verdict::{Condition, State};
 use serde_json::{Value, json};
 
 use crate::operator::findings::{Finding, has_majority, range_state, store_state};

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use h2::client::{Builder, ResponseFuture, SendRequest};
 use h2::{Ping, PingPong, Reason};
 use http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
-use kontiki_net::grpc::{CONNECTION_WINDOW, CONTENT_TYPE};
+use kontiki_rpc_server::grpc::{CONNECTION_WINDOW, CONTENT_TYPE};
 use kontiki_shards::{Error, Response};
 use kontiki_tls::{Connector, ConnectorFiles};
 use tokio::io::{AsyncRead, AsyncWrite};

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use kontiki_net::metrics::Text;
+use kontiki_rpc_server::metrics::Text;
 
 use crate::shared::method::Method;
 

@@ -6,7 +6,7 @@ mod share;
 
 use std::sync::Arc;
 
-use kontiki_net::{ConnectionCounters, Serving};
+use kontiki_rpc_server::{ConnectionCounters, Serving};
 use kontiki_shards::{Client, Store};
 use kontiki_tls::Connector;
 use tokio::sync::watch;
@@ -35,7 +35,7 @@ pub(crate) struct Server {
     pub(crate) console: bool,
     /// Figures for the plots of the console.
     #[cfg(feature = "console")]
-    pub(crate) timeline: Arc<kontiki_net::metrics::Timeline>,
+    pub(crate) timeline: Arc<kontiki_rpc_server::metrics::Timeline>,
     /// Counts and times of the calls.
     pub(crate) calls: Calls,
     /// Memory for large requests and responses.

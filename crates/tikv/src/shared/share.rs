@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use kontiki_net::grpc::{Budget, Unsent};
+use kontiki_rpc_server::grpc::{Budget, Unsent};
 
 use crate::remote::relay::Relay;
 

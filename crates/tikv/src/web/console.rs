@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
-use kontiki_net::metrics::Timeline;
+use kontiki_rpc_server::metrics::Timeline;
 use kontiki_shards::{Keyspace, RangeInfo, Span, Store, StoreId};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
-use kontiki_net::ConnectionCounters;
-use kontiki_net::metrics::Text;
+use kontiki_health::{State, Verdict};
+use kontiki_rpc_server::ConnectionCounters;
+use kontiki_rpc_server::metrics::Text;
 use kontiki_shards::{
     ClusterStatus, Counters, DiskStatus, Keyspace, Level, Request, Response, Store, StoreState, StoreStatus, Warning,
     backup,
 };
-use kontiki_verdict::{State, Verdict};
 use kontiki_world::platform;
 
 use crate::shared::Server;

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
-use kontiki_net::metrics::CONTENT_TYPE as METRICS_TYPE;
+use kontiki_rpc_server::metrics::CONTENT_TYPE as METRICS_TYPE;
 use kontiki_shards::{Placement, Request as StoreRequest, Right, Scope};
 use serde_json::json;
 

@@ -10,7 +10,8 @@ use crate::web::responses::{self, Refusal};
 pub(super) fn file(path: &str, stores: &[StoreInfo]) -> Result<Response<Bytes>, Refusal> {
     let file = kontiki_pages::find(kontiki_pages::ranges::FILES, path).ok_or_else(Refusal::not_found)?;
     let mut response = responses::typed(StatusCode::OK, file.content_type(), file.bytes);
-    let policy = kontiki_net::page_policy(&stores.iter().map(|store| store.client_url.clone()).collect::<Vec<_>>());
+    let policy =
+        kontiki_rpc_server::page_policy(&stores.iter().map(|store| store.client_url.clone()).collect::<Vec<_>>());
     response
         .headers_mut()
         .insert(header::CONTENT_SECURITY_POLICY, policy.try_into().map_err(|_| Refusal::unexpected())?);
