@@ -385,7 +385,7 @@ impl<S: StateMachine> Engine<S> {
                 if self.ticks > 0 {
                     tracing::warn!(
                         ?pause,
-                        "the process was paused; this member steps down in the groups that it leads"
+                        "the process was paused; this node is stepping down in all groups that it leads"
                     );
                 }
                 return self.call_unpacked(|group, shared| group.input(shared, Input::Paused));

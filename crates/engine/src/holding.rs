@@ -26,9 +26,14 @@ impl fmt::Display for Holding {
         let (group, LogPosition { term, index }) = (self.group.0, self.last);
         write!(
             f,
-            "group {group} has entry {} of term {} here; what the others have committed after it is lost",
+            "the log of group {group} on this node ends at entry {} of term {}; any later entries that other replicas \
+             committed will be lost",
             index.0, term.0
         )?;
-        if self.is_damaged { f.write_str("; this replica is damaged, so prefer another one") } else { Ok(()) }
+        if self.is_damaged {
+            f.write_str("; this replica is corrupt, so use another replica if possible")
+        } else {
+            Ok(())
+        }
     }
 }

@@ -58,12 +58,12 @@ pub struct Mend {
 impl std::fmt::Display for Mend {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Mend { entries, bytes, replaced, snapshot, took } = self;
-        write!(f, "{entries} entries of {bytes} bytes fetched, {replaced} replaced with committed ones, ")?;
+        write!(f, "fetched {entries} entries ({bytes} bytes), replaced {replaced} with committed entries, ")?;
         match snapshot {
-            Some(position) => write!(f, "a snapshot at {position} installed")?,
-            None => write!(f, "no snapshot needed")?,
+            Some(position) => write!(f, "installed a snapshot at {position}")?,
+            None => write!(f, "needed no snapshot")?,
         }
-        write!(f, ", in {took:?}")
+        write!(f, ", took {took:?}")
     }
 }
 

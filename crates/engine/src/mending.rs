@@ -195,7 +195,11 @@ impl<S: StateMachine> Mending<S> {
         } else if self.stopped != Some(missing) {
             self.stopped = Some(missing);
             let reason = self.lost_everywhere(&shared.log, missing);
-            tracing::error!(group = self.replica.id.0, %reason, "a group stops");
+            tracing::error!(
+                group = self.replica.id.0,
+                %reason,
+                "stopping a group because no peer can repair its replica"
+            );
             self.replica.machine.stopped(&reason);
         }
     }
@@ -208,7 +212,7 @@ impl<S: StateMachine> Mending<S> {
                 ?missing,
                 said,
                 ?waits,
-                "a damaged replica is still not repaired"
+                "a corrupt replica is still waiting for repair"
             );
             let pause = (self.warn.1 * 2).min(WARN_LAST);
             self.warn = (shared.now + pause, pause);
@@ -268,12 +272,12 @@ impl<S: StateMachine> Mending<S> {
                 %from,
                 %at,
                 %applied,
-                "ignored a member's log, because it contradicts entries that are applied here"
+                "ignored a peer's log because it conflicts with entries that this replica has already applied"
             );
             return;
         }
         if accepted.helped() {
-            tracing::debug!(group = group.0, %from, ?accepted, "took entries");
+            tracing::debug!(group = group.0, %from, ?accepted, "accepted entries from a peer for repair");
             self.mend.entries += accepted.entries;
             self.mend.bytes += accepted.bytes;
             self.mend.replaced += accepted.replaced;

@@ -10,7 +10,7 @@ use crate::error::{BatchProblem, Damage};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Finding {
     /// A write that a crash interrupted was cut off the end of the log. It was never reported as durable.
-    #[error("log: {}: cut off a write that a crash interrupted at byte {offset}: {problem}", .file.display())]
+    #[error("log: {}: truncated a write that a crash interrupted at byte {offset}: {problem}", .file.display())]
     Cut {
         /// The last segment.
         file: PathBuf,
@@ -42,7 +42,7 @@ pub enum Finding {
     },
     /// A header or directory was damaged; its copy in the segment's ledger is valid.
     #[error(
-        "log: {}: the header at byte {offset} was damaged ({damage}); its copy in the ledger is valid",
+        "log: {}: the header at byte {offset} was corrupt ({damage}); its copy in the ledger is valid",
         .file.display()
     )]
     Restored {
@@ -55,7 +55,7 @@ pub enum Finding {
     },
     /// A ledger was damaged or missing, but its segment is valid. Opening the log writes the ledger again.
     #[error(
-        "log: {}: the ledger was damaged at byte {offset} ({damage}); it can be rebuilt from its segment",
+        "log: {}: the ledger was corrupt at byte {offset} ({damage}); it can be rebuilt from its segment",
         .file.display()
     )]
     Ledger {
@@ -67,7 +67,7 @@ pub enum Finding {
         damage: Damage,
     },
     /// A segment's file is missing, or shorter than it was when it was created.
-    #[error("log: {}: {damage}; its ledger still shows which entries are lost", .file.display())]
+    #[error("log: {}: {damage}; the segment's ledger still identifies the lost entries", .file.display())]
     Short {
         /// The segment.
         file: PathBuf,
@@ -76,7 +76,7 @@ pub enum Finding {
     },
     /// The contents of a batch are unknown, but no longer needed. Opening the log removes its segment and all earlier
     /// ones.
-    #[error("log: {}: damaged at byte {offset} ({damage}); this segment is no longer needed", .file.display())]
+    #[error("log: {}: corrupt at byte {offset} ({damage}); this segment is no longer needed", .file.display())]
     Needless {
         /// The segment.
         file: PathBuf,
@@ -86,7 +86,7 @@ pub enum Finding {
         damage: Damage,
     },
     /// A damaged part could not be written again, so the valid copy remains the only one.
-    #[error("log: {}: the damage at byte {offset} cannot be repaired: {error}", .file.display())]
+    #[error("log: {}: cannot repair the corruption at byte {offset}: {error}", .file.display())]
     Unrepaired {
         /// The file.
         file: PathBuf,
@@ -96,7 +96,7 @@ pub enum Finding {
         error: String,
     },
     /// A part of a file cannot be read. The log treats it as damaged.
-    #[error("log: {}: {bytes} bytes at byte {offset} cannot be read: {error}", .file.display())]
+    #[error("log: {}: cannot read {bytes} bytes at byte {offset}: {error}", .file.display())]
     Unreadable {
         /// The file.
         file: PathBuf,

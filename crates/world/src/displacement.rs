@@ -108,8 +108,8 @@ impl FencedDisk {
     fn checked(&self) -> io::Result<&dyn Disk> {
         if self.lock.is_replaced() {
             return Err(io::Error::other(
-                "the data directory was replaced by another one while this process runs, and the new one is left alone. \
-                 Stop the process, put the directory that you want into this place, and start it again",
+                "the data directory was replaced while this process was running, and the process will not touch the \
+                 new directory. Stop the process, move the correct directory to this path, and restart",
             ));
         }
         Ok(&*self.disk)

@@ -26,8 +26,8 @@ use user::{NewFiles, Standing, User};
 pub enum Unsafe {
     /// A symbolic link that another user controls, or a link instead of a file.
     #[error(
-        "{} is a symbolic link, which is not followed: a data file must not be a link, and a link to a directory must \
-         belong to the user of this process. Give the real path instead, or put the file itself there",
+        "refusing to follow the symbolic link {}: data files must not be links, and a link to a directory must be \
+         owned by the user that runs this process. Use the real path, or replace the link with the file itself",
         .path.display()
     )]
     Link {
@@ -36,8 +36,8 @@ pub enum Unsafe {
     },
     /// It belongs to another user.
     #[error(
-        "{} belongs to user {owner}, but this process runs as user {own}: run it as user {owner}, or give the files to \
-         user {own} (chown -R {own} DIRECTORY)",
+        "{} belongs to user {owner}, but this process runs as user {own}: run the process as user {owner}, or change \
+         the owner to user {own} (chown -R {own} DIRECTORY)",
         .path.display()
     )]
     Owner {
@@ -50,8 +50,8 @@ pub enum Unsafe {
     },
     /// Everybody can write to it, and this process cannot change that.
     #[error(
-        "other users can write to {} (mode {mode:04o}), and this process is not allowed to change that: as the owner, \
-         check that nobody has changed the data, then remove the permission (chmod -R o-w DIRECTORY)",
+        "other users can write to {} (mode {mode:04o}), and this process is not permitted to change the mode: as the \
+         owner, verify that the data has not been modified, then remove the permission (chmod -R o-w DIRECTORY)",
         .path.display()
     )]
     Writable {
@@ -61,7 +61,7 @@ pub enum Unsafe {
         mode: u32,
     },
     /// It is neither a file nor a directory, or a file instead of a directory, or the reverse.
-    #[error("{} is not a {expected}: remove it, or give another path", .path.display())]
+    #[error("{} is not a {expected}: remove it, or use a different path", .path.display())]
     Kind {
         /// The path.
         path: PathBuf,

@@ -244,7 +244,7 @@ pub(crate) fn open_to_read(path: &Path) -> io::Result<fs::File> {
 fn explain_link(error: io::Error) -> io::Error {
     match Errno::from_io_error(&error) {
         Some(Errno::LOOP) => {
-            io::Error::new(error.kind(), "it is a symbolic link, which is not followed; put the file itself there")
+            io::Error::new(error.kind(), "refusing to follow a symbolic link; replace the link with the file itself")
         }
         _ => error,
     }

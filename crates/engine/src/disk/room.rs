@@ -32,10 +32,10 @@ impl Room {
         match (self.left, left) {
             (None, Some(bytes_left)) => tracing::error!(
                 bytes_left,
-                "the log's disk is full: this member refuses everything that takes space; free some space on the \
-                 disk"
+                "the disk of the write-ahead log is full: this node rejects all writes that need more space; free some \
+                 space on the disk"
             ),
-            (Some(_), None) => tracing::info!("the log's disk has space again"),
+            (Some(_), None) => tracing::info!("the disk of the write-ahead log has free space again"),
             (None, None) | (Some(_), Some(_)) => {}
         }
         self.left = left;

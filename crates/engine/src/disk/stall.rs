@@ -57,7 +57,10 @@ impl Stall {
         let took = self.since.take().map_or(Duration::ZERO, |since| now.saturating_sub(since));
         (self.took, self.overtaken) = ([took, self.took[0]], None);
         if std::mem::take(&mut self.stage) != Stage::Fine {
-            tracing::info!(?took, "the log's disk works again; this member takes full part again");
+            tracing::info!(
+                ?took,
+                "the disk of the write-ahead log has recovered from a stall; this node is acknowledging entries again"
+            );
         }
     }
 
@@ -74,7 +77,8 @@ impl Stall {
         if self.stage == Stage::Fine && under_way >= limit {
             tracing::warn!(
                 ?under_way,
-                "the log's disk hangs: this member acknowledges nothing new until it works again"
+                "the disk of the write-ahead log has stalled: this node cannot acknowledge new entries until the disk \
+                 recovers"
             );
             self.stage = Stage::Hangs;
         }

@@ -224,8 +224,9 @@ impl<S: StateMachine> Engine<S> {
 
     fn save_forks(&mut self) {
         let Histories { file: Some(file), forked, is_unsaved, .. } = &mut self.histories else { return };
-        let saved =
-            file.save(forked).inspect_err(|error| tracing::error!(%error, "cannot save the forks; trying again"));
+        let saved = file
+            .save(forked)
+            .inspect_err(|error| tracing::error!(%error, "cannot save the file that records diverged logs; retrying"));
         *is_unsaved = saved.is_err();
     }
 

@@ -111,7 +111,10 @@ impl<S: StateMachine> Engine<S> {
     fn go_on_alone(&mut self, id: GroupId) -> Result<(), EngineError> {
         // The new history gives other entries the indexes of a snapshot that is on its way.
         if self.groups.get_mut(id).is_some_and(|group| !group.abandon_snapshot()) {
-            tracing::warn!(group = id.0, "the replica is not forced, because it is about to install a snapshot");
+            tracing::warn!(
+                group = id.0,
+                "skipped forced recovery of this replica because it is about to install a snapshot"
+            );
             return Ok(());
         }
         self.forget_history(id);
@@ -130,8 +133,8 @@ impl<S: StateMachine> Engine<S> {
                 tracing::warn!(
                     group = child.0,
                     parent = parent.0,
-                    "a group that was split off has no quorum yet, so its parent makes no checkpoints and the log grows: \
-                     start the other members, or remove the new group"
+                    "a newly split group has no quorum yet, so its parent group cannot write checkpoints and the log \
+                     keeps growing: start the nodes that hold the other replicas, or remove the new group"
                 );
             }
         }

@@ -29,7 +29,7 @@ impl<S: StateMachine> Engine<S> {
             tracing::warn!(
                 group = id.0,
                 ?damage,
-                "a replica is damaged and takes no part in its group until it is repaired"
+                "a replica is corrupt and will not participate in its group until it is repaired"
             );
         }
         self.take_core(id, Some(damage))
@@ -93,14 +93,14 @@ impl<S: StateMachine> Engine<S> {
         let (members, applied_members) = mending.memberships();
         let (replica, mend) = mending.end(self.shared.now);
         if let Started::Damaged(mut replica, damage) = self.start_core(replica)? {
-            tracing::warn!(group = id.0, ?damage, "a repaired replica is damaged again");
+            tracing::warn!(group = id.0, ?damage, "a repaired replica is corrupt again");
             if damage == Damage::State {
                 replica.lose_state()?;
             }
             self.mending.insert(id, Mending::new(*replica, members, applied_members, false, &self.shared));
             return Ok(());
         }
-        tracing::info!(group = id.0, %mend, "a damaged replica is whole again");
+        tracing::info!(group = id.0, %mend, "repaired a corrupt replica");
         self.with(id, |group, _| {
             group.machine_mut().mended(mend);
             group.want_read();
@@ -222,7 +222,7 @@ impl<S: StateMachine> Engine<S> {
                 if self.replica_mut(id).is_some_and(Replica::forget_abandoned) {
                     return Ok(()); // the checkpoint of a state that was replaced
                 }
-                tracing::warn!(group = id.0, %error, "a checkpoint found damage");
+                tracing::warn!(group = id.0, %error, "detected corruption while writing a checkpoint");
                 self.handle_damage(id, Damage::State)
             }
         }
@@ -273,7 +273,12 @@ impl<S: StateMachine> Engine<S> {
         match done {
             Scrubbed::Log(done) => {
                 for (id, gap) in self.shared.log.finish_scrub(done) {
-                    tracing::warn!(group = id.0, first = %gap.first, last = %gap.last, "the scrub found lost entries");
+                    tracing::warn!(
+                        group = id.0,
+                        first = %gap.first,
+                        last = %gap.last,
+                        "the background scrub found corrupt or missing log entries"
+                    );
                     if self.call(id, Group::drop_lost_entries)? == Some(true) {
                         continue;
                     }
@@ -283,7 +288,7 @@ impl<S: StateMachine> Engine<S> {
             }
             Scrubbed::State(_, Ok(_)) => Ok(()),
             Scrubbed::State(id, Err(error)) if error.damaged => {
-                tracing::warn!(group = id.0, %error, "the scrub found a damaged state");
+                tracing::warn!(group = id.0, %error, "the background scrub found corruption in the state of a replica");
                 self.state_is_damaged(id)
             }
             Scrubbed::State(_, Err(error)) => Err(error.into()),

@@ -197,7 +197,7 @@ impl<S: StateMachine> Engine<S> {
 
     /// Wakes the groups for which it matters that another process was lost or is back.
     fn process_changed(&mut self, change: Change) -> Result<(), EngineError> {
-        tracing::debug!(?change, "another process has changed");
+        tracing::debug!(?change, "the status of a peer changed");
         match change {
             Change::Lost(process) => self.shared.away.insert(process),
             Change::Back(process) => self.shared.away.remove(&process),

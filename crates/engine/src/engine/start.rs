@@ -100,7 +100,10 @@ impl<S: StateMachine> Engine<S> {
             }
             let newest = self.newest_configuration(group).unwrap_or_else(|| Arc::clone(&at_applied));
             let mending = Mending::new(*replica, newest, at_applied, force_new_cluster, &self.shared);
-            tracing::warn!(group = group.0, "a replica is damaged and takes no part in its group until it is repaired");
+            tracing::warn!(
+                group = group.0,
+                "a replica is corrupt and will not participate in its group until it is repaired"
+            );
             self.mending.insert(group, mending);
         } else if force_new_cluster {
             self.with(group, |group, shared| group.input(shared, Input::ForceNewCluster))?;
@@ -208,7 +211,9 @@ impl<S: StateMachine> Engine<S> {
             };
             match self.scan(group, next.previous(), until) {
                 Ok(mut found) => newest = found.configurations.pop().map(|(_, configuration)| configuration).or(newest),
-                Err(error) => tracing::debug!(group = group.0, %error, "some configurations cannot be read"),
+                Err(error) => {
+                    tracing::debug!(group = group.0, %error, "cannot read some configuration entries from the log")
+                }
             }
             next = until.next();
         }

@@ -96,7 +96,11 @@ impl<S: StateMachine> Group<S> {
     pub(super) fn continue_sending(&mut self, shared: &mut TurnContext) -> Result<(), EngineError> {
         for to in self.sending.receivers() {
             if !self.sending.pass_time(shared, self.replica.id, to)? {
-                tracing::warn!(group = self.replica.id.0, %to, "gave up a snapshot that made no progress");
+                tracing::warn!(
+                    group = self.replica.id.0,
+                    %to,
+                    "aborted a snapshot transfer that was making no progress"
+                );
                 self.end_sending(shared, to, None)?;
             }
         }

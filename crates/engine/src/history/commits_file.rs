@@ -54,7 +54,7 @@ impl CommitsJob {
         let Target { disk, path, file } = &*self.target;
         let opened = file.get().cloned().map_or_else(|| disk.open(path, OpenMode::ExistingOrNew), Ok);
         if let Err(error) = opened.and_then(|opened| file.get_or_init(|| opened).write_all_at(&self.bytes, 0)) {
-            tracing::debug!(%error, "cannot note what is committed");
+            tracing::debug!(%error, "cannot record the commit position");
         }
     }
 }

@@ -84,7 +84,9 @@ fn mend(log: &mut Log, group: GroupId, own: &Recovered, same: Vec<Entry>, accept
                     accepted.entries += lost.len() as u64;
                     accepted.bytes += bytes;
                 }
-                Err(misfit) => tracing::warn!(group = group.0, %misfit, "ignored entries that do not fit the log"),
+                Err(misfit) => {
+                    tracing::warn!(group = group.0, %misfit, "ignored entries that are inconsistent with the local log")
+                }
             }
         }
     }

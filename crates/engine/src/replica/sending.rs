@@ -110,7 +110,11 @@ impl Sending {
                 let (count, until) = self.refused.entry(from).or_default();
                 if let Some(doublings) = count.checked_sub(REFUSALS_WITHOUT_PAUSE) {
                     let pause = PAUSE_FIRST.saturating_mul(2u32.saturating_pow(doublings)).min(PAUSE_MAX);
-                    tracing::warn!(member = %from, ?pause, "a snapshot for a member has failed again; its log or this one says why");
+                    tracing::warn!(
+                        member = %from,
+                        ?pause,
+                        "sending a snapshot to a peer failed again; see the logs of both nodes for the cause"
+                    );
                     *until = now + pause;
                 }
                 *count = count.saturating_add(1);

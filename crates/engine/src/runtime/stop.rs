@@ -35,7 +35,7 @@ pub async fn hand_over<S: StateMachine>(
             Ok(0) if clock.now() >= quiet_from => return,
             Ok(0) => has_asked = false,
             _ if clock.now() >= deadline => {
-                return tracing::warn!("could not transfer the leadership before stopping");
+                return tracing::warn!("could not transfer leadership before shutting down");
             }
             // Until a follower hears of the new leader, it forwards proposals to this member, and they are lost unless this
             // member passes them on. By default the wait is more than two heartbeats.

@@ -77,7 +77,7 @@ fn the_report_counts_what_was_fetched_and_how_long_it_took() {
     rig.pass(ms(300));
     let mend = Mend { entries: 3, bytes: 300, replaced: 0, snapshot: None, took: ms(200) };
     assert_eq!(rig.ledger(3).mended, [mend]);
-    let text = "3 entries of 300 bytes fetched, 0 replaced with committed ones, no snapshot needed, in 200ms";
+    let text = "fetched 3 entries (300 bytes), replaced 0 with committed entries, needed no snapshot, took 200ms";
     assert_eq!(mend.to_string(), text);
     assert_eq!(rig.marks(3).len(), 10);
 }
@@ -244,7 +244,7 @@ fn a_lost_state_is_replaced_by_one_snapshot() {
     let position = rig.ledger(1).checkpointed().position;
     let [mend] = rig.ledger(3).mended[..] else { panic!() };
     assert_eq!((mend.snapshot, mend.entries, rig.marks(3).len()), (Some(position), 0, 10));
-    assert!(mend.to_string().contains(&format!("a snapshot at {position} installed")));
+    assert!(mend.to_string().contains(&format!("installed a snapshot at {position}")));
     let begins = |sent: &&Sent| matches!(sent.frame, Frame::SnapshotChunk { sequence: 0, .. });
     assert_eq!(rig.sent.iter().filter(begins).count(), 1);
 }

@@ -49,40 +49,40 @@ impl fmt::Display for Concern {
         let path = path.display();
         let what = match more {
             0 => path.to_string(),
-            more => format!("{path} and {more} more below it"),
+            more => format!("{path} and {more} more under it"),
         };
         match matter {
             Matter::GroupWrites { group } => write!(
                 f,
-                "group {group} can write to {what} (mode {mode:04o}), as in Kubernetes volumes with fsGroup: every \
-                 user in the group can change the data of this member. If nobody needs that, remove the permission: \
+                "group {group} can write to {what} (mode {mode:04o}), as is usual for Kubernetes volumes with fsGroup: \
+                 every user in the group can modify this node's data. If that is not intended, remove the permission: \
                  chmod -R g-w {path}"
             ),
             Matter::WasWritable => write!(
                 f,
-                "everybody on this machine could write to {what} (mode {mode:04o}); this permission has been removed. \
-                 If you do not trust all users of the machine, check that nobody has changed the data"
+                "all users on this machine could write to {what} (mode {mode:04o}); the permission has been removed. \
+                 If you do not trust all of these users, verify that the data has not been modified"
             ),
             Matter::SharedByAll => write!(
                 f,
-                "{path} is shared by all users of this machine (mode {mode:04o}): give this member a directory of \
-                 its own, where no other user can replace its data"
+                "{path} is shared by all users of this machine (mode {mode:04o}): use a dedicated directory, so that \
+                 other users cannot replace this node's data"
             ),
             Matter::StaysWritable => write!(
                 f,
-                "everybody who can reach {what} can write there (mode {mode:04o}), and this process could not change \
-                 that: keep other users away from this file system, or let the owner remove the permission: chmod o-w \
+                "any user with access to {what} can write there (mode {mode:04o}), and this process could not change \
+                 the mode: restrict access to this file system, or ask the owner to remove the permission: chmod o-w \
                  {path}"
             ),
             Matter::StaysReadable => write!(
                 f,
-                "other users can read {what} (mode {mode:04o}), and this process could not change that: keep them away \
-                 from this file system"
+                "other users can read {what} (mode {mode:04o}), and this process could not change the mode: restrict \
+                 access to this file system"
             ),
             Matter::Owner { owner, own } => write!(
                 f,
-                "user {owner} owns {what} and can change the data of this member; this process runs as user {own}. \
-                 To prevent that, change the owner: chown -R {own} {path}"
+                "user {owner} owns {what} and can modify this node's data, but this process runs as user {own}. To \
+                 prevent that, change the owner: chown -R {own} {path}"
             ),
         }
     }

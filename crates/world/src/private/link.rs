@@ -37,12 +37,12 @@ pub(super) fn follow(path: &Path, user: &User) -> Result<Option<PathBuf>, Unsafe
         let target = fs::read_link(&at).map_err(|source| Unsafe::Io { path: at.clone(), source })?;
         at = at.parent().unwrap_or(Path::new("")).join(target);
     }
-    let source = io::Error::other("it is a symbolic link that leads back to itself");
+    let source = io::Error::other("the path is a symbolic link that forms a loop");
     Err(Unsafe::Io { path: path.to_owned(), source })
 }
 
 fn not_replaced(path: &Path) -> Unsafe {
-    let text = "the shell has not replaced the ~ at the beginning: write the whole path, or $HOME";
+    let text = "the shell did not expand the leading ~: use the full path, or $HOME";
     Unsafe::Io { path: path.to_owned(), source: io::Error::new(io::ErrorKind::NotFound, text) }
 }
 
@@ -53,7 +53,8 @@ fn dangling(path: &Path, target: &Path) -> Unsafe {
     let source = io::Error::new(
         io::ErrorKind::NotFound,
         format!(
-            "it is a symbolic link to {target}, which does not exist: mount the disk that contains it, or create it"
+            "the path is a symbolic link to {target}, which does not exist: mount the disk that contains the target, \
+             or create the target"
         ),
     );
     Unsafe::Io { path: path.to_owned(), source }

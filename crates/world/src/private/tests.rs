@@ -55,7 +55,7 @@ fn a_group_that_may_write_keeps_that_right_and_is_reported_once() {
         assert_eq!(matters(&reviewed), [Matter::GroupWrites { group }]);
         let concern = &reviewed.concerns[0];
         assert_eq!((&concern.path, concern.more), (&dir, 2));
-        assert!(concern.to_string().contains("and 2 more below it") && concern.to_string().contains("chmod -R g-w"));
+        assert!(concern.to_string().contains("and 2 more under it") && concern.to_string().contains("chmod -R g-w"));
         assert_eq!((mode(&dir), mode(&file)), (0o2770, 0o660), "users outside the group lose what they could read");
     }
 }
@@ -113,7 +113,7 @@ fn a_link_to_a_disk_that_is_not_mounted_is_refused() {
     assert!(text.contains("/nowhere/etcd, which does not exist") && text.contains("mount"), "{text}");
     let around = temporary.path().join("around");
     symlink(&around, &around).unwrap();
-    assert!(all(&around).unwrap_err().to_string().contains("back to itself"));
+    assert!(all(&around).unwrap_err().to_string().contains("forms a loop"));
 }
 
 #[test]
