@@ -45,7 +45,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         let seen = reader.read(|counter| counter.0).await?;
         assert_eq!(seen, count, "a read waits until its member has caught up");
     }
-    println!("1000 reads, all current; the member was behind before {behind} of them");
+    println!("1000 reads, none stale; the member had to catch up before {behind} of them");
     for node in nodes {
         node.shutdown().await;
     }

@@ -53,7 +53,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         });
     for seed in 1..=5 {
         simulation.run(seed)?;
-        println!("seed {seed}: nothing was lost, and no read was old");
+        println!("seed {seed}: nothing was lost, and no read was stale");
     }
     Ok(())
 }

@@ -42,7 +42,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     guests(0).propose("Ada").await?; // the first call waits for the first leader
     let leader = guests(0).status()?.leader.ok_or("there is no leader")?;
-    println!("{leader} leads; now it is cut off");
+    println!("{leader} is the leader; disconnecting it");
     network.disconnect(leader);
 
     let other = ids.iter().position(|id| *id != leader).ok_or("there is no other member")?;

@@ -36,7 +36,7 @@ fn address(id: u64) -> String {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let own: u64 = std::env::args().nth(1).ok_or("which member is this: 1, 2 or 3?")?.parse()?;
+    let own: u64 = std::env::args().nth(1).ok_or("pass the member ID as an argument: 1, 2 or 3")?.parse()?;
     let dir = std::env::temp_dir().join(format!("kontiki-chat-{own}"));
     let mut builder = Node::builder(NodeId(own)).data_dir(dir).listen(address(own));
     for other in (1..=3).filter(|id| *id != own) {
@@ -45,7 +45,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let node = builder.start(|_group| Chat::default()).await?;
     let chat = node.group(GroupId(1));
 
-    println!("Write a line, or press Enter to see the chat. Ctrl+D ends this member.");
+    println!("Type a line, or press Enter to see the chat. Press Ctrl+D to stop this member.");
     let (sender, mut lines) = tokio::sync::mpsc::channel(1);
     std::thread::spawn(move || {
         let mut lines = std::io::stdin().lines().map_while(Result::ok);

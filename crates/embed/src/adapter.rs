@@ -211,7 +211,7 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
         while let Some(Committed { index, command, configuration, .. }) = entries.get(place) {
             if let Some(members) = configuration {
                 if !self.common.replicas.are_several() {
-                    tracing::info!(voters = ?members.voters, learners = ?members.learners, "the group has these members");
+                    tracing::info!(voters = ?members.voters, learners = ?members.learners, "group membership");
                 }
                 self.set_configuration(*index, Arc::clone(members));
             }
@@ -320,7 +320,7 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
     }
 
     fn mended(&mut self, mend: Mend) {
-        tracing::info!(group = self.group().0, %mend, "a damaged group is repaired");
+        tracing::info!(group = self.group().0, %mend, "repaired a corrupt replica");
         self.replica.set_loss(None);
     }
 
@@ -436,7 +436,7 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
     }
 
     fn excluded(&mut self, exclusion: Exclusion) {
-        tracing::warn!(group = self.group().0, %exclusion, "this member does not belong to the group");
+        tracing::warn!(group = self.group().0, %exclusion, "this node is not a member of the group");
         self.replica.exclude(exclusion);
     }
 
@@ -452,7 +452,9 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
         let conflict = conflict.map(Conflict::new);
         match &conflict {
             Some(conflict) => tracing::error!(group = self.group().0, "{conflict}"),
-            None => tracing::info!(group = self.group().0, "no member of another history is left"),
+            None => {
+                tracing::info!(group = self.group().0, "split brain resolved: no diverged members remain in the group")
+            }
         }
         self.replica.set_conflict(conflict);
     }

@@ -201,35 +201,37 @@ impl<M: BatchMachine> Builder<M> {
         let me = self.member;
         let wrong = |text: String| Err(StartError::Settings(text));
         if me.0 == 0 {
-            return wrong("NodeId(0) cannot be a member: number the members from 1".to_owned());
+            return wrong("NodeId(0) is not a valid member ID: IDs start at 1".to_owned());
         }
         if self.groups.contains(&GroupId(u64::MAX)) {
-            return wrong("Builder::groups: the highest number is reserved: choose another one".to_owned());
+            return wrong("Builder::groups: the highest group ID is reserved: choose a different ID".to_owned());
         }
         if self.peers.contains_key(&me) {
-            return wrong(format!("{me} is named as a peer of itself: give Builder::peer only the other members"));
+            return wrong(format!("{me} is listed as its own peer: pass only the other members to Builder::peer"));
         }
         let addresses = self.peers.iter().map(|(id, address)| (format!("Builder::peer for {id}"), address));
         let own = self.listen.iter().map(|address| ("Builder::listen".to_owned(), address));
         let advertised = self.advertise.iter().map(|address| ("Builder::advertise".to_owned(), address));
         for (place, address) in addresses.chain(own).chain(advertised) {
             if !has_port(address) {
-                return wrong(format!("{place}: {address:?} is not an address: write host:port"));
+                return wrong(format!("{place}: {address:?} is not a valid address: expected host:port"));
             }
         }
         if self.tls.is_some() && (self.network.is_some() || self.transport.is_some()) {
             return wrong(
-                "Builder::tls is for the node's own connections: leave it out with a network or a transport".to_owned(),
+                "Builder::tls applies only to the built-in TCP transport: omit it when using an in-memory network or a \
+                 custom transport"
+                    .to_owned(),
             );
         }
         let others = self.others().map_err(StartError::Settings)?;
         if self.joins && others.is_empty() {
-            return wrong(format!("{me} has no cluster to join: name the members that exist with Builder::peer"));
+            return wrong(format!("{me} has no cluster to join: list the existing members with Builder::peer"));
         }
         if !self.imports.is_empty() && (self.joins || self.forced || !others.is_empty()) {
             return wrong(format!(
-                "Builder::import begins a new cluster on one node: start {me} without other members, then start these with \
-                 Builder::join and add them"
+                "Builder::import bootstraps a new single-node cluster: start {me} without other members, then start \
+                 the others with Builder::join and add them to the group"
             ));
         }
         let founders = if self.joins { Vec::new() } else { others.into_iter().chain([me]).collect() };
@@ -253,16 +255,22 @@ impl<M: BatchMachine> Builder<M> {
             (Some(network), None, false) => (network.members().iter().collect(), "Network::new"),
             (None, Some(own), false) => (own.members.iter().collect(), "Builder::transport"),
             (None, None, true) if self.listen.is_none() => {
-                return Err(format!("{me} has peers, but they cannot reach it: add its address with Builder::listen"));
+                return Err(format!(
+                    "{me} has peers, but no address at which they can reach it: set one with Builder::listen"
+                ));
             }
             (None, None, _) => (self.peers.keys().chain([&me]).collect(), "Builder::peer"),
-            _ => return Err(format!("{me} can have addresses, a network in memory, or a transport: use only one")),
+            _ => {
+                return Err(format!(
+                    "{me} must use only one of these: network addresses, an in-memory network, or a custom transport"
+                ));
+            }
         };
         if members.contains(&NodeId(0)) {
-            return Err(format!("{place}: NodeId(0) cannot be a member: number the members from 1"));
+            return Err(format!("{place}: NodeId(0) is not a valid member ID: IDs start at 1"));
         }
         if !self.joins && !members.contains(&me) {
-            return Err(format!("{me} is not in {place}: name it there, or call Builder::join"));
+            return Err(format!("{me} is not listed in {place}: add it to the list, or call Builder::join"));
         }
         Ok(members.into_iter().copied().filter(|id| *id != me).collect())
     }
@@ -272,7 +280,7 @@ impl<M: BatchMachine> Builder<M> {
         let (disk, dir, log): (Arc<dyn Disk>, _, _) = match &self.storage {
             None => {
                 return Err(StartError::Settings(format!(
-                    "{} has no place for its data: call Builder::data_dir, or Builder::in_memory for a test",
+                    "{} has no storage configured: call Builder::data_dir, or Builder::in_memory for a test",
                     self.member
                 )));
             }
@@ -330,17 +338,17 @@ mod tests {
     #[test]
     fn what_cannot_work_is_refused_with_advice() {
         let network = Network::new([NodeId(1), NodeId(2)]);
-        refused(Builder::new(NodeId(1)), "n1 has no place for its data: call Builder::data_dir");
-        refused(builder(0), "number the members from 1");
+        refused(Builder::new(NodeId(1)), "n1 has no storage configured: call Builder::data_dir");
+        refused(builder(0), "IDs start at 1");
         refused(builder(1).groups([GroupId(u64::MAX)]), "is reserved");
-        refused(builder(1).listen("a:1").peer(NodeId(1), "b:1"), "peer of itself");
+        refused(builder(1).listen("a:1").peer(NodeId(1), "b:1"), "listed as its own peer");
         refused(builder(1).peer(NodeId(2), "b:1"), "Builder::listen");
-        refused(builder(1).listen("a:1").peer(NodeId(2), "b"), "Builder::peer for n2: \"b\" is not an address");
-        refused(builder(1).listen(":1"), "write host:port");
+        refused(builder(1).listen("a:1").peer(NodeId(2), "b"), "Builder::peer for n2: \"b\" is not a valid address");
+        refused(builder(1).listen(":1"), "expected host:port");
         refused(builder(1).network(&network).listen("a:1"), "use only one");
-        refused(builder(3).network(&network), "n3 is not in Network::new");
+        refused(builder(3).network(&network), "n3 is not listed in Network::new");
         refused(builder(1).join(), "no cluster to join");
-        refused(builder(1).network(&network).import(GroupId(1), "backup"), "begins a new cluster on one node");
+        refused(builder(1).network(&network).import(GroupId(1), "backup"), "bootstraps a new single-node cluster");
     }
 
     #[test]

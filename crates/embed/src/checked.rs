@@ -41,7 +41,7 @@ impl fmt::Display for Problem {
         match self {
             Problem::Io(error) => write!(f, "cannot be opened: {error}"),
             Problem::Unreadable(offset, error) => write!(f, "cannot be read at byte {offset}: {error}"),
-            Problem::Damaged(offset) => write!(f, "is damaged at or after byte {offset}"),
+            Problem::Damaged(offset) => write!(f, "is corrupt at or after byte {offset}"),
         }
     }
 }

@@ -27,22 +27,24 @@ impl Conflict {
 impl fmt::Display for Conflict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let members: Vec<String> = self.members.iter().map(ToString::to_string).collect();
-        write!(f, "this member has another history than {}", members.join(" and "))?;
+        write!(f, "split brain: this member has diverged from {}", members.join(" and "))?;
         self.why.iter().try_for_each(|why| write!(f, ": {why}"))?;
         let (state, majority, minority) = if self.isolated {
-            ("This member serves nothing", "the other", "this member")
+            ("This member has stopped serving requests", "the other side's", "this member")
         } else {
-            ("This member goes on without it", "this", "that member")
+            ("This member keeps serving requests", "this side's", "the diverged member")
         };
         write!(
             f,
-            ". {state}, and both keep their data. To go on with {majority} history, remove {minority} from the group \
-             there, and add a node with a new ID and an empty directory. To go on with the history of {minority}, stop all \
-             members, start it once with Builder::force_new_cluster, and add nodes with new IDs and empty directories"
+            ". {state}, and both sides keep their data. To continue with {majority} data, remove {minority} from the \
+             group on that side, and add a node with a new ID and an empty data directory. To continue with the data \
+             of {minority} instead, stop all members, start {minority} once with Builder::force_new_cluster, and add \
+             nodes with new IDs and empty data directories"
         )?;
         if self.isolated && matches!(self.why, Some(Divergence::Fork(_))) {
             f.write_str(
-                ". If the others have got their newest directories back, delete the file `forks` here and start again",
+                ". If the other members are running on their latest data directories again, delete the file `forks` on \
+                 this node and restart it",
             )?;
         }
         Ok(())

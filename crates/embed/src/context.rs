@@ -169,7 +169,7 @@ pub struct Life<M: BatchMachine>(pub Arc<NodeContext<M>>);
 impl<M: BatchMachine> Drop for Life<M> {
     fn drop(&mut self) {
         if !self.0.has_stopped() {
-            self.0.fail("a thread of the node has panicked; its message is on stderr".to_owned());
+            self.0.fail("a thread of the node panicked; see stderr for the panic message".to_owned());
         }
     }
 }

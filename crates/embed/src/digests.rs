@@ -28,8 +28,8 @@ impl fmt::Display for Divergence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "the state here differs from that of {} since command {}: make the state machine deterministic, and replace the member \
-             that is wrong",
+            "this member's state has differed from that of {} since command {}: make the state machine deterministic, \
+             and replace the member whose state is wrong",
             self.member, self.index.0
         )
     }

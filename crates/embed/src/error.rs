@@ -28,27 +28,27 @@ use crate::machine::RestoreError;
 #[non_exhaustive]
 pub enum Error {
     /// Only the leader can do this. Contains the leader, if it is known.
-    #[error("this member does not lead the group: {}", ask(*leader))]
+    #[error("this member is not the leader of the group: {}", ask(*leader))]
     NotLeader {
         /// The member to ask.
         leader: Option<NodeId>,
     },
     /// The request was refused. Trying again does not help until the reason has gone.
-    #[error("refused: {reason}")]
+    #[error("request rejected: {reason}")]
     Rejected {
         /// The reason.
         reason: String,
     },
     /// No majority confirmed the request in time, or this member could not catch up with the leader in time. The request changes
     /// nothing, so it can be repeated.
-    #[error("no majority of the group could be reached in time, or this member is too far behind: try again later")]
+    #[error("timed out because a quorum of the group is unreachable or this member is too far behind: try again later")]
     Unavailable,
     /// There was no answer in time, or the node has stopped meanwhile. The request may have taken effect, or may still
     /// do so.
-    #[error("there was no answer in time: the request may still take effect")]
+    #[error("timed out waiting for a response: the request may still take effect")]
     Unknown,
     /// Too many requests are waiting, or the state machine here is further behind than a call waits.
-    #[error("too many requests are waiting: try again later, and send fewer at the same time")]
+    #[error("too many pending requests: try again later, and send fewer concurrent requests")]
     Overloaded,
     /// The node has stopped. [`Node::stopped`](crate::Node::stopped) returns the reason.
     #[error("this node has stopped")]
@@ -57,7 +57,7 @@ pub enum Error {
     #[error("{0}")]
     OtherHistory(Box<Conflict>),
     /// The node does not have this group.
-    #[error("this node has no group {group}: name it in Builder::groups, or create or join it")]
+    #[error("this node has no group {group}: list the group in Builder::groups, or create or join it")]
     UnknownGroup {
         /// The group.
         group: GroupId,
@@ -71,17 +71,19 @@ pub enum Error {
     /// The session was closed, or was not used for so long that others have taken its place. The command is not executed now; if it
     /// was sent before, it may have been executed then.
     #[error(
-        "the session has ended or never existed: open a new one, and check whether its last command has taken effect"
+        "the session has expired, was closed or never existed: open a new session, and check whether the last command \
+         took effect"
     )]
     SessionExpired,
     /// The command is not executed now, because its session has had this number before, or a higher one. But the first result is no
     /// longer kept.
     #[error(
-        "the session has had this number before or a higher one, and the result is not kept: read the state instead"
+        "the session has already used this serial number or a higher one, and the result is no longer available: read \
+         the state instead"
     )]
     ResultLost,
     /// The node has this group already, or is creating it.
-    #[error("this node has the group {group} already: use Node::group, or choose another number")]
+    #[error("group {group} already exists on this node: use Node::group, or choose a different group ID")]
     GroupExists {
         /// The group.
         group: GroupId,
@@ -89,7 +91,10 @@ pub enum Error {
 }
 
 fn ask(leader: Option<NodeId>) -> String {
-    leader.map_or_else(|| "it knows no leader, so try again later".to_owned(), |leader| format!("ask {leader}"))
+    leader.map_or_else(
+        || "no leader is known, so try again later".to_owned(),
+        |leader| format!("send the request to {leader}"),
+    )
 }
 
 /// Why a node does not start. The text says what is wrong, where, and what to do.
@@ -106,7 +111,7 @@ pub enum StartError {
         dir: PathBuf,
     },
     /// The address cannot be used.
-    #[error("cannot listen on {address}: {source}; choose an address of this machine that no other program uses")]
+    #[error("cannot listen on {address}: {source}; choose a local address that is not in use")]
     Listen {
         /// The address.
         address: String,
@@ -125,8 +130,8 @@ pub enum StartError {
     },
     /// The checkpoint is intact, but [`StateMachine::restore`](crate::StateMachine::restore) does not accept it.
     #[error(
-        "the state machine cannot read its checkpoint {path}, which is not damaged: {source}; start the version of \
-         this program that wrote it, or teach this one to read it"
+        "the state machine cannot read its checkpoint {path}, although the file is intact: {source}; run the version \
+         of the application that wrote the checkpoint, or add support for its format to this version"
     )]
     Unreadable {
         /// The file.

@@ -39,7 +39,7 @@ impl<M: BatchMachine> Group<M> {
         let write = move |captured: Result<(Head, Snapshot), Failure>| {
             let ((head, snapshot), partial) = (captured?, PathBuf::from(partial));
             if RealDisk.exists(&path)? && !is_export(&path) {
-                return Err("there is something else than an export: choose another name".into());
+                return Err("the file exists and is not an export: choose a different file name".into());
             }
             let written = write_whole(Writer::create(&RealDisk, &partial)?, id, &head, snapshot);
             let named = written.and_then(|()| Ok(give_name(&RealDisk, &partial, &path)?));
@@ -68,9 +68,13 @@ pub fn open(group: GroupId, path: PathBuf) -> Result<Checkpoint, StartError> {
         Ok((Head::read_any(&mut reader)?, reader))
     });
     match read {
-        Err(problem) => Err(wrong(format!("{problem}: use a complete file that Group::export has written"))),
-        Ok(((found, _), _)) if found != group => Err(wrong(format!("has group {}, not group {}", found.0, group.0))),
-        Ok(((_, head), _)) if head.content != Content::State => Err(wrong("is not from Group::export".to_owned())),
+        Err(problem) => Err(wrong(format!("{problem}: use a complete file written by Group::export"))),
+        Ok(((found, _), _)) if found != group => {
+            Err(wrong(format!("contains group {}, not group {}", found.0, group.0)))
+        }
+        Ok(((_, head), _)) if head.content != Content::State => {
+            Err(wrong("was not written by Group::export".to_owned()))
+        }
         Ok(((_, head), reader)) => Ok(Checkpoint { head, reader, path }),
     }
 }

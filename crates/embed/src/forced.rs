@@ -37,12 +37,13 @@ pub fn groups_to_force(
     let Some(earlier) = read(disk, &path).map_err(unreadable)? else {
         if ends.clone().next().is_none() {
             return Err(StartError::Settings(format!(
-                "Builder::force_new_cluster goes on with the data of a member, but {} has never received any: use another member",
+                "Builder::force_new_cluster requires the data of an existing member, but {} has never received any \
+                 data: use a different member",
                 dir.display()
             )));
         }
         tracing::warn!(
-            "Builder::force_new_cluster: this node goes on alone, and the other members must never run again"
+            "Builder::force_new_cluster: this node is now the only member; never restart the former members"
         );
         let written = replace(disk, &path, |writer| {
             ends.clone().try_for_each(|(group, last)| {
@@ -55,8 +56,8 @@ pub fn groups_to_force(
         return Ok(ends.map(|(group, _)| group).collect());
     };
     tracing::warn!(
-        "Builder::force_new_cluster has been used at an earlier start, and is ignored: take it out. To use it again, start \
-         once without it"
+        "ignoring Builder::force_new_cluster because an earlier start already applied it: remove the call. To force a \
+         new cluster again, first start once without the call"
     );
     // Where the log has not grown, the node has ended before the change was on disk.
     Ok(ends.filter(|end| earlier.contains(end)).map(|(group, _)| group).collect())

@@ -101,7 +101,7 @@ impl<M: BatchMachine> Group<M> {
     pub(crate) fn admit(&self, request: Request<'_>) -> Result<(), Error> {
         let (context, replica, bytes) = (&*self.context, self.member_replica()?, request.bytes().len());
         if bytes > COMMAND_BYTES_MAX {
-            let reason = format!("the command has {bytes} bytes, and the limit is {COMMAND_BYTES_MAX}");
+            let reason = format!("the command is too large: {bytes} bytes, and the limit is {COMMAND_BYTES_MAX}");
             return Err(Error::Rejected { reason });
         }
         // Such a caller would give up before its result, and send the next command. So the log would grow without end.
@@ -245,9 +245,10 @@ impl<M: BatchMachine> Group<M> {
             return Err(Error::OtherHistory(Box::new(conflict)));
         }
         if status.excluded {
-            let mut reason = format!("{} is not a member of this group any more", self.context.common.member);
+            let mut reason = format!("{} is no longer a member of this group", self.context.common.member);
             if let Some(Exclusion::Stranger { .. }) = replica.exclusion() {
-                reason += ": the group knows it with other data. Check Builder::data_dir; if that data is lost, replace the member";
+                reason += ": the group has recorded a different data directory (incarnation) for this member. Check \
+                           Builder::data_dir; if the original data is lost, replace the member";
             }
             return Err(Error::Rejected { reason });
         }

@@ -44,8 +44,8 @@ impl Identity {
     pub fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Identity>, StartError> {
         let unusable = |what: &dyn std::fmt::Display| {
             StartError::Storage(format!(
-                "{} {what}: without it nobody knows whose data this is; restore the file from a backup, or remove this \
-                 member from its groups and add a new one with an empty directory",
+                "{} {what}: this file identifies the member that owns the data; restore the file from a backup, or \
+                 remove this member from its groups and add a new member with an empty data directory",
                 path.display()
             ))
         };
@@ -57,7 +57,7 @@ impl Identity {
             Ok(None) => Ok(None),
             Ok(Some(block)) => match Identity::decode(&block) {
                 Some(identity) => Ok(Some(identity)),
-                None => Err(unusable(&"is of an unknown version")),
+                None => Err(unusable(&"has an unknown format version")),
             },
             Err(Problem::Io(source)) => Err(io("open", path.display())(source)),
             Err(problem) => Err(unusable(&problem)),

@@ -32,8 +32,8 @@ impl Incarnations {
         };
         let returned = read().map_err(|problem| {
             StartError::Storage(format!(
-                "{} {problem}: restore the file from a backup, or remove this member from its groups and add a new one with an \
-                 empty directory",
+                "{} {problem}: restore the file from a backup, or remove this member from its groups and add a new \
+                 member with an empty data directory",
                 path.display()
             ))
         })?;

@@ -11,8 +11,8 @@ use crate::batch::{Failure, Record};
 use crate::sessions::Sessions;
 
 const VERSION: u8 = 1;
-const MALFORMED: &str = "its records are not as they were given to it: store and return their keys and values unchanged. If a newer \
-                         version of the program has written them, start that one";
+const MALFORMED: &str = "the state machine returned malformed records: store and return the keys and values of the \
+                         records unchanged. If a newer version of the application wrote the records, run that version";
 
 /// The replica to which a state belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

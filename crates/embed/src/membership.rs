@@ -71,7 +71,7 @@ impl<M: BatchMachine> Group<M> {
         let (replica, rejected) = (self.member_replica()?, |reason| Err(Error::Rejected { reason }));
         let (status, members) = (replica.status(), || replica.configuration());
         if old == new {
-            return rejected(format!("{old} cannot replace itself: give the new node another ID"));
+            return rejected(format!("{old} cannot replace itself: give the new node a different ID"));
         }
         if !status.leads && !self.asks_leader {
             return Err(Error::NotLeader { leader: status.leader });
@@ -79,7 +79,8 @@ impl<M: BatchMachine> Group<M> {
         // The old one is removed last. So if it is missing before the new one votes, its ID is wrong.
         if !members().is_member(old) && !members().is_voter(new) {
             return rejected(format!(
-                "{old} is not a member of this group: check its ID. `add_learner` adds a node without removing one"
+                "{old} is not a member of this group: check the ID. To add a node without removing one, use \
+                 `add_learner`"
             ));
         }
         if !members().is_member(new) {
@@ -116,7 +117,7 @@ impl<M: BatchMachine> Group<M> {
                 return Err(Error::Stopped);
             }
             if context.clock.now() >= deadline {
-                return Err(Error::Rejected { reason: format!("{to} has not taken over in time") });
+                return Err(Error::Rejected { reason: format!("timed out waiting for {to} to take over leadership") });
             }
             context.pause(AGAIN).await;
         }
@@ -139,9 +140,7 @@ impl<M: BatchMachine> Group<M> {
         let context = &*self.context;
         self.member_replica()?;
         if let Change::AddLearner(NodeId(0)) = change {
-            return Err(Error::Rejected {
-                reason: "NodeId(0) cannot be a member: number the members from 1".to_owned(),
-            });
+            return Err(Error::Rejected { reason: "NodeId(0) is not a valid member ID: IDs start at 1".to_owned() });
         }
         let (Ok(change), false) = (change.of_members(), self.asks_leader) else {
             return self.change_at_leader(change).await;

@@ -263,7 +263,7 @@ impl<M: BatchMachine> Node<M> {
         }
         // Waiting for threads blocks.
         if let Err(error) = tokio::task::spawn_blocking(move || drop(running)).await {
-            tracing::error!(%error, "a thread of the node has panicked");
+            tracing::error!(%error, "a thread of the node panicked");
         }
     }
 

@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// A panic, with its message.
 #[derive(Debug, thiserror::Error)]
-#[error("it has panicked: {0}")]
+#[error("panicked: {0}")]
 pub struct Panic(String);
 
 /// Runs code of the program. Whatever it was changing must not be used again after a [`Panic`].

@@ -34,7 +34,10 @@ impl Place<'_> {
         let (_, dir) = self.disk()?;
         match self.is_real {
             true => Ok(dir),
-            false => Err("this node has no real files: use Builder::data_dir, or in the simulator Place::disk".into()),
+            false => Err(
+                "this node does not use the real file system: use Builder::data_dir, or Place::disk in the simulator"
+                    .into(),
+            ),
         }
     }
 

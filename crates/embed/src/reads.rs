@@ -49,7 +49,7 @@ impl<M, T: Send, F: FnOnce(&M) -> T + Send> Read<M> for Question<F, T> {
 
 /// Runs a read. It changes nothing, so its panic concerns only its caller.
 pub fn guarded<T>(read: impl FnOnce() -> T) -> Result<T, Error> {
-    catch(|| Ok(read())).map_err(|panic| Error::Rejected { reason: format!("the read has failed: {panic}") })
+    catch(|| Ok(read())).map_err(|panic| Error::Rejected { reason: format!("the read failed: {panic}") })
 }
 
 /// A batch of one read that needs no confirmation, and its result.

@@ -50,7 +50,8 @@ pub fn endangers(
         (left.clone().count(), left.filter(|id| *id != own && !is_reachable(*id)).collect());
     let gone_text = gone.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ");
     let reason = format!(
-        "without {removed} the group would have no majority, because {gone_text} cannot be reached: start or remove that first"
+        "removing {removed} would leave the group without a quorum, because {gone_text} cannot be reached: start or \
+         remove the unreachable members first"
     );
     (members.is_voter(removed) && !gone.is_empty() && 2 * gone.len() >= voters).then_some(Answer::TooEarly(reason))
 }
@@ -152,7 +153,8 @@ impl From<ChangeOutcome> for Answer {
         };
         match refusal {
             ChangeRefusal::Behind { matched: Index(0), .. } => Answer::TooEarly(format!(
-                "{refusal}. Unless a snapshot is on its way, it was never reached: check its ID, and that it runs with Builder::join"
+                "{refusal}. Unless a snapshot is being transferred, the leader has never reached this node: check the \
+                 node's ID, and that it was started with Builder::join"
             )),
             ChangeRefusal::NotLeader(_)
             | ChangeRefusal::Transferring

@@ -96,7 +96,7 @@ impl<M: BatchMachine> Group<M> {
         command: impl AsRef<[u8]>,
     ) -> Result<Bytes, Error> {
         if serial == 0 {
-            return Err(Error::Rejected { reason: "the serial numbers of a session begin with 1".to_owned() });
+            return Err(Error::Rejected { reason: "session serial numbers start at 1".to_owned() });
         }
         self.repeat(Request::ApplyOnce { session: session.0, serial, command: command.as_ref() }).await
     }

@@ -72,7 +72,9 @@ impl Settings {
         let times = [("heartbeat_interval", heartbeat), ("election_timeout", election), ("request_timeout", request)];
         for (name, time) in times {
             if time < TICK_MIN || time > TIME_MAX {
-                return wrong(format!("Settings::{name} is {time:?}: choose a time from {TICK_MIN:?} to {TIME_MAX:?}"));
+                return wrong(format!(
+                    "Settings::{name} is {time:?}: choose a duration between {TICK_MIN:?} and {TIME_MAX:?}"
+                ));
             }
         }
         let least = heartbeat * HEARTBEATS_PER_ELECTION_MIN;
@@ -85,7 +87,7 @@ impl Settings {
         if request <= election {
             return wrong(format!(
                 "Settings::request_timeout is {request:?}: make it longer than the election_timeout of {election:?}, \
-                 or calls cannot outlast a change of leader"
+                 or requests will time out during leader elections"
             ));
         }
         Ok(())

@@ -72,7 +72,9 @@ impl<M: BatchMachine> fmt::Debug for Simulation<M> {
 
 /// A failed test.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("seed {seed}: {what}\n\nRun the same seed again to repeat this. These faults belong to it:\n{faults}")]
+#[error(
+    "seed {seed}: {what}\n\nRun the same seed again to reproduce the failure. The seed injects these faults:\n{faults}"
+)]
 pub struct SimulationFailure {
     /// The seed of the run.
     pub seed: u64,
@@ -205,7 +207,7 @@ fn agree<M: BatchMachine>(
     }
     let last_end = lock(&town.last_end).clone();
     let what = format!("{members:?}:\n{}\n{last_end}", cluster.describe().join("\n"));
-    Err(Violation { property: "Members agree once nothing is wrong", at: cluster.now(), what })
+    Err(Violation { property: "Members converge after the faults stop", at: cluster.now(), what })
 }
 
 /// What the clients share.
@@ -420,7 +422,7 @@ impl<M: BatchMachine> Subject for Members<M> {
     fn turned(&mut self, at: Duration, member: NodeId, engine: &mut Engine<Adapter<M>>) -> Result<(), Violation> {
         let violation = |property, what| Err(Violation { property, at, what });
         if let Some(what) = lock(&self.town.complaint).take() {
-            return violation("What the clients expect", what);
+            return violation("Client checks pass", what);
         }
         if let Some(divergence) = engine.machine(GROUP).and_then(|adapter| adapter.replica().divergence()) {
             return violation("The state machine is deterministic", format!("{member}: {divergence}"));
@@ -428,7 +430,7 @@ impl<M: BatchMachine> Subject for Members<M> {
         let contexts = lock(&self.town.contexts);
         match contexts.get(&member).and_then(|context| context.common.broken_promise.get()) {
             Some(what) if !self.loses_data => {
-                violation("What is reported as durable survives", format!("{member}: {what}"))
+                violation("Data reported as durable survives", format!("{member}: {what}"))
             }
             Some(_) | None => Ok(()),
         }
@@ -439,7 +441,7 @@ impl<M: BatchMachine> Subject for Members<M> {
         let lanes: Vec<_> = adapters.map(|adapter| lock(&adapter.replica().lane)).collect();
         let states: Vec<_> = lanes.iter().map(|lane| lane.state().expect("the members have settled")).collect();
         let machines: Vec<&M> = states.iter().map(|state| &state.machine).collect();
-        (self.check)(&machines).map_err(|what| Violation { property: "What the test expects at the end", at, what })?;
+        (self.check)(&machines).map_err(|what| Violation { property: "The final check passes", at, what })?;
         let sessions: Vec<_> = states.iter().map(|state| state.replicated_sessions()).collect();
         for pair in sessions.windows(2) {
             if let Some(session) = pair[0].symmetric_difference(&pair[1]).next() {

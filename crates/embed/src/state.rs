@@ -89,7 +89,7 @@ impl<M: BatchMachine> State<M> {
                 meta.configuration = Arc::clone(configuration.as_ref().unwrap_or(&meta.configuration));
             }
             let Some(command) = command else { continue };
-            let unknown = || format!("a newer version of kontiki-embed has written entry {index}: run that version");
+            let unknown = || format!("entry {index} was written by a newer version of kontiki-embed: run that version");
             let (proposer, request) = entry::decode(command).ok_or_else(unknown)?;
             let step = self.admit(*index, proposer.token, request);
             if let Step::Execute(index, _) = step {
@@ -171,9 +171,11 @@ impl<M: BatchMachine> State<M> {
             && Mark::read(self.machine.stored_records()?)?
                 .is_none_or(|(stored, _)| stored.meta.position != mark.meta.position)
         {
-            return Err("stored_records does not return the records of the last batch: store Applied::records in \
-                        apply_batch, each in the place of the one with the same key"
-                .into());
+            return Err(
+                "stored_records did not return the records of the last batch: store Applied::records in apply_batch, \
+                 overwriting any existing record with the same key"
+                    .into(),
+            );
         }
         Ok(())
     }
@@ -211,7 +213,9 @@ impl<M: BatchMachine> State<M> {
         match head.content {
             Content::State => {}
             Content::SessionsAndState => *self.sessions() = Sessions::read(from)?,
-            Content::Nothing => return Err("it was written for a state machine that is durable by itself".into()),
+            Content::Nothing => {
+                return Err("the checkpoint was written for a durable state machine, which stores its own state".into());
+            }
         }
         self.machine.load_snapshot(from)?;
         // The records that may have come with the snapshot are those of its sender.

@@ -125,7 +125,12 @@ impl States {
             Err(Problem::Io(error)) => Err(io("open", path.display())(error)),
             Err(problem) => {
                 let aside = path.with_extension("damaged");
-                tracing::warn!(path = %path.display(), %problem, aside = %aside.display(), "checkpoints are lost");
+                tracing::warn!(
+                    path = %path.display(),
+                    %problem,
+                    aside = %aside.display(),
+                    "some checkpoints were lost"
+                );
                 self.disk.rename(path, &aside).map(|()| BTreeMap::new()).map_err(io("rename", path.display()))
             }
         }

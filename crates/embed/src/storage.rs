@@ -68,7 +68,7 @@ pub fn inspect<M: BatchMachine>(
 ) -> Result<Vec<Holding>, StartError> {
     if Identity::read(&*environment.disk, &environment.dir.join("identity"))?.is_none() {
         return Err(StartError::Settings(format!(
-            "{} has no data of a node: correct the directory",
+            "{} contains no node data: check the path",
             environment.dir.display()
         )));
     }
@@ -110,7 +110,7 @@ fn open_as<M: BatchMachine>(
         Machines { make, workers: Arc::clone(workers), dir: dir.join("machines"), has_real_files: *has_real_files };
     let common = Arc::new(Common::new(plan.member, incarnations, states, Arc::clone(entropy), machines));
     let mut engine = Engine::new(plan.member, log, plan.engine, clock.now());
-    engine.remember_forks(Arc::clone(disk), dir).map_err(io("read the forks in", dir.display()))?;
+    engine.remember_forks(Arc::clone(disk), dir).map_err(io("read the `forks` file in", dir.display()))?;
     if plan.sleep_after < Duration::MAX {
         engine.let_groups_sleep(plan.sleep_after, entropy.draw());
     }
@@ -134,8 +134,8 @@ fn refuse_join_after_founding<M: BatchMachine>(
     match plan.groups.iter().filter(|_| plan.founders.is_empty() && !plan.force_new_cluster).find(ran_alone) {
         None => Ok(()),
         Some(group) => Err(StartError::Settings(format!(
-            "{} is to join a cluster, but it has founded group {} alone in {}: start it with an empty directory, or \
-             without Builder::join to go on with that data",
+            "{} is configured to join a cluster, but has already bootstrapped group {} as its only member in {}: start \
+             the node with an empty data directory, or without Builder::join to keep using that data",
             plan.member,
             group.0,
             environment.dir.display()
@@ -219,14 +219,14 @@ fn identify(plan: &Plan, environment: &Environment) -> Result<Identity, StartErr
     let is_new = found.is_none();
     if is_new && disk.exists(&dir.join("log")).map_err(io("look for", dir.display()))? {
         return Err(StartError::Storage(format!(
-            "{} is missing, although there is a log beside it: restore the file from a backup, or remove this member \
-             from its groups and add a new one with an empty directory",
+            "{} is missing, although the directory contains a log: restore the file from a backup, or remove this \
+             member from its groups and add a new member with an empty data directory",
             path.display()
         )));
     }
     if is_new && plan.force_new_cluster {
         return Err(StartError::Settings(format!(
-            "Builder::force_new_cluster goes on with the data of a member, but {} has none: correct the directory",
+            "Builder::force_new_cluster requires the data of an existing member, but {} contains none: check the path",
             dir.display()
         )));
     }
@@ -235,8 +235,8 @@ fn identify(plan: &Plan, environment: &Environment) -> Result<Identity, StartErr
     let mut identity = found.unwrap_or_else(create);
     if (identity.cluster, identity.member) != (plan.cluster, plan.member) {
         return Err(StartError::Settings(format!(
-            "{} belongs to member {} of cluster {}, but this node is started as member {} of cluster {}: choose \
-             another directory, or correct the numbers",
+            "{} belongs to member {} of cluster {}, but this node was started as member {} of cluster {}: choose a \
+             different directory, or correct the IDs",
             dir.display(),
             identity.member.0,
             identity.cluster,

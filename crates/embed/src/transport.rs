@@ -33,7 +33,7 @@ pub struct Inbox(pub(crate) Deliver);
 
 /// A message is not as it was sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a message from {from} was ignored: {reason}; deliver each message whole and unchanged")]
+#[error("ignored a message from {from}: {reason}; the transport must deliver each message complete and unchanged")]
 pub struct BadMessage {
     from: NodeId,
     reason: String,
@@ -47,12 +47,12 @@ impl Inbox {
     pub fn receive(&self, from: NodeId, message: Bytes) -> Result<(), BadMessage> {
         let bad = |reason: &dyn fmt::Display| BadMessage { from, reason: reason.to_string() };
         if from.0 == 0 {
-            return Err(bad(&"no member has the number 0"));
+            return Err(bad(&"0 is not a valid member ID"));
         }
         let (mut rest, mut received) = (BytesMut::from(message), Vec::new());
         while !rest.is_empty() {
             let frame =
-                split_frame(&mut rest).map_err(|error| bad(&error))?.ok_or_else(|| bad(&"its end is missing"))?;
+                split_frame(&mut rest).map_err(|error| bad(&error))?.ok_or_else(|| bad(&"the message is truncated"))?;
             received.push(Received::Frame { from, frame: decode(frame).map_err(|error| bad(&error))? });
         }
         self.0(received);
@@ -130,7 +130,7 @@ mod tests {
         let list = Arc::clone(&received);
         let inbox = Inbox(Arc::new(move |news| list.lock().unwrap().extend(news)));
         let error = inbox.receive(from, sent[1].slice(..sent[1].len() - 1)).unwrap_err();
-        assert!(error.to_string().contains("its end is missing"), "{error}");
+        assert!(error.to_string().contains("the message is truncated"), "{error}");
         assert!(inbox.receive(from, "GET / HTTP/1.1".into()).is_err());
         assert!(inbox.receive(NodeId(0), sent[1].clone()).is_err());
         sent.into_iter().for_each(|message| inbox.receive(from, message).unwrap());

@@ -38,7 +38,7 @@ pub trait TypedCommand: Serialize + DeserializeOwned {
     /// If this program can no longer read it.
     fn from_older(older: Encoded<'_>) -> Result<Self, Failure> {
         Err(format!(
-            "this program cannot read commands of version {}: implement TypedCommand::from_older",
+            "this application cannot read commands of version {}: implement TypedCommand::from_older",
             older.version
         )
         .into())
@@ -54,7 +54,8 @@ pub trait TypedCommand: Serialize + DeserializeOwned {
         let checked = bytes.and_then(|bytes| whole::<Self>(&bytes[4..]).map(|_| bytes));
         checked.map_err(|error| Error::Rejected {
             reason: format!(
-                "the command cannot be written and read again: {error}; do not skip, flatten or untag its parts"
+                "the command does not survive a serialization round trip: {error}; do not use serde's skip, flatten or \
+                 untagged attributes"
             ),
         })
     }
@@ -65,7 +66,7 @@ pub trait TypedCommand: Serialize + DeserializeOwned {
     /// [`Error::Unknown`] if it is no `Output`. The command was executed, but nobody can say how.
     fn decode_output(result: &[u8]) -> Result<Self::Output, Error> {
         whole(result).map_err(|error| {
-            tracing::error!(%error, "the result of a command is not its TypedCommand::Output");
+            tracing::error!(%error, "the result of a command does not match its TypedCommand::Output type");
             Error::Unknown
         })
     }
@@ -91,15 +92,16 @@ impl Encoded<'_> {
     /// If it is newer than `C`, or does not fit it.
     pub fn decode<C: TypedCommand>(self) -> Result<C, Failure> {
         let newer = |what: &dyn std::fmt::Display| {
-            format!("{what}: upgrade this member to a program that reads the type with which it was proposed").into()
+            format!("{what}: upgrade this member to a version of the application that can read the proposed type")
+                .into()
         };
         match self.version.cmp(&C::VERSION) {
             std::cmp::Ordering::Less => C::from_older(self),
             std::cmp::Ordering::Equal => {
-                whole(self.bytes).map_err(|error| newer(&format_args!("it does not fit its type ({error})")))
+                whole(self.bytes).map_err(|error| newer(&format_args!("the command does not match its type ({error})")))
             }
             std::cmp::Ordering::Greater => {
-                Err(newer(&format_args!("it has version {}, not {}", self.version, C::VERSION)))
+                Err(newer(&format_args!("the command has version {}, not {}", self.version, C::VERSION)))
             }
         }
     }
@@ -109,7 +111,7 @@ impl Encoded<'_> {
 fn whole<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Failure> {
     match postcard::take_from_bytes(bytes)? {
         (value, []) => Ok(value),
-        (_, rest) => Err(format!("{} bytes are left over", rest.len()).into()),
+        (_, rest) => Err(format!("{} unexpected trailing bytes", rest.len()).into()),
     }
 }
 

@@ -115,7 +115,7 @@ impl Threads {
             let threads = self.clone();
             match std::thread::Builder::new().name("kontiki-apply".to_owned()).spawn(move || threads.work()) {
                 Ok(_) => (state.summoned, state.threads) = (true, state.threads + 1),
-                Err(error) => tracing::error!(%error, "cannot start a thread for state machines, so they wait"),
+                Err(error) => tracing::error!(%error, "cannot start a worker thread, so applying commands is delayed"),
             }
         }
     }

@@ -93,7 +93,7 @@ async fn a_state_moves_out_of_memory_and_is_never_executed_again() {
         node.shutdown().await;
     }
     let text = in_memory().await.unwrap_err().to_string();
-    assert!(text.contains("durable by itself"), "{text}");
+    assert!(text.contains("written for a durable state machine"), "{text}");
 }
 
 #[tokio::test]
@@ -108,7 +108,7 @@ async fn files_that_are_lost_or_foreign_are_noticed() {
     }
     std::fs::copy(&foreign, &file).unwrap();
     let text = start(dir.path()).await.unwrap_err().to_string();
-    assert!(text.contains("has the state of another member") && file.exists(), "{text}");
+    assert!(text.contains("contains the state of a different member") && file.exists(), "{text}");
     std::fs::remove_file(&file).unwrap();
     let node = start(dir.path()).await.unwrap();
     assert_eq!((state(&node).await, node.metrics().lost_durable_data), ((5, 1), true));

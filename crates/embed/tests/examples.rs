@@ -52,7 +52,7 @@ fn a_group_splits() {
 
 #[test]
 fn reads_are_linearizable() {
-    prints("linearizable_reads", &[], &["1000 reads, all current"]);
+    prints("linearizable_reads", &[], &["1000 reads, none stale"]);
 }
 
 #[test]

@@ -61,7 +61,7 @@ async fn a_node_that_ran_alone_takes_no_commands_once_it_is_added() {
     let network = Network::new([NodeId(1)]);
     let cluster = [start(member(dir.path(), &network, 1)).await];
     let refusal = member(dir.path(), &network, 2).join().start(|_| Sum::default()).await.unwrap_err();
-    assert!(refusal.to_string().contains("has founded group 1 alone"), "{refusal}");
+    assert!(refusal.to_string().contains("bootstrapped group 1 as its only member"), "{refusal}");
     drop(cluster);
 
     // Its program names both as members instead.

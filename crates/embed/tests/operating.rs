@@ -120,9 +120,9 @@ async fn a_new_cluster_begins_with_an_export() {
 
     std::fs::write(&cut, std::fs::read(&file).unwrap().split_last().unwrap().1).unwrap();
     for (dir, group, path, words) in [
-        (&new, GROUP, &cut, "is damaged"),
-        (&new, OTHER, &file, "has group 1"),
-        (&old, GROUP, &file, "empty directory"),
+        (&new, GROUP, &cut, "is corrupt"),
+        (&new, OTHER, &file, "contains group 1"),
+        (&old, GROUP, &file, "empty data directory"),
     ] {
         let text = builder(dir).import(group, path).start(|_| Sum(0)).await.unwrap_err().to_string();
         assert!(text.contains(words), "{text}");

@@ -193,7 +193,7 @@ fn nothing_is_lost_or_doubled_by_kills_a_new_member_and_a_recovery() {
     assert_eq!(clients.ok(&[5], count), expected(), "the sessions have survived, too");
     cluster.start(6, &[], &["--import", "backup"]);
     assert_eq!(clients.ok(&[6], count), expected());
-    assert!(clients.ask(&[6], &last)["error"].as_str().unwrap().contains("the session has ended"));
+    assert!(clients.ask(&[6], &last)["error"].as_str().unwrap().contains("the session has expired"));
 }
 
 #[test]

@@ -116,7 +116,8 @@ impl<M: BatchMachine> Adapter<M> {
             None if self.work().full.replace(Retry::Later).is_some() => {}
             None => tracing::error!(
                 group = self.group().0,
-                "the disk is full: the log keeps its entries, and as a leader this member refuses commands. Free some space"
+                "cannot write a checkpoint because the disk is full: the log is not compacted, and this member rejects \
+                 commands while it is the leader. Free some disk space"
             ),
         }
         self.answer_checkpoint_callers();
@@ -125,7 +126,7 @@ impl<M: BatchMachine> Adapter<M> {
     fn answer_checkpoint_callers(&mut self) {
         let Some(work) = &mut self.work else { return };
         let result = match work.full {
-            Some(_) => Err(Error::Rejected { reason: "the disk has no space for a checkpoint".to_owned() }),
+            Some(_) => Err(Error::Rejected { reason: "not enough disk space for a checkpoint".to_owned() }),
             None => Ok(self.saved.meta.position.index.0.to_le_bytes().to_vec().into()),
         };
         self.common.proposals.answer(work.checkpoint_callers.drain(..).map(|token| (token, result.clone())));
@@ -158,7 +159,7 @@ impl<M: BatchMachine> Adapter<M> {
             common.machines.workers.run(Box::new(move || {
                 let write = |(head, snapshot)| write_whole(Writer::begin(Box::new(sink))?, group, &head, snapshot);
                 if let Err(error) = snapshot.and_then(write) {
-                    tracing::warn!(group = group.0, %error, "a snapshot for another member was not completed");
+                    tracing::warn!(group = group.0, %error, "failed to write a snapshot for another member");
                 }
             }));
             Ok(state)
@@ -172,7 +173,7 @@ impl<M: BatchMachine> Adapter<M> {
         let ready = self.work().receiving.take().and_then(|receiving| receiving.take_ready());
         let (received, saved) = ready.filter(|(_, saved)| saved.meta == *meta).ok_or_else(|| MachineError {
             group: group.0,
-            reason: format!("the snapshot at {} was not received completely", meta.position),
+            reason: format!("the snapshot received at {} is incomplete", meta.position),
             damaged: false,
         })?;
         // This comes before the new file gets its name. Otherwise a checkpoint that is being written could replace it.
@@ -205,9 +206,9 @@ impl<M: BatchMachine> Adapter<M> {
 
 fn unloadable(error: LoadError) -> Failure {
     match error {
-        LoadError::File(file) => format!("the snapshot of another member {}", file.problem).into(),
+        LoadError::File(file) => format!("the snapshot received from another member {}", file.problem).into(),
         LoadError::Refused(_, error) | LoadError::Machine(error) => {
-            format!("it cannot load the snapshot of another member: {error}").into()
+            format!("cannot load the snapshot received from another member: {error}").into()
         }
     }
 }

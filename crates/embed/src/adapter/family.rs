@@ -150,11 +150,11 @@ pub fn not_created(group: GroupId, why: NotCreated) -> Error {
         NotCreated::Exists => Error::GroupExists { group },
         NotCreated::Removed => Error::Rejected {
             reason: format!(
-                "group {} was removed from this member: choose another number, or use Node::rejoin_group",
+                "group {} was removed from this node: choose a different group ID, or use Node::rejoin_group",
                 group.0
             ),
         },
-        _ => Error::Rejected { reason: format!("group {} cannot be created: {why}", group.0) },
+        _ => Error::Rejected { reason: format!("cannot create group {}: {why}", group.0) },
     }
 }
 

@@ -78,11 +78,18 @@ impl<M: BatchMachine> Receiving<M> {
                 Ok(true)
             }
             Ok(_) => {
-                tracing::warn!(group = group.0, "a received snapshot is not the announced one");
+                tracing::warn!(
+                    group = group.0,
+                    "a received snapshot does not match the snapshot that the sender announced"
+                );
                 Ok(false)
             }
             Err(LoadError::File(file)) if file.problem.is_damage() => {
-                tracing::warn!(group = group.0, problem = %file.problem, "a received snapshot is damaged, or its sender could not complete it");
+                tracing::warn!(
+                    group = group.0,
+                    problem = %file.problem,
+                    "a received snapshot is corrupt, or the sender failed to complete it"
+                );
                 Ok(false)
             }
             Err(LoadError::File(file)) => Err(file.of(group)),
@@ -90,8 +97,8 @@ impl<M: BatchMachine> Receiving<M> {
                 tracing::error!(
                     group = group.0,
                     %error,
-                    "the state machine cannot read the snapshot of another member, which is not damaged; run the same \
-                     version of this program on all members"
+                    "the state machine cannot read a snapshot from another member, although the snapshot is intact; \
+                     run the same version of the application on all members"
                 );
                 Ok(false)
             }

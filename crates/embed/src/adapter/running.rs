@@ -99,7 +99,7 @@ fn own_callers<M>(common: &Common<M>, entries: &[Committed]) -> impl Iterator<It
 fn fail<M>(common: &Common<M>, replica: &Replica<M>, failure: &Failure) {
     let (group, applied) = (replica.id, replica.status().applied.0);
     let reason = format!(
-        "the state machine of group {} cannot go on after entry {applied}: {failure}; remove the cause, and start this node again",
+        "the state machine of group {} failed after entry {applied}: {failure}; fix the cause and restart this node",
         group.0
     );
     tracing::error!(group = group.0, "{reason}");

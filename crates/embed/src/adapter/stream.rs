@@ -50,7 +50,7 @@ impl Sink for End {
         let mut buffer =
             self.pipe.taken.wait_while(lock(&self.pipe.buffer), is_full).unwrap_or_else(PoisonError::into_inner);
         if buffer.is_closed {
-            return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the transfer was given up"));
+            return Err(io::Error::new(io::ErrorKind::BrokenPipe, "the snapshot transfer was aborted"));
         }
         buffer.bytes.extend_from_slice(bytes);
         Ok(())

@@ -32,8 +32,9 @@ use crate::storage::{self, Opened};
 use crate::transport::{self, Deliver};
 use crate::workers::{Threads, Workers};
 
-const FILES_GONE: &str = "the data directory was deleted or moved while this node runs, so its next start will not find it. If \
-                          it was moved, stop the node and put it back. Otherwise replace this member";
+const FILES_GONE: &str = "the data directory was deleted or moved while this node was running, so the node will not \
+                          find its data after a restart. If the directory was moved, stop the node and move it back. \
+                          Otherwise, replace this member";
 
 /// What a node needs for connections of its own.
 struct Port {
@@ -88,7 +89,7 @@ impl<M: BatchMachine> Builder<M> {
             Ok((machines, opened, imported, Port { listener, tls, addresses }))
         };
         let (machines, Opened { mut engine, common, lock }, imported, port) = on_thread(self.member, open).await?;
-        let files = lock.watch(needed, FILES_GONE).map_err(io("start a thread of", self.member))?;
+        let files = lock.watch(needed, FILES_GONE).map_err(io("start a thread for", self.member))?;
         let context = NodeContext::new(common, engine.orders(), Arc::clone(&clock), self.settings);
         let address = port.listener.as_ref().and_then(|listener| listener.local_addr().ok());
         let (send, sockets) = self.connect(&context, port, address).map_err(io("connect", self.member))?;
@@ -96,7 +97,7 @@ impl<M: BatchMachine> Builder<M> {
         let failed = move |error: EngineError| life.0.fail(error.to_string());
         let (inbox, timings) = (Arc::clone(&context.inbox), Arc::new(Timings::default()));
         let threads = Runtime::start_with(engine, inbox, send, clock, Arc::clone(&timings), failed);
-        let threads = threads.map_err(io("start the threads of", self.member))?;
+        let threads = threads.map_err(io("start the threads for", self.member))?;
         let running = Some(Running { _threads: threads, _machines: machines, sockets, files, _lock: lock });
         let node = Node { context, address, timings, running };
         for new in imported {
@@ -216,8 +217,8 @@ async fn on_thread<T: Send + 'static>(
         let _runtime = runtime.enter(); // for state machines that wait for futures
         drop(sender.send(work()));
     };
-    thread.spawn(run).map_err(io("start a thread of", member))?;
-    done.await.map_err(|_| StartError::Storage("cannot open the data: a thread has panicked".to_owned()))?
+    thread.spawn(run).map_err(io("start a thread for", member))?;
+    done.await.map_err(|_| StartError::Storage("cannot open the node's data: a thread panicked".to_owned()))?
 }
 
 fn threads() -> Result<Arc<dyn Workers>, StartError> {
@@ -234,8 +235,8 @@ fn import<M: BatchMachine>(
 ) -> Result<NewGroup<Adapter<M>>, StartError> {
     let reservation = Reservation::if_unknown(common, group).ok_or_else(|| {
         StartError::Settings(format!(
-            "Builder::import: this node has had group {} before. If that is from this export, leave the call out; otherwise use an \
-             empty directory",
+            "Builder::import: group {} already exists or once existed on this node. If the group came from this \
+             export, remove the call; otherwise, use an empty data directory",
             group.0
         ))
     })?;

@@ -332,10 +332,10 @@ fn a_machine_in_memory_has_each_command_of_a_session_once() {
 #[test]
 fn a_machine_that_breaks_a_promise_is_found() {
     for (flaw, words) in [
-        (Flaw::NoSync, "had reported those up to"),
+        (Flaw::NoSync, "had reported commands up to"),
         (Flaw::RecordsFirst, "none lost: false"),
         (Flaw::RecordsLate, "none doubled: false"),
-        (Flaw::NotDeterministic, "differs from that of"),
+        (Flaw::NotDeterministic, "has differed from that of"),
     ] {
         let mut violations = (0..60).filter_map(|seed| run::<true>(seed, Profile::Crashes, flaw).err());
         assert!(violations.any(|violation| violation.what.contains(words)), "{flaw:?} was not found");

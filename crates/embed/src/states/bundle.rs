@@ -30,7 +30,7 @@ pub fn read(disk: &dyn Disk, path: &Path) -> Result<Images, Problem> {
     file.read_exact_at(&mut bytes, 0).map_err(|error| Problem::Unreadable(0, error))?;
     let (images, lost) = parse(bytes.into());
     if lost > 0 {
-        tracing::warn!(path = %path.display(), bytes = lost, "a part of a file with checkpoints is damaged");
+        tracing::warn!(path = %path.display(), bytes = lost, "part of a checkpoint file is corrupt");
     }
     Ok(images)
 }

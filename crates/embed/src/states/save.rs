@@ -72,7 +72,7 @@ impl States {
             let changes = lock(&self.queue.0).remove(&(group.0 % BUCKETS));
             self.carry_out(changes.unwrap_or_default())?;
         }
-        let failed = || disk_failure(group, &self.dir, &io::Error::other("an earlier checkpoint has failed"));
+        let failed = || disk_failure(group, &self.dir, &io::Error::other("an earlier checkpoint failed"));
         request.done.get().copied().ok_or_else(failed)
     }
 
