@@ -15,118 +15,117 @@ use super::arrivals::Spacing;
 pub struct BenchArgs {
     #[arg(skip = Operation::Put)]
     pub operation: Operation,
-    /// Number of clients. Each has one operation in progress at a time
+    /// Number of concurrent clients. Each client has one operation in flight at a time
     #[arg(long, default_value_t = 64, value_name = "N")]
     pub clients: usize,
-    /// Number of connections, which the clients share [default: as many as clients, at most 8]
+    /// Number of connections shared by the clients [default: one per client, up to 8]
     #[arg(long, value_name = "N")]
     pub connections: Option<usize>,
-    /// Seconds to measure [default: 10, unless --total is given]
+    /// Duration of the measurement, in seconds [default: 10, unless --total is given]
     #[arg(long, value_name = "SECONDS")]
     pub seconds: Option<f64>,
-    /// End after this many measured operations
+    /// Stop after this many measured operations
     #[arg(long, value_name = "N")]
     pub total: Option<u64>,
-    /// Seconds of load before the measurement begins [default: 1, or 0 with --total]
+    /// Duration of the warm-up before the measurement, in seconds [default: 1, or 0 with --total]
     #[arg(long, value_name = "SECONDS")]
     pub warmup: Option<f64>,
-    /// Start this many operations per second, even if earlier ones have not finished (open loop). Latency then counts
-    /// from the time at which an operation was due. Without this flag, each client starts its next operation when the
-    /// previous one has finished (closed loop)
+    /// Start this many operations per second, even if earlier ones have not finished (open loop). Latency is then
+    /// measured from the time an operation was due. Without this flag, each client starts its next operation when the
+    /// previous one finishes (closed loop)
     #[arg(long, value_name = "PER_SECOND")]
     pub rate: Option<f64>,
-    /// Time between the operations of an open loop
+    /// With --rate: distribution of the intervals between operations
     #[arg(long, value_enum, default_value = "fixed", requires = "rate")]
     pub arrivals: Spacing,
-    /// Number of different keys
+    /// Number of distinct keys
     #[arg(long, default_value_t = 10_000, value_name = "N")]
     pub keys: u64,
-    /// Length of a key in bytes, including the prefix
+    /// Key size in bytes, including the prefix
     #[arg(long, default_value_t = 32, value_name = "BYTES")]
     pub key_size: usize,
-    /// Length of a value in bytes
+    /// Value size in bytes
     #[arg(long, default_value_t = 256, value_name = "BYTES")]
     pub value_size: usize,
-    /// Use the keys in order
+    /// Access the keys in sequential order
     #[arg(long, conflicts_with = "random")]
     pub sequential: bool,
-    /// Use the keys in random order (the default)
+    /// Access the keys in random order (the default)
     #[arg(long)]
     pub random: bool,
-    /// Seed for random choices. The same seed gives the same choices
+    /// Random seed. The same seed produces the same random choices
     #[arg(long, default_value_t = 1, value_name = "N")]
     pub seed: u64,
-    /// Number of keys in a response
+    /// Maximum number of keys per response
     #[arg(long, default_value_t = 100, value_name = "N")]
     pub limit: u32,
-    /// Percentage of operations that read
+    /// Percentage of operations that are reads
     #[arg(long, default_value_t = 80, value_name = "PERCENT")]
     pub reads: u8,
-    /// Number of watchers. Each watches all keys
+    /// Number of watchers. Each watcher watches all keys
     #[arg(long, default_value_t = 100, value_name = "N")]
     pub watchers: usize,
-    /// Number of dormant tenants. With 0 that part is left out
+    /// Number of dormant tenants. 0 skips the dormant tenant phase
     #[arg(long, default_value_t = 10_000, value_name = "N")]
     pub tenants: usize,
-    /// Number of tenants with watches and writes. With 0 they and the noisy neighbours are left out
+    /// Number of live tenants, which have watches and writes. 0 skips the live tenant and noisy neighbour phases
     #[arg(long, default_value_t = 200, value_name = "N")]
     pub live: usize,
-    /// Also start ten clusters of this program, and give each the load of a live tenant
+    /// For comparison, also start ten clusters of this etcd binary, each with the load of one live tenant
     #[arg(long, value_name = "PROGRAM")]
     pub etcd: Option<PathBuf>,
     /// Number of Raft groups
-
     #[arg(long, default_value_t = 1_000, value_name = "N")]
     pub groups: u64,
-    /// How long nobody uses the groups
+    /// Duration of the idle phase, in which the groups receive no requests
     #[arg(long, default_value = "10s", value_name = "DURATION", value_parser = goflags::duration)]
     pub idle: Duration,
-    /// Also write in only so many groups, to compare. Separate several numbers with commas
+    /// For comparison, also measure writes to only N of the groups. Accepts a comma-separated list
     #[arg(long, value_delimiter = ',', value_name = "N")]
     pub active: Vec<u64>,
-    /// Measure how fast one member hands all its groups to the others and gets them back
+    /// Measure how fast one member transfers leadership of all its groups to the other members and back
     #[arg(long)]
     pub transfers: bool,
-    /// End all members after the writes, start them again, and measure how long until all groups have a leader
+    /// Restart all members after the write phase, and measure the time until every group has a leader
     #[arg(long)]
     pub restart: bool,
-    /// Split off so many new groups at the end, and write in each
+    /// At the end, split off this many new groups and write to each of them
     #[arg(long, value_name = "NUMBER")]
     pub splits: Option<u64>,
-    /// Let a member fail that leads a third of them, and measure how long its groups take no writes. It
-    /// returns after --away. Separate several faults with commas
+    /// Inject this fault into a member that leads a third of the groups, and measure how long those groups are
+    /// unavailable for writes. The member recovers after --away. Accepts a comma-separated list
     #[arg(long, value_enum, value_delimiter = ',', value_name = "FAULT")]
     pub fault: Vec<Fault>,
-    /// With --fault: how long the member stays away while nobody uses the groups [default: the same as --idle]
+    /// With --fault: how long the member stays down while the groups are idle [default: the same as --idle]
     #[arg(long, value_name = "DURATION", value_parser = goflags::duration, requires = "fault")]
     pub away: Option<Duration>,
-    /// With --fault: the member leads all groups when it fails
+    /// With --fault: make the member the leader of all groups before it fails
     #[arg(long, requires = "fault")]
     pub one_leader: bool,
-    /// Measure the cluster at --endpoints instead of starting one. The ranges that are split off remain
-    /// until they merge by themselves
+    /// Benchmark the running cluster at --endpoints instead of starting a new cluster. The ranges that the benchmark
+    /// splits off remain until they are merged automatically
     #[arg(long)]
     pub running: bool,
     /// Send all requests to the leader, which must be one of --endpoints
     #[arg(long)]
     pub target_leader: bool,
-    /// Prefix of all keys
+    /// Prefix of all keys that the benchmark writes
     #[arg(long, default_value = "bench/")]
     pub prefix: String,
-    /// Delete the keys at the end
+    /// Delete the benchmark's keys at the end of the run
     #[arg(long)]
     pub cleanup: bool,
-    /// Print a line every second to standard error
+    /// Print a progress line to standard error every second
     #[arg(long)]
     pub progress: bool,
-    /// Write the distribution of latencies to this file, in the format of HdrHistogram's plotter
+    /// Write the latency distribution to this file, in the HdrHistogram plotter format
     #[arg(long, value_name = "FILE")]
     pub hgrm: Option<PathBuf>,
     /// Before the run, measure how long it takes to append to a file in this directory and sync it. Use the servers'
-    /// data directory, or another one on the same disk
+    /// data directory, or another directory on the same disk
     #[arg(long, value_name = "DIR")]
     pub disk: Option<PathBuf>,
-    /// Process IDs of servers on this machine, separated by commas. Their CPU time and memory are reported (Linux only)
+    /// Comma-separated process IDs of local servers whose CPU time and memory usage to report (Linux only)
     #[arg(long, value_delimiter = ',', value_name = "PID")]
     pub pids: Vec<u32>,
     #[command(flatten)]
@@ -141,26 +140,25 @@ pub enum Operation {
     Put,
     /// Read a key (linearizable)
     Get,
-    /// Read a key from the contacted member's own data, which may be old (serializable)
+    /// Read a key from the member's local state, which may be stale (serializable)
     Sget,
-    /// Read --limit keys, starting at a random one (linearizable)
+    /// Read --limit keys, starting at a random key (linearizable)
     Range,
-    /// Read all keys in order, --limit at a time, all at the revision of the first response, as Kubernetes lists
-    /// objects
+    /// Read all keys in pages of --limit keys at a single revision, the way Kubernetes lists objects
     List,
-    /// Read a key, then write it in a transaction that succeeds only if the key has not changed (compare and swap)
+    /// Read a key, then write it in a transaction that succeeds only if the key has not changed (compare-and-swap)
     Cas,
     /// Read or write a key; --reads sets the proportion
     Mixed,
     /// Write keys that are watched by --watchers clients. Latency is the time from a write until a watcher receives it
     Watch,
-    /// Grant a lease, attach a key to it, revoke it
+    /// Grant a lease, attach a key to it, and revoke the lease
     Lease,
-    /// The library: start three members with many Raft groups in this process, and measure elections, idle groups and writes
+    /// Library: run three members with many Raft groups in this process, and measure elections, idle cost and writes
     Groups,
-    /// The sharded store: start three stores, and measure memory, timestamps, a scan and splits
+    /// Sharded store: start three stores, and measure memory usage, timestamp allocation, scans and range splits
     Shards,
-    /// The sharded store: start five stores, kill them and cut them off under load, and check that nothing is lost
+    /// Sharded store: start five stores, kill and partition them under load, and verify that no data is lost
     ShardFaults,
     /// Tenants: start three members, and measure live tenants, noisy neighbours and dormant tenants
     Tenants,
@@ -170,9 +168,9 @@ pub enum Operation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Fault {
-    /// A member ends without handing over its groups, as after `kill -9`
+    /// The member exits without transferring leadership, as after `kill -9`
     Kill,
-    /// A member's disk does not finish any write, while its connections keep working
+    /// The member's disk stalls on every write, while its network connections keep working
     Disk,
 }
 

@@ -11,9 +11,9 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Spacing {
-    /// Always the same
+    /// Constant intervals
     Fixed,
-    /// Random, as with independent users (Poisson)
+    /// Random intervals, as with independent users (a Poisson process)
     Poisson,
 }
 

@@ -10,16 +10,17 @@ use super::args::{BenchArgs, Operation};
 
 /// Explains in the help which keys a run writes, so that nobody is surprised.
 const LEFT_BEHIND: &str = "\
-Which keys are written: every operation writes keys that begin with --prefix and are numbered from 0 to --keys minus \
-1. It overwrites existing keys with these names. Operations that only read write the keys first if some are missing \
-or have values of another length. The keys are kept for the next run. With --cleanup, all keys from the first to the \
-last of these names are deleted at the end, even if the run is interrupted.
+Which keys are written: every benchmark writes keys that start with --prefix and are numbered from 0 to --keys minus \
+1, overwriting any existing keys with the same names. Read-only benchmarks first write the keys if any are missing or \
+have values of a different size. The keys are kept for the next run. With --cleanup, the whole key range from the \
+first to the last of these keys is deleted at the end, even if the run is interrupted.
 
-The load is spread over all --endpoints. The report can be printed as simple or json (--write-out). Ctrl-C ends a run \
+The load is spread over all --endpoints. The report format (--write-out) is simple or json. Ctrl-C stops a run \
 early and prints the results so far.";
 
-const OVERVIEW: &str = "The commands from put to lease measure a running cluster of the etcd store or of etcd, and write keys \
-                        under bench/. `kontiki bench put --help` lists the flags of put.";
+const OVERVIEW: &str = "The subcommands from put to lease benchmark a running cluster (the etcd store or etcd itself) \
+                        and write keys under bench/. To list the flags of a subcommand, run for example `kontiki bench \
+                        put --help`.";
 
 /// The flags of all operations with etcd's API, besides those of the connection.
 const LOAD: &str = "clients connections seconds total warmup rate arrivals keys key_size value_size sequential random seed \
@@ -45,12 +46,12 @@ fn own_flags(operation: Operation) -> impl Iterator<Item = &'static str> {
 /// The help of a flag that has another meaning or default for this operation.
 fn own_help(operation: Operation, flag: &str) -> Option<&'static str> {
     Some(match (operation, flag) {
-        (Operation::Groups, "seconds") => "Seconds of writes [default: 10]",
-        (Operation::Shards, "seconds") => "Seconds for each part [default: 5]",
-        (Operation::Shards, "splits") => "Number of splits [default: 10000]",
-        (Operation::Shards, "keys") => "Number of rows in the scan",
-        (Operation::Tenants, "seconds") => "Seconds for each part [default: 20]",
-        (Operation::ShardFaults, "seconds") => "Seconds of load and faults [default: 600]",
+        (Operation::Groups, "seconds") => "Duration of the write phase, in seconds [default: 10]",
+        (Operation::Shards, "seconds") => "Duration of each phase, in seconds [default: 5]",
+        (Operation::Shards, "splits") => "Number of range splits [default: 10000]",
+        (Operation::Shards, "keys") => "Number of rows to scan",
+        (Operation::Tenants, "seconds") => "Duration of each phase, in seconds [default: 20]",
+        (Operation::ShardFaults, "seconds") => "Duration of the load and fault injection, in seconds [default: 600]",
         (Operation::ShardFaults, "progress") => "Print each fault to standard error",
         _ => return None,
     })

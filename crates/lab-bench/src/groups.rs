@@ -41,7 +41,10 @@ pub async fn run(args: &BenchArgs) -> Result<(), Failure> {
         return Err(Failure::arguments("--groups and --clients must be at least 1"));
     }
     if args.active.iter().any(|active| *active == 0 || *active > args.groups) {
-        return Err(Failure::arguments(format!("--active must be from 1 to the number of groups ({})", args.groups)));
+        return Err(Failure::arguments(format!(
+            "--active must be between 1 and the number of groups ({})",
+            args.groups
+        )));
     }
     let json = plan::as_json(&Context::new(args.settings.clone())?)?;
     let report = tokio::select! {

@@ -63,7 +63,7 @@ pub fn run(args: &BenchArgs) -> ExitCode {
     let outcome = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
-        .map_err(|error| Failure::io(format!("cannot start the program's threads: {error}")))
+        .map_err(|error| Failure::io(format!("cannot start the runtime threads: {error}")))
         .and_then(|runtime| match args.operation {
             Operation::Groups => runtime.block_on(groups::run(args)),
             Operation::Shards => runtime.block_on(shards::run(args)),
@@ -124,7 +124,7 @@ async fn measure(
     if plan.operation.needs_keys() && !servers::are_filled(context, work, keys_before).await? {
         tokio::select! {
             filled = servers::fill(&connections, work) => filled?,
-            () = asked_to_end() => return Err(Failure::interrupted("interrupted while the keys were written")),
+            () = asked_to_end() => return Err(Failure::interrupted("interrupted while writing the keys")),
         }
     }
     let (revision_before, _) = servers::revision_and_keys(context, work).await?;
@@ -136,7 +136,7 @@ async fn measure(
 }
 
 fn work(plan: &Plan) -> Result<Work, Failure> {
-    let run = getrandom::u64().map_err(|error| Failure::io(format!("no random number: {error}")))?;
+    let run = getrandom::u64().map_err(|error| Failure::io(format!("cannot get a random number: {error}")))?;
     Ok(Work {
         operation: plan.operation,
         keys: plan.key_space(),

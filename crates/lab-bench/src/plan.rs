@@ -28,34 +28,39 @@ const RATE_MAX: f64 = 1e7;
 pub enum BadInput {
     #[error("--clients is 0; use 1 or more")]
     NoClients,
-    #[error("--connections is 0; use 1 or more, or leave the flag out")]
+    #[error("--connections is 0; use 1 or more, or omit the flag")]
     NoConnections,
-    #[error("--connections {connections} is more than --clients {clients}, so some would not be used; lower it")]
+    #[error(
+        "--connections {connections} is greater than --clients {clients}, so some connections would be unused; lower \
+         --connections"
+    )]
     IdleConnections { connections: usize, clients: usize },
-    #[error("{flag} {value}: must be a number above zero and at most {most}")]
+    #[error("{flag} {value}: must be greater than 0 and at most {most}")]
     NotPositive { flag: &'static str, value: f64, most: f64 },
-    #[error("--warmup {0}: must be zero or more seconds, and at most 1000000")]
+    #[error("--warmup {0}: must be between 0 and 1000000 seconds")]
     Warmup(f64),
     #[error("--total is 0; use 1 or more, or set --seconds instead")]
     NoOperations,
     #[error("--keys is 0; use 1 or more")]
     NoKeys,
-    #[error("--prefix is empty: a run writes keys, and --cleanup deletes them, so they need a prefix of their own")]
+    #[error(
+        "--prefix is empty: the benchmark writes keys and --cleanup deletes them, so the keys need a dedicated prefix"
+    )]
     NoPrefix,
     #[error(
-        "--key-size {size} is too small: the prefix {prefix:?} and the numbers of {keys} keys need {least} bytes; \
-         raise it, or lower --keys"
+        "--key-size {size} is too small: {keys} numbered keys with the prefix {prefix:?} need {least} bytes; raise \
+         --key-size, or lower --keys"
     )]
     KeySize { size: usize, prefix: String, keys: u64, least: usize },
     #[error("--key-size {0} is too long for a request; use 65536 or less")]
     LongKeys(usize),
-    #[error("--value-size {0}: watchers read the time of a write from its value; use {STAMP} or more")]
+    #[error("--value-size {0} is too small: each value must hold a timestamp for the watchers; use {STAMP} or more")]
     NoRoomForStamp(usize),
     #[error("--reads {0}: must be a percentage from 0 to 100")]
     Reads(u8),
     #[error("--limit is 0: every response would contain all keys; use 1 or more")]
     NoLimit,
-    #[error("--watchers is 0; use 1 or more, or choose the operation put")]
+    #[error("--watchers is 0; use 1 or more, or run `kontiki bench put`")]
     NoWatchers,
     #[error("--write-out: the report can only be printed as simple or json")]
     Form,
@@ -64,8 +69,8 @@ pub enum BadInput {
     )]
     PidsNeedLinux,
     #[error(
-        "--pids: there is no process {0} on this machine, or this user may not read its figures; give process IDs of \
-         servers that run here"
+        "--pids: process {0} does not exist on this machine, or this user cannot read its statistics; pass the process \
+         IDs of local servers"
     )]
     NoProcess(u32),
     #[error(
@@ -74,17 +79,18 @@ pub enum BadInput {
     )]
     LeaderNotNamed(String),
     #[error(
-        "{endpoint} cannot be used: {reason}; start a member there, give other addresses with --endpoints, or log in \
-         with --user"
+        "cannot use {endpoint}: {reason}; start a member at that address, pass other addresses with --endpoints, or \
+         authenticate with --user"
     )]
     Unreachable { endpoint: String, reason: String },
     #[error(
-        "{0} is a store of a sharded cluster, which `kontiki ranges` operates; `kontiki bench shards --running` measures it"
+        "{0} is a store of a sharded cluster; use `kontiki bench shards --running` to benchmark it, or `kontiki \
+         ranges` to administer it"
     )]
     ShardedStore(String),
-    #[error("--disk {path}: {reason}; name a directory that can be written to")]
+    #[error("--disk {path}: {reason}; specify a writable directory")]
     Disk { path: String, reason: String },
-    #[error("--hgrm {path}: {reason}; name a file that can be written")]
+    #[error("--hgrm {path}: {reason}; specify a writable file")]
     Hgrm { path: String, reason: String },
 }
 
@@ -300,8 +306,8 @@ mod tests {
         let text = settle("put --key-size 8").unwrap_err().to_string();
         assert_eq!(
             text,
-            "--key-size 8 is too small: the prefix \"bench/\" and the numbers of 10000 keys need 10 bytes; raise it, \
-             or lower --keys"
+            "--key-size 8 is too small: 10000 numbered keys with the prefix \"bench/\" need 10 bytes; raise \
+             --key-size, or lower --keys"
         );
     }
 

@@ -98,7 +98,7 @@ impl Run<'_> {
                     open.keep_time(arrivals);
                 }
             });
-            clock.map_err(|error| Failure::io(format!("cannot start the clock's thread: {error}")))?;
+            clock.map_err(|error| Failure::io(format!("cannot start the pacing thread: {error}")))?;
         }
         Ok(clients)
     }
@@ -124,7 +124,7 @@ impl Run<'_> {
                 ended = clients.join_next() => match ended {
                     None => break,
                     Some(Err(error)) if error.is_panic() => {
-                        return Err(Failure::error(format!("a client ended: {error}")));
+                        return Err(Failure::error(format!("a client stopped unexpectedly: {error}")));
                     }
                     Some(_) => {}
                 },

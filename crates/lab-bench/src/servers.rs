@@ -130,7 +130,7 @@ async fn write(connection: &Connection, work: &Work, numbers: std::ops::Range<u6
     let success = puts.map(|put| RequestOp { request: Some(Request::RequestPut(put)) }).collect();
     let request = TxnRequest { success, ..Default::default() };
     let answer: Result<_, Status> = connection.kv().txn(request).await;
-    answer.map(|_| written).map_err(|status| connection.failure(&status).within("the keys cannot be written"))
+    answer.map(|_| written).map_err(|status| connection.failure(&status).within("cannot write the keys"))
 }
 
 /// Deletes only the keys of the run.
@@ -138,6 +138,6 @@ pub async fn clean(context: &Context, work: &Work) -> Result<u64, Failure> {
     let (key, range_end) = work.keys.bounds();
     let request = DeleteRangeRequest { key, range_end, prev_kv: false };
     let deleted = context.write(async |to| Ok(to.kv().delete_range(request.clone()).await?.into_inner())).await;
-    let deleted = deleted.map_err(|failure| failure.within("the keys are still there; --cleanup failed"))?;
+    let deleted = deleted.map_err(|failure| failure.within("--cleanup failed to delete the keys"))?;
     Ok(u64::try_from(deleted.deleted).unwrap_or(0))
 }

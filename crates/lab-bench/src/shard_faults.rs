@@ -56,11 +56,13 @@ struct Report {
 pub async fn run(args: &BenchArgs) -> Result<(), Failure> {
     plan::check_time(args)?;
     if args.running {
-        return Err(Failure::arguments("shard-faults kills stores, so it always starts its own: leave --running out"));
+        return Err(Failure::arguments(
+            "shard-faults kills stores, so it always starts its own cluster: omit --running",
+        ));
     }
     let json = plan::as_json(&Context::new(args.settings.clone())?)?;
     let directory = tempfile::Builder::new().prefix("kontiki-faults-").tempdir();
-    let directory = directory.map_err(|error| Failure::io(format!("no temporary directory: {error}")))?;
+    let directory = directory.map_err(|error| Failure::io(format!("cannot create a temporary directory: {error}")))?;
     let stores = Stores::anywhere(directory.path(), STORES, FLAGS.map(str::to_owned).into());
     let mut stores = stores.map_err(|error| Failure::error(error.to_string()))?.with_relays();
     let outcome = tokio::select! {
@@ -69,7 +71,7 @@ pub async fn run(args: &BenchArgs) -> Result<(), Failure> {
     };
     stores.end().await;
     let report = outcome.ok_or_else(|| Failure::interrupted("interrupted"))?.map_err(|problem| {
-        Failure::error(format!("{problem}. The data and the logs of the stores are in {}", directory.keep().display()))
+        Failure::error(format!("{problem}. The stores' data and logs are in {}", directory.keep().display()))
     })?;
     let text = match json {
         true => serde_json::to_string(&report).map_err(|error| Failure::io(error.to_string()))? + "\n",
@@ -103,14 +105,22 @@ async fn test(stores: &mut Stores, args: &BenchArgs) -> Result<Report, String> {
         }
         Ok::<(), String>(())
     };
-    let late = |_| format!("{RECOVERY_TIMEOUT:?} after the last fault, a store is silent or a range lacks replicas");
+    let late = |_| {
+        format!(
+            "{RECOVERY_TIMEOUT:?} after the last fault, a store is still not responding or a range is still \
+             under-replicated"
+        )
+    };
     tokio::time::timeout(RECOVERY_TIMEOUT, recovering).await.map_err(late)??;
     let seconds_to_recover = begin.elapsed().as_secs_f64();
-    patient.call(Request::Steer(Steer::Balance(false))).await.map_err(|error| format!("cannot steer: {error}"))?;
+    patient
+        .call(Request::Steer(Steer::Balance(false)))
+        .await
+        .map_err(|error| format!("cannot turn off balancing: {error}"))?;
     let ranges = ranges::check(&patient, RECOVERY_TIMEOUT).await?;
     let (writes, transfers) = (writers::check(&patient, &writes).await?, bank::check(&patient, &transfers).await?);
     if writes.acknowledged == 0 || transfers.acknowledged == 0 {
-        return Err("no write or no transfer was acknowledged, so the run shows nothing".to_owned());
+        return Err("the run is inconclusive: either no write or no transfer was acknowledged".to_owned());
     }
     let (seed, changes, ranges) = (args.seed, seen.counts(&ranges), ranges.len());
     Ok(Report { seconds, seed, faults, changes, ranges, writes, transfers, audits, seconds_to_recover })
@@ -123,20 +133,22 @@ impl Report {
         let ranges::Counts { splits, merges, moves } = self.changes;
         let mut text = format!(
             "{STORES} stores for {seconds} s, seed {seed}\n\
-             faults:     {kills} kills of one store, {kills_of_all} of all stores, {cuts} cuts\n\
+             faults:     {kills} kills of one store, {kills_of_all} of all stores, {cuts} network partitions\n\
              ranges:     at least {splits} splits, {merges} merges and {moves} moves; {ranges} ranges at the end\n"
         );
         for (name, Tally { acknowledged, refused, unknown }) in
             [("writes:", self.writes), ("transfers:", self.transfers)]
         {
-            let _ =
-                writeln!(text, "{name:<12}{acknowledged} acknowledged, {refused} refused, {unknown} without a result");
+            let _ = writeln!(
+                text,
+                "{name:<12}{acknowledged} acknowledged, {refused} rejected, {unknown} with unknown outcome"
+            );
         }
         format!(
-            "{text}audits:     {audits} during the faults, all with the right total\n\
-             recovery:   {seconds_to_recover:.1} s until every range had its replicas again\n\
-             Every acknowledged write is there and no refused one, the total is right, and the ranges cover all keys \
-             once.\n"
+            "{text}audits:     {audits} during the faults, all with the correct total\n\
+             recovery:   {seconds_to_recover:.1} s until every range was fully replicated again\n\
+             All acknowledged writes are present, no rejected write is present, the total is correct, and the ranges \
+             cover every key exactly once.\n"
         )
     }
 }

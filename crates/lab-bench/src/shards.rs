@@ -127,7 +127,8 @@ impl Cluster {
             return Ok(Cluster { client: connect(args).await?, other: connect(args).await?, own: None });
         }
         let directory = tempfile::Builder::new().prefix("kontiki-bench-").tempdir();
-        let directory = directory.map_err(|error| Failure::io(format!("no temporary directory: {error}")))?;
+        let directory =
+            directory.map_err(|error| Failure::io(format!("cannot create a temporary directory: {error}")))?;
         let not_started = |error| Failure::error(format!("cannot start the stores: {error}"));
         let mut stores = Stores::anywhere(directory.path(), 3, Vec::new()).map_err(not_started)?;
         stores.start_all().await.map_err(not_started)?;

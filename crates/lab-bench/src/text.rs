@@ -27,20 +27,23 @@ impl Report {
     fn head(&self, text: &mut String) -> std::fmt::Result {
         let (plan, place) = (&self.settings, &self.environment);
         let words = |value: &Option<String>| value.clone().unwrap_or_else(|| "unknown".into());
-        let debug =
-            if place.build == "debug" { " (debug build: it sends several times less than a release)" } else { "" };
-        writeln!(text, "program     kontiki {}{debug}", place.kontiki_version)?;
+        let debug = if place.build == "debug" {
+            " (debug build: generates several times less load than a release build)"
+        } else {
+            ""
+        };
+        writeln!(text, "binary      kontiki {}{debug}", place.kontiki_version)?;
         writeln!(text, "system      {} {} {}", place.os, words(&place.kernel), place.arch)?;
         write!(text, "machine     {} x {}", place.cpus, words(&place.cpu_model))?;
         if let Some(bytes) = place.memory_bytes {
             write!(text, ", {:.1} GiB", bytes as f64 / f64::from(1 << 30))?;
         }
         if let Some(load) = place.load_average {
-            write!(text, ", load average {load:.2} before")?;
+            write!(text, ", load average {load:.2} before the run")?;
         }
         writeln!(text)?;
         for server in &self.servers {
-            let leads = if server.leads { ", leads" } else { "" };
+            let leads = if server.leads { ", leader" } else { "" };
             writeln!(text, "server      {} version {}{leads}", server.endpoint, server.version)?;
         }
         writeln!(text, "cluster     {} voters, {} learners", self.members.voters, self.members.learners)?;
@@ -55,7 +58,7 @@ impl Report {
             (Some(rate), Some(arrivals)) => format!("open loop, {rate}/s due ({arrivals:?})").to_lowercase(),
             _ => "closed loop".into(),
         };
-        let order = if plan.sequential { "in order" } else { "at random" };
+        let order = if plan.sequential { "in order" } else { "in random order" };
         writeln!(
             text,
             "load        {}: {} clients, {} connections, {pace}; {} keys of {} bytes {order}, values of {} bytes",
@@ -74,7 +77,10 @@ impl Report {
         writeln!(text, "\n{operations} operations in {seconds:.2} s{early}: {per_second:.1}/s, {errors} errors")?;
         if self.result.warmup_operations + self.result.warmup_errors > 0 {
             let Figures { warmup_operations, warmup_errors, .. } = &self.result;
-            writeln!(text, "{warmup_operations} more and {warmup_errors} errors in the warm-up, which do not count")?;
+            writeln!(
+                text,
+                "not counted: {warmup_operations} operations and {warmup_errors} errors during the warm-up"
+            )?;
         }
         for error in &self.result.error_texts {
             writeln!(text, "  {} x {}", error.count, error.text)?;
@@ -83,12 +89,12 @@ impl Report {
             writeln!(text, "  {} x other errors", self.result.other_errors)?;
         }
         if let Some(conflicts) = self.result.conflicts {
-            writeln!(text, "{conflicts} of the transactions found their key changed")?;
+            writeln!(text, "{conflicts} transactions failed because their key had changed")?;
         }
         if let Some(events) = &self.result.events {
             writeln!(
                 text,
-                "{} of {} events reached the watchers: {:.1}/s; {} streams broke",
+                "{} of {} events reached the watchers: {:.1}/s; {} streams failed",
                 events.received, events.expected, events.per_second, events.broken_watchers
             )?;
         }
@@ -130,7 +136,7 @@ impl Report {
         let Some(open) = &self.result.open_loop else { return Ok(()) };
         writeln!(
             text,
-            "\n{} were due; {} were sent late ({}), by {:.3} ms at worst; {} were not sent",
+            "\n{} operations were due; {} were sent late ({}), by at most {:.3} ms; {} were not sent",
             open.due,
             open.sent_late,
             late(),
@@ -140,7 +146,8 @@ impl Report {
         if open.not_sent > 0 {
             writeln!(
                 text,
-                "the percentiles lack what was not sent: lower --rate, or raise --clients if the servers were idle"
+                "the percentiles exclude operations that were not sent: lower --rate, or raise --clients if the \
+                 servers were idle"
             )?;
         }
         Ok(())
@@ -159,11 +166,11 @@ impl Report {
                 process.system_seconds,
                 mebibytes(process.resident_bytes_after),
                 mebibytes(process.resident_bytes_before),
-                if process.ended { "; IT ENDED during the run" } else { "" }
+                if process.ended { "; EXITED during the run" } else { "" }
             )?;
         }
         if let Some(cost) = self.result.cpu_us_per_operation {
-            writeln!(text, "these processes together: {cost:.1} µs of processor time per operation")?;
+            writeln!(text, "total for these processes: {cost:.1} µs of CPU time per operation")?;
         }
         Ok(())
     }
@@ -172,11 +179,11 @@ impl Report {
         let Figures { revision_before, revision_after, keys_deleted, .. } = &self.result;
         match revision_after {
             Some(after) => writeln!(text, "\nrevision {revision_before} before, {after} after")?,
-            None => writeln!(text, "\nrevision {revision_before} before; the cluster does not answer any more")?,
+            None => writeln!(text, "\nrevision {revision_before} before; the cluster is no longer responding")?,
         }
         match keys_deleted {
             Some(deleted) => writeln!(text, "{deleted} keys were deleted"),
-            None => writeln!(text, "keys under {:?} may be left (--cleanup deletes them)", self.settings.prefix),
+            None => writeln!(text, "keys under {:?} may remain (--cleanup deletes them)", self.settings.prefix),
         }
     }
 }
@@ -189,17 +196,18 @@ mod tests {
     fn a_report_can_be_read() {
         let text = sample("put --rate 60").text();
         for line in [
-            "program     kontiki 0.1.0 (debug build: it sends several times less than a release)",
-            "machine     2 x Some CPU, 8.0 GiB, load average 0.50 before",
-            "server      127.0.0.1:2379 version 3.5.1, leads",
+            "binary      kontiki 0.1.0 (debug build: generates several times less load than a release build)",
+            "machine     2 x Some CPU, 8.0 GiB, load average 0.50 before the run",
+            "server      127.0.0.1:2379 version 3.5.1, leader",
             "cluster     3 voters, 0 learners",
             "disk        /d: 1000 appends of 288 bytes, each synced: p50 1.000 ms, p99 2.000 ms, 900/s",
-            "load        put: 64 clients, 8 connections, open loop, 60/s due (fixed); 10000 keys of 32 bytes at random, values of 256 bytes",
+            "load        put: 64 clients, 8 connections, open loop, 60/s due (fixed); 10000 keys of 32 bytes in \
+             random order, values of 256 bytes",
             "100 operations in 2.00 s: 50.0/s, 3 errors",
             "  2 x two",
-            "120 were due; 103 were sent late (over 1 ms), by 2.000 ms at worst; 17 were not sent",
+            "120 operations were due; 103 were sent late (over 1 ms), by at most 2.000 ms; 17 were not sent",
             "process 7 etcd: 0.01 s user, 0.01 s system; resident 3.0 MiB, before 1.0 MiB",
-            "these processes together: 200.0 µs of processor time per operation",
+            "total for these processes: 200.0 µs of CPU time per operation",
             "revision 10 before, 30 after",
         ] {
             assert!(text.lines().any(|found| found == line), "{line}\n{text}");

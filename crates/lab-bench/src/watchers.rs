@@ -43,7 +43,7 @@ impl Watchers {
             let opened = timeout(time_limit, open(&connection, work)).await;
             let opened = opened.map_err(|_| format!("watcher {number}: no response from {}", connection.endpoint))?;
             let events = opened.map_err(|status| {
-                format!("watcher {number} cannot watch: {}", describe(&status, &connection.endpoint))
+                format!("watcher {number} cannot create its watch: {}", describe(&status, &connection.endpoint))
             })?;
             let watcher = Watcher { number, work: Arc::clone(work), board: Arc::clone(board) };
             let (received, ended) = (Arc::clone(&received), Arc::clone(&ended));

@@ -84,7 +84,7 @@ impl Plan {
             move |source| DemoError::Directory { path, problem, source }
         };
         let plan = if path.exists() {
-            let text = std::fs::read_to_string(&path).map_err(failed("the demo's plan cannot be read"))?;
+            let text = std::fs::read_to_string(&path).map_err(failed("cannot read the demo configuration file"))?;
             let plan: Plan =
                 serde_json::from_str(&text).map_err(|source| DemoError::Plan { path: path.clone(), source })?;
             if members.is_some_and(|members| members != plan.seats.len()) {
@@ -96,7 +96,7 @@ impl Plan {
             Plan::choose(kind, members.unwrap_or(MEMBERS), port)?
         };
         let text = serde_json::to_string_pretty(&plan).expect("a plan has nothing that JSON cannot say");
-        std::fs::write(&path, text).map_err(failed("the demo's plan cannot be written"))?;
+        std::fs::write(&path, text).map_err(failed("cannot write the demo configuration file"))?;
         Ok(plan)
     }
 

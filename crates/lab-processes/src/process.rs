@@ -98,9 +98,9 @@ impl Process {
 fn describe(status: ExitStatus) -> String {
     use std::os::unix::process::ExitStatusExt as _;
     match (status.signal(), status.code()) {
-        (Some(9), _) => "it was killed".to_owned(),
-        (Some(signal), _) => format!("it was ended by signal {signal}"),
-        (None, code) => format!("it ended with exit code {}", code.unwrap_or_default()),
+        (Some(9), _) => "the process was killed".to_owned(),
+        (Some(signal), _) => format!("terminated by signal {signal}"),
+        (None, code) => format!("exit code {}", code.unwrap_or_default()),
     }
 }
 

@@ -91,7 +91,7 @@ impl Stores {
     /// Waits a moment. It is an error if a store has ended.
     async fn pause(&mut self) -> Result<(), DemoError> {
         tokio::select! {
-            (store, reason) = self.ended() => Err(DemoError::Stores(format!("{} has ended: {reason}", self.name(store)))),
+            (store, reason) = self.ended() => Err(DemoError::Stores(format!("{} exited: {reason}", self.name(store)))),
             () = sleep(LOOK_AGAIN) => Ok(()),
         }
     }
@@ -113,7 +113,7 @@ impl Stores {
     /// Starts a store that does not run.
     pub async fn start(&mut self, store: usize) -> Result<(), DemoError> {
         let seat = &self.seats[store];
-        let failed = |error: std::io::Error| DemoError::Stores(format!("{} cannot be started: {error}", seat.name));
+        let failed = |error: std::io::Error| DemoError::Stores(format!("cannot start {}: {error}", seat.name));
         let inner = if self.links.is_some() { free_port()? } else { seat.peer_port };
         let door = match &self.links {
             Some(links) => Some(links.open(store, seat.peer_port, inner).await.map_err(failed)?),

@@ -38,43 +38,43 @@ use sharded::Sharded;
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The heading in the help for the flags of the sharded store.
-const SHARDED: &str = "The sharded store";
+const SHARDED: &str = "Sharded store";
 
 /// The options of the demo.
 #[derive(clap::Args)]
 pub struct DemoArgs {
-    /// The number of members: 1, 3 or 5 [default: 3, or as many as --data-dir has]
+    /// Number of members: 1, 3 or 5 [default: 3, or the number found in --data-dir]
     #[arg(long, value_parser = members)]
     members: Option<usize>,
-    /// The port where the first member serves clients; the others and the console use the ports after it [default: 2379, 22379, 32379,
-    /// or free ones]
+    /// Client port of the first member; the other members and the console use the following ports [default: 2379,
+    /// 22379, 32379, or any free ports]
     #[arg(long)]
     port: Option<u16>,
-    /// Keep the data in this directory; a later demo continues with it [default: a temporary directory, deleted at the
-    /// end]
+    /// Keep the data in this directory, so that a later demo can reuse it [default: a temporary directory, deleted on
+    /// exit]
     #[arg(long)]
     data_dir: Option<PathBuf>,
-    /// Run some clients that write and read all the time
+    /// Run a continuous sample workload of reads and writes
     #[arg(long)]
     load: bool,
-    /// Create so many tenants, t1, t2, …, each a complete etcd of its own
+    /// Create N tenants (t1, t2, …), each of which behaves like a separate etcd cluster
     #[arg(long, value_name = "N", conflicts_with = "sharded", value_parser = clap::value_parser!(u16).range(1..=10_000))]
     tenants: Option<u16>,
-    /// Print plain lines instead of a status line that changes; commands are read from a pipe only
+    /// Print plain lines instead of a live status line, and read commands only from a pipe
     #[arg(long)]
     no_tty: bool,
     /// Do not open the console in a browser
     #[arg(long)]
     no_open: bool,
-    /// Run a member of the demo with this process number, with the flags in `member`
+    /// Run as a child of the demo that has this process ID, with the flags in `member`
     #[arg(long, hide = true, requires = "member")]
     child_of: Option<u32>,
     #[arg(last = true, hide = true, requires = "child_of")]
     member: Vec<String>,
-    /// Run the sharded store, which TiKV's clients can use, instead of the one for etcd's clients
+    /// Run the sharded store (for TiKV clients) instead of the etcd store
     #[arg(long, conflicts_with = "load", help_heading = SHARDED)]
     sharded: bool,
-    /// The number of stores: 1 to 9 [default: 3, or as many as --data-dir has]
+    /// Number of stores: 1 to 9 [default: 3, or the number found in --data-dir]
     #[arg(long, requires = "sharded", conflicts_with = "members", help_heading = SHARDED)]
     #[arg(value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
     stores: Option<u8>,
@@ -87,7 +87,10 @@ fn members(text: &str) -> Result<usize, String> {
         "1" => Ok(1),
         "3" => Ok(3),
         "5" => Ok(5),
-        _ => Err("must be 1, 3 or 5: an even number survives no more failures than one less".to_owned()),
+        _ => {
+            Err("must be 1, 3 or 5: an even number of members tolerates no more failures than the odd number below it"
+                .to_owned())
+        }
     }
 }
 
@@ -122,12 +125,12 @@ fn start(args: &DemoArgs) -> Result<(), DemoError> {
             return Err(DemoError::RealData { path: path.clone() });
         }
         Some(path) => {
-            std::fs::create_dir_all(path).map_err(failed(path, "the data directory cannot be created"))?;
+            std::fs::create_dir_all(path).map_err(failed(path, "cannot create the data directory"))?;
             path.clone()
         }
         None => {
             let created = tempfile::Builder::new().prefix("kontiki-demo-").tempdir();
-            let created = created.map_err(failed(&std::env::temp_dir(), "no temporary directory can be created"))?;
+            let created = created.map_err(failed(&std::env::temp_dir(), "cannot create a temporary directory"))?;
             temporary.insert(created).path().to_owned()
         }
     };
@@ -154,7 +157,7 @@ fn start(args: &DemoArgs) -> Result<(), DemoError> {
     };
     if let Some(temporary) = temporary {
         let path = temporary.path().to_owned();
-        temporary.close().map_err(failed(&path, "the temporary directory cannot be deleted"))?;
+        temporary.close().map_err(failed(&path, "cannot delete the temporary directory"))?;
     }
     ended
 }
@@ -169,7 +172,7 @@ struct DemoDirectory<'p> {
 /// Locks the directory for this demo until the returned file is closed.
 fn take(directory: &Path) -> Result<File, DemoError> {
     let path = directory.join("demo.lock");
-    let failed = |source| DemoError::Directory { path: path.clone(), problem: "cannot be locked", source };
+    let failed = |source| DemoError::Directory { path: path.clone(), problem: "cannot lock the file", source };
     let mut file = File::options().read(true).write(true).create(true).truncate(false).open(&path).map_err(failed)?;
     match file.try_lock() {
         Ok(()) => {}
@@ -229,7 +232,7 @@ async fn play(args: &DemoArgs, place: DemoDirectory<'_>, mut screen: Screen) -> 
         tokio::select! {
             () = endings.next() => break,
             (name, reason) = cluster.ended() => {
-                screen.end(&format!("{name} has ended: {reason}. Type `start {name}` to start it again"));
+                screen.end(&format!("{name} exited: {reason}. Type `start {name}` to restart it"));
                 screen.prompt();
             }
             _ = look.tick() => cluster.look().await,
@@ -263,7 +266,7 @@ async fn play(args: &DemoArgs, place: DemoDirectory<'_>, mut screen: Screen) -> 
         () = cluster.end(!temporary) => {}
         () = endings.next() => {}
     }
-    screen.say(if temporary { "stopped; the temporary data is deleted" } else { "stopped; the data is kept" });
+    screen.say(if temporary { "stopped; the temporary data was deleted" } else { "stopped; the data was kept" });
     Ok(())
 }
 

@@ -31,10 +31,10 @@ const POLICY: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; 
 /// Arguments and flags of `playground`.
 #[derive(Args)]
 pub struct PlaygroundArgs {
-    /// Write the page to this directory instead of serving it. Any web server can serve it from there
+    /// Write the playground to this directory as a static site instead of serving it
     #[arg(long, value_name = "DIR", conflicts_with_all = ["port", "no_open"])]
     out: Option<PathBuf>,
-    /// Port on 127.0.0.1 [default: 2400, or a free one]
+    /// Port to listen on at 127.0.0.1 [default: 2400, or any free port]
     #[arg(long, value_name = "PORT")]
     port: Option<u16>,
     /// Do not open the page in a browser
@@ -46,7 +46,11 @@ pub struct PlaygroundArgs {
 pub fn run(args: &PlaygroundArgs) -> ExitCode {
     let done = match &args.out {
         Some(folder) => write(folder).map(|()| {
-            println!("The playground is in {}. Open it through a web server, not as a file.", folder.display());
+            println!(
+                "Wrote the playground to {}. Serve the directory with a web server; the page does not work as a local \
+                 file.",
+                folder.display()
+            );
         }),
         None => serve(args),
     };
@@ -61,14 +65,13 @@ pub fn run(args: &PlaygroundArgs) -> ExitCode {
 
 /// Writes all files. Files of others stay as they are.
 fn write(folder: &Path) -> Result<(), Box<dyn Error>> {
-    let failed = |path: &Path, error: io::Error| {
-        format!("{}: {error}; give --out a directory in which you may write", path.display())
-    };
+    let failed =
+        |path: &Path, error: io::Error| format!("{}: {error}; pass a writable directory to --out", path.display());
     std::fs::create_dir_all(folder).map_err(|error| failed(folder, error))?;
     let is_ours = folder.join("raft.wasm").exists();
     let is_empty = std::fs::read_dir(folder).map_err(|error| failed(folder, error))?.next().is_none();
     if !is_ours && !is_empty {
-        return Err(format!("{} has other files; choose an empty directory", folder.display()).into());
+        return Err(format!("{} contains other files; choose an empty directory", folder.display()).into());
     }
     for file in FILES {
         let path = folder.join(file.path);
@@ -83,14 +86,14 @@ fn serve(args: &PlaygroundArgs) -> Result<(), Box<dyn Error>> {
     runtime()?.block_on(async {
         let bind = |port| TcpListener::bind(("127.0.0.1", port));
         let listener = match args.port {
-            Some(port) => bind(port).await.map_err(|error| format!("port {port} cannot be opened: {error}"))?,
+            Some(port) => bind(port).await.map_err(|error| format!("cannot listen on port {port}: {error}"))?,
             None => match bind(PORT).await {
                 Ok(listener) => listener,
                 Err(_) => bind(0).await?,
             },
         };
         let url = format!("http://{}/", listener.local_addr()?);
-        println!("The playground is at {url}\nCtrl-C ends it.");
+        println!("The playground is at {url}\nPress Ctrl-C to stop the server.");
         if !args.no_open {
             browser::open(&url);
         }

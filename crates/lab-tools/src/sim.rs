@@ -21,7 +21,7 @@ const MINUTES_DEFAULT: f64 = 1.0;
 /// Arguments and flags of `sim`.
 #[derive(Args)]
 pub struct SimArgs {
-    /// Run this one seed. The same seed gives the same run on every machine
+    /// Run a single seed. The same seed produces the same run on every machine
     #[arg(long, value_name = "N", conflicts_with_all = ["seeds", "minutes"])]
     seed: Option<u64>,
     /// Run the seeds from A up to, but not including, B
@@ -30,19 +30,19 @@ pub struct SimArgs {
     /// Run new seeds for this many minutes [default: 1, unless --seed or --seeds is given]
     #[arg(long, value_name = "M")]
     minutes: Option<f64>,
-    /// With --minutes: begin with this seed, and go on with greater ones. The order is always the same
+    /// With --minutes: start at this seed and continue with higher seeds, always in the same order
     #[arg(long, value_name = "N", conflicts_with_all = ["seed", "seeds"])]
     from: Option<u64>,
-    /// Which faults to inject, and how many. --profiles lists the choices
+    /// Profile that determines which faults to inject and how often. --profiles lists the choices
     #[arg(long, default_value = "default", value_name = "NAME")]
     profile: String,
-    /// List the profiles
+    /// List the available profiles
     #[arg(long)]
     profiles: bool,
-    /// Take the faults from a script instead of from the seed
+    /// Read the faults from this script instead of deriving them from the seed
     #[arg(long, value_name = "FILE")]
     script: Option<PathBuf>,
-    /// Print every event as it happens
+    /// Print every event as it happens, in this format (text if omitted)
     #[arg(long, value_name = "FORM", num_args = 0..=1, default_missing_value = "text")]
     trace: Option<TraceForm>,
     /// With --trace: write the log messages of all simulated members to this file
@@ -51,22 +51,22 @@ pub struct SimArgs {
     /// If a seed fails, find the smallest script that still fails, and print it
     #[arg(long)]
     shrink: bool,
-    /// Print the faults that the seed chooses as a script, without running it
+    /// Print the faults of the seed as a script, without running the simulation
     #[arg(long, requires = "seed")]
     print_script: bool,
-    /// Number of processes that run seeds at the same time [default: the number of cores]
+    /// Number of worker processes that run seeds in parallel [default: the number of CPU cores]
     #[arg(long, value_name = "N")]
     jobs: Option<usize>,
-    /// Fail if one of the rare situations that runs must reach is not reached by any of these seeds
+    /// Fail unless the seeds together reach every required mark (a rare situation that the simulation must cover)
     #[arg(long, conflicts_with = "seed")]
     require_marks: bool,
     /// Write the summary to this file, as JSON
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
-    /// Plant a bug, in a build that can
+    /// Enable the planted bug with this number, in builds that include planted bugs
     #[arg(long, default_value_t = 0, hide = true)]
     planted: u8,
-    /// Serve a supervisor: orders come in on standard input, reports go out on standard output
+    /// Run as a worker process: read jobs from standard input and write reports to standard output
     #[arg(long, hide = true)]
     worker: bool,
 }
@@ -74,14 +74,14 @@ pub struct SimArgs {
 /// Formats of a trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum TraceForm {
-    /// Text for people
+    /// Human-readable text
     Text,
-    /// A JSON object on each line
+    /// One JSON object per line
     Json,
 }
 
 fn range(text: &str) -> Result<(u64, u64), String> {
-    let wrong = || format!("{text:?} is not a range of seeds; write it as 0..1000");
+    let wrong = || format!("{text:?} is not a range of seeds; expected a range such as 0..1000");
     let (from, to) = text.split_once("..").ok_or_else(wrong)?;
     let (from, to) = (from.parse().map_err(|_| wrong())?, to.parse().map_err(|_| wrong())?);
     if from < to { Ok((from, to)) } else { Err(format!("the range {text} is empty")) }

@@ -34,12 +34,16 @@ pub struct Cluster {
 impl Cluster {
     /// Starts all members at the same time.
     pub async fn start(groups: u64) -> Result<Cluster, Failure> {
-        let dir = tempfile::tempdir().map_err(|error| Failure::io(format!("no directory for the data: {error}")))?;
+        let dir =
+            tempfile::tempdir().map_err(|error| Failure::io(format!("cannot create a data directory: {error}")))?;
         let mut addresses = Vec::new();
         for _ in 0..MEMBERS {
             // The port is free again when the member binds it.
             let port = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr());
-            addresses.push(port.map_err(|error| Failure::io(format!("no port on 127.0.0.1: {error}")))?.to_string());
+            addresses.push(
+                port.map_err(|error| Failure::io(format!("cannot find a free port on 127.0.0.1: {error}")))?
+                    .to_string(),
+            );
         }
         let mut cluster = Cluster { nodes: Vec::new(), groups, addresses, dir };
         cluster.start_all().await?;
@@ -109,7 +113,7 @@ impl Cluster {
                     "{left} of {} groups have no leader after {TIMEOUT:?}",
                     self.groups
                 ))
-                .advising(Some("this machine is too slow for so many groups; use a smaller --groups".to_owned())));
+                .advising(Some("this machine is too slow for this many groups; use a smaller --groups".to_owned())));
             }
             tokio::time::sleep(LOOK_AGAIN).await;
         }

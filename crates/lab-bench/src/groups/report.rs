@@ -66,26 +66,31 @@ impl Report {
     fn write(&self, text: &mut String) -> std::fmt::Result {
         let Report { environment, groups, idle, writes, .. } = self;
         let debug =
-            if environment.build == "debug" { " (debug build: it is several times slower than a release)" } else { "" };
-        writeln!(text, "program     kontiki {}{debug}", environment.kontiki_version)?;
+            if environment.build == "debug" { " (debug build: several times slower than a release build)" } else { "" };
+        writeln!(text, "binary      kontiki {}{debug}", environment.kontiki_version)?;
         writeln!(text, "groups      {groups}, each with {MEMBERS} members in this process")?;
         let led: Vec<String> = self.led.iter().map(ToString::to_string).collect();
         let seconds = self.seconds_to_elect;
-        writeln!(text, "elections   all groups had a leader after {seconds:.2} s; led: {}", led.join(", "))?;
-        writeln!(text, "  meanwhile the first writes were done after {}", times(&self.first_writes))?;
-        writeln!(text, "idle        {}", quiet(&idle.quiet))?;
-        let memory = idle.memory_bytes_per_replica.map(|bytes| bytes / 1024.0);
-        writeln!(text, "memory      {} KiB for each replica", figure(memory, 2))?;
         writeln!(
             text,
-            "writes      {:.0}/s with {} clients and {} bytes each, {} us of processor time for each",
+            "elections   all groups had a leader after {seconds:.2} s; leaders per member: {}",
+            led.join(", ")
+        )?;
+        writeln!(text, "  meanwhile the first writes completed after {}", times(&self.first_writes))?;
+        writeln!(text, "idle        {}", quiet(&idle.quiet))?;
+        let memory = idle.memory_bytes_per_replica.map(|bytes| bytes / 1024.0);
+        writeln!(text, "memory      {} KiB per replica", figure(memory, 2))?;
+        writeln!(
+            text,
+            "writes      {:.0}/s with {} clients and {} bytes per write, {} us of CPU time per write",
             writes.operations_per_second,
             writes.clients,
             writes.command_bytes,
             figure(writes.cpu_us_per_operation, 1)
         )?;
         for Active { groups, writes, of_one_group } in self.active.iter().filter(|_| self.active.len() > 1) {
-            let ratio = of_one_group.map_or_else(String::new, |ratio| format!(", {ratio:.2} of one group"));
+            let ratio =
+                of_one_group.map_or_else(String::new, |ratio| format!(", {ratio:.2} times the rate of one group"));
             let (rate, cpu) = (writes.operations_per_second, figure(writes.cpu_us_per_operation, 1));
             writeln!(text, "  in {groups:<7}{rate:.0}/s, {cpu} us{ratio}")?;
         }
@@ -107,13 +112,13 @@ impl Outage {
         let Outage { fault, led, undisturbed, writable, away, back, leads_again } = self;
         let what = match fault {
             Fault::Kill => "killed",
-            Fault::Disk => "disk hangs",
+            Fault::Disk => "disk stall",
         };
         writeln!(text, "{what:<12}a member that led {led} groups")?;
-        writeln!(text, "  before    a write in each of them took {}", times(undisturbed))?;
+        writeln!(text, "  before    a write to each of those groups took {}", times(undisturbed))?;
         writeln!(text, "  writable  {}", times(writable))?;
         writeln!(text, "  away      {}", quiet(away))?;
-        writeln!(text, "  back      {} for all groups; it leads {leads_again}", times(back))
+        writeln!(text, "  back      {} for all groups; the member leads {leads_again}", times(back))
     }
 }
 
@@ -132,7 +137,7 @@ fn quiet(quiet: &Quiet) -> String {
 }
 
 fn times(reached: &Reached) -> String {
-    let seconds = |time: Option<f64>| time.map_or_else(|| "too long".to_owned(), |time| format!("{time:.2} s"));
+    let seconds = |time: Option<f64>| time.map_or_else(|| "timed out".to_owned(), |time| format!("{time:.2} s"));
     let Reached { half, most, all } = reached;
     format!("{} (50 %), {} (99 %), {} (all)", seconds(*half), seconds(*most), seconds(*all))
 }

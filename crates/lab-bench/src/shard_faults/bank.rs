@@ -120,7 +120,7 @@ pub async fn audit(client: Client, until: Instant) -> Result<u64, String> {
 fn check_total(balances: &[i64]) -> Result<(), String> {
     let (count, total, expected) = (balances.len() as u64, balances.iter().sum::<i64>(), ACCOUNTS as i64 * DEPOSIT);
     if (count, total) != (ACCOUNTS, expected) {
-        return Err(format!("the bank has {total} in {count} accounts, instead of {expected} in {ACCOUNTS}"));
+        return Err(format!("the bank holds {total} in {count} accounts, instead of {expected} in {ACCOUNTS}"));
     }
     Ok(())
 }
@@ -161,7 +161,7 @@ mod tests {
         let (mut balances, made) = (vec![DEPOSIT; ACCOUNTS as usize], [Transfer { from: 1, to: 2, amount: 5 }]);
         assert!(check_balances(&balances, &made).unwrap_err().contains("account 1 has 1000"));
         balances[1] -= 5;
-        assert!(check_balances(&balances, &made).unwrap_err().contains("the bank has 99995"));
+        assert!(check_balances(&balances, &made).unwrap_err().contains("the bank holds 99995"));
         balances[2] += 5;
         assert_eq!(check_balances(&balances, &made), Ok(()));
         assert!(check_balances(&balances, &[]).is_err() && check_balances(&balances[1..], &made).is_err());

@@ -76,7 +76,7 @@ async fn strike(
     } else {
         stores.cut(store, true);
         counts.cuts += 1;
-        "cut off"
+        "partitioned"
     };
     Some(format!("{done} {} for {time:?}", stores.name(store)))
 }
@@ -90,7 +90,7 @@ async fn placement_leader(stores: &Stores) -> Option<usize> {
 /// Waits a moment. It is an error if a store has ended without being killed.
 pub async fn pause(stores: &mut Stores) -> Result<(), String> {
     match tokio::time::timeout(TICK, stores.ended()).await {
-        Ok((store, reason)) => Err(format!("{} has ended by itself: {reason}", stores.name(store))),
+        Ok((store, reason)) => Err(format!("{} exited unexpectedly: {reason}", stores.name(store))),
         Err(_) => Ok(()),
     }
 }

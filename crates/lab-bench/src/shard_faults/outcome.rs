@@ -42,14 +42,14 @@ pub fn compare(writes: impl Iterator<Item = Written>, mut found: BTreeMap<Bytes,
     for Written { key, value, outcome } in writes {
         match (outcome, found.remove(&key)) {
             (_, Some(other)) if other != value => problems.push(format!("{key:?} has the wrong value {other:?}")),
-            (Outcome::Acknowledged, None) => problems.push(format!("{key:?} was acknowledged, and is lost")),
-            (Outcome::Refused, Some(_)) => problems.push(format!("{key:?} was refused, and is there")),
+            (Outcome::Acknowledged, None) => problems.push(format!("{key:?} was acknowledged, but is missing")),
+            (Outcome::Refused, Some(_)) => problems.push(format!("{key:?} was rejected, but exists")),
             (Outcome::Acknowledged, Some(_)) => tally.acknowledged += 1,
             (Outcome::Refused, None) => tally.refused += 1,
             (Outcome::Unknown, _) => tally.unknown += 1,
         }
     }
-    problems.extend(found.keys().map(|key| format!("{key:?} was never written, and is there")));
+    problems.extend(found.keys().map(|key| format!("{key:?} was never written, but exists")));
     match problems.len() {
         0 => Ok(tally),
         count => Err(format!("{count} keys are wrong: {}", problems[..count.min(5)].join("; "))),
@@ -64,13 +64,13 @@ pub async fn read_all<E: std::fmt::Display>(
     let mut found = BTreeMap::new();
     loop {
         let pairs = scan(rest.clone(), PAGE).await;
-        let pairs = pairs.map_err(|error| format!("cannot read the keys from {:?} on: {error}", rest.start))?;
+        let pairs = pairs.map_err(|error| format!("cannot scan the keys starting at {:?}: {error}", rest.start))?;
         if pairs.is_empty() {
             return Ok(found);
         }
         for (key, value) in pairs {
             if !rest.contains(&key) {
-                return Err(format!("a scan has returned {key:?} twice, or out of order"));
+                return Err(format!("a scan returned {key:?} twice or out of order"));
             }
             rest.start = [&key, &b"\0"[..]].concat().into();
             found.insert(key, value);
@@ -92,8 +92,8 @@ mod tests {
         let tally = Ok(Tally { acknowledged: 1, refused: 1, unknown: 1 });
         assert_eq!((judge(&[("a", "v")]), judge(&[("a", "v"), ("u", "v")])), (tally.clone(), tally));
         for (found, words) in [
-            (&[][..], "is lost"),
-            (&[("a", "v"), ("r", "v")], "was refused"),
+            (&[][..], "is missing"),
+            (&[("a", "v"), ("r", "v")], "was rejected"),
             (&[("a", "v"), ("u", "w")], "wrong value"),
             (&[("a", "v"), ("x", "v")], "never written"),
         ] {

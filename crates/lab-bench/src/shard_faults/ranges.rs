@@ -119,7 +119,8 @@ async fn confirmed(client: &Client) -> Result<Vec<RangeInfo>, String> {
         let target = Target { range: *id, version: epoch.version, store: Some(leader), any_replica: false };
         let read = Raw::Scan { spans: vec![span.clone()], limit: 1, reverse: false, keys_only: true };
         let answer = client.call_store(leader, Request::Range(target, Operation::Raw(Space::Plain, read))).await;
-        answer.map_err(|error| format!("range {id} is not served as placement describes it: {error}"))?;
+        answer
+            .map_err(|error| format!("range {id} does not match its description in the placement service: {error}"))?;
     }
     Ok(ranges)
 }
@@ -128,11 +129,11 @@ fn check_cover(ranges: &[RangeInfo]) -> Result<(), String> {
     let (mut ids, mut next) = (BTreeSet::new(), Some(Bytes::new()));
     for RangeInfo { descriptor: Descriptor { id, span, .. }, .. } in ranges {
         if next.as_ref() != Some(&span.start) || span.is_empty() || !ids.insert(id) {
-            return Err(format!("range {id} with {span:?} does not continue the ranges before it"));
+            return Err(format!("range {id} with {span:?} is not contiguous with the preceding range"));
         }
         next = Some(span.end.clone()).filter(|end| !end.is_empty());
     }
-    next.map_or(Ok(()), |key| Err(format!("no range has the keys from {key:?} on")))
+    next.map_or(Ok(()), |key| Err(format!("no range covers the keys starting at {key:?}")))
 }
 
 #[cfg(test)]

@@ -36,7 +36,7 @@ async fn ask(client: &Client, leader: StoreId, at_once: u32, until: Instant) -> 
     while Instant::now() < until {
         match client.call_store(leader, Request::Placement(Placement::Timestamps(at_once))).await? {
             Response::Timestamp(timestamp) if Some(timestamp) > last => last = Some(timestamp),
-            _ => return Err(Error::Invalid("a timestamp is not higher than the one before".to_owned())),
+            _ => return Err(Error::Invalid("a timestamp is not greater than the previous timestamp".to_owned())),
         }
         requests += 1;
     }
@@ -88,5 +88,5 @@ pub fn bound(key: impl AsRef<[u8]>) -> Bytes {
 }
 
 fn unexpected() -> Error {
-    Error::Invalid("the response does not fit the request".to_owned())
+    Error::Invalid("the response does not match the request".to_owned())
 }

@@ -96,28 +96,28 @@ impl Report {
     pub fn text(&self) -> String {
         let Environment { kontiki_version, build, cpus, load_average, .. } = &self.environment;
         let load = load_average.map(|load| format!(", load {load:.2} before the run")).unwrap_or_default();
-        let mut text = format!("Kontiki {kontiki_version} ({build} build), {cpus} processors{load}\n");
+        let mut text = format!("Kontiki {kontiki_version} ({build} build), {cpus} CPUs{load}\n");
         if !self.empty_resident_bytes.is_empty() {
             let _ = writeln!(text, "\nResident memory of the empty stores: {}", mebibytes(&self.empty_resident_bytes));
         }
-        text.push_str("\nTimestamps\n  clients  in a request  requests/s  timestamps/s\n");
+        text.push_str("\nTimestamps\n  clients   per request  requests/s  timestamps/s\n");
         for Timestamps { clients, at_once, requests_per_second, per_second } in &self.timestamps {
             let _ = writeln!(text, "  {clients:>7}  {at_once:>12}  {requests_per_second:>10.0}  {per_second:>12.0}");
         }
         let Scan { rows, value_bytes, page, rows_per_second } = &self.scan;
         let _ = writeln!(
             text,
-            "\nScan of {rows} rows with values of {value_bytes} bytes, {page} in a request: {rows_per_second:.0} rows/s"
+            "\nScan of {rows} rows with values of {value_bytes} bytes, {page} per request: {rows_per_second:.0} rows/s"
         );
         text.push_str("\nOne steady writer\n  splits   writes  median ms   p99 ms  longest ms\n");
         for Waits { splits, all, first_in_range } in [&self.writer, &self.writer_with_splits] {
-            let first = first_in_range.iter().map(|waits| (waits, "  only the first in each new range"));
+            let first = first_in_range.iter().map(|waits| (waits, "  first write to each new range only"));
             for (Quantiles { writes, median_ms, p99_ms, longest_ms }, note) in [(all, "")].into_iter().chain(first) {
                 let times = format!("{median_ms:>9.2}  {p99_ms:>7.2}  {longest_ms:>10.2}");
                 let _ = writeln!(text, "  {splits:>6}  {writes:>7}  {times}{note}");
             }
         }
-        text.push_str("\nPessimistic transactions on one key\n  clients  commits/s  fewest of a client  most\n");
+        text.push_str("\nPessimistic transactions on one key\n  clients  commits/s      min per client   max\n");
         for HotKey { clients, commits_per_second, fewest, most } in &self.hot_key {
             let _ = writeln!(text, "  {clients:>7}  {commits_per_second:>9.0}  {fewest:>18}  {most:>4}");
         }
@@ -125,9 +125,10 @@ impl Report {
             self.feed;
         let _ = writeln!(
             text,
-            "\nCommits of {clients} clients: {without:.0}/s, and {with:.0}/s while a feed gets {changes_per_second:.0} changes/s"
+            "\nCommits by {clients} clients: {without:.0}/s without a change feed, {with:.0}/s with a feed that \
+             receives {changes_per_second:.0} changes/s"
         );
-        text.push_str("\nSplits\n   count  clients  in a request  seconds  until placement knows  memory afterwards\n");
+        text.push_str("\nSplits\n   count  clients   per request  seconds  until placement knows  memory afterwards\n");
         for Splits { count, at_once, clients, seconds, seconds_until_known: known, resident_bytes } in &self.splits {
             let memory = mebibytes(resident_bytes);
             let _ =

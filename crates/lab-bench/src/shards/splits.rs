@@ -87,7 +87,9 @@ pub async fn many(
             break;
         }
         if begin.elapsed().as_secs_f64() > seconds + KNOWN_TIMEOUT.as_secs_f64() {
-            return Err(Error::Unavailable(format!("placement does not know all new ranges after {KNOWN_TIMEOUT:?}")));
+            return Err(Error::Unavailable(format!(
+                "the placement service still does not list all new ranges after {KNOWN_TIMEOUT:?}"
+            )));
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

@@ -59,7 +59,7 @@ pub async fn measure(count: usize, time: Duration, report: &mut Report) -> Resul
     members.spawn()?;
     let has_its_share = async || match led_by_last(&url).await?.len() {
         led if 10 * (led + 3) >= 3 * count => Ok(()),
-        led => Err(format!("the member that has returned leads only {led} tenants")),
+        led => Err(format!("the restarted member leads only {led} tenants")),
     };
     until(PATIENCE, has_its_share).await?;
     report.add("  it returns, and leads three tenths of all after", began.elapsed().as_secs_f64(), "s");

@@ -41,13 +41,13 @@ impl Load {
             while let Some(response) = responses.message().await? {
                 events.fetch_add(response.events.len() as u64, Relaxed);
             }
-            Err(Status::aborted("a watch has ended"))
+            Err(Status::aborted("a watch stream closed"))
         });
     }
 
     /// A failure of any client.
     pub fn check(&mut self) -> Result<(), String> {
-        self.tasks.try_join_next().map_or(Ok(()), |ended| Err(format!("a client has failed: {ended:?}")))
+        self.tasks.try_join_next().map_or(Ok(()), |ended| Err(format!("a client failed: {ended:?}")))
     }
 }
 

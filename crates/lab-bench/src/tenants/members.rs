@@ -34,7 +34,7 @@ impl Members {
     /// Starts members of this program, or of etcd.
     pub async fn start(etcd: Option<&Path>) -> Result<Members, String> {
         let directory = tempfile::Builder::new().prefix("kontiki-bench-").tempdir();
-        let directory = directory.map_err(|error| format!("cannot make a temporary directory: {error}"))?;
+        let directory = directory.map_err(|error| format!("cannot create a temporary directory: {error}"))?;
         let plan = Plan::find(directory.path(), Some(3), Some(0)).map_err(|error| error.to_string())?;
         let mut members = Members { processes: Vec::new(), of_etcd: Vec::new(), plan, directory };
         match etcd {
@@ -93,7 +93,7 @@ impl Members {
                 let text = ask(url, Method::GET, "/metrics").await?;
                 let value =
                     text.lines().find_map(|line| line.strip_prefix(metric)?.strip_prefix(' ')?.parse::<usize>().ok());
-                sum += value.ok_or_else(|| format!("{url} has no {metric}"))?;
+                sum += value.ok_or_else(|| format!("{url} does not report {metric}"))?;
             }
             if sum == wanted { Ok(()) } else { Err(format!("{metric} is {sum}, not {wanted}")) }
         };
@@ -122,7 +122,7 @@ pub async fn watch_use(pids: &[u32], time: Duration) -> Result<Use, String> {
     tokio::time::sleep(time).await;
     let used = process::usage(pids, &before);
     if used.iter().any(|used| used.ended) {
-        return Err("a member has ended".to_owned());
+        return Err("a member exited".to_owned());
     }
     Ok(Use {
         resident_bytes: used.iter().map(|used| used.resident_bytes_after as f64).sum(),

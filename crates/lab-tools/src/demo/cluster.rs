@@ -111,7 +111,10 @@ impl Summary {
             Some(name) => format!("{name} is the leader in term {}", self.term),
             None => {
                 let (running, members) = (self.running, self.members);
-                format!("there is no leader: {running} of {members} members are running, and a majority is needed")
+                format!(
+                    "there is no leader: {running} of {members} members are running, and an election requires a \
+                     majority"
+                )
             }
         }
     }
@@ -160,10 +163,10 @@ impl Cluster {
         let port = seat.seat.peer_port;
         let inner = free_port().map_err(|error| error.to_string())?;
         let door = self.links.open(index, port, inner).await;
-        let door = door.map_err(|error| format!("port {port} cannot be opened ({error})"))?;
+        let door = door.map_err(|error| format!("cannot listen on port {port} ({error})"))?;
         let listen = format!("--listen-peer-urls=http://127.0.0.1:{inner}");
         let flags: Vec<String> = seat.flags.iter().cloned().chain([listen]).collect();
-        let process = Process::start(&flags).map_err(|error| format!("its process cannot be started ({error})"))?;
+        let process = Process::start(&flags).map_err(|error| format!("cannot start the process ({error})"))?;
         (seat.member, seat.paused) = (Some(Member { process, _door: door }), false);
         Ok(())
     }
@@ -238,7 +241,7 @@ impl Cluster {
                 tokio::select! {
                     () = until_ready(self.seats[index].channel.clone()) => {}
                     () = sleep(STATUS_TIMEOUT * 4) => {} // without a majority it waits for the others
-                    (name, reason) = self.ended() => return Err(format!("{name} has ended: {reason}")),
+                    (name, reason) = self.ended() => return Err(format!("{name} exited: {reason}")),
                 }
                 "is running again"
             }
@@ -248,10 +251,10 @@ impl Cluster {
                 (seat.status, seat.paused) = (None, false);
                 if action == Action::Kill {
                     member.process.kill().await;
-                    "is killed"
+                    "was killed"
                 } else {
                     member.process.stop().await;
-                    "is stopped"
+                    "was stopped"
                 }
             }
             Action::Pause | Action::Resume => {
@@ -263,12 +266,16 @@ impl Cluster {
                     "is paused"
                 } else {
                     member.process.resume();
-                    "continues"
+                    "was resumed"
                 }
             }
             Action::Cut | Action::Heal => {
                 self.links.cut(index, action == Action::Cut);
-                if action == Action::Cut { "is cut off from the others" } else { "is connected to the others again" }
+                if action == Action::Cut {
+                    "is disconnected from the other members"
+                } else {
+                    "is reconnected to the other members"
+                }
             }
         };
         Ok(format!("{name} {done}"))

@@ -8,14 +8,14 @@ use super::cluster::Action;
 
 /// The list of commands.
 pub const HELP: &str = "\
-kill N        kill member N: 1, m1 or leader
-stop N        let it stop cleanly
-start N       start it again with its data
-pause N       halt its process; resume N continues it
-cut N         cut it off from the other members; heal N connects it again
+kill N        kill member N (a number such as 1, a name such as m1, or leader)
+stop N        shut down member N gracefully
+start N       restart member N with its existing data
+pause N       suspend the process of member N; resume N continues it
+cut N         disconnect member N from its peers; heal N reconnects it
 leader        show which member is the leader
-table         show all members
-quit          end the demo, as Ctrl-C does";
+table         list all members
+quit          exit the demo (same as Ctrl-C)";
 
 /// Which console the demo shows.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -50,7 +50,7 @@ impl Command {
         {
             return match rest {
                 [which] => Ok(Command::Act(action, (*which).to_owned())),
-                _ => Err(format!("which member? Type for example: {word} 1")),
+                _ => Err(format!("specify a member, for example: {word} 1")),
             };
         }
         match words.as_slice() {

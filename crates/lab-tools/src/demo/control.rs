@@ -118,7 +118,10 @@ async fn respond(shared: &ControlState, request: Request<Incoming>) -> Response<
     let header = |name| request.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
     // A page whose name was changed to this address has another host.
     if header(header::HOST) != shared.host {
-        return answer(StatusCode::MISDIRECTED_REQUEST, &json!({ "error": "this server has another name" }));
+        return answer(
+            StatusCode::MISDIRECTED_REQUEST,
+            &json!({ "error": "the Host header does not match the address of this server" }),
+        );
     }
     let path = request.uri().path();
     let Some(path) = path.strip_prefix("/ui/") else {
@@ -138,7 +141,7 @@ async fn respond(shared: &ControlState, request: Request<Incoming>) -> Response<
         };
     };
     if header(header::AUTHORIZATION) != shared.key {
-        let text = "open the console with the address that the demo prints";
+        let text = "open the console at the URL that the demo printed";
         return answer(StatusCode::UNAUTHORIZED, &json!({ "error": text }));
     }
     if request.method() == Method::GET && demo == "members" {
@@ -147,7 +150,7 @@ async fn respond(shared: &ControlState, request: Request<Incoming>) -> Response<
     let wanted = demo.split_once('/').and_then(|(word, member)| Some((action(word)?, member.to_owned())));
     match wanted {
         Some((action, member)) if request.method() == Method::POST => order(shared, action, member).await,
-        _ => answer(StatusCode::NOT_FOUND, &json!({ "error": "there is nothing here" })),
+        _ => answer(StatusCode::NOT_FOUND, &json!({ "error": "not found" })),
     }
 }
 
@@ -156,7 +159,7 @@ async fn pass_on(shared: &ControlState, request: Request<Incoming>) -> Response<
     let rows = shared.rows.borrow().clone();
     let store = rows.iter().filter(|row| row.process.is_some() && !row.paused).min_by_key(|row| row.cut);
     let exchange = async {
-        let address = store.ok_or("no store runs")?.client_url.trim_start_matches("http://");
+        let address = store.ok_or("no store is running")?.client_url.trim_start_matches("http://");
         let stream = TokioIo::new(TcpStream::connect(address).await?);
         let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
         tokio::spawn(connection);
@@ -179,7 +182,7 @@ async fn order(shared: &ControlState, action: Action, member: String) -> Respons
     match outcome.await {
         Ok(Ok(done)) if sent.is_ok() => answer(StatusCode::OK, &json!({ "done": done })),
         Ok(Err(problem)) => answer(StatusCode::CONFLICT, &json!({ "error": problem })),
-        _ => answer(StatusCode::SERVICE_UNAVAILABLE, &json!({ "error": "the demo is ending" })),
+        _ => answer(StatusCode::SERVICE_UNAVAILABLE, &json!({ "error": "the demo is shutting down" })),
     }
 }
 

@@ -55,7 +55,7 @@ impl Load {
         tracing::info!(
             operations = self.operations.load(Ordering::Relaxed),
             seconds = self.began.elapsed().as_secs(),
-            "the sample workload ended"
+            "the sample workload stopped"
         );
     }
 }

@@ -83,12 +83,12 @@ impl Screen {
     ) {
         let mut text = format!("\n{}\n", table(cluster));
         if let Some(port) = taken {
-            let _ = writeln!(text, "Port {port} is used by another process, so m1 uses another port.\n");
+            let _ = writeln!(text, "Port {port} is in use by another process, so m1 uses a different port.\n");
         }
         if let Some(url) = console {
-            let _ = writeln!(text, "In a browser, with buttons that make members fail:\n  {url}\n");
+            let _ = writeln!(text, "Web console, with buttons to inject failures:\n  {url}\n");
         }
-        let fate = if temporary { "temporary, deleted at the end" } else { "kept for the next demo" };
+        let fate = if temporary { "temporary, deleted on exit" } else { "kept for the next demo" };
         let _ = writeln!(text, "Data: {} ({fate})", directory.display());
         let _ = writeln!(text, "Log:  {}\n", directory.join("demo.log").display());
         let steps = FirstSteps {
@@ -102,7 +102,7 @@ impl Screen {
         text.push_str(&steps.text());
         text.extend(last_tenant.map(|last| tenants(cluster, last)));
         if self.reads_commands {
-            text.push_str("\nType a command here, for example help. Ctrl-C ends the demo.\n");
+            text.push_str("\nType a command here, or help for a list. Ctrl-C ends the demo.\n");
         } else {
             text.push_str("\nCtrl-C ends the demo.\n");
         }
@@ -162,9 +162,7 @@ fn tenants(cluster: &Cluster, last: &str) -> String {
     let (program, endpoints) = (program::command(), cluster.endpoints().join(","));
     let commands = ["tenant list", &format!("ctl --tenant {last} get name"), &format!("tenant show {last}")];
     let commands = commands.map(|command| format!("  {program} {command} --endpoints {endpoints}\n")).concat();
-    format!(
-        "\nThe tenants up to {last} each have their own keys. Those that nobody uses are dormant after 30 s. Try:\n{commands}"
-    )
+    format!("\nEach tenant up to {last} has its own keyspace. Idle tenants become dormant after 30 s. Try:\n{commands}")
 }
 
 /// Every member: role, term, client URL, data directory.
@@ -205,19 +203,19 @@ impl FirstSteps<'_> {
         let FirstSteps { program, members, directory, .. } = self;
         let mut text = self.first_commands();
         if self.reads_commands && *members == 1 {
-            text.push_str("\nTry a failure: type `stop 1`, then `start 1`. All data is still there.\n");
+            text.push_str("\nTry a failure: type `stop 1`, then `start 1`. No data is lost.\n");
         } else if self.reads_commands {
             let _ = writeln!(
                 text,
-                "\nTry a failure: type `kill leader`, and another member becomes the leader. While\n{} of the \
-                 {members} members are down, nothing can be written.",
+                "\nTry a failure: type `kill leader`, and the cluster elects a new leader. While\n{} of the {members} \
+                 members are down, the cluster cannot accept writes.",
                 members.div_ceil(2)
             );
         }
         let _ = writeln!(
             text,
-            "\nTry a crash: `kill -9 {}` ends all members at once. To continue, run:\n  \
-             {program} demo --members {members} --data-dir {}",
+            "\nTry a crash: `kill -9 {}` kills all members at once. To recover, run:\n  {program} demo --members \
+             {members} --data-dir {}",
             std::process::id(),
             program::quoted(&directory.display().to_string())
         );

@@ -22,12 +22,12 @@ const GC_KEEP: &str = "--gc-keep=10m";
 
 const HELP: &str = "\
 kill N        kill store N
-stop N        let it stop cleanly
-start N       start it again with its data
-pause N       halt its process; resume N continues it
-cut N         cut it off from the other stores; heal N connects it again
-table         show all stores
-quit          end the demo, as Ctrl-C does";
+stop N        shut down store N gracefully
+start N       restart store N with its existing data
+pause N       suspend the process of store N; resume N continues it
+cut N         disconnect store N from its peers; heal N reconnects it
+table         list all stores
+quit          exit the demo (same as Ctrl-C)";
 
 /// A demo that is about to begin.
 pub struct Sharded<'d> {
@@ -65,7 +65,11 @@ impl Sharded<'_> {
         attend(&mut stores, &mut control, &mut screen, &mut endings).await;
         screen.end("stopping …");
         stores.end().await;
-        screen.say(if self.temporary { "stopped; the temporary data is deleted" } else { "stopped; the data is kept" });
+        screen.say(if self.temporary {
+            "stopped; the temporary data was deleted"
+        } else {
+            "stopped; the data was kept"
+        });
         Ok(())
     }
 
@@ -75,27 +79,27 @@ impl Sharded<'_> {
         let endpoints = (0..stores.count()).map(|store| stores.address(store)).collect::<Vec<_>>().join(",");
         let mut text = String::new();
         if let Some(port) = self.plan.taken {
-            let _ = writeln!(text, "Port {port} is used by another process, so store1 uses another port.\n");
+            let _ = writeln!(text, "Port {port} is in use by another process, so store1 uses a different port.\n");
         }
         let _ = writeln!(text, "Clients: tikv://{first}");
         if let Some(url) = console {
             let _ = writeln!(text, "Console: http://{first}/ui/");
-            let _ = writeln!(text, "Faults:  {url} (the console, with buttons that make stores fail)");
+            let _ = writeln!(text, "Faults:  {url} (the console, with buttons to inject failures)");
         }
-        let fate = if self.temporary { "temporary, deleted at the end" } else { "kept for the next demo" };
+        let fate = if self.temporary { "temporary, deleted on exit" } else { "kept for the next demo" };
         let _ = writeln!(text, "Data:    {} ({fate})", self.directory.display());
         let _ = writeln!(text, "Logs:    {}\n", self.directory.join("store*.log").display());
-        let _ = writeln!(text, "Give a client of TiKV the address of any store as the address of PD.\n");
+        let _ = writeln!(text, "TiKV clients can use the address of any store as their PD endpoint.\n");
         let _ = writeln!(text, "In another terminal, in this directory:");
         for command in COMMANDS {
             let _ = writeln!(text, "  {program} ranges --endpoints {endpoints} {command}");
         }
         if reads_commands && stores.count() >= 3 {
             text.push_str(
-                "\nTry a failure: type `kill 2`, and the other stores take over its ranges. Then `start 2`.\n",
+                "\nTry a failure: type `kill 2`, and the other stores take over its ranges. Then type `start 2`.\n",
             );
         }
-        let typing = if reads_commands { "Type a command here, for example help. " } else { "" };
+        let typing = if reads_commands { "Type a command here, or help for a list. " } else { "" };
         format!("{text}\n{typing}Ctrl-C ends the demo.")
     }
 }
@@ -130,7 +134,7 @@ async fn attend(stores: &mut Stores, control: &mut Control, screen: &mut Screen,
             () = endings.next() => return,
             (store, reason) = stores.ended() => {
                 let name = stores.name(store);
-                screen.end(&format!("{name} has ended: {reason}. Type `start {}` to start it again", store + 1));
+                screen.end(&format!("{name} exited: {reason}. Type `start {}` to restart it", store + 1));
                 screen.prompt();
             }
             _ = status.tick() => screen.status_text(&status_line(stores, stores.status().await.as_ref())),
@@ -162,7 +166,7 @@ async fn attend(stores: &mut Stores, control: &mut Control, screen: &mut Screen,
 async fn act(stores: &mut Stores, action: Action, which: &str) -> String {
     let number = which.trim_start_matches("store").parse::<usize>().ok();
     let Some(store) = number.and_then(|number| number.checked_sub(1)).filter(|store| *store < stores.count()) else {
-        return format!("there is no store {which:?}: they have the numbers 1 to {}", stores.count());
+        return format!("there is no store {which:?}: type a number from 1 to {}", stores.count());
     };
     let done = match (action, stores.process(store).is_some()) {
         (Action::Kill, true) => {
@@ -171,21 +175,25 @@ async fn act(stores: &mut Stores, action: Action, which: &str) -> String {
         }
         (Action::Stop, true) => {
             stores.stop(store).await;
-            "has stopped"
+            "was stopped"
         }
-        (Action::Kill | Action::Stop | Action::Pause | Action::Resume, false) => "does not run",
-        (Action::Start, true) => "runs already",
+        (Action::Kill | Action::Stop | Action::Pause | Action::Resume, false) => "is not running",
+        (Action::Start, true) => "is already running",
         (Action::Start, false) => match stores.start(store).await {
             Ok(()) => "is starting",
             Err(error) => return error.to_string(),
         },
         (Action::Pause | Action::Resume, true) => {
             stores.set_paused(store, action == Action::Pause);
-            if action == Action::Pause { "is paused" } else { "continues" }
+            if action == Action::Pause { "is paused" } else { "was resumed" }
         }
         (Action::Cut | Action::Heal, _) => {
             stores.cut(store, action == Action::Cut);
-            if action == Action::Cut { "is cut off from the others" } else { "is connected to the others again" }
+            if action == Action::Cut {
+                "is disconnected from the other stores"
+            } else {
+                "is reconnected to the other stores"
+            }
         }
     };
     format!("{} {done}", stores.name(store))
@@ -206,7 +214,7 @@ fn table(stores: &Stores, status: Option<&ClusterStatus>) -> String {
             _ if stores.is_cut(store) => "cut off",
             Some((StoreState::Draining, _)) => "draining",
             Some((StoreState::Serving, true)) => "up",
-            Some((StoreState::Serving, false)) | None => "silent",
+            Some((StoreState::Serving, false)) | None => "down",
         };
         let numbers = [found.map(|found| found.replicas), found.map(|found| found.leaders), process.map(u64::from)];
         let [replicas, leaders, process] = numbers.map(|number| number.map_or("-".to_owned(), |n| n.to_string()));
@@ -220,8 +228,8 @@ fn status_line(stores: &Stores, status: Option<&ClusterStatus>) -> String {
     let running = format!("{running}/{} running", stores.count());
     match status {
         Some(ClusterStatus { ranges, under_replicated, moving, .. }) => {
-            format!("{running} · ranges {ranges} · short of replicas {under_replicated} · moving {moving}")
+            format!("{running} · ranges {ranges} · under-replicated {under_replicated} · moving {moving}")
         }
-        None => format!("{running} · no store answers"),
+        None => format!("{running} · no store is responding"),
     }
 }

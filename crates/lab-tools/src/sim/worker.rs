@@ -59,17 +59,17 @@ impl Worker {
             let no_process = |error| Failure {
                 property: NO_PROCESS.to_owned(),
                 at: Duration::ZERO,
-                what: format!("cannot start a process to run in: {error}"),
+                what: format!("cannot start a worker process: {error}"),
             };
             self.0 = Some(start().map_err(no_process)?);
         }
-        let Some(running) = &mut self.0 else { return Err(lost("no process to run in".to_owned())) };
+        let Some(running) = &mut self.0 else { return Err(lost("no worker process is running".to_owned())) };
         let asked = writeln!(running.orders, "{text}").and_then(|()| running.orders.flush());
         let answer =
             asked.map_err(|_| RecvTimeoutError::Disconnected).and_then(|()| running.reports.recv_timeout(TIMEOUT));
         match answer.map(|line| serde_json::from_str(&line)) {
             Ok(Ok(report)) => Ok(report),
-            Ok(Err(error)) => Err(lost(format!("unreadable report: {error}"))),
+            Ok(Err(error)) => Err(lost(format!("cannot parse the worker's report: {error}"))),
             Err(error) => {
                 let mut words = String::new();
                 if let Some(mut running) = self.0.take() {
@@ -81,7 +81,7 @@ impl Worker {
                     RecvTimeoutError::Timeout => Failure {
                         property: "ends".to_owned(),
                         at: Duration::ZERO,
-                        what: format!("the run had not ended after {TIMEOUT:?}"),
+                        what: format!("the run did not finish within {TIMEOUT:?}"),
                     },
                     RecvTimeoutError::Disconnected => lost(words.trim().to_owned()),
                 })
@@ -103,7 +103,7 @@ fn start() -> std::io::Result<Running> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["sim", "--worker"]).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn()?;
-    let missing = || std::io::Error::other("the process has no pipes");
+    let missing = || std::io::Error::other("the worker process has no pipes");
     let orders = child.stdin.take().ok_or_else(missing)?;
     let out = child.stdout.take().ok_or_else(missing)?;
     let mut errors = child.stderr.take().ok_or_else(missing)?;
