@@ -1,8 +1,8 @@
 apiVersion: v2
 name: kontiki
-description: A replicated key-value store with the API of etcd
+description: A replicated key-value store compatible with the etcd API
 type: application
-# `packaging/build chart` sets both to the version of the program.
+# `packaging/build chart` sets both fields to the version of the binary.
 version: 0.1.3
 appVersion: "0.1.3"
 kubeVersion: ">=1.25.0-0"

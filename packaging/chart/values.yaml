@@ -1,70 +1,78 @@
 image:
-  # Where you have pushed the image of `packaging/build image`. Required.
+  # The repository to which you pushed the image built by `packaging/build image`. Required.
   repository: ""
-  # The default is the version of the chart.
+  # Defaults to the chart version.
   tag: ""
   pullPolicy: IfNotPresent
-  # Names of secrets.
+  # Names of image pull secrets.
   pullSecrets: []
 
-# The number of members: 3 survive the failure of one, 5 that of two.
+# The number of members: 3 members tolerate one failure, and 5 tolerate two.
 replicas: 3
-# To change `replicas` later, first add or remove the member with `kontiki ctl member`, then repeat the new number here.
+# To change `replicas` later, first add or remove the member with `kontiki ctl member`, then set this value to
+# the new number of replicas.
 confirmReplicas: 0
-# An upgrade is refused while a member is down and the others are all needed. To go on, set the number that the refusal names.
+# The chart refuses an upgrade while a member is down and restarting another member would lose quorum. To upgrade
+# anyway, set this value to the revision shown in the error message.
 confirmRevision: 0
-# The longest time for which a pod that is deleted waits, while the cluster would lose its quorum without it.
+# How long a terminating pod waits, at most, while the cluster would lose quorum without it.
 terminationGracePeriodSeconds: 600
-# What a member with an empty volume does: "new" creates the cluster, "existing" joins it after `kontiki ctl member add`.
+# What a member with an empty volume does: "new" bootstraps the cluster, and "existing" joins the cluster after
+# `kontiki ctl member add`.
 initialClusterState: new
 
-# Further flags of `kontiki server`, without the dashes. For example:
+# Additional flags for `kontiki server`, without the leading dashes. For example:
 #   auto-compaction-retention: 1h
 #   quota-backend-bytes: 4294967296
 settings: {}
-# Further variables of the container, in the form of Kubernetes.
+# Additional environment variables for the container, in Kubernetes EnvVar format.
 env: []
 
-# The volume of each member. Kubernetes does not allow changes here after the installation. Defragmentation needs room for
-# a second copy of the data, which may grow to 2 GiB by default.
+# The persistent volume of each member. Kubernetes does not allow these values to change after installation.
+# Defragmentation needs space for a second copy of the database, which can grow to 2 GiB by default.
 storage:
   size: 8Gi
   className: ""
 
-# Each secret contains tls.crt, tls.key and ca.crt, as cert-manager writes them. The certificates must be valid for servers
-# and clients, and for *.NAME-members.NAMESPACE.svc.cluster.local. That for clients also needs the name of the service,
-# NAME.NAMESPACE.svc. Renewed certificates are used without a restart.
+# Each secret must contain tls.crt, tls.key and ca.crt, as written by cert-manager. The certificates must allow both
+# server and client authentication, and be valid for *.NAME-members.NAMESPACE.svc.cluster.local. The certificate in
+# tls.client must also be valid for the service name, NAME.NAMESPACE.svc. Renewed certificates are reloaded without a
+# restart.
 tls:
   client:
     secretName: ""
-    # Accept only clients with a certificate of the authority in ca.crt.
+    # Mutual TLS (mTLS): accept only clients with a certificate signed by the certificate authority (CA) in ca.crt.
     requireCertificate: true
-  # Cannot be turned on or off after the installation.
+  # Peer TLS cannot be enabled or disabled after installation.
   peer:
     secretName: ""
 
-# Regular backups. Set either `to` or `claimName`. Further flags go into `settings`; a restore uses those for S3, too.
+# Scheduled backups. Set either `to` or `claimName`. Put any other backup flags in `settings`; a restore also uses the
+# S3 flags set there.
 backup:
-  # s3://BUCKET/PREFIX
+  # The backup destination, as s3://BUCKET/PREFIX.
   to: ""
-  # A secret whose keys become variables, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT_URL.
+  # A secret whose keys become environment variables, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and
+  # AWS_ENDPOINT_URL.
   secretName: ""
-  # An existing claim that all members can mount (ReadWriteMany), instead of S3.
+  # An existing PersistentVolumeClaim that all members can mount (ReadWriteMany), as an alternative to S3.
   claimName: ""
   interval: 1h
   retention: 7d
 
-# Fills the empty volumes of a new installation from the place in `backup`. Turn it off when the members are ready.
+# Restores the empty volumes of a new installation from the destination in `backup`. Disable it once the members are
+# ready.
 restore:
   enabled: false
-  # Flags of `kontiki backup restore`, such as `time: 2026-12-24T18:00:00Z`. Without any, the latest state is restored.
+  # Flags for `kontiki backup restore`, such as `time: 2026-12-24T18:00:00Z` for point-in-time recovery. By default,
+  # the latest state is restored.
   flags: {}
 
 service:
   type: ClusterIP
   annotations: {}
 
-# Needs the Prometheus operator.
+# Requires the Prometheus Operator.
 serviceMonitor:
   enabled: false
   interval: 30s
@@ -75,7 +83,8 @@ resources:
     cpu: 100m
     memory: 512Mi
 
-# "required" never puts two members on one node. "preferred" does if it must, as in a test cluster with a single node.
+# "required" never schedules two members on the same node. "preferred" allows it when necessary, for example in a
+# single-node test cluster.
 antiAffinity: required
 nodeSelector: {}
 tolerations: []
@@ -83,10 +92,10 @@ priorityClassName: ""
 podAnnotations: {}
 podLabels: {}
 clusterDomain: cluster.local
-# Set this if pods have IPv6 addresses.
+# Set to true if pods have IPv6 addresses.
 ipv6: false
 
-# On OpenShift, set the three numbers to null.
+# On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532

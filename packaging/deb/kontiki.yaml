@@ -1,9 +1,9 @@
-# The settings of this member. `man kontiki-server` lists all of them. To check and to apply a change:
+# Configuration file for this member. `man kontiki-server` lists all options. To validate and apply a change:
 #
 #     sudo -u kontiki kontiki server --config-file /etc/kontiki/kontiki.yaml --check-config
 #     sudo systemctl restart kontiki
 #
-# Without changes, this is a cluster of one member that only programs on this machine can reach.
+# As shipped, this file runs a single-member cluster that is reachable only from this machine.
 
 name: m0
 data-dir: /var/lib/kontiki/data
@@ -13,16 +13,17 @@ advertise-client-urls: http://127.0.0.1:2379
 listen-peer-urls: http://127.0.0.1:2380
 initial-advertise-peer-urls: http://127.0.0.1:2380
 
-# For a cluster of several members, set the name and the addresses above, and list all members, BEFORE the first start.
+# For a multi-member cluster, set the name and the URLs above and list all initial members BEFORE the first start.
 #initial-cluster: m0=http://10.0.0.1:2380,m1=http://10.0.0.2:2380,m2=http://10.0.0.3:2380
 
-# History grows until it is compacted. Kubernetes compacts by itself; for other clients, keep one hour:
+# The revision history grows until it is compacted. Kubernetes compacts it automatically. With other clients, enable
+# auto-compaction, for example to keep one hour of history:
 #auto-compaction-retention: 1h
 
-# Regular backups, to a folder or to s3://BUCKET/PREFIX. Credentials go into /etc/kontiki/environment.
+# Scheduled backups, to a directory or to s3://BUCKET/PREFIX. Put S3 credentials in /etc/kontiki/environment.
 #backup-to: /var/backups/kontiki
 
-# TLS, for addresses that begin with https://. The group kontiki must be able to read the files.
+# TLS, for URLs that start with https://. The files must be readable by the group kontiki.
 #client-transport-security:
 #  cert-file: /etc/kontiki/member.crt
 #  key-file: /etc/kontiki/member.key
