@@ -64,12 +64,14 @@ fn open_plain(
         Some((scheme, rest)) if scheme.eq_ignore_ascii_case("s3") => Ok(Arc::new(s3::S3::open(rest, options, prefix)?)),
         Some(("file", path)) if path.starts_with('/') => Ok(open_directory(path)),
         Some(_) => Err(wrong(&format!(
-            "must be a folder or s3://BUCKET/PREFIX. The address of the storage belongs in --{prefix}s3-endpoint"
+            "must be a directory or s3://BUCKET/PREFIX. Specify the URL of an S3 service with --{prefix}s3-endpoint"
         ))),
         None if address.to_lowercase().starts_with("s3:") => Err(wrong("must have the form s3://BUCKET/PREFIX")),
         None if address.is_empty() => Err(wrong("must not be empty")),
         None => match doubt(address).filter(|_| !Path::new(address).is_dir()) {
-            Some(doubt) => Err(wrong(&format!("{doubt}. If you do mean a folder with this name, create it first"))),
+            Some(doubt) => Err(wrong(&format!(
+                "{doubt}. If you really mean a directory with this name, create the directory first"
+            ))),
             None => Ok(open_directory(address)),
         },
     }
@@ -91,11 +93,12 @@ pub fn doubt(address: &str) -> Option<String> {
     let problem = if address.contains("://") {
         return None;
     } else if SWITCHES.contains(&address.to_lowercase().as_str()) || address == "<no value>" {
-        "is not a place: give a folder or s3://BUCKET/PREFIX, or nothing for no backups"
+        "is not a backup destination: specify a directory or s3://BUCKET/PREFIX, or leave the value empty to disable \
+         backups"
     } else if first.starts_with('~') || address.split('/').any(is_variable) {
-        "contains a variable or ~ that nothing has replaced: write the path in full"
+        "contains an unexpanded variable or ~: specify the full path"
     } else if first.contains([':', '\\']) || address.starts_with("s3//") {
-        "looks like a place on another machine: mount it and give the folder, or use s3://BUCKET/PREFIX"
+        "looks like a remote location: mount it and specify the local directory, or use s3://BUCKET/PREFIX"
     } else {
         return None;
     };

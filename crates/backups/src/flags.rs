@@ -29,7 +29,7 @@ impl Schedule {
         let age = span(TIMES[1])?;
         let changes = span(TIMES[2])?;
         if interval < Duration::from_secs(1) {
-            return Err(value_error("backup-interval", "must be at least 1s. For no backups, leave out --backup-to"));
+            return Err(value_error("backup-interval", "must be at least 1s. To disable backups, omit --backup-to"));
         }
         let address = &text("backup-to");
         let mut unused = |flags: &[&str], reason: &str| {
@@ -55,24 +55,28 @@ impl Schedule {
             value_error(full.unwrap_or("backup-to"), problem)
         })?;
         if destination.local("").is_some() {
-            unused(&OF_S3, "is a folder");
+            unused(&OF_S3, "is a directory");
         }
         warnings.extend(
-            destination::doubt(address).map(|doubt| format!("--backup-to uses an existing folder, but {doubt}")),
+            destination::doubt(address)
+                .map(|doubt| format!("--backup-to refers to an existing directory, but {doubt}")),
         );
         let data_dir = Some(text("data-dir")).filter(|dir| !dir.is_empty());
         if destination.local("").zip(data_dir).is_some_and(|(folder, data_dir)| folder.starts_with(data_dir)) {
-            warnings
-                .push("--backup-to is inside --data-dir, so the backups are lost together with the data".to_owned());
+            warnings.push(
+                "--backup-to is inside --data-dir, so losing the data directory also loses the backups".to_owned(),
+            );
         }
         if destination.local("").is_some_and(|folder| std::path::Path::new(&text(KEY_FILE)).starts_with(folder)) {
-            warnings.push(format!("--{KEY_FILE} is inside --backup-to, so whoever has the backups can read them"));
+            warnings.push(format!(
+                "--{KEY_FILE} is inside --backup-to, so anyone with access to the backups can decrypt them"
+            ));
         }
         if !age.is_zero() && age < interval {
             let [interval, age] = [TIMES[0], TIMES[1]].map(text);
             warnings.push(format!(
                 "--backup-retention ({age}) is shorter than --backup-interval ({interval}), so only the two newest \
-                 backups are kept. The unit m means minutes, and d days"
+                 backups are kept. Note that the unit m means minutes; use d for days"
             ));
         }
         let retention = (!age.is_zero()).then(|| Schedule::retention_for(age, interval));
@@ -90,20 +94,20 @@ impl Schedule {
 /// How a command reaches a destination.
 #[derive(clap::Args, Debug)]
 pub struct DestinationArgs {
-    /// URL of the storage [default: AWS_ENDPOINT_URL, or that of Amazon S3]
+    /// Endpoint URL of the S3 service [default: AWS_ENDPOINT_URL, or Amazon S3]
     #[arg(long, alias = "backup-s3-endpoint", value_name = "URL")]
     s3_endpoint: Option<String>,
-    /// Region of the bucket [default: AWS_REGION, or us-east-1]
+    /// Region of the S3 bucket [default: AWS_REGION, or us-east-1]
     #[arg(long, alias = "backup-s3-region", value_name = "REGION")]
     s3_region: Option<String>,
-    /// Where the bucket's name is in a URL: path, host, or auto for host with Amazon S3 and path otherwise [default:
-    /// auto]
+    /// S3 addressing style: path (bucket name in the URL path), host (bucket name in the host name), or auto (host for
+    /// Amazon S3, path otherwise) [default: auto]
     #[arg(long, alias = "backup-s3-style", value_name = "STYLE")]
     s3_style: Option<String>,
-    /// File with the certificate authorities of the storage [default: the system's]
+    /// File with the CA certificates used to verify the S3 service [default: the system's CA certificates]
     #[arg(long, alias = "backup-s3-ca-file", value_name = "FILE")]
     s3_ca_file: Option<String>,
-    /// The file from age-keygen with which the backups are encrypted
+    /// Key file, created by age-keygen, used to encrypt and decrypt the backups
     #[arg(long, alias = KEY_FILE, value_name = "FILE")]
     age_key_file: Option<String>,
 }

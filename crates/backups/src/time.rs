@@ -41,7 +41,7 @@ pub fn of_compact(text: &str) -> Option<u64> {
 
 /// Reads a duration in Go's form (`1h30m`), with days and weeks (`7d`), or in words (`10 minutes`).
 pub fn span_of(text: &str) -> Result<Duration, String> {
-    let expected = || format!("{text:?} is not a duration such as 30s, 1h30m or 7d");
+    let expected = || format!("{text:?} is not a valid duration; use a value such as 30s, 1h30m or 7d");
     let mut rest = text.trim();
     let mut total = Duration::ZERO;
     let mut follows_hours = false;
@@ -55,14 +55,16 @@ pub fn span_of(text: &str) -> Result<Duration, String> {
         if unit == "M" && !follows_hours {
             let number = number.trim();
             return Err(format!(
-                "{text:?} could mean minutes or months: write {number}m for minutes, or days such as 180d"
+                "{text:?} could mean minutes or months: use {number}m for minutes, or a number of days such as 180d"
             ));
         }
         let unit = unit.to_lowercase();
         follows_hours = unit.starts_with('h');
         let (unit, times) = match unit.as_str() {
             "mo" | "month" | "months" | "y" | "year" | "years" => {
-                return Err(format!("{text:?}: months and years differ in length, so write days, such as 180d"));
+                return Err(format!(
+                    "{text:?}: months and years vary in length, so use a number of days, such as 180d"
+                ));
             }
             "w" | "week" | "weeks" => ("h", 7 * 24),
             "d" | "day" | "days" => ("h", 24),
@@ -98,7 +100,7 @@ pub fn moment_of(text: &str, now: u64, local: &TimeZone) -> Result<u64, String> 
         (None, Ok(exact)) => Some(exact),
         (None, Err(_)) => in_zone(text, now, local)?,
     };
-    let found = found.ok_or_else(|| format!("{text:?} cannot be read: {EXAMPLES}"))?;
+    let found = found.ok_or_else(|| format!("cannot parse {text:?}: {EXAMPLES}"))?;
     u64::try_from(found.as_millisecond()).map_err(|_| format!("{text:?} is before 1970"))
 }
 
@@ -125,7 +127,10 @@ fn in_zone(text: &str, now: u64, local: &TimeZone) -> Result<Option<Timestamp>, 
     };
     let Some(civil) = clock.parse::<civil::DateTime>().ok().or_else(of_day) else { return Ok(None) };
     let found = zone.to_ambiguous_timestamp(civil).unambiguous().map_err(|_| {
-        format!("{text:?} occurs twice or not at all, because the clocks were changed: add an offset such as +01:00")
+        format!(
+            "{text:?} is ambiguous or does not exist because of a clock change, such as daylight saving time: add a \
+             UTC offset such as +01:00"
+        )
     })?;
     Ok(Some(found))
 }
@@ -180,7 +185,7 @@ mod tests {
         {
             assert!(read(text).is_err(), "{text}");
         }
-        assert!(read("2026-10-25 02:30").unwrap_err().contains("occurs twice"));
+        assert!(read("2026-10-25 02:30").unwrap_err().contains("is ambiguous"));
     }
 
     #[test]

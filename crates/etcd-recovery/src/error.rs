@@ -14,35 +14,36 @@ pub enum BackupError {
     Snapshot(#[from] SnapshotError),
     #[error("{path} {problem}")]
     Segment { path: String, problem: SegmentError },
-    #[error("{path} has format {format}: use a newer version of Kontiki")]
+    #[error("{path} has unsupported format {format}: use a newer version of Kontiki")]
     LaterFormat { path: String, format: u64 },
-    #[error("a change before revision {0} cannot be read: use a newer version of Kontiki")]
+    #[error("cannot decode a change log record before revision {0}: use a newer version of Kontiki")]
     UnknownChange(i64),
-    #[error("{path} differs from what was written")]
+    #[error("verification failed: {path} differs from the data that was written")]
     Altered { path: String },
     #[error("{path} does not match {receipt}")]
     OtherThanReceipt { path: String, receipt: String },
-    #[error("{path} contains another snapshot than its name says")]
+    #[error("{path} contains a snapshot that does not match the file name")]
     Misnamed { path: String },
-    #[error("backup {0} and the saved changes are of different clusters. Choose another one with --backup")]
+    #[error("backup {0} and the change log are from different clusters. Choose a different backup with --backup")]
     ForeignChanges(u32),
-    #[error("changes after revision {reached} were saved in {repository}, and are gone")]
+    #[error("the change log after revision {reached} was written to {repository}, but is no longer there")]
     ChangesGone { reached: i64, repository: String },
-    #[error("the changes of revisions {first} to {last} are missing")]
+    #[error("revisions {first} to {last} are missing from the change log")]
     MissingChanges { first: i64, last: i64 },
-    #[error("the changes after revision {0} were compacted before they were saved")]
+    #[error("the revisions after {0} were compacted before they were written to the change log")]
     ChangesCompacted(i64),
-    #[error("another cluster has just written to {0}")]
+    #[error("another cluster has recently written to {0}")]
     OtherWriter(String),
-    #[error("member {0:x} writes backups without encryption: give it --backup-age-key-file too")]
+    #[error("member {0:x} writes unencrypted backups: set --backup-age-key-file on that member too")]
     UnencryptedWriter(u64),
     #[error(
-        "the cluster has no leader, so this member's data may be old. To save it nevertheless, use `kontiki snapshot save`"
+        "the cluster has no leader, so this member's data may be stale. To back it up anyway, use `kontiki snapshot \
+         save`"
     )]
     NoLeader,
-    #[error("this member takes no part in its cluster at the moment")]
+    #[error("this member is not currently participating in its cluster")]
     NotTakingPart,
-    #[error("this member's data differs from the cluster's: {0}")]
+    #[error("this member's data has diverged from the cluster's: {0}")]
     Diverged(StoreError),
     #[error("cannot take a snapshot: {0}")]
     NoSnapshot(StoreError),
@@ -62,10 +63,10 @@ pub enum BackupError {
 /// What is wrong with a file of the change log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SegmentError {
-    #[error("is damaged: it does not match its checksum")]
+    #[error("is corrupt: checksum mismatch")]
     Corrupt,
-    #[error("does not contain the changes that its name says")]
+    #[error("contains changes that do not match the file name")]
     Misnamed,
-    #[error("has format {0}: use a newer version of Kontiki")]
+    #[error("has unsupported format {0}: use a newer version of Kontiki")]
     LaterFormat(u32),
 }

@@ -80,7 +80,7 @@ impl Past {
                 records.last().map(Record::fingerprint)
             }
             Some(Err(error)) => {
-                tracing::warn!(%error, "cannot continue the saved changes");
+                tracing::warn!(%error, "cannot continue the existing change log");
                 return Ok(past);
             }
         };
@@ -183,7 +183,10 @@ pub fn inherit(shared: &BackupState, repository: &mut Repository) -> Result<(), 
         Ok((_, None)) => return Ok(()),
         // A folder of another user stays unreadable, and must not keep this cluster from making backups.
         Err(error) if repository.destination.local("").is_some() && repository.former().backups().is_err() => {
-            tracing::warn!(%error, "cannot look at the backups of an earlier version; they are left as they are");
+            tracing::warn!(
+                %error,
+                "cannot read the backups written by an earlier version of Kontiki; leaving them untouched"
+            );
             return Ok(());
         }
         Err(error) => return Err(error),
@@ -197,7 +200,10 @@ pub fn inherit(shared: &BackupState, repository: &mut Repository) -> Result<(), 
         Ok(()) => repository.inherited = Arc::new(both),
         Err(error) if repository.inherited.backups.is_empty() => return Err(error.into()),
         // Some buckets let no file be replaced.
-        Err(error) => tracing::warn!(%error, "cannot add to the list of earlier backups; they are left as they are"),
+        Err(error) => tracing::warn!(
+            %error,
+            "cannot update the list of inherited backups; leaving those backups untouched"
+        ),
     }
     Ok(())
 }

@@ -37,26 +37,32 @@ impl fmt::Display for Target {
 pub enum Unreachable {
     #[error("there is no backup")]
     NoBackup,
-    #[error("this is before the first backup that can be used, which has revision {} and is from {}", .0.revision, time::show(.0.time))]
+    #[error(
+        "that is earlier than the oldest usable backup, which has revision {} and was taken at {}",
+        .0.revision,
+        time::show(.0.time)
+    )]
     TooEarly(BackupName),
-    #[error("the last revision that was saved is {last}, at {}", time::show(*.until))]
+    #[error("the latest backed-up revision is {last}, as of {}", time::show(*.until))]
     TooLate { last: i64, until: u64 },
     #[error(
-        "there is a gap in the saved changes: they end with revision {last} at {}, and the next thing that was saved is revision \
-         {next}, at or before {}. To restore the last state before the gap, use --revision {last}. `kontiki backup list` shows \
-         what else can be restored",
+        "there is a gap in the change log: it ends with revision {last} at {}, and the next backed-up revision is \
+         {next}, at or before {}. To restore the last state before the gap, use --revision {last}. Run `kontiki backup \
+         list` to see what else can be restored",
         time::show(*.until),
         time::show(*.next_time)
     )]
     Gap { last: i64, until: u64, next: i64, next_time: u64 },
     /// `earlier` is the number of the backup to use if the clock was behind afterwards.
     #[error(
-        "a member's clock was wrong, so this time can mean two states. Revision {revision} was saved at {}, but the later revision \
-         {} at {}. {}If the clock was ahead before, add --backup {}. Or use --revision",
+        "a member's clock was wrong, so this time matches two different states. Revision {revision} was recorded at \
+         {}, but the later revision {} was recorded at {}. {}If the clock was ahead at the earlier revision, add \
+         --backup {}. Alternatively, use --revision",
         time::show(*.saved_at),
         .base.revision,
         time::show(.base.time),
-        .earlier.map(|number| format!("If it was behind afterwards, add --backup {number}. ")).unwrap_or_default(),
+        .earlier.map(|number| format!("If the clock was behind at the later revision, add --backup {number}. "))
+            .unwrap_or_default(),
         .base.number
     )]
     AmbiguousTime { revision: i64, saved_at: u64, base: BackupName, earlier: Option<u32> },
@@ -276,8 +282,8 @@ mod tests {
         let base = |target| plan(target, &backups, &backups, &segments).map(|chain| chain.base.name.number);
         assert_eq!([19, 20, 22, 23].map(|revision| base(Target::Revision(revision)).unwrap()), [1, 2, 3, 3]);
         assert_eq!([Target::Time(19_999), Target::Time(24_000), Target::Latest].map(|at| base(at).unwrap()), [1, 3, 3]);
-        assert!(base(Target::Revision(31)).unwrap_err().contains("the last revision that was saved is 30"));
-        assert!(base(Target::Time(9_000)).unwrap_err().contains("before the first backup"));
+        assert!(base(Target::Revision(31)).unwrap_err().contains("the latest backed-up revision is 30"));
+        assert!(base(Target::Time(9_000)).unwrap_err().contains("earlier than the oldest usable backup"));
         assert_eq!(ranges(&backups, &segments).iter().map(Chain::last).collect::<Vec<_>>(), [30, 22]);
     }
 
@@ -299,7 +305,10 @@ mod tests {
         let (segments, target) = (segments(&[(1, 1001, 1008), (1, 1009, 1020)]), Target::Time(1_005_000));
         backups[2].name.time = 100_000;
         let refusal = plan(target, &backups, &backups, &segments).unwrap_err();
-        assert!(refusal.contains("behind afterwards, add --backup 1. If the clock was ahead before, add --backup 3"));
+        assert!(refusal.contains(
+            "behind at the later revision, add --backup 1. If the clock was ahead at the earlier revision, add \
+             --backup 3"
+        ));
         assert_eq!(plan(target, &backups[..1], &backups, &segments).unwrap().base.name.number, 1);
         (backups[1].name.time, backups[2].name.time) = (u64::MAX, 1_020_000);
         assert_eq!(plan(Target::Time(1_030_000), &backups, &backups, &segments).unwrap().base.name.number, 3);

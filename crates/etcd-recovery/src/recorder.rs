@@ -78,7 +78,7 @@ pub fn run(shared: &BackupState) {
                     if shared.schedule.changes_interval.is_some() && shared.current().is_none() {
                         recorder.waits_since(shared.host.time_of_day_ms());
                     }
-                    shared.failed("cannot save the changes for backups; trying again", &problem);
+                    shared.failed("cannot write the change log; retrying", &problem);
                     backoff.fail(shared.host.now(), PAUSE_MAX);
                 }
             },
@@ -87,7 +87,7 @@ pub fn run(shared: &BackupState) {
         }
     }
     if let Err(error) = recorder.finish() {
-        tracing::warn!(%error, "cannot save the last changes for backups; the next leader saves them");
+        tracing::warn!(%error, "cannot flush the change log; the next leader will write the remaining changes");
     }
 }
 
@@ -151,7 +151,7 @@ impl Recorder<'_> {
                     Some(records) => (records.iter().map(Record::encoded).collect::<Vec<Encoded>>(), true),
                     None => {
                         let problem = BackupError::ChangesCompacted(self.saved);
-                        self.shared.failed("there is a gap in the saved changes; a new backup follows", &problem);
+                        self.shared.failed("there is a gap in the change log; taking a new backup", &problem);
                         return self.begin(chosen.duty, chosen.repository.clone(), chosen.claim).map(|()| false);
                     }
                 }
@@ -246,8 +246,9 @@ impl Recorder<'_> {
         if number > 1 && past.chain.is_none() {
             tracing::warn!(
                 folder = repository.show(),
-                "the backups of this history do not lead to this member's state, because its directory was copied or \
-                 put back from an older time; they are kept, and this cluster's go to another folder"
+                "the existing backups of this cluster lineage do not lead to this member's state, because its data \
+                 directory was copied or rolled back; keeping those backups and writing new ones to a separate \
+                 directory"
             );
         }
         shared.store.backups().branch.store(number, Relaxed);
@@ -282,7 +283,7 @@ impl Recorder<'_> {
         self.notes = match chain.notes.map(|name| segment::read(&repository, &name)) {
             Some(Ok(records)) => records.into_iter().flat_map(|record| record.notes).collect(),
             Some(Err(error)) => {
-                tracing::warn!(%error, "cannot continue the saved changes");
+                tracing::warn!(%error, "cannot continue the existing change log");
                 return self.begin(duty, repository, claim);
             }
             None => Vec::new(),

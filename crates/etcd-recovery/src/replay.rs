@@ -184,7 +184,8 @@ impl<'c> Changes<'c> {
         let revision = self.revision;
         let when = |(moment, is_late)| format!("at {}{}", if is_late { "or before " } else { "" }, time::show(moment));
         let mut text = format!(
-            "The keys are those of revision {revision}, which was made {}: backup {} (revision {}) and {} later revisions.\n",
+            "The keys are as of revision {revision}, which was committed {}: backup {} (revision {}) plus {} later \
+             revisions.\n",
             when(self.time),
             base.number,
             base.revision,
@@ -193,28 +194,28 @@ impl<'c> Changes<'c> {
         let _ = match (self.next, self.target) {
             (Some(next @ (_, true)), target) => writeln!(
                 text,
-                "WARNING: the next revision was made {}. Its exact time was not recorded, so it may belong to {target}. \
-                 Use --revision to go further.",
+                "WARNING: the next revision was committed {}. Its exact time was not recorded, so it may be part of \
+                 {target}. Use --revision to restore a later revision.",
                 when(next)
             ),
-            (Some(next), target) => writeln!(text, "This is {target}. The next revision was made {}.", when(next)),
+            (Some(next), target) => writeln!(text, "This is {target}. The next revision was committed {}.", when(next)),
             (None, Target::Revision(_)) => Ok(()),
             (None, Target::Latest | Target::Time(_)) => {
-                writeln!(text, "The saved changes end here. If the cluster made later ones, they are not restored.")
+                writeln!(text, "The change log ends here. Any later writes to the cluster are not restored.")
             }
         };
         let _ = match self.unrecorded {
             Some(first) => writeln!(
                 text,
-                "WARNING: it was not recorded when users, roles and leases changed from revision {first} on. Check \
-                 them before clients connect."
+                "WARNING: from revision {first} on, the change log does not record when users, roles and leases \
+                 changed. Check them before clients connect."
             ),
-            None => writeln!(text, "Users, roles and leases are those of the same moment."),
+            None => writeln!(text, "Users, roles and leases are restored to the same point in time."),
         };
         text + if self.is_closed {
-            "Authentication is on.\n"
+            "Authentication is enabled.\n"
         } else {
-            "Authentication is off: everybody who can connect can read and write all keys.\n"
+            "Authentication is disabled: anyone who can connect can read and write all keys.\n"
         }
     }
 }

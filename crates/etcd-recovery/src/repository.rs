@@ -92,7 +92,7 @@ impl Repository {
             match inherited {
                 Some(inherited) => repository.inherited = Arc::new(inherited),
                 // The files then look like those of another history, so they can be restored and are not removed.
-                None => tracing::warn!(file = destination.show(&path), "cannot read the list of earlier backups"),
+                None => tracing::warn!(file = destination.show(&path), "cannot read the list of inherited backups"),
             }
         }
         Ok(repository)

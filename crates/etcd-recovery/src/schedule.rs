@@ -56,7 +56,7 @@ impl Subject for Member<'_> {
         }
         let Some(chosen) = self.shared.current() else {
             if let Err(error) = self.watch() {
-                tracing::warn!(%error, "cannot look at the backups");
+                tracing::warn!(%error, "cannot check the existing backups");
             }
             return Ok(Survey::Standby);
         };
@@ -125,16 +125,16 @@ impl Subject for Member<'_> {
         let expiry = Expiry { rule, scheduled: true, by_all: self.shared.by_all };
         let now = self.shared.host.time_of_day_ms();
         if let removed @ 1.. = expiry.apply(&chosen.repository, &newest.name, &self.shared.other_writers(), now)? {
-            tracing::info!(removed, "removed old backups");
+            tracing::info!(removed, "removed expired backups");
         }
         Ok(())
     }
 
     fn report(&self, task: Task, failure: Option<&BackupError>) {
         let what = match task {
-            Task::Backup => "the backup failed; trying again",
-            Task::GapCheck => "there is a gap in the saved changes; a new backup follows",
-            Task::Expiry => "cannot remove old backups",
+            Task::Backup => "backup failed; retrying",
+            Task::GapCheck => "there is a gap in the change log; taking a new backup",
+            Task::Expiry => "cannot remove expired backups",
         };
         failure.inspect(|problem| self.shared.failed(what, problem));
     }
@@ -158,7 +158,7 @@ impl Member<'_> {
         shared.store.backups().branch.store(own.branch.map_or(0, |branch| branch.number), Relaxed);
         let repository = Repository::open(destination, own)?;
         if let Err(problem) = keys::compare(shared, &repository, &self.list(&repository)?.good) {
-            shared.failed("this member's keys do not fit the backups", &problem);
+            shared.failed("this member's keys do not match the backups", &problem);
         }
         Ok(())
     }
@@ -171,7 +171,7 @@ impl Member<'_> {
         shared.store.backups().last_success_ms.store(newest.map_or(0, |backup| backup.name.time), Relaxed);
         let member = Some(shared.store.status().member_id);
         if let Err(error) = retention::clean(repository, &backups, member, shared.host.time_of_day_ms()) {
-            tracing::warn!(%error, "cannot remove an unfinished backup");
+            tracing::warn!(%error, "cannot remove an incomplete backup");
         }
         Ok(backups)
     }

@@ -42,7 +42,11 @@ impl BackupService {
         spawn("backup-changes", recorder::run)?;
         spawn("backup", schedule::run)?;
         spawn("backup-tenants", |shared| tenants::run(shared))?;
-        tracing::info!(to = schedule.destination.show(""), interval = ?schedule.interval, "backups are on");
+        tracing::info!(
+            to = schedule.destination.show(""),
+            interval = ?schedule.interval,
+            "scheduled backups are enabled"
+        );
         Ok(service)
     }
 
@@ -62,7 +66,7 @@ impl BackupService {
     pub async fn stop(mut self) {
         self.shared.stopping.send_replace(true);
         if self.shared.host.within(STOP_TIMEOUT, self.ended.recv()).await.is_none() {
-            tracing::info!("not waiting for the backup that is being written; it is made again later");
+            tracing::info!("stopping without waiting for the backup in progress; it will be taken again later");
         }
     }
 }

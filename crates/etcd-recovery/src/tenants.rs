@@ -151,7 +151,7 @@ impl Subject for Tenant<'_> {
         if let Err(error) =
             retention::clean(&repository, &backups, Some(member.id()), member.process().time_of_day_ms())
         {
-            tracing::warn!(%error, tenant = self.record.name, "cannot remove an unfinished backup");
+            tracing::warn!(%error, tenant = self.record.name, "cannot remove an incomplete backup");
         }
 
         let open = member.process().wait(self.host.visit(Arc::clone(&self.record)))?;
@@ -183,8 +183,8 @@ impl Subject for Tenant<'_> {
             self.host.note_backup(*id, failure.map(ToString::to_string));
         }
         let what = match task {
-            Task::Backup | Task::GapCheck => "the backup of a tenant failed; trying again",
-            Task::Expiry => "cannot remove old backups of a tenant",
+            Task::Backup | Task::GapCheck => "tenant backup failed; retrying",
+            Task::Expiry => "cannot remove a tenant's expired backups",
         };
         failure.inspect(|problem| self.member.failed(what, &format_args!("{name}: {problem}")));
     }

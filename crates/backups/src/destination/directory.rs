@@ -52,7 +52,7 @@ impl Destination for Directory {
         let part = self.0.join(format!("{path}{PART}"));
         let path = self.0.join(path);
         let parent = path.parent().unwrap_or(&self.0);
-        make_folder(parent).map_err(failed("make the folder", parent))?;
+        make_folder(parent).map_err(failed("create directory", parent))?;
         let written = fill(&part, from).and_then(|()| fs::rename(&part, &path)).and_then(|()| sync_folder(parent));
         written.map_err(|error| {
             let _ = fs::remove_file(&part); // if it stays, it is removed with other unfinished files

@@ -80,14 +80,19 @@ fn invalid_keys(problem: String) -> InvalidSetting {
 fn read_keys(path: &str) -> Result<(String, String), InvalidSetting> {
     let mut bytes = Vec::new();
     let read = std::fs::File::open(path).and_then(|file| file.take(TEXT_BYTES_MAX).read_to_end(&mut bytes));
-    read.map_err(|error| invalid_keys(format!("cannot read {path}: {error}. `age-keygen -o {path}` makes a key")))?;
+    read.map_err(|error| {
+        invalid_keys(format!("cannot read {path}: {error}. To generate a key, run `age-keygen -o {path}`"))
+    })?;
     let keys: String = kontiki_cli::settings::decode(&bytes).lines().map(|line| format!("{}\n", line.trim())).collect();
     if keys.lines().any(|line| line.starts_with("age1")) {
         return Err(invalid_keys(format!(
-            "{path} has a public key. Backups are read back after they are written, so give the file that age-keygen made"
+            "{path} contains a public key, but the private key is needed to verify backups after writing them: specify \
+             the file that age-keygen created"
         )));
     }
-    let wrong = || invalid_keys(format!("{path} must have keys as `age-keygen` writes them, without a passphrase"));
+    let wrong = || {
+        invalid_keys(format!("{path} must contain keys in the format that `age-keygen` writes, without a passphrase"))
+    };
     let mut recipients = Vec::new();
     parse(&keys).map_err(|_| wrong())?.write_recipients_file(&mut recipients).map_err(|_| wrong())?;
     // Their order in the file means nothing.
@@ -310,8 +315,8 @@ impl Destination for Encrypted {
             return Ok(());
         }
         Err(invalid_keys(format!(
-            "the keys in {} cannot be used together for encryption. Use only post-quantum keys or only classic keys for writing. \
-             Commands that only read backups accept both",
+            "the keys in {} cannot be used together for encryption. To write backups, use either only post-quantum \
+             keys or only classic keys. Commands that only read backups accept a mix of both",
             self.key_file
         )))
     }
@@ -402,9 +407,13 @@ mod tests {
             !std::fs::read(dir.path().join("place/a/65536.age")).unwrap().windows(8).any(|bytes| bytes == b"ssssssss")
         );
         assert!(
-            plain.read_all("a/1").unwrap_err().to_string().contains("is encrypted: give its key with --age-key-file")
+            plain
+                .read_all("a/1")
+                .unwrap_err()
+                .to_string()
+                .contains("is encrypted: specify the key file with --age-key-file")
         );
-        assert!(other.read_all("a/1").unwrap_err().to_string().contains("is encrypted for another key"));
+        assert!(other.read_all("a/1").unwrap_err().to_string().contains("is encrypted with a different key"));
         let check =
             |place: &dyn Destination, paths: &[&str]| place.check_key(&mut paths.iter().map(|it| it.to_string())).ok();
         assert_eq!([&own, &plain, &other].map(|place| check(&**place, &["a/1", "a/before"])), [Some(true), None, None]);
@@ -424,7 +433,12 @@ mod tests {
         std::fs::copy(dir.path().join("other"), dir.path().join("both")).unwrap();
         std::fs::copy(dir.path().join("other"), dir.path().join("own")).unwrap();
         running.write("c/1", b"").unwrap();
-        assert!(own.write("c/2", b"").unwrap_err().to_string().contains("none of the keys that it had at the start"));
+        assert!(
+            own.write("c/2", b"")
+                .unwrap_err()
+                .to_string()
+                .contains("no longer contains any of the keys that it had at startup")
+        );
         own.remove("a/before").and_then(|()| plain.remove("a/1")).unwrap();
         assert_eq!(own.list("a/").unwrap().files.len(), 5);
     }

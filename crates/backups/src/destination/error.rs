@@ -10,23 +10,25 @@ use crate::host::Interrupted;
 pub enum DestinationError {
     #[error("cannot {action} {path}: {cause}")]
     Failed { action: &'static str, path: String, cause: Cause },
-    #[error("{path} is encrypted: give its key with {flag}")]
+    #[error("{path} is encrypted: specify the key file with {flag}")]
     NoKey { path: String, flag: String },
-    #[error("{path} is encrypted for another key: add that one to {flag}")]
+    #[error("{path} is encrypted with a different key: add that key to the file given in {flag}")]
     OtherKey { path: String, flag: String },
-    #[error("{path} is damaged: it does not begin like a file of age")]
+    #[error("{path} is corrupt: it does not begin with an age header")]
     NotEncrypted { path: String },
     #[error(
-        "{key_file} has none of the keys that it had at the start: put a former one beside the new one, and restart"
+        "{key_file} no longer contains any of the keys that it had at startup: add a previous key back alongside the \
+         new key, and restart"
     )]
     KeysReplaced { key_file: String },
     #[error(
-        "the backups in {destination} are encrypted: give their key with {flag}. To do without encryption, choose another place"
+        "the backups in {destination} are encrypted: specify their key file with {flag}. To write unencrypted backups, \
+         choose a different destination"
     )]
     WriterHasNoKey { destination: String, flag: String },
     #[error(
-        "the backups in {destination} are encrypted for another key: add that one to {flag}, which is read at the start. If it is \
-         lost, or the only backup is damaged, choose another place"
+        "the backups in {destination} are encrypted with a different key: add that key to the file given in {flag}, \
+         which is read at startup. If the key is lost, or the only backup is corrupt, choose a different destination"
     )]
     WriterHasOtherKey { destination: String, flag: String },
 }
@@ -50,7 +52,8 @@ pub enum Cause {
     #[error(transparent)]
     Interrupted(#[from] Interrupted),
     #[error(
-        "earlier operations still hang: check that the file server is reachable. If you have mounted it again, restart"
+        "earlier operations are still hanging: check that the file server is reachable. If you have remounted the file \
+         system, restart this process"
     )]
     StillHanging,
 }
@@ -90,22 +93,24 @@ impl DestinationError {
 /// Why there are no credentials.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CredentialsError {
-    #[error("needs both {0} and {1}, but only one is set")]
+    #[error("S3 access requires both {0} and {1}, but only one of them is set")]
     Incomplete(&'static str, &'static str),
     #[error(
-        "needs keys: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_SHARED_CREDENTIALS_FILE{detail}. On Kubernetes, \
-         AWS_WEB_IDENTITY_TOKEN_FILE and AWS_CONTAINER_CREDENTIALS_FULL_URI also work"
+        "S3 access requires credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
+         AWS_SHARED_CREDENTIALS_FILE{detail}. On Kubernetes, AWS_WEB_IDENTITY_TOKEN_FILE and \
+         AWS_CONTAINER_CREDENTIALS_FULL_URI also work"
     )]
     Missing { detail: String },
     #[error("{variable} {problem}")]
     InvalidVariable { variable: &'static str, problem: &'static str },
     #[error(
-        "has a web identity token, but no service to exchange it: the storage is not Amazon S3, so set AWS_ENDPOINT_URL_STS"
+        "a web identity token is configured, but there is no token service to exchange it with: the endpoint is not \
+         Amazon S3, so set AWS_ENDPOINT_URL_STS"
     )]
     NoTokenService,
-    #[error("the token file {path} cannot be read: {problem}")]
+    #[error("cannot read the token file {path}: {problem}")]
     TokenFile { path: String, problem: String },
-    #[error("{issuer} gives no credentials: {problem}")]
+    #[error("cannot get credentials from {issuer}: {problem}")]
     Issuer { issuer: String, problem: String },
 }
 

@@ -41,7 +41,7 @@ impl<F: FnMut() -> Result<Option<Bytes>, E>, E> Read for Generated<F, E> {
             }
         }
         if self.error.is_some() {
-            return Err(io::Error::other("the source of the file has failed"));
+            return Err(io::Error::other("the data source for the file failed"));
         }
         let length = self.chunk.len().min(buffer.len());
         self.chunk.copy_to_slice(&mut buffer[..length]);

@@ -137,7 +137,7 @@ impl S3 {
                 return self.complete(path, id, &tags);
             }
         }
-        Err(self.failure("write", path, format!("it has more than {PARTS_MAX} parts of {length} bytes")))
+        Err(self.failure("write", path, format!("the file exceeds the limit of {PARTS_MAX} parts of {length} bytes")))
     }
 
     fn complete(&self, path: &str, id: &str, tags: &[String]) -> Result<(), DestinationError> {
@@ -163,7 +163,7 @@ impl S3 {
             }
             std::thread::sleep(PAUSES[1]);
         }
-        Err(self.failure("write", path, "the storage no longer knows the upload of its parts".to_owned()))
+        Err(self.failure("write", path, "the multipart upload no longer exists on the S3 service".to_owned()))
     }
 
     fn next_part(&self, path: &str, from: &mut dyn Read, length: u64) -> Result<Bytes, DestinationError> {
@@ -211,7 +211,11 @@ impl S3 {
     }
 
     fn not_s3(&self, action: &'static str, path: &str) -> DestinationError {
-        self.failure(action, path, format!("the response is not one of S3. Check --{}s3-endpoint", self.flags))
+        self.failure(
+            action,
+            path,
+            format!("the server did not send a valid S3 response. Check --{}s3-endpoint", self.flags),
+        )
     }
 }
 
@@ -236,7 +240,7 @@ impl Destination for S3 {
                 }
                 // With half a list, a restore would give an old state as the latest.
                 Some(next) if asked.contains(&next) => {
-                    let explanation = "the storage does not give the rest of the list".to_owned();
+                    let explanation = "the S3 service did not return the rest of the listing".to_owned();
                     return Err(self.failure("list", directory, explanation));
                 }
                 Some(next) => asked.push(next),

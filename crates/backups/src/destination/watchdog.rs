@@ -289,7 +289,7 @@ mod tests {
             watched.list("").unwrap_err();
         }
         let last = watched.list("").unwrap_err();
-        assert!(last.to_string().contains("still hang"), "{last}");
+        assert!(last.to_string().contains("still hanging"), "{last}");
         assert_eq!(watched.running.load(Relaxed), THREADS_MAX);
 
         drop(stall);

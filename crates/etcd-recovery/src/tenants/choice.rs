@@ -19,14 +19,15 @@ type Candidate = (Repository, Backup);
 /// Why no backup was chosen.
 #[derive(Debug, thiserror::Error)]
 pub enum ChoiceError {
-    #[error("several tenants have had this name. Choose a backup by its whole name:{}", describe(.candidates, *.own))]
+    #[error("several tenants have used this name. Choose a backup by its full name:{}", describe(.candidates, *.own))]
     Ambiguous {
         /// Each with the ID of its tenant.
         candidates: Vec<(u64, BackupName)>,
         own: Option<u64>,
     },
     #[error(
-        "there is no complete backup{} in {directory}. --from is the members' --backup-to, and --of names another tenant in it",
+        "there is no complete backup{} in {directory}. Set --from to the members' --backup-to, and use --of to select \
+         another tenant's backups",
         .chosen.as_ref().map(|text| format!(" {text:?}")).unwrap_or_default()
     )]
     NoBackup { chosen: Option<String>, directory: String },
@@ -37,9 +38,9 @@ pub enum ChoiceError {
 fn describe(candidates: &[(u64, BackupName)], own: Option<u64>) -> String {
     let line = |(tenant, name): &(u64, BackupName)| {
         let whose = match own {
-            Some(own) if own == *tenant => "the present tenant".to_owned(),
-            Some(own) if lineage(own) == lineage(*tenant) => "the present tenant before a restore".to_owned(),
-            Some(_) => "ANOTHER tenant with this name: a deleted one, or one of another cluster".to_owned(),
+            Some(own) if own == *tenant => "the current tenant".to_owned(),
+            Some(own) if lineage(own) == lineage(*tenant) => "the current tenant before it was restored".to_owned(),
+            Some(_) => "ANOTHER tenant with this name, either deleted or in a different cluster".to_owned(),
             None => format!("the tenant whose IDs begin with {:x}", lineage(*tenant)),
         };
         format!("\n  --backup {name}\n      {}, revision {}, of {whose}", time::show(name.time), name.revision)

@@ -26,11 +26,11 @@ pub fn read(address: &str, options: &DestinationOptions) -> Result<(Bucket, Stri
     let (name, prefix) = address.split_once('/').unwrap_or((address, ""));
     let is_name = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
     if !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !is_name(name) {
-        return Err(wrong(None, "must have the form s3://BUCKET/PREFIX, without keys or a port"));
+        return Err(wrong(None, "must have the form s3://BUCKET/PREFIX, without credentials or a port"));
     }
     let steps: Vec<&str> = prefix.split('/').filter(|step| !step.is_empty()).collect();
     if steps.iter().any(|step| [".", ".."].contains(step)) {
-        return Err(wrong(None, "must not have . or .. in its prefix"));
+        return Err(wrong(None, "must not contain . or .. in the prefix"));
     }
     let given = |flag: &str, variables: [&str; 2]| {
         Some(flag.trim().to_owned())
@@ -39,7 +39,7 @@ pub fn read(address: &str, options: &DestinationOptions) -> Result<(Bucket, Stri
     };
     let region = given(&options.region, ["AWS_REGION", "AWS_DEFAULT_REGION"]).unwrap_or("us-east-1".to_owned());
     if !is_name(&region) {
-        return Err(wrong(Some("s3-region"), &format!("{region:?} is not a region such as eu-central-1")));
+        return Err(wrong(Some("s3-region"), &format!("{region:?} is not a valid region name, such as eu-central-1")));
     }
     let endpoint = given(&options.endpoint, ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]);
     let style = match options.style.trim().to_lowercase().as_str() {
@@ -52,8 +52,8 @@ pub fn read(address: &str, options: &DestinationOptions) -> Result<(Bucket, Stri
     let url =
         format!("{}/", endpoint.trim_end_matches('/')).parse().ok().filter(|_| !endpoint.contains(['@', '?', '#']));
     let bucket = url.and_then(|url| Bucket::new(url, style, name.to_owned(), region).ok()).ok_or_else(|| {
-        let problem = "must be a URL such as https://storage.example.org:9000, without keys. For the style \"host\" \
-                           it needs a host name";
+        let problem = "must be a URL such as https://storage.example.org:9000, without credentials. With the \"host\" \
+            addressing style, the URL must contain a host name";
         wrong(Some("s3-endpoint"), problem)
     })?;
     Ok((bucket, steps.iter().map(|step| format!("{step}/")).collect()))

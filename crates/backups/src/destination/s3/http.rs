@@ -116,21 +116,21 @@ impl Client {
     /// Sends a request and waits for the whole response. Must not be called in an asynchronous task.
     pub fn send(&self, request: Request) -> Result<Response, String> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| format!("cannot prepare a connection: {error}"))?;
+        let runtime = runtime.map_err(|error| format!("cannot set up a connection: {error}"))?;
         let response = runtime.block_on(self.connect_and_send(request));
         runtime.shutdown_background(); // the lookup of a name may still wait
         response
     }
 
     async fn connect_and_send(&self, request: Request) -> Result<Response, String> {
-        let uri: Uri = request.url.parse().map_err(|error| format!("the URL is not valid: {error}"))?;
+        let uri: Uri = request.url.parse().map_err(|error| format!("invalid URL: {error}"))?;
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let port = uri.port_u16().unwrap_or(if self.tls.is_some() { 443 } else { 80 });
         let server = uri.authority().map_or(host, |authority| authority.as_str());
         let connected =
             timeout(CONNECT, TcpStream::connect((host, port))).await.unwrap_or_else(|late| Err(late.into()));
         let socket =
-            connected.map_err(|error| format!("no connection to {server}: {error}. Check {}", self.setting))?;
+            connected.map_err(|error| format!("cannot connect to {server}: {error}. Check {}", self.setting))?;
         let _ = socket.set_nodelay(true); // only for speed
         let bytes = request.range.map_or(request.body.len() as u64, |(first, last)| last - first);
         let time_limit = request.time_limit + Duration::from_secs(bytes / BYTES_PER_SECOND);
@@ -138,7 +138,10 @@ impl Client {
             None => timeout(time_limit, exchange(socket, &uri, request)).await,
             Some(tls) => {
                 let secure = tls.connect(host, socket, CONNECT).await.map_err(|error| {
-                    format!("no TLS connection to {server}: {}", with_our_flag(&error.to_string(), self.flags))
+                    format!(
+                        "cannot establish a TLS connection to {server}: {}",
+                        with_our_flag(&error.to_string(), self.flags)
+                    )
                 })?;
                 timeout(time_limit, exchange(secure, &uri, request)).await
             }

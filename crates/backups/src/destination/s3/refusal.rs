@@ -58,25 +58,29 @@ pub fn explain(response: &Response, credentials: &Credentials, flags: &str) -> S
     let region = response.header("x-amz-bucket-region").map(str::to_owned).or_else(|| element(response, "Region"));
     let advice = match (code.as_str(), response.status.as_u16(), skew.filter(|skew| *skew > SKEW_SECONDS)) {
         (_, 400 | 403, Some(skew)) => {
-            format!("The clocks of this machine and of the storage differ by {skew} s: set the one that is wrong")
+            format!("The clocks of this machine and the S3 service differ by {skew} s: correct the clock that is wrong")
         }
-        ("RequestTimeTooSkewed", ..) => "Set the clock of this machine".to_owned(),
+        ("RequestTimeTooSkewed", ..) => "Correct this machine's clock".to_owned(),
         ("InvalidAccessKeyId", ..) => "Check the access key (AWS_ACCESS_KEY_ID, or the credentials file)".to_owned(),
         ("SignatureDoesNotMatch", ..) => {
             "Check the secret key (AWS_SECRET_ACCESS_KEY, or the credentials file)".to_owned()
         }
         ("ExpiredToken" | "InvalidToken", ..) => "Renew the session token".to_owned(),
-        ("InvalidObjectState", ..) => "The file is in an archive: have the storage bring it back first".to_owned(),
+        ("InvalidObjectState", ..) => {
+            "The object is in an archive storage class: restore it from the archive first".to_owned()
+        }
         ("NoSuchBucket", ..) => "Create the bucket, or correct its name".to_owned(),
         ("AuthorizationQueryParametersError" | "AuthorizationHeaderMalformed", ..) | (_, 301 | 307, _) => {
             match region {
-                Some(region) => format!("The bucket is in the region {}: set --{flags}s3-region", clean(region)),
+                Some(region) => format!("The bucket is in region {}: set --{flags}s3-region", clean(region)),
                 None => format!("Check --{flags}s3-region and --{flags}s3-endpoint"),
             }
         }
-        (_, 401 | 403, _) => "The keys must be allowed to list, read, write and delete below this prefix".to_owned(),
+        (_, 401 | 403, _) => {
+            "The credentials need permission to list, read, write and delete objects under this prefix".to_owned()
+        }
         ("", 300..500, _) => format!("Check --{flags}s3-endpoint and --{flags}s3-style"),
-        _ => return format!("the storage responded with {said}"),
+        _ => return format!("the S3 service responded with {said}"),
     };
-    format!("the storage responded with {said}. {advice}")
+    format!("the S3 service responded with {said}. {advice}")
 }

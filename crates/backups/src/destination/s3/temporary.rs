@@ -121,13 +121,13 @@ impl Issuer {
             // The message of a service may quote the token, so only its code is shown.
             let code = element(&response, "Code").filter(|code| is_error_code(code));
             let code = code.map(|code| format!(" ({code})")).unwrap_or_default();
-            return Err(self.failure(format!("it responded with status {}{code}", response.status)));
+            return Err(self.failure(format!("the service responded with status {}{code}", response.status)));
         }
         let issued = match self.protocol {
             Protocol::WebIdentity { .. } => read_xml(&response),
             Protocol::Container => read_json(&response),
         };
-        let issued = issued.ok_or_else(|| self.failure("its response has no keys".to_owned()))?;
+        let issued = issued.ok_or_else(|| self.failure("the response contains no credentials".to_owned()))?;
         let expiry_ms = issued.expiry.and_then(|expiry| time::of_compact(expiry.trim()));
         let lifetime = expiry_ms.map(|expiry| Duration::from_millis(expiry.saturating_sub(time::now())));
         Ok((issued.credentials, lifetime.unwrap_or(DEFAULT_LIFETIME)))
@@ -186,7 +186,7 @@ fn container_url(
     let is_agent = |address: IpAddr| address.is_loopback() || AGENTS.contains(&address);
     let is_on_this_node = host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(is_agent);
     if url.scheme_str() != Some("https") && !is_on_this_node {
-        let problem = "must use https, unless it names a loopback address or the agent of ECS or EKS";
+        let problem = "must use https, unless the host is a loopback address or the ECS or EKS agent";
         return Err(CredentialsError::InvalidVariable { variable: FULL_URI, problem });
     }
     Ok(Some((url, FULL_URI)))
@@ -200,7 +200,7 @@ fn container_token() -> Result<Option<HeaderValue>, CredentialsError> {
         (None, Some(token)) => (token, VALUE),
         (None, None) => return Ok(None),
     };
-    let problem = "has a token with a line break or another control character";
+    let problem = "provides a token that contains a line break or another control character";
     HeaderValue::from_str(&token).map(Some).map_err(|_| CredentialsError::InvalidVariable { variable, problem })
 }
 
@@ -210,7 +210,7 @@ fn read_token(path: &str) -> Result<String, CredentialsError> {
     let read = std::fs::File::open(path).and_then(|file| file.take(TOKEN_BYTES_MAX).read_to_end(&mut bytes));
     read.map_err(|error| unreadable(error.to_string()))?;
     let token = kontiki_cli::settings::decode(&bytes).trim().to_owned();
-    if token.is_empty() { Err(unreadable("it is empty".to_owned())) } else { Ok(token) }
+    if token.is_empty() { Err(unreadable("the file is empty".to_owned())) } else { Ok(token) }
 }
 
 fn read_xml(response: &Response) -> Option<Issued> {
