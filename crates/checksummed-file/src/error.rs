@@ -37,8 +37,9 @@ pub fn block_text(damage: &BlockDamage) -> String {
 /// What to do with a file of another format.
 pub fn format_text(found: u32, supported: u32) -> String {
     format!(
-        "the state file has format {found}, this program reads {supported}; use the version that wrote it. To change \
-         to this version, remove the member from its cluster, empty its data directory and add it again"
+        "the state file has format {found}, but this binary reads format {supported}; use the version that wrote the \
+         file. To switch to this version instead, remove the node from its cluster, empty its data directory and add \
+         the node again"
     )
 }
 

@@ -83,8 +83,10 @@ impl Directory {
             meta = Meta::read(&database)?;
         }
         if meta.index < log.base {
-            let what =
-                format!("the database ends at entry {}, but the log begins after entry {}", meta.index, log.base);
+            let what = format!(
+                "the database ends at entry {}, but the write-ahead log begins after entry {}",
+                meta.index, log.base
+            );
             return Err(Error::damaged(member, what));
         }
         let old = match meta.version {
@@ -92,7 +94,7 @@ impl Directory {
             None => snap::newest(&snap, log.base, log.last.0)?.or_else(|| (log.base == 0).then(OldStore::default)),
         };
         let old =
-            old.ok_or_else(|| Error::damaged(&snap, "the file *.snap that lists the members is missing or wrong"))?;
+            old.ok_or_else(|| Error::damaged(&snap, "the *.snap file that lists the members is missing or invalid"))?;
         let OldStore { index: members_index, members, has_keys: has_old_keys } = old;
         let wal_dir = wal_dir.to_owned();
         Ok(Directory { database, meta, log, members, has_old_keys, members_index, wal_dir, _replaced: replaced })
@@ -110,7 +112,7 @@ impl Directory {
             if entry.data.is_empty() || !is_new && entry.index <= *members_index {
                 return Ok(());
             }
-            let unreadable = || Error::damaged(wal_dir, format!("entry {} is unreadable", entry.index));
+            let unreadable = || Error::damaged(wal_dir, format!("entry {} cannot be decoded", entry.index));
             let request = match entry.kind {
                 0 => decode(&entry.data).ok_or_else(unreadable)?,
                 1 if entry.index <= *members_index => return Ok(()),

@@ -18,13 +18,16 @@ pub enum Error {
         source: io::Error,
     },
     /// Another process has locked the database.
-    #[error("{} is in use: stop etcd first, or wait for the other command that reads it", .path.display())]
+    #[error(
+        "{} is in use: stop etcd first, or wait for the other command that is reading the file to finish",
+        .path.display()
+    )]
     InUse {
         /// The database.
         path: PathBuf,
     },
     /// The file is not what it should be.
-    #[error("{} is damaged: {what}. Use another copy, or the files of another member", .path.display())]
+    #[error("{} is corrupt: {what}. Use another copy, or another member's files", .path.display())]
     Damaged {
         /// The file or directory.
         path: PathBuf,

@@ -108,24 +108,27 @@ impl Log {
             log.note(number, &record).map_err(|what| Error::damaged(path, what))
         })?;
         if log.member_id == 0 {
-            return Err(Error::damaged(dir, "the log does not name its member"));
+            return Err(Error::damaged(dir, "the write-ahead log contains no member ID"));
         }
         if log.has_gap {
-            return Err(Error::damaged(dir, format!("entry {} is missing in the log", log.base)));
+            return Err(Error::damaged(dir, format!("entry {} is missing from the write-ahead log", log.base)));
         }
         if log.commit > log.last.0 {
-            return Err(Error::damaged(dir, format!("entry {} is committed, but the log ends before it", log.commit)));
+            return Err(Error::damaged(
+                dir,
+                format!("entry {} is committed, but the write-ahead log ends before that entry", log.commit),
+            ));
         }
         Ok(Log { files, ..log })
     }
 
     fn note(&mut self, number: u64, record: &Record) -> Result<(), String> {
-        let unreadable = |error| format!("a record is unreadable ({error})");
+        let unreadable = |error| format!("a record cannot be decoded ({error})");
         match record.kind {
             METADATA => {
                 let Pair { first, second } = Pair::decode(&record.data[..]).map_err(unreadable)?;
                 if self.member_id != 0 && (self.member_id, self.cluster_id) != (first, second) {
-                    return Err("it belongs to another member than the file before it".into());
+                    return Err("the file belongs to a different member than the preceding file".into());
                 }
                 (self.member_id, self.cluster_id) = (first, second);
             }
@@ -160,12 +163,12 @@ impl Log {
                     self.begin_after(number, (index, term));
                 }
             }
-            other => return Err(format!("a record has the unknown type {other}")),
+            other => return Err(format!("a record has unknown type {other}")),
         }
         if self.last.0.max(self.last.1).max(self.term) < 1 << 62 {
             Ok(())
         } else {
-            Err("a number is impossible".into())
+            Err("an index or term is out of range".into())
         }
     }
 
@@ -212,7 +215,10 @@ fn files(dir: &Path) -> Result<Vec<PathBuf>, Error> {
     }
     files.sort();
     if files.is_empty() {
-        return Err(Error::unusable(dir, "etcd's log (*.wal) is not here. If etcd has a --wal-dir, give the same one"));
+        return Err(Error::unusable(
+            dir,
+            "no etcd write-ahead log (*.wal) was found. If etcd runs with --wal-dir, specify the same directory",
+        ));
     }
     match files.windows(2).find(|pair| pair[1].0 - pair[0].0 != 1) {
         Some(pair) => Err(Error::damaged(dir, format!("the file after {} is missing", pair[0].1.display()))),
@@ -234,7 +240,7 @@ fn records<E: From<Error>>(files: &[PathBuf], each: EachRecord<'_, E>) -> Result
         while let Some(record) = segment.next(checksum)? {
             // No checksum covers the type of a record.
             if (number == first + 1) != (record.kind == METADATA) {
-                return Err(Error::damaged(path, "it does not name its member once, at its beginning").into());
+                return Err(Error::damaged(path, "the metadata record is missing, misplaced or duplicated").into());
             }
             checksum = Some(record.checksum);
             number += 1;
@@ -243,7 +249,7 @@ fn records<E: From<Error>>(files: &[PathBuf], each: EachRecord<'_, E>) -> Result
             }
         }
         if segment.at == 0 {
-            return Err(Error::damaged(path, "it is empty").into());
+            return Err(Error::damaged(path, "the file is empty").into());
         }
     }
     Ok(())
@@ -330,8 +336,11 @@ impl Segment<'_> {
     }
 
     fn damaged(&self) -> Error {
-        let advice =
-            if self.is_last { " (after a power failure, start and stop etcd once: it repairs its log)" } else { "" };
-        Error::damaged(self.path, format!("the record at byte {} is wrong or cut short{advice}", self.at))
+        let advice = if self.is_last {
+            " (after a power failure, start and stop etcd once so that it repairs its write-ahead log)"
+        } else {
+            ""
+        };
+        Error::damaged(self.path, format!("the record at byte {} is invalid or truncated{advice}", self.at))
     }
 }

@@ -62,7 +62,7 @@ pub(crate) fn id(text: &[u8]) -> Option<u64> {
 
 impl Members {
     pub(crate) fn of_database(database: &Database) -> Result<Members, Error> {
-        let unreadable = || database.damaged("a member is unreadable");
+        let unreadable = || database.damaged("a member record cannot be decoded");
         let mut members = Members::default();
         for (key, row) in small_bucket(database, MEMBERS)? {
             let json = serde_json::from_slice(&row).map_err(|_| unreadable())?;

@@ -100,15 +100,16 @@ impl Meta {
         let rows = small_bucket(database, META)?;
         let mut compacted = -1;
         for row in COMPACTIONS.iter().filter_map(|name| rows.get(*name)) {
-            let place = Place::decode(row).ok_or_else(|| database.damaged("its compacted revision is unreadable"))?;
+            let place =
+                Place::decode(row).ok_or_else(|| database.damaged("the compaction revision cannot be decoded"))?;
             compacted = compacted.max(place.revision);
         }
         let version = rows.get(&b"storageVersion"[..]).map(|text| String::from_utf8_lossy(text).into_owned());
         if let Some(version) = version.as_ref().filter(|version| !is_known(version)) {
             let (major, minor) = VERSION_MAX;
             let what = format!(
-                "this is a file of etcd {version:?}, and only those up to {major}.{minor} can be read: use a later \
-                 Kontiki, or copy the running etcd with `kontiki import --from`"
+                "the file was written by etcd {version:?}, but only versions up to {major}.{minor} are supported: use \
+                 a newer version of Kontiki, or copy from the running etcd with `kontiki import --from`"
             );
             return Err(Error::unusable(database.path(), what));
         }
@@ -147,7 +148,7 @@ pub fn auth_status(database: &Database) -> Result<(bool, u64), Error> {
     let enabled = match rows.get(AUTH_ENABLED).map(|row| &row[..]) {
         None | Some([0]) => false,
         Some([1]) => true,
-        Some(_) => return Err(database.damaged("authentication is neither on nor off")),
+        Some(_) => return Err(database.damaged("the flag that enables authentication has an invalid value")),
     };
     Ok((enabled, number(database, &rows, AUTH_REVISION)?.max(1)))
 }
@@ -169,5 +170,5 @@ pub fn small_bucket(database: &Database, name: &[u8]) -> Result<BTreeMap<Bytes, 
 fn number(database: &Database, rows: &BTreeMap<Bytes, Bytes>, name: &[u8]) -> Result<u64, Error> {
     let Some(row) = rows.get(name) else { return Ok(0) };
     let number = row[..].try_into().map(u64::from_be_bytes).ok().filter(|number| *number < 1 << 62);
-    number.ok_or_else(|| database.damaged(format!("its {} is unreadable", name.escape_ascii())))
+    number.ok_or_else(|| database.damaged(format!("the value of {} cannot be decoded", name.escape_ascii())))
 }

@@ -86,7 +86,7 @@ fn damage_is_an_error_or_changes_no_number_of_rows() {
     assert!(refused > 300, "{refused}");
     for length in [100, 4096, whole.len() - 4096 - 32, whole.len() - 1] {
         std::fs::write(file.path(), &whole[..length]).unwrap();
-        assert!(read_database(file.path(), true).unwrap_err().to_string().contains("cut short"));
+        assert!(read_database(file.path(), true).unwrap_err().to_string().contains("truncated"));
     }
 }
 
@@ -178,12 +178,12 @@ fn an_interrupted_write_is_told_from_damage() {
     let whole = || begun().entries(1, 1..=12);
     let mut torn = whole();
     torn.files[0].truncate(1024);
-    assert!(torn.read().unwrap_err().to_string().contains("cut short"));
+    assert!(torn.read().unwrap_err().to_string().contains("truncated"));
     torn.files[0].resize(8192, 0);
     assert_eq!(torn.read().unwrap().len(), 7);
     let mut hole = whole();
     hole.files[0][512..1024].fill(0);
-    assert!(hole.read().unwrap_err().to_string().contains("is damaged"));
+    assert!(hole.read().unwrap_err().to_string().contains("is corrupt"));
     let lost = whole().record(STATE, message(&[1, 0, 13], &[]));
     assert!(lost.read().unwrap_err().to_string().contains("entry 13 is committed"));
 }
@@ -216,7 +216,7 @@ fn the_log_continues_the_database_that_came_from_the_leader() {
     write_database(&snap.join("db"), &Rows::new(), 2);
     begun().entries(1, 1..=3).snapshot(8, 2).entries(2, 9..=11).save(dir.path());
     let refusal = || Directory::open(dir.path(), dir.path()).unwrap_err().to_string();
-    assert!(refusal().contains("the database ends at entry 2, but the log begins after entry 8"));
+    assert!(refusal().contains("the database ends at entry 2, but the write-ahead log begins after entry 8"));
     write_database(&snap.join("0000000000000008.snap.db"), &Rows::new(), 9);
     assert!(refusal().contains("lists the members is missing"));
     let store = message(&[], b"{}");

@@ -184,13 +184,13 @@ pub enum KvError {
     #[error("the state file holds an incomplete snapshot; remove the file, and the snapshot will be sent again")]
     HalfSnapshot,
     /// The state file to be inspected is empty.
-    #[error("the state file is empty: no checkpoint was ever written to it")]
+    #[error("the state file is empty: no checkpoint has been written to it")]
     Empty,
     /// The file for a received snapshot is not empty.
-    #[error("the file for the received snapshot is not empty; use an empty file")]
+    #[error("the target file for the incoming snapshot is not empty; use an empty file")]
     NotEmpty,
     /// A piece of a snapshot is damaged or out of order.
-    #[error("piece {piece} of the snapshot cannot be used ({what}); discard the others and request the snapshot again")]
+    #[error("snapshot chunk {piece} is unusable ({what}); discard the partial snapshot and request it again")]
     Snapshot {
         /// Which piece, counted from zero.
         piece: u64,

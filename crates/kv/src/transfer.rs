@@ -124,7 +124,7 @@ impl Loader {
         accounts: &Accounts,
     ) -> Result<Loader, LoadError> {
         if !(-1..NUMBER_MAX).contains(&compacted) {
-            return Err(LoadError::Impossible { revision: compacted, what: "cannot have been compacted" });
+            return Err(LoadError::Impossible { revision: compacted, what: "is not a valid compaction revision" });
         }
         let kv = Kv::open(backend, Options::default())?;
         {
@@ -150,11 +150,11 @@ impl Loader {
         }
         let follows = [(self.last.0.max(self.compacted) + 1, 0), (self.last.0, self.last.1.wrapping_add(1))];
         if is_complete && !follows.contains(&place) {
-            return impossible("follows changes that are missing");
+            return impossible("follows a gap in the history");
         }
         let has_numbers = (1..=place.0).contains(&kv.create_revision) && (1..NUMBER_MAX).contains(&kv.version);
         if kv.key.is_empty() || !(written.deleted || has_numbers) {
-            return impossible("has an impossible key");
+            return impossible("has an empty key or invalid key metadata");
         }
         if place.0 > self.last.0 {
             self.limit_memory()?;
@@ -165,7 +165,11 @@ impl Loader {
         let mut writer = RevisionWriter::at(&mut state, &mut recorder, place);
         let continues = writer.load(kv, written.deleted)?;
         writer.finish()?;
-        if is_complete && !continues { impossible("does not continue the history of its key") } else { Ok(()) }
+        if is_complete && !continues {
+            impossible("is inconsistent with the previous version of its key")
+        } else {
+            Ok(())
+        }
     }
 
     /// Ends the history. Returns the leases that keys are attached to but that do not exist. They are created with the

@@ -71,7 +71,7 @@ impl Database {
     fn locked(path: &Path, lock: fn(&File) -> Result<(), TryLockError>) -> Result<Database, Error> {
         let io = Error::io("open", path);
         if !path.metadata().map_err(&io)?.is_file() {
-            return Err(Error::unusable(path, "this is not a regular file"));
+            return Err(Error::unusable(path, "not a regular file"));
         }
         let file = File::open(path).map_err(&io)?;
         lock(&file).map_err(|error| match error {
@@ -81,10 +81,13 @@ impl Database {
         let bytes = file.metadata().map_err(&io)?.len();
         let meta = newest_meta(&file);
         let meta =
-            meta.ok_or_else(|| Error::damaged(path, "neither of its first two pages is the header of a bbolt file"))?;
+            meta.ok_or_else(|| Error::damaged(path, "neither of the first two pages is a valid bbolt meta page"))?;
         let is_whole = meta.pages.checked_mul(meta.page_bytes.into()).is_some_and(|needed| needed <= bytes);
         if !is_whole || ![0, DIGEST_BYTES].contains(&(bytes % 512)) {
-            let what = format!("it is cut short: {bytes} bytes for {} pages of {}", meta.pages, meta.page_bytes);
+            let what = format!(
+                "the file is truncated: {bytes} bytes for {} pages of {} bytes each",
+                meta.pages, meta.page_bytes
+            );
             return Err(Error::damaged(path, what));
         }
         Ok(Database { file, path: path.to_owned(), bytes, meta, buckets: BTreeMap::new() })
@@ -99,11 +102,14 @@ impl Database {
                 buckets.insert(name, value);
                 Ok(())
             }
-            _ => Err(self.damaged("its list of buckets contains something else")),
+            _ => Err(self.damaged("the root bucket contains an entry that is not a bucket")),
         })?;
         self.buckets = buckets;
         if !(self.has_bucket(b"key") && self.has_bucket(b"meta")) {
-            return Err(Error::unusable(&self.path, "this is a bbolt file, but not one of etcd 3: it has no keys"));
+            return Err(Error::unusable(
+                &self.path,
+                "the file is a bbolt database, but not an etcd 3 database: the `key` or `meta` bucket is missing",
+            ));
         }
         Ok(self)
     }
@@ -154,7 +160,9 @@ impl Database {
         };
         self.walk(&root, 0, &mut walk, &mut |key, target| match target {
             Target::Value(value) => each(key, value),
-            Target::Page(_) | Target::Bucket(_) => Err(self.damaged("a bucket contains another one").into()),
+            Target::Page(_) | Target::Bucket(_) => {
+                Err(self.damaged("a bucket contains an unexpected nested bucket").into())
+            }
         })
     }
 
@@ -176,13 +184,15 @@ impl Database {
     ) -> Result<(), E> {
         let number = Header::decode(node).map_or(0, |header| header.number);
         let elements = decode_node(node).filter(|_| depth < DEPTH_MAX);
-        for (key, target) in elements.ok_or_else(|| self.damaged(format!("page {number} is no part of a tree")))? {
+        for (key, target) in
+            elements.ok_or_else(|| self.damaged(format!("page {number} is not a valid B+tree node")))?
+        {
             if let Target::Page(below) = target {
                 self.walk(&self.node(below, walk)?, depth + 1, walk, each)?;
                 continue;
             }
             if walk.last_key.replace(key.clone()).is_some_and(|last| last >= key) {
-                return Err(self.damaged(format!("the keys of page {number} are out of order")).into());
+                return Err(self.damaged(format!("the keys in page {number} are out of order")).into());
             }
             each(key, target)?;
         }
@@ -193,18 +203,18 @@ impl Database {
     fn node(&self, number: u64, walk: &mut Walk) -> Result<Bytes, Error> {
         let (io, page_bytes) = (Error::io("read", &self.path), u64::from(self.meta.page_bytes));
         if !(2..self.meta.pages).contains(&number) {
-            return Err(self.damaged(format!("a tree leads to page {number}, which does not exist")));
+            return Err(self.damaged(format!("the B+tree references page {number}, which does not exist")));
         }
         let mut node = vec![0; page_bytes as usize];
         self.file.read_exact_at(&mut node, number * page_bytes).map_err(&io)?;
         let pages =
             Header::decode(&node).filter(|header| header.number == number).map(|header| u64::from(header.further) + 1);
         let pages = pages.filter(|pages| number + pages <= self.meta.pages && pages * page_bytes <= NODE_BYTES_MAX);
-        let pages = pages.ok_or_else(|| self.damaged(format!("page {number} has a wrong header")))?;
+        let pages = pages.ok_or_else(|| self.damaged(format!("page {number} has an invalid header")))?;
         for page in number..number + pages {
             let (word, bit) = (&mut walk.seen[(page / 64) as usize], 1 << (page % 64));
             if *word & bit != 0 {
-                return Err(self.damaged(format!("a tree leads to page {page} twice")));
+                return Err(self.damaged(format!("the B+tree references page {page} twice")));
             }
             *word |= bit;
         }

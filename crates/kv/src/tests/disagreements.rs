@@ -64,8 +64,8 @@ fn check_after(machine: &Machine, change: impl FnOnce(&Rows<'_>)) -> Result<Stat
     check_state(KeptSegments::of(disk.log.clone()), disk, &mut |_, _| ())
 }
 
-const SIZE: &str = "the rows take ";
-const UNLINKED: &str = "some versions are not linked to any key, or some links lead to versions that are missing";
+const SIZE: &str = "the rows occupy ";
+const UNLINKED: &str = "some versions are not linked to any key, or some links point to missing versions";
 
 /// What the check finds after a change, except for the size of all rows, which mostly differs too.
 fn findings(machine: &Machine, change: impl FnOnce(&Rows<'_>)) -> Vec<String> {
@@ -135,7 +135,7 @@ fn heads_and_fences_that_disagree_are_named() {
         &[
             (
                 |rows| rows.put(Table::Keys, b"zz", &rows.get(Table::Keys, &key::prefix(b"d"))),
-                &["a row of `keys` has a malformed key: [122, 122]", UNLINKED],
+                &["a row in table `keys` has a malformed key: [122, 122]", UNLINKED],
             ),
             // Another value, and another lease, than the newest version has.
             (
@@ -146,48 +146,48 @@ fn heads_and_fences_that_disagree_are_named() {
                 |rows| rows.put_head(b"b", 10, (10, 1, 0), b"v"),
                 &[
                     "key b should have a version at revision 10, but has none",
-                    "key b is listed with lease 7 but not attached",
+                    "key b is listed under lease 7 but is not attached to it",
                 ],
             ),
             (
                 |rows| rows.remove(Table::Keys, &key::prefix(b"c")),
                 &[
-                    "the block that begins at key  should have 1 more keys",
-                    "the row of key c does not lead to its version at revision 11",
+                    "the block that begins at key  has 1 fewer keys than its recorded count",
+                    "the index row of key c does not lead to its version at revision 11",
                     UNLINKED,
                 ],
             ),
             (
                 |rows| rows.remove(Table::Keys, &key::prefix(b"d")),
                 &[
-                    "the row of key d does not lead to its version at revision 12",
-                    "the row of key d does not lead to its version at revision 13",
+                    "the index row of key d does not lead to its version at revision 12",
+                    "the index row of key d does not lead to its version at revision 13",
                     UNLINKED,
                 ],
             ),
             (
                 |rows| rows.put_head(b"a", 8, (2, 7, 0), b"8"),
-                &["the row of key a does not lead to its version at revision 9", UNLINKED],
+                &["the index row of key a does not lead to its version at revision 9", UNLINKED],
             ),
             (
                 |rows| rows.remove(Table::Fences, b""),
                 &[
-                    "key a is missing in the count of its block",
-                    "key b is missing in the count of its block",
-                    "key c is missing in the count of its block",
+                    "key a is missing from its block's key count",
+                    "key b is missing from its block's key count",
+                    "key c is missing from its block's key count",
                 ],
             ),
             (
                 |rows| rows.put(Table::Fences, b"", &2_u32.to_be_bytes()),
-                &["key c is missing in the count of its block"],
+                &["key c is missing from its block's key count"],
             ),
             (
                 |rows| rows.put(Table::Fences, b"z", &5_u32.to_be_bytes()),
-                &["the block that begins at key z should have 5 more keys"],
+                &["the block that begins at key z has 5 fewer keys than its recorded count"],
             ),
             (
                 |rows| rows.put(Table::Fences, b"b", &2_u32.to_be_bytes()),
-                &["the block that begins at key  should have 2 more keys"],
+                &["the block that begins at key  has 2 fewer keys than its recorded count"],
             ),
         ],
     );
@@ -224,13 +224,13 @@ fn versions_that_are_missing_or_impossible_are_named() {
             (
                 |rows| rows.put_version(b"a", 14, 2, 9),
                 &[
-                    "key a has a version at revision 14, which is after the store's revision",
-                    "the row of key a does not lead to its version at revision 14",
+                    "key a has a version at revision 14, which is later than the current revision",
+                    "the index row of key a does not lead to its version at revision 14",
                     UNLINKED,
                 ],
             ),
-            (|rows| rows.put_version(b"d", 12, 12, 0), &["key d has impossible metadata at revision 12"]),
-            (|rows| rows.put_version(b"d", 12, 0, 1), &["key d has impossible metadata at revision 12"]),
+            (|rows| rows.put_version(b"d", 12, 12, 0), &["key d has invalid metadata at revision 12"]),
+            (|rows| rows.put_version(b"d", 12, 0, 1), &["key d has invalid metadata at revision 12"]),
         ],
     );
 }
@@ -244,12 +244,12 @@ fn values_that_are_incomplete_or_left_over_are_named() {
                 |rows| rows.remove(Table::Values, &0_u64.to_be_bytes()),
                 &[
                     "the value of key c at revision 11 is incomplete",
-                    "the rows of `values` take 1 places, but versions refer to 3",
+                    "the rows in table `values` occupy 1 slots, but versions refer to 3",
                 ],
             ),
             (
                 |rows| rows.put(Table::Values, &9_u64.to_be_bytes(), b"nobody's"),
-                &["the rows of `values` take 4 places, but versions refer to 3"],
+                &["the rows in table `values` occupy 4 slots, but versions refer to 3"],
             ),
         ],
     );
@@ -262,22 +262,25 @@ fn leases_and_their_keys_that_disagree_are_named() {
         &[
             (
                 |rows| rows.remove(Table::Leases, &key::lease(7)),
-                &["key b is listed with lease 7, which does not exist"],
+                &["key b is listed under lease 7, which does not exist"],
             ),
-            (|rows| rows.remove(Table::LeaseKeys, &key::lease_key(7, b"b")), &["key b is not listed with its lease"]),
+            (
+                |rows| rows.remove(Table::LeaseKeys, &key::lease_key(7, b"b")),
+                &["key b is missing from its lease's key list"],
+            ),
             (
                 |rows| rows.put(Table::LeaseKeys, &key::lease_key(7, b"a"), b""),
-                &["key a is listed with lease 7 but not attached"],
+                &["key a is listed under lease 7 but is not attached to it"],
             ),
             (
                 |rows| rows.put(Table::LeaseKeys, &key::lease_key(7, b"none"), b""),
-                &["key none is listed with lease 7 but not attached"],
+                &["key none is listed under lease 7 but is not attached to it"],
             ),
             (
                 |rows| rows.put(Table::LeaseKeys, &key::lease_key(0, b"d"), b""),
                 &[
-                    "key d is listed with lease 0, which does not exist",
-                    "key d is listed with lease 0 but not attached",
+                    "key d is listed under lease 0, which does not exist",
+                    "key d is listed under lease 0 but is not attached to it",
                 ],
             ),
         ],
@@ -341,7 +344,7 @@ fn log_segments_that_disagree_with_the_values_are_named() {
         &[
             (
                 |rows| rows.remove(Table::Segments, &2_u64.to_be_bytes()),
-                &["values are in log segment 2, which is not kept"],
+                &["values refer to log segment 2, which is not retained"],
             ),
             (
                 |rows| {
@@ -349,14 +352,14 @@ fn log_segments_that_disagree_with_the_values_are_named() {
                     let (_, usage) = SegmentUsage::of(&key, &rows.get(Table::Segments, &key)).unwrap();
                     rows.put(Table::Segments, &key, &SegmentUsage { live: usage.live + 1, ..usage }.encode());
                 },
-                &["log segment 1 should have 601 bytes in use, but values take 600"],
+                &["log segment 1 is recorded as having 601 bytes in use, but its values occupy 600"],
             ),
             (
                 |rows| rows.remove(Table::Values, &logged_key(0)),
                 &[
                     "the value of key k0 at revision 2 is incomplete",
-                    "the rows of `values` take 14 places, but versions refer to 16",
-                    "log segment 1 should have 600 bytes in use, but values take 450",
+                    "the rows in table `values` occupy 14 slots, but versions refer to 16",
+                    "log segment 1 is recorded as having 600 bytes in use, but its values occupy 450",
                 ],
             ),
         ],

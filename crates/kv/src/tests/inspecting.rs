@@ -146,12 +146,12 @@ fn tables_that_disagree_are_found() {
     let says = |report: StateReport, what: &str| {
         assert!(report.findings.iter().any(|finding| finding.contains(what)), "{what}: {:?}", report.findings);
     };
-    says(remove(Table::Keys, key::prefix(b"k40")), "should have 1 more keys");
+    says(remove(Table::Keys, key::prefix(b"k40")), "has 1 fewer keys than its recorded count");
     says(remove(Table::Keys, key::prefix(b"large")), "does not lead to its version");
     says(remove(Table::Revisions, key::revision(92, 0).into()), "should have a version at revision 92");
-    says(remove(Table::LeaseKeys, key::lease_key(7, b"k00").into()), "is not listed with its lease");
+    says(remove(Table::LeaseKeys, key::lease_key(7, b"k00").into()), "is missing from its lease's key list");
     says(remove(Table::Leases, key::lease(-7).into()), "lease -7, which does not exist");
-    says(remove(Table::Fences, Vec::new()), "is missing in the count of its block");
+    says(remove(Table::Fences, Vec::new()), "is missing from its block's key count");
     says(remove(Table::Leases, key::lease(7).into()), "the checkpoint recorded");
     let report = tampered(|transaction| {
         let mut table = transaction.open_table(Table::Fences.definition()).unwrap();

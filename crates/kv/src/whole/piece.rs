@@ -97,27 +97,27 @@ impl Received {
     /// Checks the next piece. Returns its rows, or none for the last piece. [`Received::accept`] must follow.
     pub(crate) fn check(&mut self, piece: &Bytes) -> Result<Option<Bytes>, KvError> {
         if self.complete {
-            return Err(self.unusable("it follows the last one"));
+            return Err(self.unusable("it follows the final chunk"));
         }
         let (content, checksum) = piece.split_last_chunk::<4>().ok_or_else(|| self.unusable("too short"))?;
         if crc32c::crc32c(content) != u32::from_be_bytes(*checksum) {
-            return Err(self.unusable("checksum does not match"));
+            return Err(self.unusable("checksum mismatch"));
         }
         match content.split_first() {
             Some((&ROWS, rows)) => {
-                let count = count_rows(rows).ok_or_else(|| self.unusable("rows cut short"))?;
+                let count = count_rows(rows).ok_or_else(|| self.unusable("truncated rows"))?;
                 self.totals.add(count, rows);
                 Ok(Some(piece.slice_ref(rows)))
             }
             Some((&END, totals)) => {
-                let totals = Totals::decode(totals).ok_or_else(|| self.unusable("totals of wrong length"))?;
+                let totals = Totals::decode(totals).ok_or_else(|| self.unusable("totals have the wrong length"))?;
                 if totals != self.totals {
-                    return Err(self.unusable("totals do not match: a piece is missing or repeated"));
+                    return Err(self.unusable("totals do not match: a chunk is missing or duplicated"));
                 }
                 self.complete = true;
                 Ok(None)
             }
-            Some(_) | None => Err(self.unusable("unknown kind")),
+            Some(_) | None => Err(self.unusable("unknown chunk type")),
         }
     }
 
@@ -128,7 +128,7 @@ impl Received {
 
     /// Returns an error if the last piece is missing.
     pub(crate) fn check_complete(&self) -> Result<(), KvError> {
-        if self.complete { Ok(()) } else { Err(self.unusable("the snapshot ends before its last one")) }
+        if self.complete { Ok(()) } else { Err(self.unusable("the snapshot ends before its final chunk")) }
     }
 
     /// The error for the current piece.

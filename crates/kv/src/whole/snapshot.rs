@@ -227,7 +227,7 @@ impl SnapshotSink {
         }
         self.portion_bytes = 0;
         if last && !holds_state(&transaction)? {
-            return Err(self.received.unusable("it is not a state of this format"));
+            return Err(self.received.unusable("unsupported state format"));
         }
         transaction.commit().map_err(storage("committing a snapshot to"))
     }

@@ -89,9 +89,9 @@ impl SnapshotTally {
         match self.format {
             Some(FORMAT) => {}
             Some(found) => return Err(KvError::Format { found, supported: FORMAT }),
-            None => return Err(self.received.unusable("the state has no format")),
+            None => return Err(self.received.unusable("the format record is missing")),
         }
-        let mark = self.mark.ok_or_else(|| self.received.unusable("the state has no mark"))?;
+        let mark = self.mark.ok_or_else(|| self.received.unusable("the checkpoint record is missing"))?;
         let Mark { index, term, revision, .. } = mark;
         Ok(Tally { index, term, revision, versions: self.versions, checksum: self.received.totals.checksum })
     }

@@ -41,7 +41,7 @@ pub(crate) fn tables(base: &Base) -> Result<StateReport, KvError> {
     verify.report.bytes = verify.bytes;
     if verify.bytes != bytes {
         let found = verify.bytes;
-        verify.find(|| format!("the rows take {found} bytes, but the checkpoint recorded {bytes}"));
+        verify.find(|| format!("the rows occupy {found} bytes, but the checkpoint recorded {bytes}"));
     }
     if verify.omitted > 0 {
         let more = format!("and {} more findings", verify.omitted);
@@ -120,7 +120,7 @@ impl Verify<'_> {
         self.each_row(Table::Keys, |verify, prefix, head| {
             let user_key = key::user_key(prefix);
             verify.expect(key::prefix(&user_key) == prefix, || {
-                format!("a row of `keys` has a malformed key: {prefix:?}")
+                format!("a row in table `keys` has a malformed key: {prefix:?}")
             });
             let exists = verify.head(&user_key, head)?;
             while let Some(next) =
@@ -134,7 +134,7 @@ impl Verify<'_> {
                 _ if !exists => {}
                 Some((_, live)) if *live > 0 => *live -= 1,
                 Some(_) | None => {
-                    verify.find(|| format!("key {} is missing in the count of its block", shown(&user_key)))
+                    verify.find(|| format!("key {} is missing from its block's key count", shown(&user_key)))
                 }
             }
             Ok(())
@@ -162,7 +162,7 @@ impl Verify<'_> {
         self.report.keys += 1;
         if version.lease != 0 {
             let attached = self.base.row(Table::LeaseKeys, &key::lease_key(version.lease, user_key))?.is_some();
-            self.expect(attached, || format!("key {} is not listed with its lease", shown(user_key)));
+            self.expect(attached, || format!("key {} is missing from its lease's key list", shown(user_key)));
         }
         Ok(true)
     }
@@ -173,7 +173,12 @@ impl Verify<'_> {
 
     fn block_ends(&mut self, block: Option<(Vec<u8>, u32)>) {
         if let Some((fence, missing @ 1..)) = block {
-            self.find(|| format!("the block that begins at key {} should have {missing} more keys", shown(&fence)));
+            self.find(|| {
+                format!(
+                    "the block that begins at key {} has {missing} fewer keys than its recorded count",
+                    shown(&fence)
+                )
+            });
         }
     }
 
@@ -189,7 +194,7 @@ impl Verify<'_> {
             let newest = head.map(|head| record::tip(head.value()).map(|(tip, _)| tip.newest)).transpose()?;
             verify.expect(newest >= Some(place), || {
                 format!(
-                    "the row of key {} does not lead to its version at revision {}",
+                    "the index row of key {} does not lead to its version at revision {}",
                     shown(change.key),
                     version.main
                 )
@@ -198,7 +203,7 @@ impl Verify<'_> {
         })?;
         let unreached = self.unreached;
         self.expect(unreached == 0, || {
-            "some versions are not linked to any key, or some links lead to versions that are missing".to_owned()
+            "some versions are not linked to any key, or some links point to missing versions".to_owned()
         });
         Ok(())
     }
@@ -237,11 +242,14 @@ impl Verify<'_> {
     fn version(&mut self, user_key: &[u8], version: &Version, row: &[u8]) -> Result<(), KvError> {
         let (main, revision) = (version.main, self.report.revision);
         self.expect(main <= revision, || {
-            format!("key {} has a version at revision {main}, which is after the store's revision", shown(user_key))
+            format!(
+                "key {} has a version at revision {main}, which is later than the current revision",
+                shown(user_key)
+            )
         });
         let sane = version.tombstone
             || (version.create_revision > 0 && version.create_revision <= main && version.version > 0);
-        self.expect(sane, || format!("key {} has impossible metadata at revision {main}", shown(user_key)));
+        self.expect(sane, || format!("key {} has invalid metadata at revision {main}", shown(user_key)));
         if let Content::Separate(pointer) = record::content(row)? {
             self.value_places = self.value_places.saturating_add(pointer.places());
             match values::read(self.base, pointer) {
@@ -269,18 +277,20 @@ impl Verify<'_> {
         })?;
         let versions = self.value_places;
         self.expect(taken == versions, || {
-            format!("the rows of `values` take {taken} places, but versions refer to {versions}")
+            format!("the rows in table `values` occupy {taken} slots, but versions refer to {versions}")
         });
         self.each_row(Table::Segments, |verify, row_key, row| {
             let (segment, SegmentUsage { live, .. }) = SegmentUsage::of(row_key, row)?;
             let found = logged.remove(&segment).unwrap_or(0);
             verify.expect(found == live, || {
-                format!("log segment {segment} should have {live} bytes in use, but values take {found}")
+                format!(
+                    "log segment {segment} is recorded as having {live} bytes in use, but its values occupy {found}"
+                )
             });
             Ok(())
         })?;
         for segment in logged.keys() {
-            self.find(|| format!("values are in log segment {segment}, which is not kept"));
+            self.find(|| format!("values refer to log segment {segment}, which is not retained"));
         }
         Ok(())
     }
@@ -298,12 +308,15 @@ impl Verify<'_> {
         self.each_row(Table::LeaseKeys, |verify, row_key, _| {
             let (id, user_key) = key::split_lease(Table::LeaseKeys, row_key)?;
             let granted = verify.base.row(Table::Leases, &key::lease(id))?.is_some();
-            verify
-                .expect(granted, || format!("key {} is listed with lease {id}, which does not exist", shown(user_key)));
+            verify.expect(granted, || {
+                format!("key {} is listed under lease {id}, which does not exist", shown(user_key))
+            });
             let row = verify.base.row(Table::Keys, &key::prefix(user_key))?;
             let newest = row.map(|row| Head::decode(row.value()).map(|head| head.newest)).transpose()?;
             let attached = newest.is_some_and(|version| !version.tombstone && version.lease == id);
-            verify.expect(attached, || format!("key {} is listed with lease {id} but not attached", shown(user_key)));
+            verify.expect(attached, || {
+                format!("key {} is listed under lease {id} but is not attached to it", shown(user_key))
+            });
             Ok(())
         })
     }

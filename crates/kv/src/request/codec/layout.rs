@@ -12,13 +12,16 @@ pub(crate) const DEPTH_MAX: usize = 256;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// This program does not know the version byte.
-    #[error("command has version {found}, this program reads {VERSION}; run the version that wrote it")]
+    #[error(
+        "command has encoding version {found}, but this binary reads version {VERSION}; run the version of Kontiki \
+         that wrote it"
+    )]
     Version {
         /// The version byte.
         found: u8,
     },
     /// The bytes end early, or a number or length in them is out of bounds.
-    #[error("command is cut short or has a bad length at byte {offset}")]
+    #[error("command is truncated or has an invalid length at byte {offset}")]
     Length {
         /// Its position in the bytes.
         offset: usize,
@@ -34,16 +37,16 @@ pub enum DecodeError {
         offset: usize,
     },
     /// A name or URL is not UTF-8.
-    #[error("command has text that is not UTF-8 before byte {offset}")]
+    #[error("command contains invalid UTF-8 before byte {offset}")]
     Text {
         /// The position after the text.
         offset: usize,
     },
     /// Transactions are nested too deeply.
-    #[error("command nests transactions deeper than {DEPTH_MAX}")]
+    #[error("command nests transactions more than {DEPTH_MAX} levels deep")]
     Depth,
     /// More bytes follow after the command.
-    #[error("command is followed by other bytes from byte {offset}")]
+    #[error("command has unexpected trailing data at byte {offset}")]
     Trailing {
         /// The position of the first one.
         offset: usize,
