@@ -267,7 +267,7 @@ impl Catalog {
                 if value.is_some() && record.is_none() {
                     tracing::error!(
                         tenant_id = format_args!("{id:x}"),
-                        "cannot read the record of a tenant: upgrade this member"
+                        "cannot decode a tenant's record; upgrade this member"
                     );
                     self.unreadable.insert(id);
                 }

@@ -17,7 +17,7 @@ pub enum StartError {
     Unsafe(#[from] kontiki_world::Unsafe),
     /// Another process uses the data directory.
     #[error(
-        "data directory {dir} is in use{holder}: stop that process first, or use another --data-dir for this member"
+        "data directory {dir} is in use{holder}: stop that process first, or use a different --data-dir for this member"
     )]
     Locked {
         /// The directory.
@@ -134,18 +134,19 @@ pub enum StopReason {
 }
 
 /// The message if etcd runs at a peer URL. Advice follows it.
-pub(crate) const ETCD_RUNS: &str = "etcd runs there, and cannot be in one cluster with Kontiki.";
+pub(crate) const ETCD_RUNS: &str =
+    "etcd is running at that address, and etcd and Kontiki members cannot form one cluster.";
 
 /// Why the cluster was not founded. The released variant has no field for the case, and cannot get one, so our own mark in
 /// `reason` chooses the wording. Nothing else depends on it.
 fn no_cluster(address: &str, reason: &str) -> String {
     if reason.starts_with(ETCD_RUNS) {
-        return format!("no cluster was formed because of the peer URL {address}: {reason}");
+        return format!("cannot bootstrap the cluster with peer URL {address}: {reason}");
     }
     format!(
-        "the members do not agree on their cluster, so none was formed: peer {address} refused this member \
-         ({reason}). One of the lists in --initial-cluster, or one --initial-cluster-token, is wrong: make them the \
-         same on every member and start again"
+        "cannot bootstrap the cluster because the members' configurations disagree: peer {address} rejected this \
+         member ({reason}). Use the same --initial-cluster and --initial-cluster-token on every member, then start the \
+         members again"
     )
 }
 

@@ -121,7 +121,7 @@ pub(crate) fn meta_of(kv: &Kv) -> Result<SnapshotMeta, MachineError> {
         return Ok(SnapshotMeta { position, configuration: Arc::default() });
     }
     let (configuration, _) = founding::decode_checkpoint(&opaque).ok_or_else(|| {
-        failure("the membership in the checkpoint is malformed; restore this member's data directory")
+        failure("the cluster membership stored in the checkpoint is malformed; restore this member's data directory")
     })?;
     Ok(SnapshotMeta { position, configuration: Arc::new(configuration) })
 }
@@ -318,8 +318,9 @@ impl StateMachine for StoreMachine {
         if self.kv.file_format() > format_before {
             tracing::warn!(
                 format = self.kv.file_format(),
-                "the state file now has the format of large stores, which version 0.1.0 cannot read: to go back to \
-                 that version, remove this member from its cluster, empty its data directory and add it again"
+                "the state file was upgraded to the format for large databases, which version 0.1.0 cannot read. To \
+                 downgrade to that version, remove this member from the cluster, empty its data directory and add the \
+                 member again"
             );
         }
         self.checkpointed = done.meta;
@@ -327,7 +328,7 @@ impl StateMachine for StoreMachine {
         self.link.stateless.store(false, Relaxed);
         if done.rewritten {
             self.scrub = Arc::new(Mutex::new(self.kv.scrub()));
-            tracing::info!(file_bytes = self.kv.reader().file_bytes(), "the state file was rewritten");
+            tracing::info!(file_bytes = self.kv.reader().file_bytes(), "rewrote the state file");
         }
         self.serve_snapshot_requests();
         Ok(())
@@ -345,7 +346,7 @@ impl StateMachine for StoreMachine {
         let path = self.options.state.current();
         tracing::warn!(
             path = %path.display(),
-            "the state is damaged; it will be restored from the log or another member"
+            "the state file is corrupt; rebuilding it from the log or from another member"
         );
         self.receiving = Receiving::default();
         let shown = self.shown.unwrap_or_else(|| self.kv.revision());
@@ -426,7 +427,7 @@ impl StateMachine for StoreMachine {
         self.checkpointed = meta_of(&self.kv)?;
         if self.checkpointed.position != meta.position {
             return Err(failure(format_args!(
-                "a snapshot that was announced as {} contains {}",
+                "received a snapshot that was announced as {} but contains {}",
                 meta.position, self.checkpointed.position
             )));
         }
@@ -558,7 +559,7 @@ impl StateMachine for StoreMachine {
     }
 
     fn membership_answered(&mut self, id: u64, outcome: ChangeOutcome) {
-        tracing::info!(id, ?outcome, "a change of the membership has ended");
+        tracing::info!(id, ?outcome, "membership change finished");
         self.link.answer_change(id, outcome);
     }
 

@@ -196,8 +196,11 @@ fn open_as(mut options: Options, joined: Option<Joined>, mut surroundings: Surro
     let (log, mut recovered) = Log::open(disk.clone(), &places.log, log_identity(&identity), log_options)?;
     for finding in log.findings() {
         match finding {
-            Finding::Cut { .. } => tracing::info!(%finding, "opening the log"), // no damage: a crash may leave this
-            damage => tracing::warn!(finding = %damage, "opening the log"),
+            Finding::Cut { .. } => tracing::info!(
+                %finding,
+                "recovering the write-ahead log"
+            ), // no damage: a crash may leave this
+            damage => tracing::warn!(finding = %damage, "recovering the write-ahead log"),
         }
     }
     if options.force_new_cluster {
@@ -271,7 +274,7 @@ fn open_state(
             tracing::warn!(
                 path = %state.current().display(),
                 %error,
-                "the state is damaged; it will be restored from the log or another member"
+                "the state file is corrupt; rebuilding it from the log or from another member"
             );
             lost = true;
             state.set_aside().map_err(io)?;
@@ -473,7 +476,7 @@ impl Opened {
         let known = peers.iter().map(|(id, _)| (*id, Vec::new())).collect();
         let started = Transport::start(own, listeners, known, connector, deliver, TransportOptions::default());
         let transport = started.map_err(|source| StartError::Io {
-            action: "listen for peers of",
+            action: "listen for peer connections for",
             path: self.options.data_dir.clone(),
             source,
         })?;

@@ -49,9 +49,10 @@ pub struct Status {
 pub const HISTORY_CONFLICT: &str = "HISTORY CONFLICT";
 
 /// The entry of [`Status::errors`] about a data directory that was deleted, moved or replaced.
-pub(crate) const FILES_GONE: &str = "kontiki: the files of this member were deleted or moved while it runs. It goes on with them, \
-    but its next start will not find them. If they were moved, stop the member, and put the directory that you want into its place. \
-    If they were deleted, save the data now with `kontiki snapshot save`, and then replace this member";
+pub(crate) const FILES_GONE: &str = "kontiki: this member's data files were deleted or moved while it was running. The \
+    member keeps using the open files, but will not find them after a restart. If the files were moved, stop the \
+    member and put the correct data directory in place. If they were deleted, save the data now with `kontiki \
+    snapshot save`, and then replace this member";
 
 /// Members of this cluster belong to another history than this one.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -201,7 +201,7 @@ impl Store {
             tracing::warn!(
                 quota,
                 tenant_id = parts.tenant_id(),
-                "the database has reached its quota; raising the alarm NOSPACE"
+                "the database has reached its quota; raising the NOSPACE alarm"
             );
             let own = self.acting_for(Proposer::Member);
             Box::pin(own.propose(Command::Alarm { raise: true, member, alarm: Alarm::NoSpace })).await?;
@@ -382,7 +382,7 @@ impl Store {
             // Joining threads blocks, and they may need this thread of the runtime to end.
             let ended = tokio::task::spawn_blocking(move || drop(runtime)).await;
             if let Err(error) = ended {
-                tracing::error!(%error, "a thread of the engine has panicked");
+                tracing::error!(%error, "an engine thread panicked");
             }
             drop(_lock);
         }

@@ -129,7 +129,7 @@ async fn what_cannot_start_says_why() {
     wrong.name = "stranger".into();
     wrong.data_dir = cluster.dir.path().join("elsewhere");
     let unnamed = Store::start(wrong).await.unwrap_err().to_string();
-    assert!(unnamed.contains("does not name this member"), "{unnamed}");
+    assert!(unnamed.contains("does not include this member"), "{unnamed}");
 
     let identity = cluster.dir.path().join("m0/member/identity");
     let text = std::fs::read_to_string(&identity).unwrap();

@@ -83,16 +83,16 @@ async fn no_store_begins_where_another_program_left_its_data() {
     let log = "member/wal/0000000000000000-0000000000000000.wal";
     for (files, expected) in [
         (&["member/snap/db", log][..], "kontiki import --data-dir"),
-        (&["member/snap/db"], "the data of etcd"),
-        (&[log], "the data of etcd"),
-        (&["member/snap/0000000000000002-0000000000000005.snap"], "the data of etcd"),
-        (&["member/wal.tmp/0.tmp"], "the data of etcd"),
-        (&["member/data.mdb"], "does not know"),
-        (&["member/raft/log/1"], "does not know"),
+        (&["member/snap/db"], "contains etcd data"),
+        (&[log], "contains etcd data"),
+        (&["member/snap/0000000000000002-0000000000000005.snap"], "contains etcd data"),
+        (&["member/wal.tmp/0.tmp"], "contains etcd data"),
+        (&["member/data.mdb"], "unrecognized files"),
+        (&["member/raft/log/1"], "unrecognized files"),
         (&["member/state/state.redb"], "is missing"),
         (&["member/started"], "is missing"),
         (&["member/wal/00000000000000000001.log"], "is missing"),
-        (&["snap/db", "wal/0000000000000000-0000000000000000.wal"], "Name the directory that contains it"),
+        (&["snap/db", "wal/0000000000000000-0000000000000000.wal"], "Use its parent directory instead"),
     ] {
         for new_cluster in [true, false] {
             let dir = tempfile::tempdir().unwrap();
@@ -107,8 +107,8 @@ async fn no_store_begins_where_another_program_left_its_data() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_log_directory_of_somebody_else_is_refused() {
     for (file, expected) in [
-        ("0000000000000000-0000000000000000.wal", "the data of etcd"),
-        ("00000000000000000001.log", "holds the log of a member"),
+        ("0000000000000000-0000000000000000.wal", "contains etcd data"),
+        ("00000000000000000001.log", "already contains a member's write-ahead log"),
     ] {
         let dir = tempfile::tempdir().unwrap();
         let wal_dir = dir.path().join("wal");
@@ -348,12 +348,12 @@ async fn no_cluster_is_formed_beside_a_running_etcd() {
     let mut failed = store.failed();
     let reason =
         timeout(TIMEOUT, failed.wait_for(Option::is_some)).await.unwrap().unwrap().clone().unwrap().to_string();
-    assert!(reason.contains(&format!("{}: etcd runs there", list[1].peer_urls[0])), "{reason}");
-    assert!(reason.contains("kontiki import") && !reason.contains("refused"), "{reason}");
+    assert!(reason.contains(&format!("{}: etcd is running at that address", list[1].peer_urls[0])), "{reason}");
+    assert!(reason.contains("kontiki import") && !reason.contains("rejected"), "{reason}");
     store.stop().await;
     drop((failed, store));
     let joins = Options { new_cluster: false, ..options(&dir.path().join("new"), &list, 0, reopened(&address).await) };
     let refused = Store::start(joins).await.unwrap_err().to_string();
-    assert!(refused.contains("cannot join") && refused.contains("etcd runs there"), "{refused}");
+    assert!(refused.contains("cannot join") && refused.contains("etcd is running at that address"), "{refused}");
     assert!(refused.contains("kontiki import"), "{refused}");
 }

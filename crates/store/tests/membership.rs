@@ -367,7 +367,7 @@ async fn a_member_that_was_added_at_another_address_is_told_to_update_it() {
     let members = cluster.list("m1", &url(&other));
     let list = members.into_iter().filter(|member| !member.name.is_empty()).collect();
     let why = refusal_to_join(&cluster, other, list).await;
-    assert!(why.contains("waiting to be started") && why.contains("member update"), "{why}");
+    assert!(why.contains("were added but have not started") && why.contains("member update"), "{why}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -378,12 +378,12 @@ async fn a_member_with_a_wrong_list_or_a_lost_disk_is_told_why_it_cannot_join() 
 
     let alone = vec![initial("m1", &url(&registered))];
     let why = refusal_to_join(&cluster, free(), alone).await;
-    assert!(why.contains("names no other member"), "{why}");
+    assert!(why.contains("lists no other member"), "{why}");
 
     let mut list = cluster.list("m1", &url(&registered));
     list.push(initial("m7", "http://127.0.0.1:1"));
     let why = refusal_to_join(&cluster, free(), list).await;
-    assert!(why.contains("names m7") && why.contains("no member of cluster"), "{why}");
+    assert!(why.contains("lists m7") && why.contains("not a member of cluster"), "{why}");
 
     let list = cluster.list("m1", &url(&registered));
     let joined = Store::start(options(cluster.dir.path(), "m1", registered, list.clone(), cluster.membership)).await;

@@ -38,18 +38,18 @@ impl Jwt {
         let (mut method, mut public, mut private, mut ttl) = (None, None, None, TTL_DEFAULT);
         for setting in settings.split(',').map(str::trim).filter(|setting| !setting.is_empty()) {
             let (name, value) =
-                setting.split_once('=').ok_or_else(|| format!("`{setting}` is not of the form name=value"))?;
+                setting.split_once('=').ok_or_else(|| format!("`{setting}` must have the form name=value"))?;
             match name {
                 _ if value.is_empty() => {}
                 "sign-method" => method = Some(value),
                 "pub-key" => public = Some(read(name, value)?),
                 "priv-key" => private = Some(read(name, value)?),
                 "ttl" => {
-                    ttl =
-                        duration(value).ok_or_else(|| format!("ttl: `{value}` is not a duration; write it like 5m"))?
+                    ttl = duration(value)
+                        .ok_or_else(|| format!("ttl: `{value}` is not a valid duration; use a value such as 5m"))?
                 }
                 // The parser of the flags has warned about it.
-                other => tracing::debug!(option = other, "ignoring an unknown option of signed tokens"),
+                other => tracing::debug!(option = other, "ignoring unknown JWT option"),
             }
         }
         let method = method.ok_or("sign-method is missing")?;
@@ -76,29 +76,29 @@ impl Jwt {
     /// `InvalidAuthToken` in all cases. The reason is only logged.
     pub(crate) fn check(&self, token: &str) -> Result<Subject, OperationError> {
         self.read(token, Duration::from_millis(time_of_day_ms()).as_secs_f64()).map_err(|reason| {
-            tracing::debug!(reason, "refused a signed token");
+            tracing::debug!(reason, "rejected a JWT");
             OperationError::InvalidAuthToken
         })
     }
 
     /// Checks a token at this time, in seconds since 1970.
     fn read(&self, token: &str, now: f64) -> Result<Subject, &'static str> {
-        let (signed, signature) = token.rsplit_once('.').ok_or("it has no signature")?;
-        let (header, claims) = signed.split_once('.').ok_or("it has no header")?;
-        let decode = |text: &str| BASE64_URL_SAFE_NO_PAD.decode(text).map_err(|_| "it is not in base64");
+        let (signed, signature) = token.rsplit_once('.').ok_or("the token has no signature")?;
+        let (header, claims) = signed.split_once('.').ok_or("the token has no header")?;
+        let decode = |text: &str| BASE64_URL_SAFE_NO_PAD.decode(text).map_err(|_| "the token is not valid base64");
         let object = |text: &str| {
             let decoded = decode(text)?;
-            serde_json::from_slice::<Map<String, Value>>(&decoded).map_err(|_| "it is not in JSON")
+            serde_json::from_slice::<Map<String, Value>>(&decoded).map_err(|_| "the token is not valid JSON")
         };
         let header = object(header)?;
         if header.get("alg").and_then(Value::as_str) != Some(self.key.method()) {
-            return Err("it is signed with another method than the one in --auth-token");
+            return Err("the token's signing method differs from sign-method in --auth-token");
         }
         if header.contains_key("crit") {
-            return Err("its header requires an extension that is not supported");
+            return Err("the token's header requires an unsupported extension");
         }
         if !self.key.verify(signed.as_bytes(), &decode(signature)?) {
-            return Err("its signature is wrong: it was made with another key");
+            return Err("the token's signature does not match the configured key");
         }
         subject(&object(claims)?, now)
     }
@@ -108,17 +108,17 @@ impl Jwt {
 fn subject(claims: &Map<String, Value>, now: f64) -> Result<Subject, &'static str> {
     let time = |name| match claims.get(name) {
         None => Ok(None),
-        Some(value) => value.as_f64().map(Some).ok_or("its times must be numbers"),
+        Some(value) => value.as_f64().map(Some).ok_or("the token's time claims must be numbers"),
     };
     if time("exp")?.is_some_and(|end| now >= end) {
-        return Err("it has expired");
+        return Err("the token has expired");
     }
     if time("nbf")?.is_some_and(|beginning| now < beginning) {
-        return Err("it is not valid yet");
+        return Err("the token is not valid yet");
     }
     let user = claims.get("username").and_then(Value::as_str).filter(|name| !name.is_empty());
-    let user = user.ok_or("it names no user")?.into();
-    let revision = claims.get("revision").and_then(whole).ok_or("it has no revision of the users")?;
+    let user = user.ok_or("the token has no username claim")?.into();
+    let revision = claims.get("revision").and_then(whole).ok_or("the token has no revision claim")?;
     Ok(Subject { user, revision })
 }
 

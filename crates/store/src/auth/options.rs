@@ -58,12 +58,16 @@ impl Settings {
             ("simple", _) => Authority::Simple,
             ("jwt", settings) => Authority::Jwt(Box::new(Jwt::new(settings).map_err(wrong)?)),
             ("", _) => return Err(wrong("use `simple` or `jwt,sign-method=…`".into())),
-            (other, _) => return Err(wrong(format!("there is no kind of token `{other}`; use `simple` or `jwt,…`"))),
+            (other, _) => return Err(wrong(format!("unknown token type `{other}`; use `simple` or `jwt,…`"))),
         };
         let cost = if COSTS.contains(&options.bcrypt_cost) {
             options.bcrypt_cost
         } else {
-            tracing::warn!(given = options.bcrypt_cost, used = COST_DEFAULT, "--bcrypt-cost must be from 4 to 31");
+            tracing::warn!(
+                given = options.bcrypt_cost,
+                used = COST_DEFAULT,
+                "--bcrypt-cost must be between 4 and 31; using the default"
+            );
             COST_DEFAULT
         };
         Ok(Settings { authority, passwords: Passwords::new(cost, surroundings) })

@@ -38,9 +38,9 @@ pub fn check(data_dir: &Path, places: &Places) -> Result<(), StartError> {
         if let Ok(Some(Left::Etcd(path))) = in_log(&places.log, places) {
             tracing::warn!(
                 path = %path.display(),
-                "there are files of etcd in this member's directory. Kontiki does not read them: if etcd was started \
-                 on this directory after this member, its clients' changes are only in these files. Move them away \
-                 once they are not needed"
+                "found etcd files in this member's data directory. Kontiki ignores them, so if etcd ran on this \
+                 directory after this member did, the writes that etcd accepted exist only in those files. Move the \
+                 files away when you no longer need them"
             );
         }
         return Ok(());
@@ -74,8 +74,8 @@ fn left(places: &Places) -> Result<Option<Left>, StartError> {
 fn check_level(data_dir: &Path) -> Result<(), StartError> {
     if is_store_dir(data_dir) {
         return Err(StartError::Configuration(format!(
-            "data directory {} belongs to a store of a sharded cluster: start `kontiki store` on it, or name another \
-             --data-dir",
+            "data directory {} belongs to a store of a sharded cluster: run it with `kontiki store`, or use a \
+             different --data-dir",
             data_dir.display()
         )));
     }
@@ -83,8 +83,8 @@ fn check_level(data_dir: &Path) -> Result<(), StartError> {
     let Some(sign) = signs.iter().find(|sign| sign.is_file()) else { return Ok(()) };
     let above = data_dir.parent().filter(|above| !above.as_os_str().is_empty());
     Err(StartError::Configuration(format!(
-        "--data-dir {} is the directory `member` of a data directory: there is {}. Name the directory that contains \
-         it: --data-dir={}",
+        "--data-dir {} is the `member` subdirectory of a data directory (found {}). Use its parent directory instead: \
+         --data-dir={}",
         data_dir.display(),
         sign.display(),
         above.unwrap_or(Path::new("..")).display()
@@ -95,28 +95,30 @@ fn refusal(data_dir: &Path, places: &Places, left: Left) -> StartError {
     let dir = data_dir.display();
     StartError::Configuration(match left {
         Left::Etcd(path) => format!(
-            "data directory {dir} holds the data of etcd ({}). Nothing was changed. To take it over, stop etcd, run \
-             `kontiki import --data-dir {dir}` (with etcd's --wal-dir, if it has one) and start again. `kontiki import \
-             --from` copies a running etcd instead. If the data is not needed any more, move {} away and start again",
+            "data directory {dir} contains etcd data ({}). Nothing was changed. To migrate the data in place, stop \
+             etcd, run `kontiki import --data-dir {dir}` (add etcd's --wal-dir, if it uses one) and start this member \
+             again. To copy from a running etcd instead, use `kontiki import --from`. If you no longer need the data, \
+             move {} away and start this member again",
             path.display(),
             if path.starts_with(&places.member) { places.member.display() } else { places.log.display() }
         ),
         Left::Member(path) if path.starts_with(&places.member) => format!(
-            "data directory {dir} holds data of a member ({}), but the file with its identity, {}, is missing. \
-             Restore this file from a backup of the directory. Without it, this member must not start from here: \
-             remove it from its cluster, move the directory away, and add it as a new member; or restore a snapshot",
+            "data directory {dir} contains member data ({}), but the identity file {} is missing. Restore the identity \
+             file from a backup of the directory. Without that file, this member cannot start from this directory: \
+             remove the member from its cluster, move the directory away and add the member again, or restore a \
+             snapshot",
             path.display(),
             places.identity.display()
         ),
         Left::Member(path) => format!(
-            "data directory {dir} is new, but {} holds the log of a member ({}): correct --data-dir to the directory \
-             of the same member, or name an empty --wal-dir for a new one",
+            "data directory {dir} is new, but {} already contains a member's write-ahead log ({}): set --data-dir to \
+             that member's data directory, or use an empty --wal-dir to start a new member",
             places.log.display(),
             path.display()
         ),
         Left::Unknown(path) => format!(
-            "data directory {dir} holds files that Kontiki does not know ({}), perhaps of another program or another \
-             version. Name another --data-dir, or move {} away if its content is not needed",
+            "data directory {dir} contains unrecognized files ({}), possibly from another program or another version \
+             of Kontiki. Use a different --data-dir, or move {} away if you do not need its contents",
             path.display(),
             places.member.display()
         ),

@@ -62,7 +62,10 @@ impl HistoryFile {
         let parsed = read_text(disk, &places.history)?.as_deref().and_then(HistoryFile::parse);
         Ok(parsed.unwrap_or_else(|| {
             let path = places.history.display();
-            tracing::warn!(%path, "this file is damaged; the other members will tell this one the name of its history");
+            tracing::warn!(
+                %path,
+                "the cluster lineage file is corrupt; this member will get the lineage ID from its peers"
+            );
             HistoryFile::default()
         }))
     }

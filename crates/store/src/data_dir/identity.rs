@@ -130,14 +130,15 @@ impl Identity {
         members.sort_by_key(|member| member.id);
         if let Some(pair) = members.windows(2).find(|pair| pair[0].id == pair[1].id) {
             return Err(StartError::Configuration(format!(
-                "--initial-cluster gives the members {} and {} the same peer URLs; each needs its own",
+                "--initial-cluster assigns the same peer URLs to members {} and {}; each member needs its own peer \
+                 URLs",
                 pair[0].name, pair[1].name
             )));
         }
         let Some(member) = members.iter().find(|member| member.name == own) else {
             return Err(StartError::Configuration(format!(
-                "--initial-cluster does not name this member: --name is {own:?}, the list has {:?}; add \
-                 {own}=<its peer URL> to the list or correct --name",
+                "--initial-cluster does not include this member: --name is {own:?}, but the list contains {:?}; add \
+                 {own}=<peer URL> to the list, or correct --name",
                 members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>(),
             )));
         };
@@ -198,12 +199,12 @@ impl Identity {
             return Err(match first.strip_prefix("kontiki-identity ") {
                 Some(version) => match version.parse::<u32>() {
                     Ok(older) if older < FORMAT_NUMBER => format!(
-                        "the data directory has format {older}, which belongs to an older version. This version reads \
-                         only format {FORMAT_NUMBER}: use the version that wrote the directory"
+                        "the data directory has format {older}, from an older version of Kontiki, but this version \
+                         reads only format {FORMAT_NUMBER}: use the version that wrote the directory"
                     ),
                     Ok(newer) => format!(
-                        "the data directory has format {newer}, which belongs to a newer version. This version reads \
-                         only format {FORMAT_NUMBER}: use the version that wrote the directory, or a later one"
+                        "the data directory has format {newer}, from a newer version of Kontiki, but this version \
+                         reads only format {FORMAT_NUMBER}: use the version that wrote the directory, or a later one"
                     ),
                     Err(_) => {
                         "the identity file is damaged (its first line has no number); restore it from a backup".into()
@@ -249,8 +250,8 @@ impl Identity {
                 }
                 _ => {
                     return Err(format!(
-                        "the identity file has a line that this version does not know ({word:?}); use the version \
-                         that wrote it"
+                        "the identity file contains an unknown field ({word:?}); use the version of Kontiki that wrote \
+                         the file"
                     ));
                 }
             }
@@ -318,7 +319,7 @@ mod tests {
     fn a_line_of_a_later_version_is_told_from_damage() {
         let body = format!("{FORMAT}\nname m0\nfuture 1");
         let unknown = Identity::parse(&format!("{body}\n{}\n", checksum(&body))).unwrap_err();
-        assert!(unknown.contains("\"future\"") && unknown.contains("does not know"), "{unknown}");
+        assert!(unknown.contains("\"future\"") && unknown.contains("unknown field"), "{unknown}");
         let damaged = Identity::parse(&format!("{body}\nsha1 0\n")).unwrap_err();
         assert!(damaged.contains("is damaged"), "{damaged}");
     }

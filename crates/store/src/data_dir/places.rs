@@ -57,7 +57,7 @@ impl Places {
                 path = %path.display(),
                 before = format_args!("{before:04o}"),
                 after = format_args!("{after:04o}"),
-                "others could read this; their permission was removed"
+                "this path was accessible to other users; tightened its permissions"
             );
         }
         Ok(())
@@ -93,8 +93,8 @@ pub fn refuse_unfinished(disk: &dyn Disk, data_dir: &Path) -> Result<(), StartEr
         return Ok(());
     }
     Err(StartError::Configuration(format!(
-        "a snapshot was being restored into {}, but that was not finished: remove {} and restore it again, so that \
-         this member does not start without its data",
+        "a snapshot restore into {} did not finish, so this member would start without its data: remove {} and restore \
+         the snapshot again",
         data_dir.display(),
         unfinished.display()
     )))

@@ -20,7 +20,11 @@ pub fn prepare_directory(data_dir: &Path, wal_dir: Option<&Path>) -> Result<(), 
     refuse_unfinished(&RealDisk, data_dir)?;
     places.make_private(data_dir)?;
     for dir in [&places.member, &places.log] {
-        RealDisk.create_dir_all(dir).map_err(|source| StartError::Io { action: "make", path: dir.clone(), source })?;
+        RealDisk.create_dir_all(dir).map_err(|source| StartError::Io {
+            action: "create",
+            path: dir.clone(),
+            source,
+        })?;
     }
     lock(&RealDisk, data_dir, &places.member).map(drop)
 }
@@ -37,6 +41,10 @@ pub fn keep_etcd_out(places: &Places) {
     let made = RealDisk.create_dir_all(&snap).map_err(|error| (&snap, error));
     let made = made.and(RealDisk.open(&not_etcds, OpenMode::ExistingOrNew).map_err(|error| (&not_etcds, error)));
     if let Err((path, error)) = made {
-        tracing::warn!(path = %path.display(), %error, "could not create the files that etcd and its scripts look for");
+        tracing::warn!(
+            path = %path.display(),
+            %error,
+            "could not create the placeholder files that etcd and its scripts check for"
+        );
     }
 }

@@ -61,7 +61,8 @@ impl Space {
         state.waiting += 1;
         if state.waiting == 1 && !state.closed {
             tracing::warn!(
-                "the disk with the state is full: new data stays in the log until there is space; free some"
+                "the disk that holds the state file is full; new data stays in the write-ahead log until you free up \
+                 space"
             );
         }
         while full(&result) && !state.closed {
@@ -330,7 +331,7 @@ impl StateDir {
             tracing::warn!(
                 path = %path.display(),
                 %error,
-                "could not remove an unfinished file; the next start will try again"
+                "could not remove an incomplete file; will retry at the next startup"
             );
         }
     }

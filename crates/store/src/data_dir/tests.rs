@@ -54,10 +54,10 @@ fn a_directory_that_cannot_be_used_is_refused_before_anything_changes() {
     let at = |name: &str| dir.path().join(name);
     make(&at("etcd/member/snap/db"));
     let error = prepare_directory(&at("etcd"), None).unwrap_err().to_string();
-    assert!(error.contains("holds the data of etcd") && !at("etcd/member/wal").exists(), "{error}");
+    assert!(error.contains("contains etcd data") && !at("etcd/member/wal").exists(), "{error}");
     fs::create_dir_all(at("half").join(UNFINISHED)).unwrap();
     let error = prepare_directory(&at("half"), None).unwrap_err().to_string();
-    assert!(error.contains("that was not finished") && !at("half/member").exists(), "{error}");
+    assert!(error.contains("did not finish") && !at("half/member").exists(), "{error}");
     make(&at("file"));
     let error = prepare_directory(&at("file"), None).unwrap_err();
     assert!(matches!(error, StartError::Unsafe(_) | StartError::Io { .. }), "{error}");
@@ -96,28 +96,31 @@ fn found(files: &[&str], wal: Option<&str>) -> String {
 fn what_was_left_is_named_by_its_owner_in_this_order() {
     let etcd = |file: &str, away: &str| {
         format!(
-            "data directory data holds the data of etcd ({file}). Nothing was changed. To take it over, stop etcd, run \
-         `kontiki import --data-dir data` (with etcd's --wal-dir, if it has one) and start again. `kontiki import \
-         --from` copies a running etcd instead. If the data is not needed any more, move {away} away and start again"
+            "data directory data contains etcd data ({file}). Nothing was changed. To migrate the data in place, stop \
+             etcd, run `kontiki import --data-dir data` (add etcd's --wal-dir, if it uses one) and start this member \
+             again. To copy from a running etcd instead, use `kontiki import --from`. If you no longer need the data, \
+             move {away} away and start this member again"
         )
     };
     let member = |file: &str| {
         format!(
-            "data directory data holds data of a member ({file}), but the file with its identity, data/member/identity, is \
-         missing. Restore this file from a backup of the directory. Without it, this member must not start from here: \
-         remove it from its cluster, move the directory away, and add it as a new member; or restore a snapshot"
+            "data directory data contains member data ({file}), but the identity file data/member/identity is missing. \
+             Restore the identity file from a backup of the directory. Without that file, this member cannot start \
+             from this directory: remove the member from its cluster, move the directory away and add the member \
+             again, or restore a snapshot"
         )
     };
     let unknown = |file: &str| {
         format!(
-            "data directory data holds files that Kontiki does not know ({file}), perhaps of another program or another \
-         version. Name another --data-dir, or move data/member away if its content is not needed"
+            "data directory data contains unrecognized files ({file}), possibly from another program or another \
+             version of Kontiki. Use a different --data-dir, or move data/member away if you do not need its contents"
         )
     };
-    let log = "data directory data is new, but logs holds the log of a member (logs/00000000000000000001.log): correct \
-               --data-dir to the directory of the same member, or name an empty --wal-dir for a new one";
-    let inside = "--data-dir data is the directory `member` of a data directory: there is data/state/state.redb. Name the \
-                  directory that contains it: --data-dir=";
+    let log = "data directory data is new, but logs already contains a member's write-ahead log \
+        (logs/00000000000000000001.log): set --data-dir to that member's data directory, or use an empty --wal-dir \
+        to start a new member";
+    let inside = "--data-dir data is the `member` subdirectory of a data directory (found data/state/state.redb). Use \
+        its parent directory instead: --data-dir=";
     for (files, wal, expected) in [
         (
             &["data/member/x", "data/member/state/s", "data/member/snap/db"][..],
@@ -140,7 +143,7 @@ fn what_was_left_is_named_by_its_owner_in_this_order() {
         assert_eq!(found(files, wal), expected, "{files:?}");
     }
     assert!(found(&["data/state/state.redb"], None).starts_with(inside));
-    assert!(found(&["data/snap/db"], None).contains("there is data/snap/db"));
+    assert!(found(&["data/snap/db"], None).contains("found data/snap/db"));
 }
 
 #[test]
@@ -229,7 +232,7 @@ fn ids_follow_from_urls_and_token_in_any_order() {
     let member = |name: &str, url: &str| InitialMember { name: name.into(), peer_urls: vec![url.into()] };
     let twice = Identity::founded("a", &[member("a", "http://a:1"), member("b", "http://a:1")], "t", Incarnation(1));
     let twice = twice.unwrap_err().to_string();
-    assert!(twice.starts_with("--initial-cluster gives the members a and b the same peer URLs"), "{twice}");
+    assert!(twice.starts_with("--initial-cluster assigns the same peer URLs to members a and b"), "{twice}");
 }
 
 fn sha(text: &str) -> u64 {

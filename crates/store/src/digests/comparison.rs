@@ -96,14 +96,14 @@ fn outvoted(digests: &BTreeMap<u64, u64>, members: usize) -> Option<Vec<u64>> {
 
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the members' states differ at entry {}:", self.index)?;
+        write!(f, "member states differ at log index {}:", self.index)?;
         for (member, digest) in &self.digests {
-            write!(f, " member {member:x} has {digest:016x};")?;
+            write!(f, " member {member:x} has hash {digest:016x};")?;
         }
         match &self.suspects[..] {
-            [NOBODY] => f.write_str(" no majority tells which of them is right"),
+            [NOBODY] => f.write_str(" no hash has a majority, so the corrupt member cannot be identified"),
             suspects => {
-                f.write_str(" damaged, by the majority:")?;
+                f.write_str(" members that disagree with the majority and are considered corrupt:")?;
                 suspects.iter().try_for_each(|member| write!(f, " {member:x}"))
             }
         }
@@ -169,8 +169,9 @@ mod tests {
         assert_eq!((difference.suspects.clone(), difference.index), (vec![2], 300));
         assert_eq!(
             difference.to_string(),
-            "the members' states differ at entry 300: member 1 has 00000000000493e0; member 2 has 00000000000493e1; \
-             member 3 has 00000000000493e0; damaged, by the majority: 2"
+            "member states differ at log index 300: member 1 has hash 00000000000493e0; member 2 has hash \
+             00000000000493e1; member 3 has hash 00000000000493e0; members that disagree with the majority and are \
+             considered corrupt: 2"
         );
     }
 
@@ -202,7 +203,9 @@ mod tests {
         }
         let difference = comparison.compare(at(0), 1, &own, &four).unwrap();
         assert_eq!(difference.suspects, [NOBODY]);
-        assert!(difference.to_string().ends_with("; no majority tells which of them is right"));
+        assert!(
+            difference.to_string().ends_with("; no hash has a majority, so the corrupt member cannot be identified")
+        );
         comparison.report(4, marks(300, u64::MAX).report());
         assert_eq!(comparison.compare(at(1), 1, &own, &four).unwrap().suspects, [3]);
         let early = EVERY - Duration::from_millis(1);

@@ -66,7 +66,7 @@ impl CorruptionCheck {
         let alarms: Vec<Command> =
             suspects.map(|member| Command::Alarm { raise: true, member, alarm: Alarm::Corrupt }).collect();
         if !alarms.is_empty() {
-            tracing::error!(%difference, "raising the alarm CORRUPT");
+            tracing::error!(%difference, "raising the CORRUPT alarm");
         }
         alarms
     }

@@ -105,26 +105,28 @@ pub enum CheckStep {
 }
 
 // Advice for each kind of finding.
-const NOTHING: &str = "nothing: a crash leaves files like this, and the next start repairs them";
-const START: &str =
-    "start the member: it repairs this from the other copy. Watch the disk, because it has changed data";
-const WATCH: &str = "nothing: the damaged data is no longer needed. Watch the disk, because it has changed data";
-const FETCH: &str = "start the member while a majority of the others runs: it fetches what it lacks from them before \
-                     it takes part again. If it is the only member, restore a backup (kontiki backup restore, kontiki \
-                     snapshot restore)";
-const FETCH_TENANT: &str = "start the member while a majority of the others runs: it fetches this tenant from them. If it is the \
-                            only member, restore the tenant (kontiki tenant restore --replace)";
-const REPLACE: &str = "do not start this member. Restore its directory from a backup of the same member; or remove the \
-                       member from the cluster, and add it as a new one with an empty directory (etcdctl member \
-                       remove, etcdctl member add). If the others are no longer a majority, restore a snapshot on all \
-                       members (kontiki snapshot restore)";
-const LOG_GONE: &str = "name the log's directory with --wal-dir if it is elsewhere. If it is lost, do not start this \
-                        member, because it could vote twice: remove it from the cluster, and add it as a new one with \
-                        an empty directory (etcdctl member remove, etcdctl member add). If the others are no longer a \
-                        majority, restore a snapshot on all members (kontiki snapshot restore)";
-const DISK: &str = "check the disk before the member is started on it again; the system log may say more";
-const UPGRADE: &str = "use the version that wrote it";
-const RIGHT_DIR: &str = "put the log of the same member there, or correct --wal-dir";
+const NOTHING: &str =
+    "no action is needed: this is normal after a crash, and the member repairs it at the next startup";
+const START: &str = "start the member, which repairs the corruption from the redundant copy. Monitor the disk, \
+    because it has corrupted data";
+const WATCH: &str =
+    "no action is needed: the corrupt data is no longer in use. Monitor the disk, because it has corrupted data";
+const FETCH: &str = "start the member while a majority of the other members is running: it fetches the missing data \
+    from them before it rejoins the cluster. If it is the only member, restore a backup (kontiki backup restore, \
+    kontiki snapshot restore)";
+const FETCH_TENANT: &str = "start the member while a majority of the other members is running: it fetches this \
+    tenant's data from them. If it is the only member, restore the tenant (kontiki tenant restore --replace)";
+const REPLACE: &str = "do not start this member. Either restore its data directory from a backup of the same member, \
+    or remove the member from the cluster and add it again with an empty data directory (etcdctl member remove, \
+    etcdctl member add). If the remaining members have lost quorum, restore a snapshot on all members (kontiki \
+    snapshot restore)";
+const LOG_GONE: &str = "if the write-ahead log is in a separate directory, specify that directory with --wal-dir. If \
+    the log is lost, do not start this member, because it could vote twice: remove it from the cluster and add it \
+    again with an empty data directory (etcdctl member remove, etcdctl member add). If the remaining members have \
+    lost quorum, restore a snapshot on all members (kontiki snapshot restore)";
+const DISK: &str = "check the disk before you start the member again; the system log may have details";
+const UPGRADE: &str = "use the version of Kontiki that wrote the file";
+const RIGHT_DIR: &str = "put this member's own write-ahead log in that directory, or correct --wal-dir";
 
 /// Checks a data directory. `wal_dir` is the directory of the log, if it is elsewhere.
 ///
@@ -184,8 +186,8 @@ fn check_tenants(
         take(&mut part, &names.get(id).map_or_else(|| format!("tenant {id:016x}"), |name| format!("tenant {name}")));
     }
     if !ids.is_empty() {
-        let what = format!("{} further tenants were checked too", ids.len());
-        report.find(Severity::Note, what, "the figures are those of the default tenant");
+        let what = format!("{} other tenants were checked too", ids.len());
+        report.find(Severity::Note, what, "the statistics in this report cover only the default tenant");
     }
     Ok(())
 }
@@ -200,7 +202,7 @@ fn check_identity(member: &StoppedMember, report: &mut CheckReport) -> Result<Op
             Ok(Some(identity))
         }
         Ok(None) => {
-            let what = format!("{}: the identity is missing", member.places.identity.display());
+            let what = format!("{}: the identity file is missing", member.places.identity.display());
             report.find(Severity::Fatal, what, REPLACE);
             Ok(None)
         }
@@ -274,7 +276,8 @@ fn take_log(member: &StoppedMember, identity: Option<&Identity>, inspection: Ins
     if let (Some(found), Some(own)) = (inspection.identity, own)
         && found != own
     {
-        let what = format!("log: {} belongs to {found}, the identity says {own}", member.places.log.display());
+        let what =
+            format!("log: {} belongs to {found}, but the identity file specifies {own}", member.places.log.display());
         report.find(Severity::Fatal, what, RIGHT_DIR);
     }
     let group = inspection.groups.get(&GROUP);
@@ -315,7 +318,7 @@ fn check_state(
             }
             if state.torn > 0 {
                 let what = format!(
-                    "{}: a crash has left {} blocks incomplete; they contain no data",
+                    "{}: a crash left {} blocks partially written; they contain no data",
                     path.display(),
                     state.torn
                 );
@@ -347,8 +350,10 @@ fn check_fit(
     let lived = member.disk.exists(path).map_err(io)?;
     let Some(group) = groups.get(&member.group) else {
         if lived || state.is_some_and(|(index, _)| index > 0) {
-            let what =
-                format!("log: {} is empty, but the member has taken part in its cluster", member.places.log.display());
+            let what = format!(
+                "log: {} is empty, but the member has already participated in its cluster",
+                member.places.log.display()
+            );
             report.find(Severity::Fatal, what, LOG_GONE);
         }
         return Ok(());
@@ -356,14 +361,20 @@ fn check_fit(
     let Some((index, term)) = state else { return Ok(()) };
     if group.compacted.index.0 > index {
         let (first, last) = (index + 1, group.compacted.index.0);
-        let what = format!("entries {first} to {last} are neither in the log nor in the state, which ends at {index}");
+        let what = format!(
+            "entries {first} to {last} are missing from both the log and the state file, which ends at index {index}"
+        );
         report.find(Severity::Repairable, what, FETCH);
     } else if index > group.last.0 {
         let last = group.last.0;
-        let what = format!("the state is ahead of the log ({index} against {last}), because a snapshot was installed");
+        let what = format!(
+            "the state file (index {index}) is ahead of the log (index {last}) because a snapshot was installed"
+        );
         report.find(Severity::Note, what, NOTHING);
     } else if term_at(group, Index(index)).is_some_and(|known| known.0 != term) {
-        let what = format!("the state contains entry {index} of term {term}, but in the log it has another term");
+        let what = format!(
+            "the state file contains entry {index} from term {term}, but the log has a different term for that entry"
+        );
         report.find(Severity::Note, what, NOTHING);
     }
     Ok(())

@@ -29,10 +29,10 @@ pub use record::{DumpRecord, DumpValue};
 /// What to do with a directory that holds no member.
 fn instead_of_a_member(dir: &Path) -> &'static str {
     if is_store_dir(dir) {
-        "it has the data of a sharded store, which `kontiki store` runs. Then `kontiki ranges` shows its health, and \
-         `kontiki ranges backup` saves its data"
+        "it belongs to a store of a sharded cluster. Start the store with `kontiki store`, then use `kontiki ranges` \
+         to check its health or `kontiki ranges backup` to back up its data"
     } else {
-        "name the directory that the member or the store was started with (--data-dir)"
+        "specify the directory that the member or store was started with (--data-dir)"
     }
 }
 
@@ -40,13 +40,16 @@ fn instead_of_a_member(dir: &Path) -> &'static str {
 #[derive(Debug, thiserror::Error)]
 pub enum InspectError {
     /// The directory is not a data directory.
-    #[error("{} holds no member: {}", .dir.display(), instead_of_a_member(.dir))]
+    #[error("{} is not a member's data directory: {}", .dir.display(), instead_of_a_member(.dir))]
     NoMember {
         /// The directory.
         dir: PathBuf,
     },
     /// A member is using it.
-    #[error("{} is in use{holder}: stop that process first, because its files change", .dir.display())]
+    #[error(
+        "{} is in use{holder}: stop that process first, because the files cannot be inspected while they are changing",
+        .dir.display()
+    )]
     InUse {
         /// The directory.
         dir: PathBuf,
@@ -103,7 +106,7 @@ impl StoppedMember {
         }
         let lock = DirectoryLock::observe(&places.member).map_err(|source| {
             if source.kind() != io::ErrorKind::WouldBlock {
-                return io("look at the lock of", &places.member, source);
+                return io("check the lock on", &places.member, source);
             }
             let holder = DirectoryLock::holder(&places.member).map(|pid| format!(" by process {pid}"));
             InspectError::InUse { dir: dir.to_owned(), holder: holder.unwrap_or_default() }
@@ -153,8 +156,8 @@ impl StoppedMember {
 fn of_etcd(dir: &Path, file: &Path) -> InspectError {
     let (dir, file) = (dir.display(), file.display());
     InspectError::Identity(StartError::Configuration(format!(
-        "this is etcd's data directory: {dir} holds {file}. Use etcd's own tools to inspect it (etcdutl). `kontiki \
-         import --data-dir {dir}` takes it over, and `kontiki import --from` copies a running etcd"
+        "{dir} is an etcd data directory (found {file}). Inspect it with etcd's own tool, etcdutl. To migrate it in \
+         place, run `kontiki import --data-dir {dir}`; to copy from a running etcd, use `kontiki import --from`"
     )))
 }
 

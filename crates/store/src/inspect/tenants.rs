@@ -65,8 +65,8 @@ impl StoppedMember {
             id.map(|id| self.tenant(id)).filter(|tenant| self.disk.exists(&tenant.places.state).unwrap_or(false));
         found.ok_or_else(|| {
             InspectError::Identity(StartError::Configuration(format!(
-                "this member has no tenant {name:?}. For a deleted one, give its ID: the name \
-                 of its folder in {}",
+                "this member has no tenant {name:?}. For a deleted tenant, specify its ID, which is the name of its \
+                 subdirectory in {}",
                 self.places.member.join("tenants").display()
             )))
         })

@@ -104,7 +104,11 @@ fn log_and_state_that_fit_are_whole() {
 fn what_does_not_fit_is_told() {
     let hole = Made::of(5, 8, 9);
     assert_eq!(hole.severities(), [Severity::Repairable]);
-    assert!(hole.check().findings[0].what.contains("entries 6 to 7 are neither"), "{:?}", hole.check().findings);
+    assert!(
+        hole.check().findings[0].what.contains("entries 6 to 7 are missing from both"),
+        "{:?}",
+        hole.check().findings
+    );
     assert_eq!(Made::of(9, 1, 5).severities(), [Severity::Note], "a snapshot was installed, the log not yet reset");
     assert_eq!(Made::of(5, 1, 0).severities(), [Severity::Fatal], "no log");
 }
@@ -124,7 +128,7 @@ fn an_identity_that_is_gone_or_of_another_member_is_told() {
     let places = Places::at(other.dir().join("member"), None);
     stranger.write(&RealDisk, &places.identity).unwrap();
     let report = other.check();
-    assert!(report.findings[0].what.contains("the identity says member"), "{:?}", report.findings);
+    assert!(report.findings[0].what.contains("the identity file specifies member"), "{:?}", report.findings);
 }
 
 /// Damages every block of the state and every used sector of the log, one after the other.

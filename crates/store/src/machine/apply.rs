@@ -102,8 +102,11 @@ impl StoreMachine {
                 done.has_fenced = true;
                 continue;
             }
-            let Proposal { member, token, epoch, proposer, command } = Proposal::read(command)
-                .map_err(|error| failure(format_args!("entry {index}: {error}; was it written by a newer version?")))?;
+            let Proposal { member, token, epoch, proposer, command } = Proposal::read(command).map_err(|error| {
+                failure(format_args!(
+                    "cannot decode log entry {index}: {error}; it may have been written by a newer version of Kontiki"
+                ))
+            })?;
             let awaited = member == self.options.member_id;
             if fence::rejects(self.fence, epoch, &command) {
                 batch.skip(index.0, term.0);

@@ -16,7 +16,7 @@ impl StoreMachine {
         let conflict = conflict.map(|conflict| Conflict { isolated: conflict.isolated, text: self.explain(conflict) });
         match &conflict {
             Some(Conflict { text, .. }) => tracing::error!("{text}"),
-            None => tracing::info!("no member of another history is left"),
+            None => tracing::info!("split brain resolved: no diverged members remain"),
         }
         self.link.set_conflict(ConflictSource::Members, conflict);
     }
@@ -30,21 +30,23 @@ impl StoreMachine {
         let others = conflict.members.keys().map(|id| name(id.0)).collect::<Vec<_>>().join(" and ");
         let why = conflict.members.values().next().map(ToString::to_string).unwrap_or_default();
         let (state, majority, minority) = if conflict.isolated {
-            ("This member serves nothing", "the other", "this member")
+            ("This member has stopped serving requests", "the other members'", "this member")
         } else {
-            ("This member goes on without it", "this", "that member")
+            ("This member keeps serving requests without the diverged member", "this", "the diverged member")
         };
         let has_forked = conflict.isolated && conflict.members.values().any(|why| matches!(why, Divergence::Fork(_)));
         let undo = if has_forked {
-            ". If the others have got their newest directories back, delete the file member/forks here and restart this member"
+            ". If the other members have since been given their most recent data directories back, delete the file \
+             member/forks on this member and restart it"
         } else {
             ""
         };
         format!(
-            "{HISTORY_CONFLICT}: this member has another history than {others}: {why}. {state}, and both keep their \
-             data. To go on with {majority} history, move the data directory of {minority} aside, remove the member and \
-             add it again. To go on with the history of {minority}, stop all members, start it once with \
-             --force-new-cluster, and add the others with empty data directories{undo}"
+            "{HISTORY_CONFLICT}: split brain: this member has diverged from {others}: {why}. {state}, and both sides \
+             keep their data. To continue with {majority} data, move the data directory of {minority} aside, then \
+             remove that member from the cluster and add it again. To continue with the data of {minority}, stop all \
+             members, start that member once with --force-new-cluster, and add the others with empty data \
+             directories{undo}"
         )
     }
 

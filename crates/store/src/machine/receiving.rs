@@ -82,7 +82,10 @@ fn taken<T>(step: Result<T, KvError>) -> Result<Option<T>, String> {
     match step {
         Ok(done) => Ok(Some(done)),
         Err(error) if matches!(error, KvError::Snapshot { .. }) || error.is_full() => {
-            tracing::warn!(%error, "gave up a snapshot, because it was damaged on the way or the disk is full");
+            tracing::warn!(
+                %error,
+                "discarded an incoming snapshot, because it was corrupted in transit or the disk is full"
+            );
             Ok(None)
         }
         Err(error) => Err(error.to_string()),

@@ -60,7 +60,7 @@ pub fn begin(
         let install = || {
             generation.unless_replaced(begun, || dir.install_smaller()).unwrap_or_else(|| {
                 replaced = true;
-                Err(std::io::Error::other("another state took its place meanwhile"))
+                Err(std::io::Error::other("the state file was replaced during the rewrite"))
             })
         };
         match shrink.run(target, salt, install) {
@@ -79,5 +79,5 @@ pub fn begin(
 }
 
 fn kept(error: &dyn std::fmt::Display) {
-    tracing::warn!(%error, "could not make the state file smaller; the old file stays in use");
+    tracing::warn!(%error, "could not shrink the state file; continuing with the existing file");
 }

@@ -15,16 +15,16 @@ pub enum AutoCompaction {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RetentionError {
     /// The mode is unknown.
-    #[error("--auto-compaction-mode is {0:?}: it must be periodic or revision")]
+    #[error("invalid --auto-compaction-mode {0:?}: use periodic or revision")]
     Mode(String),
     /// The retention cannot be read.
     #[error(
-        "--auto-compaction-retention is {0:?}: give a number (hours, or revisions with \
-         --auto-compaction-mode=revision), or for periodic compaction a time such as 30m or 1h30m"
+        "invalid --auto-compaction-retention {0:?}: use a number (of hours, or of revisions with \
+         --auto-compaction-mode=revision) or, for periodic compaction, a duration such as 30m or 1h30m"
     )]
     Retention(String),
     /// The retention is negative.
-    #[error("--auto-compaction-retention is {0:?}: it must not be negative")]
+    #[error("invalid --auto-compaction-retention {0:?}: the value must not be negative")]
     Negative(String),
 }
 
@@ -139,6 +139,6 @@ mod tests {
         assert!(go_duration("9223372036s").is_some() && go_duration("9223372037s").is_none());
         assert_eq!(AutoCompaction::parse("revision", "+7"), Ok(Some(AutoCompaction::Revisions(7))));
         let error = AutoCompaction::parse("hourly", "1").unwrap_err().to_string();
-        assert_eq!(error, "--auto-compaction-mode is \"hourly\": it must be periodic or revision");
+        assert_eq!(error, "invalid --auto-compaction-mode \"hourly\": use periodic or revision");
     }
 }

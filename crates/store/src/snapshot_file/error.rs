@@ -33,8 +33,8 @@ pub enum SnapshotError {
     },
     /// No complete snapshot has this length.
     #[error(
-        "{}: snapshot missing hash: the file is cut short, or its length was changed. No complete snapshot has \
-         {bytes} bytes; copy it again from where it was saved",
+        "{}: snapshot missing hash: the file is truncated or its length has changed ({bytes} bytes is not a valid \
+         snapshot size); copy the file again from its original location",
         .path.display()
     )]
     Length {
@@ -45,8 +45,8 @@ pub enum SnapshotError {
     },
     /// The content has changed since the snapshot was saved.
     #[error(
-        "{}: the snapshot is damaged: expected sha256 [{expected}], got [{found}]; copy it again from where it was \
-         saved, or use another one",
+        "{}: the snapshot is corrupt: expected sha256 [{expected}], got [{found}]; copy the file again from its \
+         original location, or use a different snapshot",
         .path.display()
     )]
     Digest {
@@ -58,7 +58,7 @@ pub enum SnapshotError {
         found: String,
     },
     /// The parts of the file are inconsistent, or one is damaged and the digest was not checked.
-    #[error("{}: the snapshot is damaged at byte {offset}: {what}; use another one", .path.display())]
+    #[error("{}: the snapshot is corrupt at byte {offset}: {what}; use a different snapshot", .path.display())]
     Content {
         /// The file.
         path: PathBuf,
@@ -69,8 +69,8 @@ pub enum SnapshotError {
     },
     /// The data directory is not empty.
     #[error(
-        "data directory {} is not empty: a snapshot can only be restored into a new one. Name another one with \
-         --data-dir, or move this one away if you are sure that its member is not needed",
+        "data directory {} is not empty: a snapshot can only be restored into a new directory. Use a different \
+         --data-dir, or move this directory away if you are sure that you no longer need its data",
         .dir.display()
     )]
     NotEmpty {
@@ -78,15 +78,18 @@ pub enum SnapshotError {
         dir: PathBuf,
     },
     /// The directory for the log is not empty.
-    #[error("--wal-dir {} exists and is not empty: name a new directory, or move this one away", .dir.display())]
+    #[error(
+        "--wal-dir {} exists and is not empty: specify a new directory, or move the existing one away",
+        .dir.display()
+    )]
     WalDirExists {
         /// The directory.
         dir: PathBuf,
     },
     /// The member has no checkpoint.
     #[error(
-        "{} has no checkpoint yet: all data of this member is in its log, and only a running cluster knows which \
-         entries are committed. Start the member and save a snapshot with --endpoints",
+        "{} has no checkpoint yet: all of this member's data is in its write-ahead log, and only a running cluster can \
+         tell which entries are committed. Start the member and save a snapshot with --endpoints",
         .dir.display()
     )]
     NoCheckpoint {
@@ -112,25 +115,29 @@ pub enum SnapshotError {
 /// What is wrong with the first bytes of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderProblem {
+    /// The file has no bytes at all.
+    #[error("the file is empty; save or copy the snapshot again")]
+    Empty,
     /// It is a bbolt file.
     #[error(
-        "this is a bbolt file, such as a snapshot of etcd, and not a snapshot of Kontiki: restore it with `kontiki \
-         snapshot restore`, or with etcdutl"
+        "the file is a bbolt database, such as an etcd snapshot, not a Kontiki snapshot: restore it with `kontiki \
+         snapshot restore` or with etcdutl"
     )]
     Etcds,
     /// It is something else.
     #[error(
-        "this is no snapshot of Kontiki's, or its first bytes are damaged; name a file that `kontiki snapshot save` \
-         or `etcdctl snapshot save` has written. A copy of state.redb is none: `kontiki snapshot save --data-dir` makes one \
-         from a whole data directory"
+        "the file is not a Kontiki snapshot, or its header is corrupt; specify a file written by `kontiki snapshot \
+         save` or `etcdctl snapshot save`. A copy of state.redb is not a snapshot: to create a snapshot from a data \
+         directory, run `kontiki snapshot save --data-dir`"
     )]
     Foreign,
     /// The header's checksum is wrong.
-    #[error("the snapshot is damaged: the checksum of its header does not match; use another one")]
+    #[error("the snapshot is corrupt: header checksum mismatch; use a different snapshot")]
     Damaged,
     /// It has another format.
     #[error(
-        "the snapshot has format {found}, of {} version; this one reads {FORMAT}: use the version that wrote it",
+        "the snapshot has format {found}, from {} version of Kontiki, but this version reads format {FORMAT}: use the \
+         version that wrote the snapshot",
         if *.found > FORMAT { "a newer" } else { "an older" }
     )]
     Format {

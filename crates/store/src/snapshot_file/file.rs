@@ -113,7 +113,9 @@ impl SnapshotFile {
         let wrong = |problem| SnapshotError::Header { path: path.to_owned(), problem };
         match file.read_exact_at(&mut first, 0) {
             Ok(()) => {}
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Err(wrong(HeaderProblem::Foreign)),
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                return Err(wrong(if bytes == 0 { HeaderProblem::Empty } else { HeaderProblem::Foreign }));
+            }
             Err(error) => return Err(io("read")(error)),
         }
         let header = SnapshotHeader::decode(&first);
@@ -162,7 +164,7 @@ impl SnapshotFile {
         loop {
             let mut length = [0; 4];
             if at + 4 > end {
-                return Err(self.damaged(at, "the pieces do not end"));
+                return Err(self.damaged(at, "the end-of-snapshot marker is missing"));
             }
             reader.read_exact(&mut length).map_err(io)?;
             let length = u32::from_be_bytes(length);
@@ -170,7 +172,7 @@ impl SnapshotFile {
                 return Ok(());
             }
             if length > PIECE_BYTES_MAX || at + 4 + u64::from(length) > end {
-                return Err(self.damaged(at, "a piece is longer than the file"));
+                return Err(self.damaged(at, "a chunk extends past the end of the file"));
             }
             let mut piece = vec![0; length as usize];
             reader.read_exact(&mut piece).map_err(io)?;
@@ -194,7 +196,7 @@ impl SnapshotFile {
         let tally = tally.finish().map_err(|error| self.damaged(last, error))?;
         let header = self.header;
         if (tally.index, tally.term, tally.revision) != (header.index, header.term, header.revision) {
-            return Err(self.damaged(0, "the header describes another state than the one that follows"));
+            return Err(self.damaged(0, "the header does not match the snapshot's contents"));
         }
         Ok(SnapshotSummary { header, hash: tally.checksum, versions: tally.versions, bytes: self.bytes })
     }

@@ -94,10 +94,10 @@ pub(super) fn replay(mut kv: Kv, next: RecordedRevisions<'_>) -> Result<u64, Rep
 
 fn apply_revision(kv: &mut Kv, recorded: &RecordedRevision) -> Result<(), ReplayError> {
     let unfit = |what: &str| {
-        ReplayError::Changes(format!("revision {} does not belong to this snapshot: {what}", recorded.revision))
+        ReplayError::Changes(format!("revision {} cannot be applied to this snapshot: {what}", recorded.revision))
     };
     if recorded.revision != kv.revision() + 1 {
-        return Err(unfit(&format!("revision {} must come next", kv.revision() + 1)));
+        return Err(unfit(&format!("expected revision {} next", kv.revision() + 1)));
     }
     for &(id, ttl) in &recorded.leases {
         if ttl.is_some() || kv.reader().lease(id)?.is_none() {
@@ -111,7 +111,7 @@ fn apply_revision(kv: &mut Kv, recorded: &RecordedRevision) -> Result<(), Replay
     }
     let made = outcome.events.iter().map(|event| (event.kind, &event.kv));
     if outcome.revision != recorded.revision || !made.eq(recorded.events.iter().map(|event| (event.kind, &event.kv))) {
-        return Err(unfit("its keys get other versions than in the cluster"));
+        return Err(unfit("replaying it produces key versions that differ from the recorded ones"));
     }
     // Without its compactions, the state could outgrow the quota that the cluster kept.
     if recorded.compacted > kv.compacted().max(0) && recorded.compacted <= kv.revision() {
@@ -141,9 +141,9 @@ fn change_accounts(kv: &mut Kv, command: AuthCommand) -> Result<(), ReplayError>
     let is_grant = matches!(command, AuthCommand::UserGrantRole { .. } | AuthCommand::RoleGrantPermission { .. });
     let kind = command.kind();
     match apply(kv, &Command::Auth(command))?.result {
-        Err(refusal) if !is_grant => {
-            Err(ReplayError::Changes(format!("a saved `{kind}` does not belong to this snapshot: {refusal}")))
-        }
+        Err(refusal) if !is_grant => Err(ReplayError::Changes(format!(
+            "a `{kind}` from the change log cannot be applied to this snapshot: {refusal}"
+        ))),
         Ok(_) | Err(_) => Ok(()),
     }
 }

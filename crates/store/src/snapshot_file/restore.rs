@@ -166,7 +166,7 @@ fn build(
 ) -> Result<i64, SnapshotError> {
     let places = Places::at(unfinished.to_owned(), options.wal_dir.clone());
     for dir in [&places.member, &places.log] {
-        RealDisk.create_dir_all(dir).map_err(io("make", dir))?;
+        RealDisk.create_dir_all(dir).map_err(io("create", dir))?;
     }
     places.make_private(&options.data_dir)?;
     let configuration = identity.configuration();
@@ -235,7 +235,7 @@ pub(super) fn write_member(
     let disk = Arc::clone(&volume.disk);
     let places = volume.places;
     for dir in [&places.member, &places.log] {
-        disk.create_dir_all(dir).map_err(io("make", dir))?;
+        disk.create_dir_all(dir).map_err(io("create", dir))?;
     }
     let lock = Arc::new(lock(&*disk, places.member.parent().unwrap_or(&places.member), &places.member)?);
     let mut opaque = BytesMut::new();
@@ -244,7 +244,7 @@ pub(super) fn write_member(
     let has_changes = matches!(contents, Contents::File(_, Some(_)));
     let mut refounding =
         Refounding { opaque: opaque.freeze(), bump_revision: if has_changes { 0 } else { bump_revision } };
-    let state = StateDir::open(disk.clone(), &places.state, lock.clone()).map_err(io("make", &places.state))?;
+    let state = StateDir::open(disk.clone(), &places.state, lock.clone()).map_err(io("create", &places.state))?;
     state.close(); // a full disk is an error here, because nothing would wait for space
     let mut founded = write_state(&mut contents, &refounding, &state, volume.entropy.draw(), progress)?;
     if let Contents::File(snapshot, Some(changes)) = contents {
@@ -256,7 +256,7 @@ pub(super) fn write_member(
     }
     let Founded { applied: (index, term), revision } = founded;
     write_log(volume, identity, LogPosition { term: Term(term), index: Index(index) })?;
-    disk.open(&places.started, OpenMode::New).map_err(io("make", &places.started))?;
+    disk.open(&places.started, OpenMode::New).map_err(io("create", &places.started))?;
     identity.write(&*disk, &places.identity)?;
     Ok((revision, lock))
 }
@@ -272,7 +272,7 @@ fn apply_changes(
     let kv = Kv::open(file, kontiki_kv::Options::default()).map_err(failed)?;
     replay(kv, changes).map_err(|error| match error {
         ReplayError::Kv(source) => failed(source),
-        ReplayError::Changes(what) => io("apply the changes after", snapshot.path())(io::Error::other(what)),
+        ReplayError::Changes(what) => io("replay the change log on top of", snapshot.path())(io::Error::other(what)),
     })
 }
 
@@ -296,7 +296,7 @@ fn write_state(
     let current = state.current();
     let dir = kontiki_world::data_dir::directory_of(&current);
     let kv = |source| SnapshotError::Kv { path: state.current(), source };
-    let file = state.create_incoming().map_err(io("make a file in", dir))?;
+    let file = state.create_incoming().map_err(io("create a file in", dir))?;
     let mut sink = SnapshotSink::create(file, salt).map_err(kv)?;
     match contents {
         Contents::File(snapshot, _) => {
@@ -320,11 +320,11 @@ fn write_state(
             sink.finish().map_err(kv)?;
         }
     }
-    let file = state.install_incoming().map_err(io("put the state in force in", dir))?;
+    let file = state.install_incoming().map_err(io("install the state file in", dir))?;
     let founded = refound(file, refounding).map_err(kv)?;
     match contents {
         Contents::File(snapshot, _) if founded.applied != (snapshot.header().index, snapshot.header().term) => {
-            Err(snapshot.damaged(0, "the header describes another state than the one that follows"))
+            Err(snapshot.damaged(0, "the header does not match the snapshot's contents"))
         }
         Contents::File(..) | Contents::State(_) => Ok(founded),
     }

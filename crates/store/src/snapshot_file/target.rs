@@ -70,7 +70,7 @@ fn report(path: &Path, removed: io::Result<()>) {
         tracing::warn!(
             path = %path.display(),
             %error,
-            "cannot remove the unfinished files of the restored snapshot; remove them by hand"
+            "cannot clean up after the incomplete snapshot restore; remove the files manually"
         );
     }
 }

@@ -174,7 +174,9 @@ fn foreign_files_are_told_by_what_they_are() {
     let error = open(&folder.file(&bolt)).unwrap_err().to_string();
     assert!(error.contains("bbolt") && error.contains("etcdutl"), "{error}");
     let error = open(&folder.file(b"{}")).unwrap_err().to_string();
-    assert!(error.contains("no snapshot of Kontiki's"), "{error}");
+    assert!(error.contains("not a Kontiki snapshot"), "{error}");
+    let error = open(&folder.file(b"")).unwrap_err().to_string();
+    assert!(error.contains("the file is empty"), "{error}");
     let mut newer = file_of(&blobs(3, 5));
     newer[19] = 9;
     let sum = crc32c::crc32c(&newer[..124]);
@@ -258,7 +260,7 @@ fn a_restore_that_fails_leaves_no_member() {
 fn a_stopped_member_is_saved_unless_it_has_no_checkpoint_or_runs() {
     let folder = Folder::new();
     let error = offline_snapshot(&folder.at("nothing")).unwrap_err().to_string();
-    assert!(error.contains("holds no member"), "{error}");
+    assert!(error.contains("is not a member's data directory"), "{error}");
     let file = open(&folder.file(&file_of(&blobs(3, 5)))).unwrap();
     restore(&file, &folder.options("m0"), &mut |_| ()).unwrap();
     let held = offline_snapshot(&folder.at("m0")).unwrap();

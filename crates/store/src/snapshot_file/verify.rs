@@ -55,11 +55,11 @@ pub fn verify_snapshot(from: &mut dyn Read, bytes: u64, path: &Path) -> Result<V
     let keys = tally.keys();
     let tally = tally.finish().map_err(|error| damaged(reading.at, error.to_string()))?;
     if (tally.index, tally.term, tally.revision) != (header.index, header.term, header.revision) {
-        return Err(damaged(0, "the header describes another state than the one that follows".to_owned()));
+        return Err(damaged(0, "the header does not match the snapshot's contents".to_owned()));
     }
     let padding = reading.end - reading.at;
     if padding >= SECTOR as u64 {
-        return Err(damaged(reading.at, "there are bytes after the last piece".to_owned()));
+        return Err(damaged(reading.at, "unexpected data after the last chunk".to_owned()));
     }
     reading.fill(&mut [0; SECTOR][..padding as usize])?;
     let found: [u8; DIGEST_BYTES] = reading.digest.clone().finalize().into();
@@ -95,7 +95,7 @@ impl Reading<'_> {
         self.fill(&mut length)?;
         let length = u32::from_be_bytes(length);
         if self.at + u64::from(length) > self.end {
-            let what = "a piece is longer than the file".to_owned();
+            let what = "a chunk extends past the end of the file".to_owned();
             return Err(SnapshotError::Content { path: self.path.to_owned(), offset: self.at - 4, what });
         }
         let mut piece = vec![0; length as usize];

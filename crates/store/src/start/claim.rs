@@ -40,7 +40,7 @@ pub(crate) fn first(
         Some(joined) => Ok(joined.clone().identity(options, incarnation)),
         None if options.new_cluster => Identity::of(options, incarnation),
         None => Err(StartError::Configuration(format!(
-            "the data directory {} is new, and the running cluster was not asked who this member is",
+            "data directory {} is new, and this member has not obtained its identity from the running cluster",
             options.data_dir.display()
         ))),
     }
@@ -67,7 +67,8 @@ pub(crate) fn identify(
             dir = %options.data_dir.display(),
             former_cluster = format_args!("{:x}", found.cluster_id),
             former_name = found.name,
-            "an earlier start with other flags came to nothing; the data directory gets a new identity"
+            "a previous start with different flags never joined a cluster; assigning a new identity to the data \
+             directory"
         );
     }
     let identity = first(disk, options, joined, entropy)?;
@@ -79,7 +80,7 @@ pub(crate) fn identify(
 /// the name as well.
 pub(crate) fn rename(disk: &Arc<dyn Disk>, places: &Places, identity: &Identity) {
     if let Err(error) = identity.write(&**disk, &places.identity) {
-        tracing::warn!(%error, "could not store the new name of this member");
+        tracing::warn!(%error, "could not save this member's new name");
     }
 }
 
@@ -206,7 +207,7 @@ impl StartedMarker {
                 tracing::warn!(
                     %path,
                     %error,
-                    "could not record that this member has a log; the next start will try again"
+                    "could not record that this member has a write-ahead log; will retry at the next startup"
                 );
             }
         }));

@@ -30,8 +30,8 @@ pub(crate) async fn yield_to_etcd(store: Store, urls: Vec<String>, dialing: Dial
             continue;
         }
         let reason = format!(
-            "{ETCD_RUNS} Keep etcd running, start all members of Kontiki at other addresses and with empty data \
-             directories, and copy the data with `kontiki import`"
+            "{ETCD_RUNS} To migrate, keep etcd running, start all Kontiki members on different addresses with empty \
+             data directories, and copy the data with `kontiki import`"
         );
         store.0.link.fail(StopReason::Disagreement { address: url, reason });
         return;

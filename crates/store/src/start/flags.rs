@@ -49,7 +49,7 @@ impl Identity {
     pub fn take_name(&mut self, options: &Options, directory: &MemberList) -> Result<(), StartError> {
         self.refuse_others_data(options, directory)?;
         let (former_name, name) = (&self.name, &options.name);
-        tracing::info!(former_name, name, "this member has a new name, and will publish it to the cluster");
+        tracing::info!(former_name, name, "this member was renamed, and will publish its new name to the cluster");
         self.name.clone_from(&options.name);
         Ok(())
     }
@@ -73,8 +73,8 @@ impl Identity {
                 other.id,
                 other.peer_urls.join(",")
             ),
-            advice: "correct --data-dir or --name, and never start two processes on copies of one member's data, \
-                 because it could vote twice",
+            advice: "correct --data-dir or --name. Never run two processes on copies of the same data directory, \
+                     because the member could vote twice",
         })
     }
 
@@ -123,7 +123,7 @@ impl FirstFlags {
         if !ignored.is_empty() {
             tracing::warn!(
                 ignored = ignored.join("; "),
-                "this member already has data, so these flags of a first start are ignored"
+                "ignoring bootstrap flags, because this member already has data"
             );
         }
     }
@@ -134,7 +134,7 @@ impl FirstFlags {
         // The token of a cluster that was taken over from etcd is not known.
         if self.given.initial_cluster_token && !identity.token.is_empty() && self.token != identity.token {
             ignored.push(format!(
-                "--initial-cluster-token={} (the cluster was founded with {})",
+                "--initial-cluster-token={} (the cluster was bootstrapped with {})",
                 self.token, identity.token
             ));
         }
@@ -150,7 +150,7 @@ impl FirstFlags {
             let listed = self.cluster.iter().map(|member| text(&member.name, &member.peer_urls));
             let members = directory.members.iter().map(|member| text(identity.name_of(member), &member.peer_urls));
             ignored.push(format!(
-                "--initial-cluster={} (the members are {})",
+                "--initial-cluster={} (the current members are {})",
                 listed.collect::<Vec<_>>().join(","),
                 members.collect::<Vec<_>>().join(",")
             ));
@@ -158,8 +158,8 @@ impl FirstFlags {
         let own = identity.urls_in(directory);
         if self.peer_urls != [PEER_URL_DEFAULT] && !resolved.same_places(&self.peer_urls, &own) {
             ignored.push(format!(
-                "--initial-advertise-peer-urls={} (the cluster reaches this member, {:x}, at {}, which only `etcdctl \
-                 member update` changes)",
+                "--initial-advertise-peer-urls={} (this member, {:x}, is registered at {}; use `etcdctl member update` \
+                 to change its peer URLs)",
                 self.peer_urls.join(","),
                 identity.member_id,
                 own.join(",")

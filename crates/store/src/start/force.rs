@@ -23,8 +23,9 @@ pub(super) fn is_wanted(disk: &dyn Disk, options: &Options, places: &Places) -> 
     if options.force_new_cluster {
         tracing::warn!(
             file = %places.forced.display(),
-            "--force-new-cluster is ignored, because an earlier start has carried it out: remove the flag. If the quorum \
-             is really lost again, stop this member, remove that file, and start it with the flag"
+            "ignoring --force-new-cluster, because a previous start already applied it: remove the flag. If quorum \
+             really has been lost again, stop this member, delete the marker file shown in `file`, and start the \
+             member with the flag"
         );
     } else {
         disk.remove(&places.forced).and_then(|()| disk.sync_dir(&places.member)).map_err(failed("remove"))?;
@@ -43,7 +44,12 @@ pub(super) async fn record_when_done(store: Store, places: Places, lock: Arc<Dir
             disk.open(&places.forced, OpenMode::ExistingOrNew).and_then(|_| disk.sync_dir(&places.member))
         {
             let path = places.forced.display();
-            tracing::warn!(%path, %error, "could not record that --force-new-cluster is done: be sure to remove the flag");
+            tracing::warn!(
+                %path,
+                %error,
+                "could not record that --force-new-cluster was applied: be sure to remove the flag before the next \
+                 start"
+            );
         }
         drop(lock);
     }));
@@ -84,17 +90,17 @@ pub(super) fn warn_of_force(identity: &Identity) {
         .filter(|other| other.id != identity.member_id)
         .map(|other| other.name.as_str())
         .collect();
-    tracing::warn!(member, "--force-new-cluster: this member goes on ALONE, as the only member of its cluster");
+    tracing::warn!(member, "--force-new-cluster: this member is now the ONLY member of its cluster");
     tracing::warn!(
         member,
-        "everything that the cluster had acknowledged and this member had not received is LOST; restart all clients, \
-         because revisions may be used again"
+        "any writes that the cluster acknowledged but had not replicated to this member are LOST; restart all clients, \
+         because revision numbers may be reused"
     );
     tracing::warn!(
         member,
         former_members = others.join(","),
-        "NEVER start a former member with its old data directory again, because it would form a second cluster; empty \
-         these directories first, and add them as new members"
+        "NEVER start a former member with its old data directory, because that would cause a split brain; empty the \
+         former members' data directories first, then add them as new members"
     );
     tracing::warn!(member, "remove --force-new-cluster before the next start");
 }

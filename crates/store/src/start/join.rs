@@ -58,8 +58,8 @@ pub(crate) async fn join(options: &Options, dialing: &Dialing, timeout: Duration
     let own = own(options)?;
     if options.initial_cluster.len() < 2 {
         return Err(StartError::Configuration(
-            "--initial-cluster-state is \"existing\", but --initial-cluster names no other member: give the list that \
-             `member add` printed, or --initial-cluster-state new to start a new cluster"
+            "--initial-cluster-state is \"existing\", but --initial-cluster lists no other member: use the list that \
+             `member add` printed, or use --initial-cluster-state new to bootstrap a new cluster"
                 .to_owned(),
         ));
     }
@@ -83,7 +83,7 @@ pub(crate) async fn join(options: &Options, dialing: &Dialing, timeout: Duration
             }
             Err(Refusal::Later(why)) if Instant::now() < end => {
                 if why != warned {
-                    tracing::warn!("{why}; trying again");
+                    tracing::warn!("{why}; retrying");
                     warned = why;
                 }
             }
@@ -121,8 +121,8 @@ impl fmt::Display for NoList {
 fn own(options: &Options) -> Result<&InitialMember, StartError> {
     options.initial_cluster.iter().find(|member| member.name == options.name).ok_or_else(|| {
         StartError::Configuration(format!(
-            "--initial-cluster does not name this member: --name is {:?}; add {}=<its peer URL> to the list or \
-             correct --name",
+            "--initial-cluster does not include this member: --name is {:?}; add {}=<peer URL> to the list, or correct \
+             --name",
             options.name, options.name
         ))
     })
@@ -136,7 +136,7 @@ async fn ask_all(options: &Options, dialing: &Dialing) -> (Vec<ReceivedList>, Ve
         tokio::spawn(async move {
             match dialing.dialer().ask_in_detail(&at, ANSWER_TIMEOUT).await {
                 Ok(bytes) => ReceivedList::decode(&bytes)
-                    .ok_or_else(|| NoList::Other(format!("{url}: its answer is of another version"))),
+                    .ok_or_else(|| NoList::Other(format!("{url}: the response is from an incompatible version"))),
                 Err(error) if is_etcd(&url, dialing.dialer(), &error).await => Err(NoList::Etcd(url)),
                 Err(error) => Err(NoList::Other(format!("{url}: {error}"))),
             }
@@ -157,13 +157,14 @@ fn unreachable_text(silent: &[NoList]) -> String {
     let reasons = silent.iter().map(NoList::to_string).collect::<Vec<_>>().join("; ");
     if silent.iter().any(|why| matches!(why, NoList::Etcd(_))) {
         return format!(
-            "this member cannot join the cluster of --initial-cluster: {reasons} Start a new cluster of Kontiki with \
-             --initial-cluster-state=new at other addresses, and copy the data into it with `kontiki import`"
+            "this member cannot join the cluster in --initial-cluster: {reasons} To migrate, bootstrap a new Kontiki \
+             cluster on different addresses with --initial-cluster-state=new, and copy the data into it with `kontiki \
+             import`"
         );
     }
     format!(
-        "no member of --initial-cluster could be asked for the cluster's members ({reasons}); check the peer URLs and \
-         that the cluster runs. If this is to be a new cluster, start all its members with --initial-cluster-state=new"
+        "cannot get the member list from any peer in --initial-cluster ({reasons}); check the peer URLs and that the \
+         cluster is running. To bootstrap a new cluster, start all of its members with --initial-cluster-state=new"
     )
 }
 
@@ -172,8 +173,8 @@ fn newest<'a>(told: &'a [ReceivedList], options: &Options) -> Result<Option<&'a 
     let newest = told.iter().max_by_key(|told| told.applied);
     match newest.and_then(|newest| told.iter().find(|other| other.cluster_id != newest.cluster_id).zip(Some(newest))) {
         Some((one, other)) => Err(Refusal::Final(format!(
-            "cluster ID mismatch: --initial-cluster of {} names members of two clusters, {:x} and {:x}; correct the \
-             list",
+            "cluster ID mismatch: the --initial-cluster of {} lists members of two different clusters, {:x} and {:x}; \
+             correct the list",
             options.name, one.cluster_id, other.cluster_id
         ))),
         None => Ok(newest),
@@ -206,10 +207,10 @@ impl Call<'_> {
         };
         if found.bound {
             return Err(Refusal::Final(format!(
-                "member {id:x} has already been bootstrapped: the cluster knows it with another disk, and the data \
-                 directory {dir} is empty. A member that has lost what it promised must not take part under its old \
-                 identity: put its former data directory back, or remove the member and add it anew: etcdctl member \
-                 remove {id:x}, then etcdctl member add {name} --peer-urls={urls}",
+                "member {id:x} has already been bootstrapped with a different data directory, and {dir} is empty. A \
+                 member that has lost its log and votes cannot safely rejoin under its old ID. Either put its original \
+                 data directory back, or remove the member and add it again: etcdctl member remove {id:x}, then \
+                 etcdctl member add {name} --peer-urls={urls}",
                 id = found.id,
                 dir = options.data_dir.display(),
                 name = own.name,
@@ -239,8 +240,8 @@ impl Call<'_> {
                 Ok(Joined { cluster_id, member_id, members, founds: true })
             }
             _ => Err(Refusal::Final(format!(
-                "member {} ({:x}) is one of those that founded this cluster and has not started yet: start it with the \
-                 --initial-cluster and the --initial-cluster-token that the others were first started with",
+                "member {} ({:x}) is an initial member of this cluster and has not started yet: start it with the same \
+                 --initial-cluster and --initial-cluster-token that the other members were bootstrapped with",
                 self.own.name, found.id
             ))),
         }
@@ -256,14 +257,16 @@ impl Call<'_> {
             .map(|member| format!("{:x} at {}", member.id, member.peer_urls.join(",")))
             .collect();
         let urls = own.peer_urls.join(",");
-        let mut why = format!("no member of cluster {:x} has the peer URLs {urls} of this member", told.cluster_id);
+        let mut why =
+            format!("no member of cluster {:x} is registered with this member's peer URLs ({urls})", told.cluster_id);
         if unstarted.is_empty() {
-            let _ = write!(why, ": add it first, with: etcdctl member add {} --peer-urls={urls}", own.name);
+            let _ = write!(why, ": add the member first: etcdctl member add {} --peer-urls={urls}", own.name);
         } else {
             let _ = write!(
                 why,
-                "; waiting to be started are {}: if that is this one, its URLs were registered otherwise: correct \
-                 --initial-advertise-peer-urls and --initial-cluster, or the cluster with etcdctl member update",
+                "; members that were added but have not started: {}. If this member is one of them, it was registered \
+                 with different peer URLs: correct --initial-advertise-peer-urls and --initial-cluster, or change the \
+                 registered URLs with etcdctl member update",
                 unstarted.join("; ")
             );
         }
@@ -280,7 +283,7 @@ impl Call<'_> {
         let Call { told, options, resolved, .. } = self;
         if let Some(member) = told.members.iter().find(|member| !self.is_named(member)) {
             return Err(Refusal::Later(format!(
-                "member {:x} ({}) at {} is missing in --initial-cluster: give the list that `member add` printed",
+                "member {:x} ({}) at {} is missing from --initial-cluster: use the list that `member add` printed",
                 member.id,
                 if member.name.is_empty() { "not started" } else { &member.name },
                 member.peer_urls.join(",")
@@ -291,7 +294,7 @@ impl Call<'_> {
         };
         match options.initial_cluster.iter().find(|initial| !is_member(initial)) {
             Some(stranger) => Err(Refusal::Later(format!(
-                "--initial-cluster names {} at {}, which is no member of cluster {:x}: give the list that `member \
+                "--initial-cluster lists {} at {}, which is not a member of cluster {:x}: use the list that `member \
                  add` printed",
                 stranger.name,
                 stranger.peer_urls.join(","),

@@ -47,14 +47,14 @@ impl Store {
             DowngradeAction::Enable(version) => {
                 let (cluster, target) = self.check_downgrade(&version).await?;
                 self.propose(Command::Downgrade(Some(target))).await?;
-                tracing::info!(%cluster, %target, "a downgrade is allowed");
+                tracing::info!(%cluster, %target, "cluster downgrade enabled");
                 Ok(cluster)
             }
             DowngradeAction::Cancel => {
                 self.read_barrier().await?;
                 let cluster = self.reader().cluster_version()?.ok_or(StoreError::ClusterVersionUnavailable)?;
                 self.propose(Command::Downgrade(None)).await?;
-                tracing::info!(%cluster, "downgrades are no longer allowed");
+                tracing::info!(%cluster, "cluster downgrade cancelled");
                 Ok(cluster)
             }
         }

@@ -125,7 +125,7 @@ impl Store {
     #[must_use]
     pub fn members(&self) -> Vec<Member> {
         let directory = self.member_list().unwrap_or_else(|error| {
-            tracing::error!(%error, "cannot read the members");
+            tracing::error!(%error, "cannot read the member list");
             MemberList::default()
         });
         directory.members
@@ -155,7 +155,7 @@ impl Store {
     /// member.
     pub(crate) fn tell_members(&self) -> Bytes {
         let applied = self.0.link.counters.applied.load(Relaxed);
-        let directory = self.member_list().inspect_err(|error| tracing::error!(%error, "cannot read the members"));
+        let directory = self.member_list().inspect_err(|error| tracing::error!(%error, "cannot read the member list"));
         directory.map(|directory| directory.encode(self.0.identity.cluster_id, applied)).unwrap_or_default()
     }
 

@@ -46,7 +46,8 @@ impl Store {
             Err(error) => {
                 tracing::warn!(
                     %error,
-                    "no leader confirms that this member is up to date; the snapshot contains what this member has"
+                    "no leader can confirm that this member is up to date; the snapshot contains the member's local \
+                     data, which may be stale"
                 );
                 SnapshotOrigin::Alone
             }

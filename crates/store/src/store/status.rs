@@ -46,7 +46,9 @@ impl Store {
         }
         if parts.link.counters.mending.load(Relaxed) {
             errors.push(
-                "kontiki: this member was damaged, and takes part again after the others have repaired it".into(),
+                "kontiki: this member's data is corrupt; the member will rejoin the cluster once it has been repaired \
+                 from its peers"
+                    .into(),
             );
         }
         match reader.alarms() {

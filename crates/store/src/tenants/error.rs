@@ -11,16 +11,16 @@ pub enum TenantError {
     #[error("there is no tenant {0:?}")]
     NotFound(String),
     /// No deleted tenant has this name.
-    #[error("there is no deleted tenant {0:?} that could be brought back")]
+    #[error("there is no deleted tenant {0:?} that can be undeleted")]
     NotDeleted(String),
     /// The name is taken.
-    #[error("the tenant {0:?} exists already")]
+    #[error("tenant {0:?} already exists")]
     Exists(String),
     /// The request is wrong. The text says how.
     #[error("{0}")]
     Invalid(String),
     /// This member cannot serve the tenant now.
-    #[error("this member cannot serve the tenant now, because {0}; use another member")]
+    #[error("this member cannot serve the tenant right now, because {0}; try another member")]
     Unavailable(String),
     /// The snapshot cannot be restored.
     #[error(transparent)]
@@ -44,13 +44,15 @@ pub fn check_name(name: &str) -> Result<(), TenantError> {
     let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     let is_label = name.bytes().all(is_allowed) && !name.starts_with('-') && !name.ends_with('-');
     if name == "default" {
-        return Err(TenantError::Invalid("\"default\" is the cluster's own store: choose another name".to_owned()));
+        return Err(TenantError::Invalid(
+            "the name \"default\" is reserved for the cluster's default tenant: choose a different name".to_owned(),
+        ));
     }
     if is_label && (1..=NAME_BYTES_MAX).contains(&name.len()) {
         return Ok(());
     }
     Err(TenantError::Invalid(format!(
-        "{name:?} cannot be the name of a tenant: use up to {NAME_BYTES_MAX} lower-case letters, digits and hyphens, with no \
-         hyphen at either end"
+        "invalid tenant name {name:?}: use up to {NAME_BYTES_MAX} lower-case letters, digits and hyphens, and do not \
+         begin or end with a hyphen"
     )))
 }

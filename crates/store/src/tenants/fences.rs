@@ -145,7 +145,7 @@ impl Host {
     async fn work_on(self: Arc<Host>, fence: Fence) {
         while self.pending_fences().contains(&fence) && !self.has_stopped() {
             if let Err(error) = self.try_fence(fence).await {
-                tracing::debug!(%error, "cannot fence a tenant; trying again");
+                tracing::debug!(%error, "cannot fence a tenant; retrying");
                 self.site.sleep(RETRY).await;
             }
         }
@@ -213,9 +213,9 @@ impl Host {
         let deadline = self.site.now() + self.site.template.request_timeout;
         match before(&*self.site.surroundings.clock, deadline, advance).await {
             Some(Ok(())) => Ok(()),
-            Some(Err(_)) | None => {
-                Err(TenantError::Unavailable("the tenant has changed, and it cannot read the directory".to_owned()))
-            }
+            Some(Err(_)) | None => Err(TenantError::Unavailable(
+                "the tenant has changed and the member cannot read the tenant directory".to_owned(),
+            )),
         }
     }
 

@@ -30,7 +30,7 @@ impl Host {
     pub(super) async fn follow_directory(self: Arc<Host>) {
         loop {
             if let Err(error) = self.follow_once().await {
-                tracing::debug!(%error, "cannot read the directory of tenants; trying again");
+                tracing::debug!(%error, "cannot read the tenant directory; retrying");
             }
             self.site.sleep(AGAIN).await;
         }
@@ -137,7 +137,7 @@ impl Host {
             Ok(note) => host.order_replica(&slot, note),
             Err(error) => {
                 if !has_failed {
-                    tracing::error!(tenant = slot.name(), %error, "cannot create the replica of a tenant; trying again");
+                    tracing::error!(tenant = slot.name(), %error, "cannot create a tenant's replica; retrying");
                 }
                 let spawn = Arc::clone(&host.site.spawn);
                 spawn(Box::pin(async move {
@@ -163,7 +163,9 @@ impl Host {
         let Some(founders) = founders else { return Ok(files.create_empty().map(|()| Note::empty())?) };
         match files.read_note() {
             Some(note) if note.meta.position == FIRST_STATE => Ok(note),
-            Some(_) => Err(OpenError::Failed("it has data, but the log of the tenants does not know it".to_owned())),
+            Some(_) => Err(OpenError::Failed(
+                "the tenant has data on disk, but the tenants' write-ahead log has no record of it".to_owned(),
+            )),
             // The process that had the snapshot has ended, so the restore is never completed, and expires.
             None if is_restored => Ok(files.create_empty().map(|()| Note::empty())?),
             None => files.create(founders, self.site.kv_options()),
@@ -188,7 +190,7 @@ impl Host {
 
     fn remove_replica(&self, id: u64) {
         let Some(slot) = self.slots.write().unwrap_or_else(PoisonError::into_inner).remove(&id) else { return };
-        tracing::info!(tenant = slot.name(), "removing the data of a tenant");
+        tracing::info!(tenant = slot.name(), "removing a tenant's data");
         slot.set_record(None);
         let mut shared = slot.shared();
         shared.is_removed = true;

@@ -230,7 +230,7 @@ impl Host {
         disk.create_dir_all(&log_dir).map_err(io("make", &log_dir))?;
         sync_inherited_names(&*disk, &dir).map_err(io("sync", &dir))?;
         let (log, recovered) = Log::open(disk.clone(), &log_dir, log_identity(&identity), template.log)?;
-        log.findings().iter().for_each(|finding| tracing::info!(%finding, "opening the log of the tenants"));
+        log.findings().iter().for_each(|finding| tracing::info!(%finding, "recovering the tenants' write-ahead log"));
         if has_started && recovered.is_empty() {
             return Err(missing());
         }
@@ -315,7 +315,7 @@ impl Host {
             let made =
                 disk.open(&member_dir.join(STARTED), OpenMode::ExistingOrNew).and_then(|_| disk.sync_dir(&member_dir));
             if let Err(error) = made {
-                tracing::warn!(%error, "could not record that this member has tenants; the next start will try again");
+                tracing::warn!(%error, "could not record that this member has tenants; will retry at the next startup");
             }
         });
     }
@@ -424,7 +424,7 @@ impl Host {
         let directory = self.directory_replica();
         if directory.trouble.is_some() || directory.is_mending {
             // It would not learn that a tenant is deleted or replaced, or admits another one no longer.
-            return Err(TenantError::Unavailable("it cannot read the directory of tenants".to_owned()));
+            return Err(TenantError::Unavailable("the member cannot read the tenant directory".to_owned()));
         }
         let is_namesake = |other: &Arc<Record>| other.name == record.name;
         let namesake = planted(bug::NAMESAKE_SERVED).then(|| self.records().into_iter().find(is_namesake)).flatten();
@@ -435,7 +435,7 @@ impl Host {
         if record.epoch < fence {
             Box::pin(self.pass_fence(record.id, fence)).await?;
             // The caller has admitted its client according to the former record.
-            return Err(TenantError::Unavailable("the tenant has just changed".to_owned()));
+            return Err(TenantError::Unavailable("the tenant's configuration has just changed".to_owned()));
         }
         session.store = session.store.admitted_in(record.epoch);
         Ok(Tenant { record, session, slot })

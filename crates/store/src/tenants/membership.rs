@@ -165,8 +165,9 @@ impl Host {
                 }
                 count => {
                     return Err(TenantError::Invalid(format!(
-                        "{count} tenants would have no quorum without member {member:x}, or have not reached this member yet. \
-                         Their data is being moved: wait until `kontiki tenant list` shows none that is moving, and try again"
+                        "{count} tenants would lose quorum without member {member:x}, or have not yet been replicated \
+                         to the member that received this request. Their data is still being moved: wait until \
+                         `kontiki tenant list` shows no tenant as moving, then try again"
                     )));
                 }
             }

@@ -62,8 +62,9 @@ impl Host {
                     let layout = layout_for(catalog, own, range);
                     if twin_layout(catalog, range).is_some_and(|twin| twin != layout) {
                         tracing::warn!(
-                            "another member has the same --tenant-ports, but maps them to other tenants, because the ranges \
-                             used to differ. Do not put both behind one load balancer: see `kontiki tenant list` at each"
+                            "another member has the same --tenant-ports but maps the ports to different tenants, \
+                             because the two ranges differed in the past. Do not put both members behind one load \
+                             balancer; compare `kontiki tenant list` on each member"
                         );
                     }
                     Some(layout)
@@ -128,7 +129,7 @@ impl Host {
             None => plan.expect(&Key::Port(position), 0),
             Some((holder, _)) if holder.state == State::Serving => {
                 return Err(TenantError::Invalid(format!(
-                    "the tenant {:?} has this port: delete it, or give it --port false",
+                    "this port is assigned to tenant {:?}: delete that tenant, or release its port with --port false",
                     holder.name
                 )));
             }
@@ -151,9 +152,9 @@ impl Host {
             layouts.iter().take(1).flat_map(PortLayout::positions).filter(is_common).collect();
         positions.sort_unstable();
         if positions.is_empty() {
-            let advice = "start all with --tenant-ports FIRST-LAST";
+            let advice = "start every member with --tenant-ports FIRST-LAST";
             return Err(TenantError::Invalid(format!(
-                "a tenant can have a port only if every member has a range of them: {advice}"
+                "a tenant can have its own port only if every member has a port range: {advice}"
             )));
         }
         Ok(positions)
@@ -164,7 +165,8 @@ impl Host {
         let members = std::iter::once(&self.site.identity.member_id).chain(catalog.port_ranges.keys());
         let position = members.filter_map(|member| catalog.port_layout(*member)?.position(number)).next();
         let position = position.filter(|position| common.binary_search(position).is_ok());
-        position.ok_or_else(|| TenantError::Invalid(format!("the port {number} is not in the members' --tenant-ports")))
+        position
+            .ok_or_else(|| TenantError::Invalid(format!("port {number} is outside the members' --tenant-ports range")))
     }
 
     /// Ports are assigned in turn, so that a forgotten client of a former tenant does not soon reach a new one.
@@ -174,7 +176,7 @@ impl Host {
             common.split_at(common.partition_point(|position| Some(*position) <= catalog.last_port));
         let free = next.iter().chain(used_before).find(|position| !catalog.ports.contains_key(position));
         let count = common.len();
-        let full = || format!("all {count} ports of --tenant-ports are taken, by deleted tenants too");
+        let full = || format!("all {count} ports in --tenant-ports are taken (deleted tenants keep their ports)");
         free.copied().ok_or_else(|| TenantError::Invalid(full()))
     }
 }

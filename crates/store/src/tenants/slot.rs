@@ -148,7 +148,7 @@ impl Slot {
     pub fn name(&self) -> String {
         match &*self.record.borrow() {
             Some(record) => record.name.clone(),
-            None if self.id == DIRECTORY => "(the directory)".to_owned(),
+            None if self.id == DIRECTORY => "(tenant directory)".to_owned(),
             None => format!("{:x}", self.id),
         }
     }
@@ -215,7 +215,7 @@ impl Slot {
                 shared.is_wanted = true;
             }
             self.poke();
-            let late = || TenantError::Unavailable("it does not have the tenant's data yet".to_owned());
+            let late = || TenantError::Unavailable("the member does not have the tenant's data yet".to_owned());
             before(&*self.site.surroundings.clock, deadline, changed).await.ok_or_else(late)?;
         };
         if !has_caught_up {

@@ -143,7 +143,7 @@ impl Tenants {
         if parts.link.founders.borrow().is_none() {
             return Ok(None);
         }
-        let starting = || TenantError::Unavailable("it is still opening the tenants".to_owned());
+        let starting = || TenantError::Unavailable("the member is still opening its tenants".to_owned());
         parts.within(parts.request_timeout, self.until_running()).await.map(Some).ok_or_else(starting)
     }
 
@@ -211,7 +211,7 @@ pub(crate) fn attach(
         };
         let Ok(opened) = tokio::task::spawn_blocking(move || Host::open(options)).await else { return };
         if let Err(error) = opened.and_then(|parts| member.run(parts, &router, &store)) {
-            return link.fail(StopReason::Engine(format!("the tenants cannot be opened: {error}")));
+            return link.fail(StopReason::Engine(format!("cannot open the tenants: {error}")));
         }
         loop {
             tokio::select! {
@@ -285,7 +285,7 @@ impl Tenancy for Member {
             tasks.iter().for_each(JoinHandle::abort);
             drop(waits);
             if let Err(error) = tokio::task::spawn_blocking(move || drop(runtime)).await {
-                tracing::error!(%error, "a thread of the tenants' engine has panicked");
+                tracing::error!(%error, "a thread of the tenant engine panicked");
             }
         })
     }

@@ -59,7 +59,7 @@ impl Host {
             for (record, revision) in ids.iter().filter_map(|id| catalog.records.get(id)) {
                 if !matches!(record.state, State::Restoring { .. }) {
                     return Err(TenantError::Invalid(format!(
-                        "the tenant {:?} has just been restored: try again",
+                        "tenant {:?} has just finished restoring: try again",
                         record.name
                     )));
                 }

@@ -106,8 +106,8 @@ fn a_snapshot_that_was_restored_partly_is_no_new_directory() {
     disk.create_dir_all(Path::new("/data")).unwrap();
     disk.open(unfinished, OpenMode::New).unwrap();
     let error = cluster.start(1, options(1, 1)).unwrap_err().to_string();
-    let expected = "a snapshot was being restored into /data, but that was not finished: remove /data/member.restoring \
-                    and restore it again, so that this member does not start without its data";
+    let expected = "a snapshot restore into /data did not finish, so this member would start without its data: remove \
+        /data/member.restoring and restore the snapshot again";
     assert_eq!(error, expected);
     cluster.disks[&1].remove(unfinished).unwrap();
     cluster.start(1, options(1, 1)).unwrap();
@@ -116,7 +116,10 @@ fn a_snapshot_that_was_restored_partly_is_no_new_directory() {
 #[test]
 fn a_member_that_joins_must_ask_first() {
     let error = Cluster::empty().start(1, Options { new_cluster: false, ..options(1, 1) }).unwrap_err().to_string();
-    assert_eq!(error, "the data directory /data is new, and the running cluster was not asked who this member is");
+    assert_eq!(
+        error,
+        "data directory /data is new, and this member has not obtained its identity from the running cluster"
+    );
 }
 
 #[tokio::test]
@@ -151,9 +154,8 @@ async fn the_data_of_another_member_is_refused_by_its_name() {
     };
     let error = cluster.start(1, named("m2", "http://elsewhere:1")).unwrap_err().to_string();
     let expected = "data directory /data belongs to member \"m1\" (1, at http://peer1:2380), but this process was \
-                    started as \"m2\", which is another member of the same cluster (2, at http://peer2:2380): correct \
-                    --data-dir or --name, and never start two processes on copies of one member's data, because it \
-                    could vote twice";
+        started as \"m2\", which is another member of the same cluster (2, at http://peer2:2380): correct --data-dir \
+        or --name. Never run two processes on copies of the same data directory, because the member could vote twice";
     assert_eq!(error, expected);
     cluster.start(1, named("m2", "HTTP://Peer1:2380/")).unwrap(); // at its own address, it may have any name
     cluster.kill(1);

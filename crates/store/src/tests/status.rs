@@ -43,7 +43,11 @@ async fn each_problem_is_named_in_its_own_words() {
     for (flag, text) in [
         (&counters.low_space, "kontiki: a disk of this member is full"),
         (&counters.disk_stalled, "kontiki: the disk with this member's log does not respond"),
-        (&counters.mending, "kontiki: this member was damaged, and takes part again after the others have repaired it"),
+        (
+            &counters.mending,
+            "kontiki: this member's data is corrupt; the member will rejoin the cluster once it has been repaired from \
+             its peers",
+        ),
     ] {
         flag.store(true, Relaxed);
         assert_eq!(store.status().errors, [text, alarms[0], alarms[1]]);

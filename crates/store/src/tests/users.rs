@@ -203,7 +203,7 @@ fn options_of_tokens_that_make_no_sense_are_refused_in_words() {
     let mut cluster = Cluster::empty();
     for (token, expected) in [
         ("", "--auth-token=: use `simple` or `jwt,sign-method=…`"),
-        ("magic,a=b", "--auth-token=magic,a=b: there is no kind of token `magic`; use `simple` or `jwt,…`"),
+        ("magic,a=b", "--auth-token=magic,a=b: unknown token type `magic`; use `simple` or `jwt,…`"),
         ("jwt", "--auth-token=jwt: sign-method is missing"),
     ] {
         let auth = AuthOptions { token: token.into(), ..AuthOptions::default() };

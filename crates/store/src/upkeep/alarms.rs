@@ -28,9 +28,9 @@ pub(super) fn lower_alarms(store: &Store) -> impl Future<Output = ()> + Send + '
             match store.propose(Command::Alarm { raise: false, member, alarm: Alarm::NoSpace }).await {
                 Ok(_) => tracing::info!(
                     tenant_id = store.0.tenant_id(),
-                    "lowered the alarm NOSPACE, because a tenth of the quota is free again"
+                    "cleared the NOSPACE alarm, because at least 10% of the quota is free again"
                 ),
-                Err(error) => tracing::debug!(%error, "could not lower the alarm NOSPACE; will try again"),
+                Err(error) => tracing::debug!(%error, "could not clear the NOSPACE alarm; will retry"),
             }
         }
     }

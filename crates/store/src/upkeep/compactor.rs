@@ -78,10 +78,12 @@ pub(crate) fn run(store: &Store, auto: AutoCompaction) -> impl Future<Output = (
             let due = rule.due(clock.now(), store.reader().revision()).filter(|_| leads);
             if let Some(revision) = due {
                 match store.compact(revision, false).await {
-                    Ok(_) => tracing::info!(revision, "compacted the history, because of --auto-compaction-retention"),
+                    Ok(_) => {
+                        tracing::info!(revision, "compacted the key history according to --auto-compaction-retention")
+                    }
                     Err(StoreError::Operation(OperationError::Compacted)) => {}
                     Err(error) => {
-                        tracing::warn!(revision, %error, "automatic compaction has failed; will try again");
+                        tracing::warn!(revision, %error, "automatic compaction failed; will retry");
                         rule.sample(store.reader().revision());
                         continue;
                     }

@@ -49,7 +49,7 @@ impl Store {
         if let Some((number, request)) = self.0.link.change_requests().next() {
             return Some(Step::Change(number, request));
         }
-        let directory = self.member_list().inspect_err(|error| tracing::error!(%error, "cannot read the members"));
+        let directory = self.member_list().inspect_err(|error| tracing::error!(%error, "cannot read the member list"));
         let wanted = directory.ok()?.wanted.into_iter().next()?;
         Some(Step::TakeIn { id: wanted.id, learner: wanted.is_learner })
     }
@@ -65,7 +65,7 @@ impl Store {
         let end = match self.change_configuration(change).await {
             Some(ChangeOutcome::Done) => Some(ChangeStatus::Done),
             Some(ChangeOutcome::Refused(refusal)) => {
-                tracing::debug!(?change, %refusal, "a change of the membership was refused");
+                tracing::debug!(?change, %refusal, "membership change rejected");
                 ChangeStatus::refused(refusal)
             }
             Some(ChangeOutcome::Unknown) | None => None,

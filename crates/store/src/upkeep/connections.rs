@@ -47,7 +47,7 @@ pub(crate) async fn follow(store: Store) {
                     told = next;
                 }
             }
-            Err(error) => tracing::error!(%error, "cannot read the members"),
+            Err(error) => tracing::error!(%error, "cannot read the member list"),
         }
         tokio::select! {
             changed = configuration.changed() => if changed.is_err() { return },

@@ -42,13 +42,13 @@ pub(crate) async fn name_history(store: Store, mut stored: HistoryFile, places: 
             link.hear_history_name(link.history_name().or(drawn));
         }
         if let Some(name) = link.history_name().filter(|name| stored.name != Some(*name)) {
-            tracing::info!(history = %name.id, "this member knows the name of its history");
+            tracing::info!(history = %name.id, "learned the cluster lineage ID");
             stored.name = Some(name);
             let (disk, places, lock) = (parts.surroundings.disk.clone(), places.clone(), lock.clone());
             (parts.surroundings.aside)(Box::new(move || {
                 if let Err(error) = stored.write(&*disk, &places) {
                     let path = places.history.display();
-                    tracing::warn!(%path, %error, "could not store the name of the history");
+                    tracing::warn!(%path, %error, "could not save the cluster lineage ID");
                 }
                 drop(lock);
             }));

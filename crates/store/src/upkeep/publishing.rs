@@ -46,7 +46,7 @@ impl Store {
             match published {
                 Ok(()) | Err(StoreError::Stopped) => return,
                 Err(error) => {
-                    tracing::debug!(%error, "could not publish this member's attributes and version; will try again");
+                    tracing::debug!(%error, "could not publish this member's attributes and version; will retry");
                     self.0.sleep(PUBLISH_AGAIN).await;
                 }
             }

@@ -94,17 +94,18 @@ pub(crate) async fn appeal(store: Store, mut verdicts: watch::Receiver<String>, 
 pub(crate) fn report(link: &Link, source: ConflictSource, conflict: Option<Conflict>) {
     match (link.set_conflict(source, conflict.clone()), conflict) {
         (None, Some(Conflict { text, .. })) => tracing::error!("{text}"),
-        (Some(_), None) => tracing::info!("the other cluster is not heard any more"),
+        (Some(_), None) => tracing::info!("split brain cleared: the other cluster is no longer detected"),
         (None, None) | (Some(_), Some(_)) => {}
     }
 }
 
 fn left_behind(member: NodeId) -> Conflict {
     let text = format!(
-        "{HISTORY_CONFLICT}: the removed member {:x} has a majority of its own, as happens when members return after \
-         --force-new-cluster. They may have writes that this cluster lacks. This member goes on, they serve nothing, and both \
-         keep their data. To go on with this cluster, stop them, move their data directories aside, and add them as new \
-         members. To go on with theirs, stop this cluster",
+        "{HISTORY_CONFLICT}: split brain: removed member {:x} is part of a separate quorum, which happens when former \
+         members come back after --force-new-cluster. Those members may have writes that this cluster lacks. This \
+         member keeps serving requests, the former members do not, and both sides keep their data. To continue with \
+         this cluster, stop the former members, move their data directories aside, and add them as new members. To \
+         continue with their cluster, stop this cluster",
         member.0
     );
     Conflict { isolated: false, text }
@@ -113,10 +114,11 @@ fn left_behind(member: NodeId) -> Conflict {
 /// It serves nothing, because clients have the addresses of both clusters, and the operator has chosen the other one.
 fn left_by(address: &str) -> Conflict {
     let text = format!(
-        "{HISTORY_CONFLICT}: the member at {address} has removed this one, which still has a majority, as happens when members \
-         return after --force-new-cluster. This member serves nothing, and both keep their data. To go on with the other \
-         cluster, stop the members of this one, move their data directories aside, and add them there as new members. To go \
-         on with this one, stop the other cluster, and wait {} seconds",
+        "{HISTORY_CONFLICT}: split brain: the member at {address} has removed this member, which is still part of a \
+         quorum. This happens when former members come back after --force-new-cluster. This member has stopped serving \
+         requests, and both sides keep their data. To continue with the other cluster, stop the members of this \
+         cluster, move their data directories aside, and add them to the other cluster as new members. To continue \
+         with this cluster, stop the other cluster and wait {} seconds",
         MEMORY.as_secs()
     );
     Conflict { isolated: true, text }
@@ -124,15 +126,16 @@ fn left_by(address: &str) -> Conflict {
 
 fn explain(cluster: u64, isolated: bool) -> String {
     let state = if isolated {
-        "This member serves nothing, because it is alone although --initial-cluster names others"
+        "This member has stopped serving requests, because it is the only member of its cluster although \
+         --initial-cluster lists others"
     } else {
-        "This member goes on"
+        "This member keeps serving requests"
     };
     format!(
-        "{HISTORY_CONFLICT}: cluster {cluster:x} expects one of its members at this member's address, as after a restore of only \
-         some members. {state}, and both keep their data. To go on with this cluster, stop the members of the other one, and \
-         wait {} seconds. To go on with the other cluster, move the data directory of this member aside, remove the member \
-         there and add it again",
+        "{HISTORY_CONFLICT}: split brain: cluster {cluster:x} expects one of its own members at this member's address, \
+         which happens when only some members are restored. {state}, and both sides keep their data. To continue with \
+         this cluster, stop the members of the other cluster and wait {} seconds. To continue with the other cluster, \
+         move this member's data directory aside, then remove the member from that cluster and add it again",
         MEMORY.as_secs()
     )
 }

@@ -117,14 +117,14 @@ impl WatchStream {
         } else if request.watch_id != 0 && self.live.contains_key(&request.watch_id) {
             Some("mvcc: duplicate watch ID provided on the WatchStream".to_owned())
         } else if self.live.len() >= WATCHES_MAX {
-            Some(format!("kontiki: a stream carries at most {WATCHES_MAX} watches; open another one"))
+            Some(format!("kontiki: a watch stream can carry at most {WATCHES_MAX} watches; open another stream"))
         } else if !self.hub.add_watch() {
             let (limit, advice) = match self.hub.is_limited() {
                 true => (
-                    "tenant has as many watches at this member as it may",
-                    "`kontiki tenant set --watches` changes that",
+                    "tenant has reached its watch limit on this member",
+                    "raise the limit with `kontiki tenant set --watches`",
                 ),
-                false => ("member serves as many watches as it can", "watch through another one"),
+                false => ("member has reached its watch limit", "connect to another member"),
             };
             Some(format!("kontiki: this {limit}; {advice}"))
         } else {

@@ -142,7 +142,7 @@ async fn a_stream_carries_so_many_watches_and_says_so() {
             WatchKind::Created => assert!(place < 10_000),
             WatchKind::Rejected(reason) => {
                 assert_eq!((place, response.watch_id), (10_000, -1));
-                assert_eq!(reason, "kontiki: a stream carries at most 10000 watches; open another one");
+                assert_eq!(reason, "kontiki: a watch stream can carry at most 10000 watches; open another stream");
             }
             other => panic!("{other:?}"),
         }

@@ -57,7 +57,7 @@ fn tokens_of_etcd_are_verified() {
     let token = std::fs::read_to_string(format!("{folder}/etcd.token")).unwrap();
     let end = 1_797_959_524.0;
     assert_eq!(jwt.read(token.trim(), end - 1.0), Ok(Subject { user: "root".into(), revision: 3 }));
-    assert_eq!(jwt.read(token.trim(), end), Err("it has expired"));
+    assert_eq!(jwt.read(token.trim(), end), Err("the token has expired"));
 }
 
 /// These keys exist only for this test and protect nothing.
@@ -192,25 +192,25 @@ fn each_reason_to_refuse_a_token_is_told_apart() {
         subject(all.as_object().unwrap(), 100.0)
     };
     for (more, expected) in [
-        (json!({ "exp": 100 }), Err("it has expired")),
+        (json!({ "exp": 100 }), Err("the token has expired")),
         (json!({ "exp": 100.5, "nbf": 100 }), Ok(alice())),
-        (json!({ "nbf": 100.5 }), Err("it is not valid yet")),
-        (json!({ "exp": "x" }), Err("its times must be numbers")),
-        (json!({ "username": "" }), Err("it names no user")),
-        (json!({ "revision": null }), Err("it has no revision of the users")),
+        (json!({ "nbf": 100.5 }), Err("the token is not valid yet")),
+        (json!({ "exp": "x" }), Err("the token's time claims must be numbers")),
+        (json!({ "username": "" }), Err("the token has no username claim")),
+        (json!({ "revision": null }), Err("the token has no revision claim")),
     ] {
         assert_eq!(claims(more.clone()), expected, "{more}");
     }
     for (token, expected) in [
-        ("x", "it has no signature"),
-        ("x.y", "it has no header"),
-        ("%.y.z", "it is not in base64"),
-        ("eA.y.z", "it is not in JSON"),
+        ("x", "the token has no signature"),
+        ("x.y", "the token has no header"),
+        ("%.y.z", "the token is not valid base64"),
+        ("eA.y.z", "the token is not valid JSON"),
     ] {
         assert_eq!(jwt.read(token, 100.0), Err(expected), "{token}");
     }
     let before = now();
     let token = Jwt { key: shared(SECRET).key, ttl: Duration::from_secs(1_000) }.sign(&alice()).unwrap();
     assert!(jwt.read(&token, (before + 999) as f64).is_ok());
-    assert_eq!(jwt.read(&token, (now() + 1_001) as f64), Err("it has expired"));
+    assert_eq!(jwt.read(&token, (now() + 1_001) as f64), Err("the token has expired"));
 }

@@ -35,21 +35,24 @@ fn group(first: u64) -> Recovered {
 #[test]
 fn a_checkpoint_must_overlap_with_the_log_and_agree_with_it() {
     let (_dir, member) = member();
-    let ahead = "the state is ahead of the log (21 against 20), because a snapshot was installed";
-    let other =
-        |index, term| format!("the state contains entry {index} of term {term}, but in the log it has another term");
+    let ahead = "the state file (index 21) is ahead of the log (index 20) because a snapshot was installed";
+    let other = |index, term| {
+        format!(
+            "the state file contains entry {index} from term {term}, but the log has a different term for that entry"
+        )
+    };
     for (first, state, severity, expected) in [
         (
             5,
             (3, 2),
             Severity::Repairable,
-            "entries 4 to 4 are neither in the log nor in the state, which ends at 3".into(),
+            "entries 4 to 4 are missing from both the log and the state file, which ends at index 3".into(),
         ),
         (
             5,
             (0, 0),
             Severity::Repairable,
-            "entries 1 to 4 are neither in the log nor in the state, which ends at 0".into(),
+            "entries 1 to 4 are missing from both the log and the state file, which ends at index 0".into(),
         ),
         (5, (4, 2), Severity::Note, String::new()),
         (5, (4, 1), Severity::Note, other(4, 1)),
@@ -86,7 +89,7 @@ fn a_member_that_has_taken_part_must_have_a_log() {
                 check_fit(&member, &mut report, Some(log), state).unwrap();
                 assert_eq!(report.findings.len(), usize::from(missing), "{state:?}");
                 if let Some(finding) = report.findings.first() {
-                    assert!(finding.what.ends_with("is empty, but the member has taken part in its cluster"));
+                    assert!(finding.what.ends_with("is empty, but the member has already participated in its cluster"));
                     assert_eq!((finding.severity, finding.advice), (Severity::Fatal, LOG_GONE));
                 }
             }
@@ -206,7 +209,11 @@ fn progress_is_reported_and_an_empty_directory_is_no_error() {
     let mut steps = Vec::new();
     let report = check(dir.path(), None, &mut |step| steps.push(step)).unwrap();
     assert_eq!((steps.len(), report.findings.len(), report.findings[0].advice), (0, 1, REPLACE));
-    assert!(report.findings[0].what.ends_with("member/identity: the identity is missing"), "{:?}", report.findings);
+    assert!(
+        report.findings[0].what.ends_with("member/identity: the identity file is missing"),
+        "{:?}",
+        report.findings
+    );
     assert_eq!((report.identity, report.state), (None, None));
     std::fs::remove_dir(dir.path().join("member/wal")).unwrap();
     assert_eq!(check(dir.path(), None, &mut |_| ()).unwrap().log, None);

@@ -304,7 +304,7 @@ fn a_smaller_file_of_a_state_that_was_replaced_is_not_used() {
     let job = machine.begin_checkpoint(position, &Arc::default(), &|_| None).unwrap();
     machine.lose_state().unwrap();
     let error = job().unwrap_err();
-    assert!(error.damaged && error.reason.contains("another state took its place"), "{error:?}");
+    assert!(error.damaged && error.reason.contains("the state file was replaced"), "{error:?}");
     assert_eq!(machine.kv.applied().0, 0);
     assert!(disk.exists(&machine.options.state.current()).unwrap());
     machine.apply(vec![entry(1, &put("k", "v"))]).unwrap();
@@ -418,7 +418,10 @@ fn a_client_is_answered_by_the_member_where_it_waits() {
     assert!(answers[1].try_recv().is_err());
     let unreadable = Committed { index: Index(3), term: Term(1), command: Some("?".into()), configuration: None };
     let error = machine.apply(vec![unreadable]).unwrap_err();
-    assert!(error.reason.ends_with("was it written by a newer version?") && !error.damaged, "{error:?}");
+    assert!(
+        error.reason.ends_with("it may have been written by a newer version of Kontiki") && !error.damaged,
+        "{error:?}"
+    );
     assert!(!machine.accepts(&"?".into()));
     assert!(machine.accepts(&encode_entry(1, 1, &Proposer::Anonymous, &put("k", "v"), 0).slice(1..)));
 }

@@ -84,7 +84,7 @@ fn each_flag_that_is_ignored_is_named_with_what_counts_instead() {
     let token = Options { initial_cluster_token: "x".into(), ..flags() };
     assert_eq!(
         ignored(&token, &identity, &founders),
-        ["--initial-cluster-token=x (the cluster was founded with test)"]
+        ["--initial-cluster-token=x (the cluster was bootstrapped with test)"]
     );
     let not_given = Given { initial_cluster_token: false, ..flags().given };
     assert_eq!(ignored(&Options { given: not_given, ..token }, &identity, &founders), Vec::<String>::new());
@@ -92,8 +92,10 @@ fn each_flag_that_is_ignored_is_named_with_what_counts_instead() {
     for list in [vec![initial("m1", "a"), initial("m2", "c")], vec![initial("m1", "a")]] {
         let listed: Vec<String> = list.iter().map(|one| format!("{}={}", one.name, one.peer_urls[0])).collect();
         let options = Options { initial_cluster: list.clone(), ..flags() };
-        let expected =
-            format!("--initial-cluster={} (the members are m1=http://a:2380,m2=http://b:2380)", listed.join(","));
+        let expected = format!(
+            "--initial-cluster={} (the current members are m1=http://a:2380,m2=http://b:2380)",
+            listed.join(",")
+        );
         assert_eq!(ignored(&options, &identity, &founders), [expected]);
         let given = Given { initial_cluster: false, ..flags().given };
         assert_eq!(ignored(&Options { given, ..options }, &identity, &founders), Vec::<String>::new());
@@ -101,8 +103,8 @@ fn each_flag_that_is_ignored_is_named_with_what_counts_instead() {
 
     let moved = Options { advertise_peer_urls: vec!["http://x:1".into(), "http://y:2".into()], ..flags() };
     let expected = format!(
-        "--initial-advertise-peer-urls=http://x:1,http://y:2 (the cluster reaches this member, {:x}, at http://a:2380, \
-         which only `etcdctl member update` changes)",
+        "--initial-advertise-peer-urls=http://x:1,http://y:2 (this member, {:x}, is registered at http://a:2380; use \
+         `etcdctl member update` to change its peer URLs)",
         own.id
     );
     assert_eq!(ignored(&moved, &identity, &founders), [expected]);

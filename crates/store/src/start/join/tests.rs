@@ -61,10 +61,10 @@ fn of_several_members_at_one_address_the_one_that_has_not_started_counts() {
 #[test]
 fn a_member_whose_disk_is_known_does_not_begin_anew() {
     let Err(Refusal::Final(why)) = place(&told(vec![listed(0xab, "m2", "m2")]), &flags(&["m2"])) else { panic!() };
-    let expected = "member ab has already been bootstrapped: the cluster knows it with another disk, and the data \
-                    directory /data is empty. A member that has lost what it promised must not take part under its old \
-                    identity: put its former data directory back, or remove the member and add it anew: etcdctl member \
-                    remove ab, then etcdctl member add m2 --peer-urls=http://m2:2380";
+    let expected = "member ab has already been bootstrapped with a different data directory, and /data is empty. A \
+        member that has lost its log and votes cannot safely rejoin under its old ID. Either put its original data \
+        directory back, or remove the member and add it again: etcdctl member remove ab, then etcdctl member add m2 \
+        --peer-urls=http://m2:2380";
     assert_eq!(why, expected);
 }
 
@@ -83,8 +83,8 @@ fn a_founder_that_starts_late_needs_the_flags_of_the_others() {
     for (cluster_id, id) in [(made.cluster_id + 1, made.member_id), (made.cluster_id, 7)] {
         let Err(Refusal::Final(why)) = late(cluster_id, id) else { panic!() };
         let expected = format!(
-            "member m2 ({id:x}) is one of those that founded this cluster and has not started yet: start it with the \
-             --initial-cluster and the --initial-cluster-token that the others were first started with"
+            "member m2 ({id:x}) is an initial member of this cluster and has not started yet: start it with the same \
+             --initial-cluster and --initial-cluster-token that the other members were bootstrapped with"
         );
         assert_eq!(why, expected);
     }
@@ -97,32 +97,33 @@ fn a_list_that_does_not_fit_is_explained() {
         (
             vec![listed(1, "m1", "m1")],
             &["m1", "m2"][..],
-            "no member of cluster c1 has the peer URLs http://m2:2380 of this member: add it first, with: etcdctl \
-             member add m2 --peer-urls=http://m2:2380",
+            "no member of cluster c1 is registered with this member's peer URLs (http://m2:2380): add the member \
+             first: etcdctl member add m2 --peer-urls=http://m2:2380",
         ),
         (
             vec![listed(1, "m1", "m1"), listed(7, "", "x"), listed(8, "", "y"), listed(9, "", "m3")],
             &["m1", "m2", "m3"],
-            "no member of cluster c1 has the peer URLs http://m2:2380 of this member; waiting to be started are 7 at \
-             http://x:2380; 8 at http://y:2380: if that is this one, its URLs were registered otherwise: correct \
-             --initial-advertise-peer-urls and --initial-cluster, or the cluster with etcdctl member update",
+            "no member of cluster c1 is registered with this member's peer URLs (http://m2:2380); members that were \
+             added but have not started: 7 at http://x:2380; 8 at http://y:2380. If this member is one of them, it was \
+             registered with different peer URLs: correct --initial-advertise-peer-urls and --initial-cluster, or \
+             change the registered URLs with etcdctl member update",
         ),
         (
             vec![added.clone(), listed(1, "m1", "m1")],
             &["m2"],
-            "member 1 (m1) at http://m1:2380 is missing in --initial-cluster: give the list that `member add` printed",
+            "member 1 (m1) at http://m1:2380 is missing from --initial-cluster: use the list that `member add` printed",
         ),
         (
             vec![added.clone(), listed(3, "", "m3")],
             &["m2"],
-            "member 3 (not started) at http://m3:2380 is missing in --initial-cluster: give the list that `member add` \
-             printed",
+            "member 3 (not started) at http://m3:2380 is missing from --initial-cluster: use the list that `member \
+             add` printed",
         ),
         (
             vec![added],
             &["m2", "m7"],
-            "--initial-cluster names m7 at http://m7:2380, which is no member of cluster c1: give the list that `member \
-             add` printed",
+            "--initial-cluster lists m7 at http://m7:2380, which is not a member of cluster c1: use the list that \
+             `member add` printed",
         ),
     ] {
         assert_eq!(place(&told(members), &flags(list)), Err(Refusal::Later(expected.into())));
@@ -136,8 +137,8 @@ fn the_member_that_has_applied_most_is_believed_if_all_are_of_one_cluster() {
     assert_eq!(newest(&[], &options), Ok(None));
     let lists = [list(1, 5), list(1, 9), list(1, 7)];
     assert_eq!(newest(&lists, &options), Ok(Some(&lists[1])));
-    let expected =
-        "cluster ID mismatch: --initial-cluster of m2 names members of two clusters, a and b; correct the list";
+    let expected = "cluster ID mismatch: the --initial-cluster of m2 lists members of two different clusters, a \
+        and b; correct the list";
     assert_eq!(newest(&[list(10, 1), list(11, 2)], &options), Err(Refusal::Final(expected.into())));
 }
 
@@ -145,21 +146,19 @@ fn the_member_that_has_applied_most_is_believed_if_all_are_of_one_cluster() {
 fn silence_is_explained() {
     let refused = |url| NoList::Other(format!("{url}: refused"));
     let text = unreachable_text(&[refused("a"), refused("b")]);
-    assert!(
-        text.starts_with("no member of --initial-cluster could be asked for the cluster's members (a: refused; b: re")
-    );
+    assert!(text.starts_with("cannot get the member list from any peer in --initial-cluster (a: refused; b: re"));
     let text = unreachable_text(&[refused("a"), NoList::Etcd("b".into())]);
-    assert!(
-        text.starts_with("this member cannot join the cluster of --initial-cluster: a: refused; b: etcd runs there")
-    );
+    assert!(text.starts_with(
+        "this member cannot join the cluster in --initial-cluster: a: refused; b: etcd is running at that address"
+    ));
 }
 
 #[tokio::test]
 async fn flags_that_cannot_lead_to_a_cluster_are_refused_at_once() {
     let dialing = Dialing { connector: None, local_address: None };
     for (options, expected) in [
-        (flags(&["m1", "m3"]), "--initial-cluster does not name this member: --name is \"m2\"; add m2=<its peer URL>"),
-        (flags(&["m2"]), "--initial-cluster-state is \"existing\", but --initial-cluster names no other member"),
+        (flags(&["m1", "m3"]), "--initial-cluster does not include this member: --name is \"m2\"; add m2=<peer URL>"),
+        (flags(&["m2"]), "--initial-cluster-state is \"existing\", but --initial-cluster lists no other member"),
     ] {
         let error = join(&options, &dialing, JOIN_TIMEOUT).await.unwrap_err().to_string();
         assert!(error.starts_with(expected), "{error}");

@@ -174,7 +174,7 @@ impl TenantMachine {
         self.opening = Opening::No;
         let damage = match opened {
             Ok(opened) if opened.machine.checkpointed().position != self.note.meta.position => {
-                "it is not the one that was closed".to_owned()
+                "the state file has changed since the tenant became dormant".to_owned()
             }
             Ok(opened) => {
                 let adopted = self.adopt(opened);
@@ -184,14 +184,14 @@ impl TenantMachine {
             Err(OpenError::Damaged(reason)) => reason,
             Err(error @ (OpenError::Busy | OpenError::Failed(_))) => {
                 if matches!(error, OpenError::Failed(_)) && !has_failed_before {
-                    tracing::error!(tenant = self.slot.name(), %error, "cannot open a tenant; trying again");
+                    tracing::error!(tenant = self.slot.name(), %error, "cannot open a tenant; retrying");
                 }
                 self.opening = Opening::Again(now + OPEN_AGAIN);
                 self.slot.shared().due = Some(now + OPEN_AGAIN);
                 return self.set_active(true);
             }
         };
-        tracing::warn!(tenant = self.slot.name(), damage, "cannot use the state of a tenant");
+        tracing::warn!(tenant = self.slot.name(), damage, "a tenant's state file is unusable");
         self.condition = Condition::Damaged;
         self.shut();
         self.slot.post(Request::Damaged);
