@@ -20,11 +20,11 @@ use tokio::sync::{Notify, oneshot};
 /// Why a wait ended without a result.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Interrupted {
-    #[error("there was no response for {} s", .0.as_secs())]
+    #[error("no response within {} s", .0.as_secs())]
     TimedOut(Duration),
     #[error("the process is stopping")]
     Stopped,
-    #[error("a thread cannot be started: {0}")]
+    #[error("cannot start a thread: {0}")]
     NoThread(String),
 }
 

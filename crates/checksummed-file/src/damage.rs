@@ -44,11 +44,11 @@ impl fmt::Display for DamageKind {
         f.write_str(match self {
             DamageKind::Checksum => "does not match its checksum",
             DamageKind::Unwritten => "was never written, or the write was lost",
-            DamageKind::Unreadable => "could not be read from the disk",
-            DamageKind::Missing => "is after the end of the file",
+            DamageKind::Unreadable => "could not be read from disk",
+            DamageKind::Missing => "lies beyond the end of the file",
             DamageKind::Header => "has no intact copy of the header",
-            DamageKind::Stranger => "belongs to another file",
-            DamageKind::Length => "is the header of a longer file: the end of this file is missing",
+            DamageKind::Stranger => "belongs to a different file",
+            DamageKind::Length => "is the header of a longer file: the file is truncated",
         })
     }
 }

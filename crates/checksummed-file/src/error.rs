@@ -9,7 +9,7 @@ use crate::damage::BlockDamage;
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The disk failed.
-    #[error("opening the state file failed: I/O error: {0}; check the disk, then restart this member")]
+    #[error("opening the state file failed: I/O error: {0}; check the disk, then restart this node")]
     Io(#[from] io::Error),
     /// The header is damaged or unreadable, or the file is too short.
     #[error("{}", block_text(.0))]
@@ -25,11 +25,11 @@ pub enum OpenError {
 /// What is wrong with a block, and what to do.
 pub fn block_text(damage: &BlockDamage) -> String {
     if damage.is_damage() {
-        format!("the state file is damaged: {damage}; the member must get its state from another one")
+        format!("the state file is corrupt: {damage}; the state must be rebuilt from another replica")
     } else {
         format!(
             "reading the state file failed: {damage}; the data may still be intact: check the disk, then restart this \
-             member, which reads the file again"
+             node to read the file again"
         )
     }
 }

@@ -171,7 +171,7 @@ impl Sealed {
     fn accepts_writes(&self) -> io::Result<()> {
         let refuses = self.refuses.load(Ordering::Acquire);
         if refuses {
-            Err(io::Error::other("a checkpoint failed, and the state file is left as it was"))
+            Err(io::Error::other("a checkpoint failed, and the state file was left unchanged"))
         } else {
             Ok(())
         }

@@ -149,8 +149,8 @@ pub enum KvError {
     Block(#[from] BlockDamage),
     /// A row is not one that this program writes.
     #[error(
-        "the state file is damaged: table `{}` has a row that cannot be used ({what}); the member must \
-         get its state from another one",
+        "the state file is corrupt: table `{}` contains an invalid row ({what}); the state must be rebuilt from \
+         another member",
         table.name()
     )]
     Damaged {
@@ -161,8 +161,8 @@ pub enum KvError {
     },
     /// A log segment that holds large values of the state is damaged or missing.
     #[error(
-        "the state is damaged: log segment {segment}, which has large values, is unusable at byte {offset} ({what}); \
-         the member must get its state from another one"
+        "the state is corrupt: log segment {segment}, which holds large values, is unusable at byte {offset} ({what}); \
+         the state must be rebuilt from another member"
     )]
     Segment {
         /// Number of the segment.

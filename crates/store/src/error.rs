@@ -60,10 +60,11 @@ pub enum StartError {
     Log(#[from] kontiki_log::LogError),
     /// A member that has taken part in its cluster has lost its log.
     #[error(
-        "the log of this member is missing: {dir} shows that it has taken part in its cluster, but {log} contains no \
-         log. Restore the log, or correct --wal-dir. Without its log this member must not start, because it could \
-         vote twice; remove it from the cluster and add it as a new member with an empty data directory. If it is \
-         the only member, restore a backup, or the file that `kontiki snapshot save --data-dir` makes of its last checkpoint"
+        "this member's write-ahead log is missing: {dir} shows that the member has participated in its cluster, but \
+         {log} contains no log. Restore the log, or correct --wal-dir. Without its log, the member must not start, \
+         because it could vote twice: remove it from the cluster and add it again with an empty data directory. If it \
+         is the only member, restore a backup, or save its last checkpoint with `kontiki snapshot save --data-dir` and \
+         restore that snapshot"
     )]
     LogMissing {
         /// The member's directory.
@@ -97,10 +98,10 @@ fn advice(error: &io::Error) -> String {
 pub enum StopReason {
     /// The member is no longer in the cluster's configuration.
     #[error(
-        "the member has been permanently removed from the cluster: member {member:x} is not in its configuration any \
-         more; to bring it back, move the data directory {dir} away and add it to the cluster as a new member; \
-         if it is added already, still move the directory away, and start it with --initial-cluster-state existing. \
-         After --force-new-cluster on another member, keep that directory: it may have writes that the cluster lacks"
+        "the member has been permanently removed from the cluster: member {member:x} is no longer in the cluster's \
+         configuration. To bring it back, move the data directory {dir} away, add it to the cluster as a new member \
+         (unless you already have), and start it with --initial-cluster-state existing. If another member was started \
+         with --force-new-cluster, keep the old directory: it may contain writes that the cluster lacks"
     )]
     Removed {
         /// This member.
@@ -129,7 +130,7 @@ pub enum StopReason {
         reason: String,
     },
     /// The disk or the log has failed.
-    #[error("the member stopped because it can no longer keep its promises: {0}")]
+    #[error("the member stopped after a fatal error: {0}")]
     Engine(String),
 }
 

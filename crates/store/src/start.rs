@@ -150,7 +150,7 @@ async fn join(options: &Options, dialing: &Dialing) -> Result<Option<Joined>, St
     }
     let places = Places::of(options);
     let exists = |path: &Path| {
-        let io = |source| StartError::Io { action: "look for", path: path.to_owned(), source };
+        let io = |source| StartError::Io { action: "access", path: path.to_owned(), source };
         RealDisk.exists(path).map_err(io)
     };
     if !exists(&places.identity)? {
@@ -179,19 +179,19 @@ fn open_as(mut options: Options, joined: Option<Joined>, mut surroundings: Surro
         let path = path.to_owned();
         move |source| StartError::Io { action, path, source }
     };
-    if !disk.exists(&places.identity).map_err(io("look for", &places.identity))? {
+    if !disk.exists(&places.identity).map_err(io("access", &places.identity))? {
         if options.force_new_cluster {
             return Err(force::nothing_to_force(&options));
         }
         claim::first(disk, &options, joined.as_ref(), &**entropy)?; // fails before anything is created
     }
-    disk.create_dir_all(&places.member).map_err(io("make", &places.member))?;
+    disk.create_dir_all(&places.member).map_err(io("create", &places.member))?;
     let lock = Arc::new(data_dir::lock(&**disk, &options.data_dir, &places.member)?);
     surroundings.disk = lock.fence(surroundings.disk);
     let Surroundings { disk, clock, entropy, aside, .. } = &surroundings;
     options.force_new_cluster = force::is_wanted(&**disk, &options, &places)?;
     let mut identity = claim::identify(disk, &options, &places, &lock, joined.as_ref(), &**entropy)?;
-    disk.create_dir_all(&places.log).map_err(io("make", &places.log))?;
+    disk.create_dir_all(&places.log).map_err(io("create", &places.log))?;
     let log_options = options.tuning.log;
     let (log, mut recovered) = Log::open(disk.clone(), &places.log, log_identity(&identity), log_options)?;
     for finding in log.findings() {
@@ -228,7 +228,7 @@ fn open_as(mut options: Options, joined: Option<Joined>, mut surroundings: Surro
     }
     link.hear_history_name(history.name);
     let mut engine = Engine::new(NodeId(identity.member_id), log, options.engine_settings(), clock.now());
-    engine.remember_forks(disk.clone(), &places.member).map_err(io("read the forks in", &places.member))?;
+    engine.remember_forks(disk.clone(), &places.member).map_err(io("read the fork records in", &places.member))?;
     let start = GroupStart {
         group: GROUP,
         configuration: founders(&options, &identity),

@@ -255,7 +255,8 @@ impl Store {
         if !self.0.link.stateless.load(Relaxed) {
             return Ok(());
         }
-        let what = "this member's state is damaged and is being restored from another member; use that one meanwhile";
+        let what =
+            "this member's state file is corrupt and is being rebuilt from a peer; use another member in the meantime";
         Err(StoreError::Storage(what.to_owned()))
     }
 

@@ -140,7 +140,7 @@ async fn what_cannot_start_says_why() {
     std::fs::write(&identity, text.replacen("token test", "token best", 1)).unwrap();
     let damaged =
         Store::start(options(cluster.dir.path(), &cluster.members, 0, fresh_listener())).await.unwrap_err().to_string();
-    assert!(damaged.contains("damaged"), "{damaged}");
+    assert!(damaged.contains("corrupt"), "{damaged}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

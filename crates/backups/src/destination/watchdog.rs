@@ -284,7 +284,7 @@ mod tests {
             watched.read_all("large").unwrap_err(),
             watched.remove("other").unwrap_err(),
         ];
-        assert!(errors.iter().all(|error| error.to_string().contains("there was no response")), "{errors:?}");
+        assert!(errors.iter().all(|error| error.to_string().contains("no response within")), "{errors:?}");
         for _ in 0..THREADS_MAX {
             watched.list("").unwrap_err();
         }

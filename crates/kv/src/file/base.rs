@@ -295,8 +295,8 @@ impl Base {
         let mut base = Base { tables, pending, mark, opaque, header, held, held_bytes: 0, uncached: None, file };
         base.check_format()?;
         let damaged = |what| KvError::Damaged { table: Table::Meta, what };
-        let row = base.get(Table::Meta, MARK_ROW)?.ok_or(damaged("no mark"))?;
-        base.mark = Mark::decode(&row).ok_or(damaged("malformed mark"))?;
+        let row = base.get(Table::Meta, MARK_ROW)?.ok_or(damaged("missing checkpoint record"))?;
+        base.mark = Mark::decode(&row).ok_or(damaged("malformed checkpoint record"))?;
         base.opaque = base.get(Table::Meta, OPAQUE_ROW)?.unwrap_or_default();
         let usage = segment_usage(&base)?;
         base.held_bytes = usage.iter().map(|(_, usage)| usage.length).sum();
@@ -330,7 +330,7 @@ impl Base {
 
     fn check_format(&self) -> Result<(), KvError> {
         let damaged = |what| KvError::Damaged { table: Table::Meta, what };
-        let row = self.get(Table::Meta, FORMAT_ROW)?.ok_or(damaged("no format"))?;
+        let row = self.get(Table::Meta, FORMAT_ROW)?.ok_or(damaged("missing format record"))?;
         let found = u32::from_be_bytes((&row[..]).try_into().map_err(|_| damaged("format of wrong length"))?);
         if found != FORMAT && found != FORMAT_PENDING {
             return Err(KvError::Format { found, supported: FORMAT_PENDING });

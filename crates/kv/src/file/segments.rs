@@ -80,7 +80,7 @@ impl Change {
         let before = before.map(|row| SegmentUsage::of(&key, row.value())).transpose()?.map(|(_, usage)| usage);
         let mut usage = before.unwrap_or_else(|| SegmentUsage { length: length(segment), ..SegmentUsage::default() });
         let live = (usage.live + self.added).checked_sub(self.removed);
-        usage.live = live.ok_or(KvError::Damaged { table: Table::Segments, what: "less than nothing is needed" })?;
+        usage.live = live.ok_or(KvError::Damaged { table: Table::Segments, what: "negative usage count" })?;
         if let Some((first, end)) = self.numbers {
             usage.from = if before.is_some() { usage.from } else { first };
             usage.to = end;

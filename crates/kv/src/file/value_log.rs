@@ -173,7 +173,7 @@ impl KeptSegments {
         if value.bytes > UNPROVEN_BYTES_MAX {
             self.read_at(value, value.offset + value.bytes - 1, &mut [0])?;
         }
-        let mut out = vec![0; usize::try_from(value.bytes).map_err(|_| value.damaged("impossible length"))?];
+        let mut out = vec![0; usize::try_from(value.bytes).map_err(|_| value.damaged("invalid length"))?];
         for _ in 0..2 {
             self.read_at(value, value.offset, &mut out)?;
             if crc32c::crc32c(&out) == value.checksum {

@@ -17,7 +17,7 @@ pub(crate) struct Change<'r> {
 impl<'r> Change<'r> {
     /// Decodes the row at a place.
     pub(crate) fn decode(place: ChangePosition, row: &'r [u8]) -> Result<Change<'r>, KvError> {
-        let damaged = KvError::Damaged { table: Table::Revisions, what: "row cut short" };
+        let damaged = KvError::Damaged { table: Table::Revisions, what: "truncated row" };
         let mut wire = Wire::new(row);
         let mut parts = || {
             let previous = read_link(&mut wire, place)?;

@@ -56,7 +56,7 @@ pub(crate) enum Row<'r> {
 /// Ends the key of a row that has a position in the log instead of a value.
 const LOGGED: u8 = 1;
 
-pub(crate) const CUT_SHORT: KvError = KvError::Damaged { table: Table::Values, what: "a place in the log cut short" };
+pub(crate) const CUT_SHORT: KvError = KvError::Damaged { table: Table::Values, what: "truncated log position" };
 
 impl<'r> Row<'r> {
     pub(crate) fn of(key: &[u8], row: &'r [u8]) -> Result<Row<'r>, KvError> {

@@ -158,7 +158,7 @@ impl Head<'_> {
             Some(value_len) if value.is_empty() => {
                 Ok(Head { tip, newest: Version { value_len, ..newest }, value: None })
             }
-            Some(_) | None => Err(KvError::Damaged { table: Table::Keys, what: "value cut short" }),
+            Some(_) | None => Err(KvError::Damaged { table: Table::Keys, what: "truncated value" }),
         }
     }
 }
@@ -172,7 +172,7 @@ pub(crate) fn tip(row: &[u8]) -> Result<(ChainTip<ChangePosition>, &[u8]), KvErr
         let skip = if steps % 2 == 1 { Some(read_link(&mut wire, newest)??) } else { None };
         Some(ChainTip { newest, skip, steps: u32::try_from(steps / 2).ok()? })
     };
-    let tip = tip().ok_or(KvError::Damaged { table: Table::Keys, what: "place cut short" })?;
+    let tip = tip().ok_or(KvError::Damaged { table: Table::Keys, what: "truncated position" })?;
     Ok((tip, &row[wire.position()..]))
 }
 
@@ -201,7 +201,7 @@ fn read(row: &[u8]) -> Option<(Metadata, Content)> {
     Some((Metadata { tombstone: false, age, version, lease }, content))
 }
 
-const DAMAGED: KvError = KvError::Damaged { table: Table::Keys, what: "metadata cut short" };
+const DAMAGED: KvError = KvError::Damaged { table: Table::Keys, what: "truncated metadata" };
 
 /// True if the row is a deletion.
 pub(crate) fn is_deletion(row: &[u8]) -> bool {

@@ -64,7 +64,7 @@ impl SegmentUsage {
             [live, length, from, to] if rest.is_empty() => {
                 let [live, length, from, to] = [live, length, from, to].map(u64::from_be_bytes);
                 if live.max(length) > SEGMENT_BYTES_MAX {
-                    return Err(KvError::Damaged { table: Table::Segments, what: "impossible length" });
+                    return Err(KvError::Damaged { table: Table::Segments, what: "invalid length" });
                 }
                 Ok((segment, SegmentUsage { live, length, from, to }))
             }

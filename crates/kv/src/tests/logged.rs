@@ -142,7 +142,7 @@ fn damaged_values_are_never_returned() {
     let is_damage = |error: KvError| damage(&error) && error.is_damage();
     assert!(is_damage(machine.kv.scrub().next(u64::MAX).unwrap_err()));
     let Err(Failure::Storage(error)) = machine.kv.reader().range(&get("k", "l")) else { panic!("it was served") };
-    assert!(error.to_string().contains("must get its state from another one") && is_damage(error));
+    assert!(error.to_string().contains("must be rebuilt from another") && is_damage(error));
     let disk = machine.disk.after_crash();
     assert!(is_damage(check_state(KeptSegments::of(disk.log.clone()), disk, &mut |_, _| ()).unwrap_err()));
     machine.disk.log.edit(segment, |bytes| bytes.truncate(100));

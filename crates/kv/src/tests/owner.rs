@@ -23,7 +23,7 @@ fn errors_distinguish_damage_from_a_broken_and_from_a_full_disk() {
         assert_eq!([error.is_damage(), error.is_io(), error.is_full()], expected, "{error}");
     }
     assert!(block(DamageKind::Unreadable).to_string().contains("may still be intact"));
-    assert!(block(DamageKind::Checksum).to_string().contains("must get its state from another one"));
+    assert!(block(DamageKind::Checksum).to_string().contains("must be rebuilt from another"));
 }
 
 #[test]

@@ -184,12 +184,13 @@ impl Identity {
     /// If the file is damaged or has another format.
     pub fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Identity>, StartError> {
         let io = |action, source| StartError::Io { action, path: path.to_owned(), source };
-        if !disk.exists(path).map_err(|source| io("look for", source))? {
+        if !disk.exists(path).map_err(|source| io("access", source))? {
             return Ok(None);
         }
         let damaged = |reason: String| StartError::Damaged { path: path.to_owned(), reason };
         let text = read_text(disk, path).map_err(|source| io("read", source))?;
-        let text = text.ok_or_else(|| damaged("the identity file is not text; restore it".into()))?;
+        let text = text
+            .ok_or_else(|| damaged("the identity file is corrupt (not valid text); restore it from a backup".into()))?;
         Identity::parse(&text).map(Some).map_err(damaged)
     }
 
@@ -207,14 +208,14 @@ impl Identity {
                          reads only format {FORMAT_NUMBER}: use the version that wrote the directory, or a later one"
                     ),
                     Err(_) => {
-                        "the identity file is damaged (its first line has no number); restore it from a backup".into()
+                        "the identity file is corrupt (its first line has no format number); restore it from a backup"
+                            .into()
                     }
                 },
-                None => "this is not a Kontiki data directory's identity file; use another --data-dir".to_owned(),
+                None => "the file is not a Kontiki identity file; use a different --data-dir".to_owned(),
             });
         }
-        let damaged =
-            || "the identity file is damaged (its checksum does not match); restore it from a backup".to_owned();
+        let damaged = || "the identity file is corrupt (checksum mismatch); restore it from a backup".to_owned();
         let (body, sum) = text.trim_end().rsplit_once('\n').ok_or_else(damaged)?;
         if sum != checksum(body) {
             return Err(damaged());
@@ -309,7 +310,7 @@ mod tests {
 
     #[test]
     fn older_and_newer_formats_are_told_apart() {
-        for (number, word) in [("1", "older version"), ("3", "newer version"), ("x", "is damaged")] {
+        for (number, word) in [("1", "older version"), ("3", "newer version"), ("x", "is corrupt")] {
             let error = Identity::parse(&format!("kontiki-identity {number}\nname m0\nsha1 0\n")).unwrap_err();
             assert!(error.contains(word), "{error}");
         }
@@ -321,6 +322,6 @@ mod tests {
         let unknown = Identity::parse(&format!("{body}\n{}\n", checksum(&body))).unwrap_err();
         assert!(unknown.contains("\"future\"") && unknown.contains("unknown field"), "{unknown}");
         let damaged = Identity::parse(&format!("{body}\nsha1 0\n")).unwrap_err();
-        assert!(damaged.contains("is damaged"), "{damaged}");
+        assert!(damaged.contains("is corrupt"), "{damaged}");
     }
 }

@@ -8,11 +8,13 @@ use kontiki_raft::{Configuration, Index, NodeId};
 use super::Identity;
 
 /// What is wrong with such a file.
-pub const FOREIGN_STATE: &str = "this file is from another cluster, or from another founding or restore of this one";
+pub const FOREIGN_STATE: &str =
+    "this state file belongs to a different cluster, or to a different bootstrap or restore of this cluster";
 /// What to do about it.
-pub const FOREIGN_STATE_ADVICE: &str = "put this member's own file back. If that is lost, move this one away: the member makes \
-    its state again from its log or from the others. To serve the other data, use `kontiki snapshot save --data-dir` on the \
-    directory that it came from, and `kontiki snapshot restore`";
+pub const FOREIGN_STATE_ADVICE: &str = "put this member's own state file back. If that file is lost, move the foreign \
+    file away, and the member will rebuild its state from its log or from its peers. To serve the foreign file's \
+    data instead, run `kontiki snapshot save --data-dir` on the directory that it came from, and then `kontiki \
+    snapshot restore`";
 
 /// True if a state with this last index and configuration cannot be this member's. `logged` reads the configurations in the
 /// log, in order; that is seldom needed.

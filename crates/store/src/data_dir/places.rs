@@ -88,7 +88,7 @@ pub fn lock(disk: &dyn Disk, data_dir: &Path, member_dir: &Path) -> Result<Direc
 /// Refuses a directory in which a snapshot was restored only partly.
 pub fn refuse_unfinished(disk: &dyn Disk, data_dir: &Path) -> Result<(), StartError> {
     let unfinished = data_dir.join(UNFINISHED);
-    let io = |source| StartError::Io { action: "look for", path: unfinished.clone(), source };
+    let io = |source| StartError::Io { action: "access", path: unfinished.clone(), source };
     if !disk.exists(&unfinished).map_err(io)? {
         return Ok(());
     }

@@ -208,7 +208,7 @@ fn an_identity_is_read_back_as_it_was_written() {
     }
     let file = disk.open(path, OpenMode::Existing).unwrap();
     for (bytes, expected) in
-        [(&b"\xff"[..], "is not text"), (b"kontiki-identity 2\n", "is damaged"), (b"x", "is not a Kontiki")]
+        [(&b"\xff"[..], "not valid text"), (b"kontiki-identity 2\n", "is corrupt"), (b"x", "is not a Kontiki")]
     {
         file.set_len(0).unwrap();
         file.write_all_at(bytes, 0).unwrap();

@@ -222,7 +222,7 @@ fn check_log(
     report: &mut CheckReport,
     progress: &mut dyn FnMut(CheckStep),
 ) -> Result<Option<BTreeMap<GroupId, Recovered>>, InspectError> {
-    let missing = |source| InspectError::Io { action: "look for", path: member.places.log.clone(), source };
+    let missing = |source| InspectError::Io { action: "access", path: member.places.log.clone(), source };
     if !member.disk.exists(&member.places.log).map_err(missing)? {
         return Ok(Some(BTreeMap::new())); // `check_fit` finds out if there should be one
     }
@@ -346,7 +346,7 @@ fn check_fit(
 ) -> Result<(), InspectError> {
     let Some(groups) = log else { return Ok(()) };
     let path = &member.places.started;
-    let io = |source| InspectError::Io { action: "look for", path: path.clone(), source };
+    let io = |source| InspectError::Io { action: "access", path: path.clone(), source };
     let lived = member.disk.exists(path).map_err(io)?;
     let Some(group) = groups.get(&member.group) else {
         if lived || state.is_some_and(|(index, _)| index > 0) {

@@ -98,7 +98,7 @@ impl StoppedMember {
     pub(crate) fn open(dir: &Path, wal_dir: Option<&Path>) -> Result<StoppedMember, InspectError> {
         let places = Places::at(dir.join("member"), wal_dir.map(Path::to_owned));
         let io = |action, path: &Path, source| InspectError::Io { action, path: path.to_owned(), source };
-        if dir.is_file() || !places.member.try_exists().map_err(|source| io("look for", &places.member, source))? {
+        if dir.is_file() || !places.member.try_exists().map_err(|source| io("access", &places.member, source))? {
             return Err(InspectError::NoMember { dir: dir.to_owned() });
         }
         if let Some(file) = etcds_file(&places) {

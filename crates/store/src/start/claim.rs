@@ -113,7 +113,7 @@ pub(crate) fn check_log(
     log_is_empty: bool,
     lock: &Arc<DirectoryLock>,
 ) -> Result<Option<StartedMarker>, StartError> {
-    let io = |source| StartError::Io { action: "look for", path: places.started.clone(), source };
+    let io = |source| StartError::Io { action: "access", path: places.started.clone(), source };
     let marked = disk.exists(&places.started).map_err(io)?;
     let marker = StartedMarker { disk: disk.clone(), places: places.clone(), _lock: lock.clone() };
     match (marked, log_is_empty) {
@@ -121,7 +121,7 @@ pub(crate) fn check_log(
         (true, false) => Ok(None),
         (false, true) => Ok(Some(marker)),
         (false, false) => {
-            let io = |source| StartError::Io { action: "make", path: places.started.clone(), source };
+            let io = |source| StartError::Io { action: "create", path: places.started.clone(), source };
             marker.make().map_err(io)?;
             Ok(None)
         }
@@ -148,8 +148,9 @@ pub(crate) fn check_state(places: &Places, state: &SnapshotMeta, revision: i64, 
         return Ok(());
     }
     Err(StartError::Configuration(format!(
-        "the state in {} comes from a restore, but the log in {} belongs to an earlier cluster; both are unchanged. Move \
-         them away and restore again, with --wal-dir if the log has a directory of its own. Do not copy single files",
+        "the state file in {} comes from a restore, but the write-ahead log in {} belongs to an earlier cluster. \
+         Nothing was changed. Move both away and restore again, with --wal-dir if the log has its own directory. Do \
+         not copy individual files",
         places.state.display(),
         places.log.display()
     )))

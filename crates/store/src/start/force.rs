@@ -17,7 +17,7 @@ use crate::surroundings::Surroundings;
 /// True if the flag is given, and is not left over from an earlier start.
 pub(super) fn is_wanted(disk: &dyn Disk, options: &Options, places: &Places) -> Result<bool, StartError> {
     let failed = |action| move |source| StartError::Io { action, path: places.forced.clone(), source };
-    if !disk.exists(&places.forced).map_err(failed("look for"))? {
+    if !disk.exists(&places.forced).map_err(failed("access"))? {
         return Ok(options.force_new_cluster);
     }
     if options.force_new_cluster {
@@ -74,9 +74,9 @@ pub(super) fn begin_history(
 /// The error if `--force-new-cluster` finds no data.
 pub(super) fn nothing_to_force(options: &Options) -> StartError {
     StartError::Configuration(format!(
-        "--force-new-cluster makes a new cluster with a single member from the data of an old member, but the data \
-         directory {} contains none: correct --data-dir, or remove the flag to start a new member. If only its log is lost, \
-         `kontiki snapshot save --data-dir` saves its keys",
+        "--force-new-cluster creates a single-member cluster from an existing member's data, but data directory {} \
+         contains no such data: correct --data-dir, or remove the flag to start a new member. If only the write-ahead \
+         log is lost, save the member's keys with `kontiki snapshot save --data-dir`",
         options.data_dir.display()
     ))
 }

@@ -220,14 +220,14 @@ impl Host {
         let identity =
             Identity { cluster_id, member_id, incarnation, name, token, joined: false, members, logged_urls };
 
-        let has_started = disk.exists(&started).map_err(io("look for", &started))?;
+        let has_started = disk.exists(&started).map_err(io("access", &started))?;
         let missing = || StartError::LogMissing { dir: member_dir.clone(), log: log_dir.clone() };
-        if has_started && !disk.exists(&log_dir).map_err(io("look for", &log_dir))? {
+        if has_started && !disk.exists(&log_dir).map_err(io("access", &log_dir))? {
             return Err(missing());
         }
         let space =
-            StateDir::open(disk.clone(), &dir, Arc::new(DirectoryLock::unshared(&dir))).map_err(io("make", &dir))?;
-        disk.create_dir_all(&log_dir).map_err(io("make", &log_dir))?;
+            StateDir::open(disk.clone(), &dir, Arc::new(DirectoryLock::unshared(&dir))).map_err(io("create", &dir))?;
+        disk.create_dir_all(&log_dir).map_err(io("create", &log_dir))?;
         sync_inherited_names(&*disk, &dir).map_err(io("sync", &dir))?;
         let (log, recovered) = Log::open(disk.clone(), &log_dir, log_identity(&identity), template.log)?;
         log.findings().iter().for_each(|finding| tracing::info!(%finding, "recovering the tenants' write-ahead log"));
@@ -236,7 +236,7 @@ impl Host {
         }
 
         let mut engine = Engine::new(NodeId(member_id), log, template.engine, surroundings.clock.now());
-        engine.remember_forks(disk, &dir).map_err(io("read the forks in", &dir))?;
+        engine.remember_forks(disk, &dir).map_err(io("read the fork records in", &dir))?;
         engine.let_groups_sleep(template.election_timeout / 10, surroundings.entropy.draw());
         let (inbox, orders) = (Arc::<Inbox<TenantMachine>>::default(), engine.orders());
         let site = Arc::new(Site {

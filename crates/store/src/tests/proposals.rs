@@ -256,8 +256,8 @@ async fn a_member_without_its_state_says_where_to_read() {
     let store = cluster.store(1);
     assert_eq!(store.check_state(), Ok(()));
     store.0.link.stateless.store(true, Relaxed);
-    let expected = "kontiki: this member's state is damaged and is being restored from another member; use that one \
-                    meanwhile";
+    let expected = "kontiki: this member's state file is corrupt and is being rebuilt from a peer; use another member \
+        in the meantime";
     assert_eq!(store.check_state().unwrap_err().to_string(), expected);
 }
 

@@ -44,9 +44,9 @@ async fn a_member_goes_on_alone_with_its_data_when_it_is_forced() {
 
 #[tokio::test]
 async fn nothing_is_forced_without_data() {
-    let expected = "--force-new-cluster makes a new cluster with a single member from the data of an old member, but \
-                    the data directory /data contains none: correct --data-dir, or remove the flag to start a new member. \
-                    If only its log is lost, `kontiki snapshot save --data-dir` saves its keys";
+    let expected = "--force-new-cluster creates a single-member cluster from an existing member's data, but data \
+        directory /data contains no such data: correct --data-dir, or remove the flag to start a new member. If only \
+        the write-ahead log is lost, save the member's keys with `kontiki snapshot save --data-dir`";
     let mut cluster = Cluster::empty();
     assert_eq!(cluster.start(1, forced(1)).unwrap_err().to_string(), expected);
     assert!(!cluster.disks[&1].exists(Path::new("/data/member")).unwrap(), "nothing was created");
