@@ -7,7 +7,7 @@ Examples:
   export ETCDCTL_ENDPOINTS=10.0.0.1:2379,10.0.0.2:2379     then: kontiki ctl get greeting
   alias etcdctl='kontiki ctl'
 
-Every option can also be set by a variable: ETCDCTL_ and its name, as in ETCDCTL_CACERT for --cacert.";
+Every global option except --tenant can also be set with an environment variable, such as ETCDCTL_CACERT for --cacert.";
 
 pub const PUT: &str = "\
 Examples:
@@ -28,7 +28,8 @@ Examples:
   kontiki ctl del config/ --prefix --prev-kv";
 
 pub const TXN: &str = "\
-An empty line ends each of the three parts: the conditions, what to do if all of them hold, and what to do otherwise.
+A transaction has three parts, each terminated by an empty line: the comparisons, the requests to run if all
+comparisons succeed, and the requests to run otherwise.
 
 Example:
   kontiki ctl txn <<'END'
@@ -56,7 +57,11 @@ pub const MEMBER: &str = "\
 Examples:
   kontiki ctl member list -w table
   kontiki ctl member add m3 --learner --peer-urls=http://10.0.0.4:2380
-  kontiki ctl member remove 8e9e05c52164694d";
+  kontiki ctl member promote m3
+  kontiki ctl member remove m1
+  kontiki ctl member remove 8e9e05c52164694d
+
+A member that has been added but not yet started has no name, so use its ID.";
 
 pub const ENDPOINT: &str = "\
 Examples:
@@ -98,7 +103,7 @@ pub const RESTORE: &str = "\
 Examples:
   kontiki snapshot restore backup.db --data-dir=/var/lib/kontiki
 
-  For a cluster of three members, once on each machine with its own name and address:
+  For a three-member cluster, run this on each machine with that member's name and peer URL:
   kontiki snapshot restore backup.db --data-dir=/var/lib/kontiki --name=m0 \\
       --initial-advertise-peer-urls=http://10.0.0.1:2380 \\
       --initial-cluster=m0=http://10.0.0.1:2380,m1=http://10.0.0.2:2380,m2=http://10.0.0.3:2380";

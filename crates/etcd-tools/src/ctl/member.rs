@@ -11,6 +11,7 @@ use kontiki_cli::Failure;
 use kontiki_etcd_client::{Connection, Context};
 
 use super::get;
+use super::member_id::{self, Resolved};
 use super::member_show::{Added, Changed};
 use super::show;
 
@@ -21,7 +22,8 @@ const SETTLING: Duration = Duration::from_secs(7);
 pub enum MemberCommand {
     /// List the members.
     List {
-        /// "l" (linearizable) shows the current list; "s" (serializable) shows the contacted member's own list
+        /// Read consistency: "l" (linearizable) returns the current membership; "s" (serializable) returns the
+        /// contacted member's local view, which may be stale
         #[arg(long, default_value = "l")]
         consistency: String,
     },
@@ -29,21 +31,21 @@ pub enum MemberCommand {
     Add(AddArgs),
     /// Remove a member.
     Remove {
-        /// ID of the member, in hexadecimal
-        #[arg(num_args = 0..)]
+        /// Name or hexadecimal ID of the member
+        #[arg(num_args = 0.., value_name = "MEMBER")]
         id: Vec<String>,
     },
-    /// Replace a member that has lost its data: remove it, and add a new one with its name and its peer URLs.
+    /// Replace a member that has lost its data: remove it, then add a new member with the same name and peer URLs.
     Replace {
-        /// Name of the member, or its ID in hexadecimal
+        /// Name or hexadecimal ID of the member
         member: String,
     },
     /// Change the peer URLs of a member.
     Update(UpdateArgs),
-    /// Make a learner a voting member.
+    /// Promote a learner to a voting member.
     Promote {
-        /// ID of the member, in hexadecimal
-        #[arg(num_args = 0..)]
+        /// Name or hexadecimal ID of the member
+        #[arg(num_args = 0.., value_name = "MEMBER")]
         id: Vec<String>,
     },
 }
@@ -54,10 +56,10 @@ pub struct AddArgs {
     /// Name of the new member
     #[arg(num_args = 0..)]
     name: Vec<String>,
-    /// Peer URLs, at which other members can reach it, separated by commas
+    /// Peer URLs of the new member, separated by commas
     #[arg(long, default_value = "", hide_default_value = true)]
     peer_urls: String,
-    /// Add it as a learner, which has no vote until it is promoted
+    /// Add the member as a learner, which does not vote until it is promoted
     #[arg(long)]
     learner: bool,
 }
@@ -65,10 +67,10 @@ pub struct AddArgs {
 /// Arguments and flags of `member update`.
 #[derive(Args, Debug)]
 pub struct UpdateArgs {
-    /// ID of the member, in hexadecimal
-    #[arg(num_args = 0..)]
+    /// Name or hexadecimal ID of the member
+    #[arg(num_args = 0.., value_name = "MEMBER")]
     id: Vec<String>,
-    /// Its new peer URLs, separated by commas
+    /// New peer URLs of the member, separated by commas
     #[arg(long, default_value = "", hide_default_value = true)]
     peer_urls: String,
 }
@@ -101,7 +103,7 @@ async fn add(context: &Context, args: AddArgs) -> Result<(), Failure> {
     let printer = show::printer::<Added>(context)?;
     let [name] = args.name.as_slice() else {
         let complaint = if args.name.is_empty() { "member name not provided" } else { "too many arguments" };
-        return Err(Failure::arguments(format!("{complaint}: write member add NAME --peer-urls=URL")));
+        return Err(Failure::arguments(format!("{complaint}: use `member add NAME --peer-urls=URL`")));
     };
     let peer_urls = given_urls(&args.peer_urls)?;
     let request = MemberAddRequest { peer_urls: peer_urls.clone(), is_learner: args.learner };
@@ -111,25 +113,23 @@ async fn add(context: &Context, args: AddArgs) -> Result<(), Failure> {
 
 async fn remove(context: &Context, words: &[String]) -> Result<(), Failure> {
     let printer = show::printer::<Changed>(context)?;
-    let id = only_member(words)?;
+    let Resolved { id, advice } = member_id::resolve(context, only_member(words)?).await?;
     let request = MemberRemoveRequest { id };
-    let answer = context.write(async |to| Ok(to.cluster().member_remove(request).await?.into_inner())).await?;
+    let answer = context.write(async |to| Ok(to.cluster().member_remove(request).await?.into_inner())).await;
+    let answer = answer.map_err(|failure| failure.advising(advice))?;
     printer.print(&Changed { id, how: "removed from", header: answer.header, members: answer.members })
 }
 
 async fn replace(context: &Context, word: &str) -> Result<(), Failure> {
     let printer = show::printer::<Added>(context)?;
     let listed = members(context, true).await?.members;
-    let mut meant = listed.into_iter().filter(|member| member.name == word || format!("{:x}", member.id) == word);
-    let (Some(old), None) = (meant.next(), meant.next()) else {
-        return Err(Failure::arguments(format!(
-            "{word:?} is not one member: give an ID that `member list` shows. A member that was just replaced has no name until it is started"
-        )));
-    };
+    let old = member_id::find(&listed, word)?.ok_or_else(|| member_id::unknown(&listed, word))?.clone();
     for url in &old.client_urls {
         let ask = async |member: &Connection| Ok(member.maintenance().status(StatusRequest {}).await?.into_inner());
         if context.ask_only(url, ask).await.is_ok_and(|status| status.header.is_some_and(|it| it.member_id == old.id)) {
-            return Err(Failure::error(format!("member {word} answers at {url}: to replace it, stop it first")));
+            return Err(Failure::error(format!(
+                "cannot replace member {word}: it is still responding at {url}. Stop it first"
+            )));
         }
     }
     let remove = MemberRemoveRequest { id: old.id };
@@ -138,7 +138,7 @@ async fn replace(context: &Context, word: &str) -> Result<(), Failure> {
     let add = MemberAddRequest { peer_urls: old.peer_urls.clone(), is_learner: old.is_learner };
     let add = async || context.write(async |to| Ok(to.cluster().member_add(add.clone()).await?.into_inner())).await;
     let rest = format!(
-        "The old member is removed. Go on with `kontiki ctl member add {} --peer-urls {}`.",
+        "The old member has been removed. To finish the replacement, run `kontiki ctl member add {} --peer-urls {}`.",
         old.name,
         old.peer_urls.join(",")
     );
@@ -160,30 +160,30 @@ async fn when_settled<T>(change: impl AsyncFn() -> Result<T, Failure>) -> Result
 
 async fn update(context: &Context, args: UpdateArgs) -> Result<(), Failure> {
     let printer = show::printer::<Changed>(context)?;
-    let id = only_member(&args.id)?;
-    let request = MemberUpdateRequest { id, peer_urls: given_urls(&args.peer_urls)? };
-    let answer = context.write(async |to| Ok(to.cluster().member_update(request.clone()).await?.into_inner())).await?;
+    let word = only_member(&args.id)?;
+    let peer_urls = given_urls(&args.peer_urls)?;
+    let Resolved { id, advice } = member_id::resolve(context, word).await?;
+    let request = MemberUpdateRequest { id, peer_urls };
+    let answer = context.write(async |to| Ok(to.cluster().member_update(request.clone()).await?.into_inner())).await;
+    let answer = answer.map_err(|failure| failure.advising(advice))?;
     printer.print(&Changed { id, how: "updated in", header: answer.header, members: answer.members })
 }
 
 async fn promote(context: &Context, words: &[String]) -> Result<(), Failure> {
     let printer = show::printer::<Changed>(context)?;
-    let id = only_member(words)?;
+    let Resolved { id, advice } = member_id::resolve(context, only_member(words)?).await?;
     let request = MemberPromoteRequest { id };
-    let answer = context.write(async |to| Ok(to.cluster().member_promote(request).await?.into_inner())).await?;
+    let answer = context.write(async |to| Ok(to.cluster().member_promote(request).await?.into_inner())).await;
+    let answer = answer.map_err(|failure| failure.advising(advice))?;
     printer.print(&Changed { id, how: "promoted in", header: answer.header, members: answer.members })
 }
 
-/// Reads a member ID in hexadecimal, as it is printed.
-pub fn parse_member(word: &str) -> Result<u64, Failure> {
-    u64::from_str_radix(word, 16)
-        .map_err(|_| Failure::arguments(format!("bad member ID arg ({word:?} is not a number), expecting ID in Hex")))
-}
-
-fn only_member(words: &[String]) -> Result<u64, Failure> {
+fn only_member(words: &[String]) -> Result<&str, Failure> {
     match words {
-        [word] => parse_member(word),
-        _ => Err(Failure::arguments("member ID is not provided: one ID, as `member list` prints it")),
+        [word] => Ok(word),
+        _ => Err(Failure::arguments(
+            "member ID is not provided: specify exactly one member name or ID, as shown by `member list`",
+        )),
     }
 }
 

@@ -24,6 +24,7 @@ pub mod lease;
 mod lease_show;
 mod lock;
 mod member;
+mod member_id;
 mod member_show;
 mod memory;
 pub mod mirror;
@@ -70,7 +71,7 @@ struct Parsed {
 
 #[derive(Subcommand, Debug)]
 enum Family {
-    /// Print the version of this program and of its API.
+    /// Print the Kontiki version and the etcd API version.
     Version,
     /// Write a key.
     #[command(after_help = examples::PUT)]
@@ -84,61 +85,61 @@ enum Family {
     /// Run a transaction, read from standard input.
     #[command(after_help = examples::TXN)]
     Txn(txn::TxnArgs),
-    /// Print changes of a key or a range of keys as they happen.
+    /// Watch a key or a range of keys, and print changes as they happen.
     #[command(after_help = examples::WATCH)]
     Watch(watch::WatchArgs),
-    /// Delete the history before a revision.
+    /// Compact the key history, discarding everything before a revision.
     #[command(visible_alias = "compact")]
     Compaction(compaction::CompactionArgs),
-    /// Create, renew, revoke and list leases.
+    /// Grant, renew, revoke and list leases.
     #[command(subcommand, after_help = examples::LEASE)]
     Lease(lease::LeaseCommand),
-    /// List and change the members of the cluster.
+    /// List, add, remove and update cluster members.
     #[command(subcommand, after_help = examples::MEMBER)]
     Member(member::MemberCommand),
-    /// Show the health, the status or the hash of each endpoint.
+    /// Show the health, status or key hash of each endpoint.
     #[command(after_help = examples::ENDPOINT)]
     Endpoint(endpoint::EndpointArgs),
-    /// Report whether the cluster is healthy and, if it is not, what to do.
+    /// Report the health of the cluster, and how to fix any problems.
     Status,
     /// List and clear alarms.
     #[command(subcommand)]
     Alarm(alarm::AlarmCommand),
-    /// Hold a lock until interrupted, or while a command runs.
+    /// Acquire a distributed lock and hold it until interrupted, or while a command runs.
     #[command(after_help = examples::LOCK)]
     Lock(lock::LockArgs),
-    /// Take part in an election until interrupted, or show the winner.
+    /// Campaign in a leader election, or observe one.
     Elect(elect::ElectArgs),
-    /// Free unused space in the members' files.
+    /// Defragment the members to release unused disk space.
     Defrag(defrag::DefragArgs),
-    /// Go back to an earlier version.
+    /// Downgrade the cluster to an earlier version.
     #[command(subcommand)]
     Downgrade(downgrade::DowngradeCommand),
-    /// Copy keys to another cluster, then keep copying changes until interrupted.
+    /// Mirror keys to another cluster, and keep copying changes until interrupted.
     #[command(after_help = examples::MIRROR)]
     MakeMirror(Box<mirror::MirrorArgs>),
-    /// Measure how fast the cluster writes, or how much memory keys need.
+    /// Check the write performance or memory usage of the cluster.
     #[command(subcommand)]
     Check(check::CheckCommand),
-    /// Print a script that completes commands and flags in a shell.
+    /// Generate a shell completion script.
     Completion {
-        /// The shell
+        /// Shell to generate the script for
         shell: completion::Name,
     },
-    /// Print the flags that all commands have.
+    /// Print the global options.
     Options,
-    /// Turn authentication on or off.
+    /// Enable or disable authentication.
     #[command(subcommand, after_help = examples::AUTH)]
     Auth(auth::AuthCommand),
-    /// Create and change users.
+    /// Manage users and their roles.
     #[command(subcommand, after_help = examples::USER)]
     User(user::UserCommand),
-    /// Create and change roles.
+    /// Manage roles and their permissions (RBAC).
     #[command(subcommand, after_help = examples::ROLE)]
     Role(role::RoleCommand),
-    /// Make another member the leader.
+    /// Transfer leadership to another member.
     MoveLeader(move_leader::MoveLeaderArgs),
-    /// Save, check and restore snapshots.
+    /// Save, inspect and restore snapshots.
     #[command(subcommand, after_help = examples::SNAPSHOT)]
     Snapshot(snapshot::SnapshotCommand),
 }

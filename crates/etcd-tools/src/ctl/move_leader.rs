@@ -7,14 +7,15 @@ use kontiki_cli::output::json::Json;
 use kontiki_etcd_client::Context;
 use prost::Message;
 
-use super::member::{members, parse_member};
+use super::member::members;
+use super::member_id::{self, Resolved};
 use super::show::{self, Show, Text};
 
 /// Arguments of `move-leader`.
 #[derive(Args, Debug)]
 pub struct MoveLeaderArgs {
-    /// The new leader's ID in hexadecimal, as `member list` prints it
-    #[arg(num_args = 0..)]
+    /// Name or hexadecimal ID of the new leader, as shown by `member list`
+    #[arg(num_args = 0.., value_name = "MEMBER")]
     id: Vec<String>,
 }
 
@@ -30,16 +31,16 @@ pub async fn run(context: &Context, args: MoveLeaderArgs) -> Result<(), Failure>
     let printer = show::printer::<Moved>(context)?;
     let [word] = args.id.as_slice() else {
         return Err(Failure::arguments(
-            "move-leader command needs 1 argument: the member's ID as `member list` prints it",
+            "move-leader command needs 1 argument: the name or ID of the new leader, as shown by `member list`",
         ));
     };
-    let to = parse_member(word)?;
+    let Resolved { id: to, advice } = member_id::resolve(context, word).await?;
     let (leader, endpoint) = find_leader(context).await?;
     let request = MoveLeaderRequest { target_id: to };
     let answer = context
         .ask_endpoint(&endpoint, async |leader| Ok(leader.maintenance().move_leader(request).await?.into_inner()))
         .await
-        .map_err(Failure::error)?;
+        .map_err(|error| Failure::error(error).advising(advice))?;
     printer.print(&Moved { from: leader, to, answer })
 }
 
