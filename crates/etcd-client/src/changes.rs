@@ -93,7 +93,7 @@ impl<'a> Changes<'a> {
 
     async fn broken(&mut self, why: &str) {
         let endpoint = self.stream.take().map(|open| open.endpoint).unwrap_or_default();
-        eprintln!("the watch at {endpoint} was interrupted ({why}); trying again");
+        eprintln!("the watch on {endpoint} was interrupted ({why}); retrying");
         self.position += 1;
         sleep(RETRY_PAUSE).await;
     }
@@ -136,8 +136,8 @@ impl<'a> Changes<'a> {
     fn take(&mut self, answer: WatchResponse) -> Result<(), Failure> {
         if answer.compact_revision > 0 {
             return Err(Failure::error(format!(
-                "the server has compacted its history up to revision {}, but revision {} is needed: start again from \
-                 the beginning",
+                "cannot continue the watch: the server has compacted its history up to revision {}, but the watch \
+                 needs revision {}. Start again with a full copy",
                 answer.compact_revision, self.next
             )));
         }

@@ -21,8 +21,7 @@ use tonic::{Request, Status};
 
 use super::messages::Refusal;
 use super::names::Names;
-use super::trouble::describe;
-use super::trouble::{advice, is_broken};
+use super::trouble::{advice_for, describe, is_broken};
 
 /// Longest time to wait for the response to the first call on a new connection. If the member is busy for longer, the
 /// connection is used anyway.
@@ -127,8 +126,7 @@ impl Connection {
 
     /// Turns the error of a call into the error of the command.
     pub fn failure(&self, status: &Status) -> Failure {
-        Failure::error(describe(status, &self.endpoint))
-            .advising(Refusal::of(status).and_then(|refusal| advice(refusal, self.names)))
+        Failure::error(describe(status, &self.endpoint)).advising(advice_for(status, self.names))
     }
 
     /// Makes a first call without an effect, because only a response shows that the server accepts clients. Returns an
@@ -182,8 +180,9 @@ pub struct Token(Arc<Mutex<Option<MetadataValue<Ascii>>>>);
 
 impl Token {
     fn set(&self, token: &str) -> Result<(), Failure> {
-        let value =
-            token.parse().map_err(|_| Failure::arguments("the token contains bytes that no header may have"))?;
+        let value = token.parse().map_err(|_| {
+            Failure::arguments("the authentication token contains characters that are not valid in an HTTP header")
+        })?;
         *self.0.lock().expect("nobody panics with the token in hand") = Some(value);
         Ok(())
     }

@@ -27,7 +27,7 @@ use super::probe;
 use super::secure::{ClientTls, TlsChoice};
 use super::settings::Settings;
 use super::trouble::describe;
-use super::trouble::{Cause, Trouble, advice, is_broken, mismatch};
+use super::trouble::{Cause, Trouble, advice, is_broken, mismatch, status_hint};
 use crate::http;
 
 /// Pause before a failed attempt is repeated.
@@ -50,7 +50,9 @@ impl Context {
     pub fn new(settings: Settings) -> Result<Context, Failure> {
         // etcdctl would ignore such a variable, and use the default tenant.
         if settings.tenant.is_none() && std::env::var_os("ETCDCTL_TENANT").is_some() {
-            return Err(Failure::arguments("there is no variable ETCDCTL_TENANT: unset it, and use --tenant"));
+            return Err(Failure::arguments(
+                "the environment variable ETCDCTL_TENANT is not supported: unset it and use --tenant instead",
+            ));
         }
         let context = Context::offline(settings);
         context.tls.check()?;
@@ -134,6 +136,7 @@ impl Context {
                 self.settings.command_timeout,
                 self.settings.names.limit("command-timeout")
             ))
+            .advising(Some(status_hint(self.settings.names)))
         })
     }
 
@@ -180,14 +183,17 @@ impl Context {
     fn unreachable(&self, troubles: &[(&str, Trouble)]) -> Failure {
         let names = self.settings.names.endpoints();
         let summary = if troubles.is_empty() {
-            format!("no endpoint is given: set {names}")
+            format!("no endpoints were specified: set {names}")
         } else if troubles
             .iter()
             .all(|(_, trouble)| matches!(trouble.cause, Cause::Settings | Cause::OtherHistory | Cause::ShardedStore))
         {
-            "no endpoint can be used".to_string()
+            "none of the endpoints can be used".to_string()
         } else {
-            format!("no endpoint can be reached; start a member there, or give other addresses with {names}")
+            format!(
+                "no endpoint can be reached; check that the members are running, or specify other addresses with \
+                 {names}"
+            )
         };
         let lines = troubles.iter().map(|(endpoint, trouble)| format!("\n  {endpoint}: {trouble}"));
         Failure::connection(summary + &lines.collect::<String>())
@@ -256,8 +262,9 @@ impl Context {
         let connector = Connector { address: address.clone(), tls: tls.clone() };
         let limit = self.dial_timeout();
         let channel = timeout(limit, channel.connect_with_connector(connector)).await;
-        let channel = channel
-            .map_err(|_| Trouble::away(format!("no connection within {limit:?}{}", names.limit("dial-timeout"))))?;
+        let channel = channel.map_err(|_| {
+            Trouble::away(format!("timed out connecting after {limit:?}{}", names.limit("dial-timeout")))
+        })?;
         let channel = match channel {
             Ok(channel) => channel,
             Err(error) => return Err(self.explain(Trouble::of(&error), &address, tls.as_ref()).await),
@@ -285,7 +292,7 @@ impl Context {
         if is_refused && !self.tls.has_certificate() {
             let names = self.settings.names;
             return Trouble::settings(format!(
-                "the member requires a client certificate: set it with {}, and its private key with {}",
+                "the member requires a client certificate: specify the certificate with {} and its private key with {}",
                 names.flag("cert"),
                 names.flag("key")
             ));
@@ -298,7 +305,7 @@ impl Context {
         }
         let spoken = probe::look(address).await;
         if matches!(spoken, Some(Spoken::Nothing | Spoken::Tls)) && probe::is_peer_port(address, tls).await {
-            return Trouble::settings("this is the port for other members: clients usually connect to port 2379");
+            return Trouble::settings("this is a peer port, not a client port: clients usually connect to port 2379");
         }
         spoken.and_then(|spoken| mismatch(spoken, address, tls.is_some(), self.settings.names)).unwrap_or(trouble)
     }
@@ -312,8 +319,10 @@ impl Context {
         }
         if let Some((name, password)) = self.user().map_err(refused)? {
             let asked = timeout(self.settings.command_timeout, connection.authenticate(name, password)).await;
-            let late = || Failure::error(format!("{} did not respond to the login", connection.endpoint));
-            let answer = asked.map_err(|_| (late(), Cause::LoginTimeout))?;
+            let late =
+                || Failure::error(format!("{} did not respond to the authentication request", connection.endpoint));
+            let hint = || Some(status_hint(self.settings.names));
+            let answer = asked.map_err(|_| (late().advising(hint()), Cause::LoginTimeout))?;
             answer.map_err(|(failure, refusal)| (failure, Cause::Refused(refusal)))?;
         }
         Ok(connection)
@@ -356,7 +365,10 @@ async fn is_promising(connection: &Connection) -> bool {
 /// Explains why the first call on a new connection failed.
 fn refused_at_first(status: &Status, names: Names) -> Trouble {
     if !is_broken(status) {
-        return Trouble::settings(format!("the server there is not etcd ({})", status.message()));
+        return Trouble::settings(format!(
+            "the server at this address does not serve the etcd API ({})",
+            status.message()
+        ));
     }
     match kontiki_tls::explain(status) {
         Some(reason) => Trouble::settings(names.translate(&reason)),

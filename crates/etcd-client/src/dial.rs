@@ -55,14 +55,16 @@ impl Address {
         if scheme.starts_with("unix") {
             let place = Socket::Unix(rest.into());
             return if rest.is_empty() {
-                Err("the path is missing after the scheme".into())
+                Err("the socket path is missing after the scheme".into())
             } else {
                 Ok(Address { place, secure })
             };
         }
         // Other paths are ignored, as etcdctl does. With this one, the request would reach the default tenant.
         if rest.contains("/tenants/") {
-            return Err("an endpoint has no path: leave it out, and name the tenant with --tenant NAME".into());
+            return Err(
+                "an endpoint cannot contain a path: remove the path, and select the tenant with --tenant NAME".into()
+            );
         }
         let (host, port) = host_and_port(rest.split(['/', '?', '#']).next().unwrap_or_default())?;
         Ok(Address { place: Socket::Tcp(host, port), secure })
@@ -127,7 +129,7 @@ fn host_and_port(authority: &str) -> Result<(String, u16), String> {
         return Err("the host is missing".into());
     }
     if authority.contains('@') {
-        return Err("an endpoint cannot contain a user name: log in with --user".into());
+        return Err("an endpoint cannot contain a user name: authenticate with --user instead".into());
     }
     let (host, port) = match authority.rsplit_once(':') {
         // In an IPv6 address, colons are within brackets. Outside of them, the last colon may be in front of the port.
@@ -135,7 +137,7 @@ fn host_and_port(authority: &str) -> Result<(String, u16), String> {
             (authority, PORT)
         }
         Some((host, port)) if !port.ends_with(']') => {
-            let port = port.parse().map_err(|_| format!("`{port}` is not a port"))?;
+            let port = port.parse().map_err(|_| format!("`{port}` is not a valid port number"))?;
             (host, port)
         }
         _ => (authority, PORT),
@@ -146,11 +148,11 @@ fn host_and_port(authority: &str) -> Result<(String, u16), String> {
 
 async fn open_tcp(host: &str, port: u16) -> Result<TcpStream, Trouble> {
     let found = lookup_host((host, port)).await;
-    let found = found.map_err(|error| Trouble::name(format!("the name {host} cannot be resolved: {error}")))?;
+    let found = found.map_err(|error| Trouble::name(format!("the host name {host} cannot be resolved: {error}")))?;
     let places: Vec<SocketAddr> = found.collect();
     let stream = TcpStream::connect(&places[..]).await.map_err(|error| match error.kind() {
         io::ErrorKind::ConnectionRefused => {
-            Trouble::away(format!("connection refused: nothing listens on port {port}"))
+            Trouble::away(format!("connection refused: nothing is listening on port {port}"))
         }
         _ => Trouble::away(error.to_string()),
     })?;

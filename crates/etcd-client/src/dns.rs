@@ -32,7 +32,8 @@ async fn ask(resolver: &Resolver, service: &str, domain: &str) -> Result<Vec<Ser
     let problem = |problem: &dyn std::fmt::Display| format!("{name}: {problem}");
     if !is_domain_name(&name) {
         return Err(problem(
-            &"this is not a domain name: it must consist of letters, digits, '-' and '_' between single dots",
+            &"not a valid domain name: labels must consist of letters, digits, '-' and '_', separated by single \
+                 dots",
         ));
     }
     let mut records = resolver.query(&name).await.map_err(|error| problem(&error))?;
@@ -44,7 +45,7 @@ async fn ask(resolver: &Resolver, service: &str, domain: &str) -> Result<Vec<Ser
             tracing::warn!(
                 name,
                 target_host = record.host,
-                "ignoring a service record: it does not contain a host name"
+                "ignoring an SRV record whose target is not a valid host name"
             );
         }
         is_host

@@ -29,7 +29,7 @@ impl Format {
             "protobuf" => Ok(Format::Protobuf),
             "table" => Ok(Format::Table),
             _ => Err(Failure::feature(format!(
-                "unsupported output format `{name}`; --write-out takes simple, fields, json, protobuf or table"
+                "unsupported output format `{name}`; --write-out must be simple, fields, json, protobuf or table"
             ))),
         }
     }

@@ -148,7 +148,8 @@ impl ClientTls {
             // Members with --auto-tls have such a certificate, and there is no authority for it.
             _ if failure.certificate == Some(CertificateProblem::SelfSigned) => {
                 let flag = self.names.known("insecure-skip-tls-verify");
-                let way_out = flag.map(|flag| format!(". For tests, {flag} does without this check"));
+                let way_out =
+                    flag.map(|flag| format!(". For testing, you can skip certificate verification with {flag}"));
                 Trouble::settings(text + &way_out.unwrap_or_default())
             }
             _ => Trouble::settings(text),

@@ -79,7 +79,7 @@ impl<'a> Session<'a> {
 pub async fn renew_at(from: &Connection, id: i64) -> Result<LeaseKeepAliveResponse, Status> {
     let requests = stream::iter([LeaseKeepAliveRequest { id }]).chain(stream::pending());
     let mut answers = from.lease().lease_keep_alive(requests).await?.into_inner();
-    answers.message().await?.ok_or_else(|| Status::unavailable("the member closed the stream of renewals"))
+    answers.message().await?.ok_or_else(|| Status::unavailable("the member closed the lease keep-alive stream"))
 }
 
 /// How the work of a session ended.

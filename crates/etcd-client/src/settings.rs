@@ -15,49 +15,50 @@ use super::variables::variable;
 
 // The flags of the command line. (This is not a doc comment, because clap would print it as the description of `ctl`.)
 #[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Options of every command")]
+#[command(next_help_heading = "Global options")]
 pub struct Settings {
-    /// Addresses of members, separated by commas: host:port, http://…, https://… or unix://PATH
+    /// Client endpoints of the members, separated by commas: host:port, http://…, https://… or unix://PATH
     #[arg(long, global = true, env = variable("ETCDCTL_ENDPOINTS"), default_value = "127.0.0.1:2379", value_delimiter = ',', value_parser = endpoint)]
     pub endpoints: Vec<String>,
-    /// Use this tenant instead of the default one
+    /// Send requests to this tenant instead of the default tenant
     #[arg(long, global = true, value_name = "NAME", value_parser = tenant)]
     pub tenant: Option<String>,
     /// Output format: simple, fields, json, protobuf or table
-    #[arg(short, long, global = true, env = variable("ETCDCTL_WRITE_OUT"), default_value = "simple", value_name = "FORM")]
+    #[arg(short, long, global = true, env = variable("ETCDCTL_WRITE_OUT"), default_value = "simple", value_name = "FORMAT")]
     pub write_out: String,
     /// Print keys and values as hexadecimal bytes
     #[arg(long, global = true, env = variable("ETCDCTL_HEX"))]
     pub hex: bool,
-    /// Longest time to connect to an endpoint. 0 means as long as --command-timeout
+    /// Timeout for connecting to an endpoint, such as 2s or 500ms. 0 uses the value of --command-timeout
     #[arg(long, global = true, env = variable("ETCDCTL_DIAL_TIMEOUT"), default_value = "2s", value_parser = goflags::duration)]
     pub dial_timeout: Duration,
-    /// Longest time to wait for the response to a command
+    /// Timeout for each request, such as 5s or 1m
     #[arg(long, global = true, env = variable("ETCDCTL_COMMAND_TIMEOUT"), default_value = "5s", value_parser = goflags::duration)]
     pub command_timeout: Duration,
-    /// Check the connection after this time without traffic (a shorter time counts as 10s)
+    /// Send a keepalive ping after this much time without traffic. Values below 10s are raised to 10s
     #[arg(long, global = true, env = variable("ETCDCTL_KEEPALIVE_TIME"), default_value = "2s", value_parser = goflags::duration)]
     pub keepalive_time: Duration,
-    /// Close the connection if that check gets no response in this time
+    /// Close the connection if a keepalive ping is not acknowledged within this time
     #[arg(long, global = true, env = variable("ETCDCTL_KEEPALIVE_TIMEOUT"), default_value = "6s", value_parser = goflags::duration)]
     pub keepalive_timeout: Duration,
-    /// Largest request to send, in bytes. 0 leaves the limit to the servers
+    /// Maximum size of a request, in bytes. 0 applies only the server's limit
     #[arg(long, global = true, env = variable("ETCDCTL_MAX_REQUEST_BYTES"), default_value_t = 0, hide_default_value = true)]
     pub max_request_bytes: usize,
-    /// Largest response to accept, in bytes. 0 means no limit
+    /// Maximum size of a response, in bytes. 0 means no limit
     #[arg(long, global = true, env = variable("ETCDCTL_MAX_RECV_BYTES"), default_value_t = 0, hide_default_value = true)]
     pub max_recv_bytes: usize,
     #[command(flatten)]
     pub login: Login,
     #[command(flatten)]
     pub tls: TlsSettings,
-    /// Find the endpoints through the SRV records of this domain
+    /// Discover the endpoints from the DNS SRV records of this domain
     #[arg(short = 'd', long, global = true, env = variable("ETCDCTL_DISCOVERY_SRV"), value_name = "DOMAIN")]
     discovery_srv: Option<String>,
-    /// Name of the cluster, if the domain has records of several
+    /// Suffix of the SRV service name, which selects a cluster if the domain has records for several
     #[arg(long, global = true, env = variable("ETCDCTL_DISCOVERY_SRV_NAME"), value_name = "NAME")]
     discovery_srv_name: Option<String>,
-    /// Accept endpoints without TLS from --discovery-srv. If false, all must have a certificate for the domain
+    /// Accept endpoints without TLS from --discovery-srv. If false, every endpoint must present a certificate for the
+    /// domain
     #[arg(long, global = true, env = variable("ETCDCTL_INSECURE_DISCOVERY"), default_value = "true", num_args = 0..=1,
         require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new(),
         action = clap::ArgAction::Set, value_name = "BOOL", hide_possible_values = true)]
@@ -73,13 +74,13 @@ pub struct Settings {
 // The user for the login.
 #[derive(Args, Clone, Debug, Default)]
 pub struct Login {
-    /// Log in as this user: name or name:password. If the password is missing, the program asks for it
+    /// User to authenticate as: name or name:password. Prompts for the password if none is given
     #[arg(long, global = true, env = variable("ETCDCTL_USER"), hide_env_values = true)]
     pub user: Option<String>,
-    /// Password of the user
+    /// Password for --user
     #[arg(long, global = true, env = variable("ETCDCTL_PASSWORD"), hide_env_values = true)]
     pub password: Option<String>,
-    /// Token to send instead of logging in
+    /// Authentication token (JWT) to send instead of a user name and password
     #[arg(long, global = true, env = variable("ETCDCTL_AUTH_JWT_TOKEN"), hide_env_values = true)]
     pub auth_jwt_token: Option<String>,
 }
@@ -105,21 +106,21 @@ fn bare(text: &Option<String>) -> Option<&str> {
 // How the connection is secured.
 #[derive(Args, Clone, Debug)]
 pub struct TlsSettings {
-    /// File with the certificate authorities that a server's certificate may come from [default: the system's]
+    /// CA bundle for verifying the server's certificate [default: the system's trust store]
     #[arg(long, global = true, env = variable("ETCDCTL_CACERT"), value_name = "FILE")]
     pub cacert: Option<String>,
-    /// File with the certificate of this client
+    /// Client certificate for mutual TLS (mTLS)
     #[arg(long, global = true, env = variable("ETCDCTL_CERT"), value_name = "FILE")]
     pub cert: Option<String>,
-    /// File with the private key of that certificate
+    /// Private key of the client certificate
     #[arg(long, global = true, env = variable("ETCDCTL_KEY"), value_name = "FILE")]
     pub key: Option<String>,
-    /// Connect without TLS to endpoints that begin with neither http:// nor https://, unless a certificate is given
+    /// Use plaintext for endpoints without an http:// or https:// scheme, unless --cacert, --cert or --key is set
     #[arg(long, global = true, env = variable("ETCDCTL_INSECURE_TRANSPORT"), default_value = "true", num_args = 0..=1,
         require_equals = true, default_missing_value = "true", value_parser = BoolishValueParser::new(),
         action = clap::ArgAction::Set, value_name = "BOOL", hide_possible_values = true)]
     pub insecure_transport: bool,
-    /// Skip certificate verification of the server (for tests only)
+    /// Do not verify the server's certificate (insecure; for testing only)
     #[arg(long, global = true, env = variable("ETCDCTL_INSECURE_SKIP_TLS_VERIFY"))]
     pub insecure_skip_tls_verify: bool,
 }
@@ -150,7 +151,8 @@ impl Settings {
     pub fn refuse_tenant(&self) -> Result<(), Failure> {
         let Some(name) = &self.tenant else { return Ok(()) };
         Err(Failure::arguments(format!(
-            "--tenant needs a running cluster, and this command works on files. To restore a tenant, use `kontiki tenant restore {name}`"
+            "--tenant requires a running cluster, but this command operates on local files. To restore a tenant, use \
+             `kontiki tenant restore {name}`"
         )))
     }
 

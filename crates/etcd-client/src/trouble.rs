@@ -4,9 +4,10 @@ use std::error::Error;
 
 use kontiki_cli::probe::Spoken;
 pub use kontiki_etcd_health::trouble::{Cause, Trouble, advice};
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::dial::Address;
+use super::messages::Refusal;
 use super::names::Names;
 
 /// The text of a failed call: the server's message or, if the connection failed, what happened to it.
@@ -15,12 +16,29 @@ pub fn describe(status: &tonic::Status, endpoint: &str) -> String {
         return status.message().to_string();
     };
     if let Some(reason) = kontiki_tls::explain(status) {
-        return format!("{endpoint} ended the connection: {reason}");
+        return format!("{endpoint} closed the connection: {reason}");
     }
     while let Some(deeper) = cause.source() {
         cause = deeper;
     }
-    format!("the connection to {endpoint} broke: {cause}")
+    format!("lost the connection to {endpoint}: {cause}")
+}
+
+/// What to do after a request has timed out, or the cluster was unavailable.
+pub fn status_hint(names: Names) -> String {
+    let cluster = match names {
+        Names::Ctl => "with the same connection options".to_owned(),
+        _ => format!("against the cluster given by {}", names.endpoints()),
+    };
+    format!("To check the health of the members and the quorum, run `kontiki ctl status` {cluster}.")
+}
+
+/// What to do after a call has failed with this status, if the status itself does not say it.
+pub(crate) fn advice_for(status: &Status, names: Names) -> Option<String> {
+    let specific = Refusal::of(status).and_then(|refusal| advice(refusal, names));
+    // etcd reports its own timeouts, and a missing leader, as `Unavailable`.
+    let is_unavailable = matches!(status.code(), Code::DeadlineExceeded | Code::Unavailable);
+    specific.or_else(|| is_unavailable.then(|| status_hint(names)))
 }
 
 /// Explains a failed connection if the port uses another protocol than expected. `tls` is true if TLS was tried.
@@ -28,16 +46,19 @@ pub fn mismatch(spoken: Spoken, address: &Address, tls: bool, names: Names) -> O
     let uri = address.shown(!tls);
     let text = match (spoken, tls) {
         (Spoken::Tls, false) => format!(
-            "this port expects TLS, but the endpoint does not use it: write {uri}, and give the file with the \
-             certificate authority with {}",
+            "this port expects TLS, but the client connected in plaintext: use the endpoint {uri}, and specify the \
+             CA certificate with {}",
             names.flag("cacert")
         ),
         (Spoken::Http2, true) => {
-            format!("this port does not use TLS: write {uri}, or leave out the flags and variables that turn TLS on")
+            format!(
+                "this port does not use TLS: use the endpoint {uri}, or remove the flags and environment variables \
+                 that enable TLS"
+            )
         }
         (Spoken::Http1, _) => {
-            "this port serves HTTP/1 only, not clients of etcd: it may be the port for metrics or for other members. \
-             Clients usually connect to port 2379"
+            "this port serves only HTTP/1, not the etcd gRPC API: it may be a metrics port or a peer port. Clients \
+             usually connect to port 2379"
                 .to_string()
         }
         (Spoken::Nothing, _) => return Some(Trouble::closed()),
@@ -57,11 +78,26 @@ mod tests {
     use super::*;
 
     #[test]
+    fn timeouts_point_to_the_status_of_the_right_cluster() {
+        for status in [
+            Status::deadline_exceeded("context deadline exceeded"),
+            Status::unavailable("etcdserver: request timed out"),
+            Status::unavailable("etcdserver: no leader"),
+        ] {
+            assert!(advice_for(&status, Names::Ctl).unwrap().contains("`kontiki ctl status`"), "{status}");
+            assert!(advice_for(&status, Names::Source).unwrap().ends_with("given by --from."), "{status}");
+        }
+        let unhealthy = Status::unavailable("etcdserver: unhealthy cluster");
+        assert_eq!(advice_for(&unhealthy, Names::Ctl), advice(Refusal::UnhealthyCluster, Names::Ctl));
+        assert_eq!(advice_for(&Status::not_found("etcdserver: member not found"), Names::Ctl), None);
+    }
+
+    #[test]
     fn a_wrong_scheme_is_said_with_the_right_one() {
         let address = Address::parse("http://a:1").unwrap();
         let trouble = mismatch(Spoken::Tls, &address, false, Names::Ctl).unwrap();
         assert!(trouble.text.contains("https://a:1") && trouble.text.contains("ETCDCTL_CACERT"), "{trouble}");
         let trouble = mismatch(Spoken::Http2, &address, true, Names::Ctl).unwrap();
-        assert!(trouble.text.contains("write http://a:1") && trouble.is_lasting(), "{trouble}");
+        assert!(trouble.text.contains("use the endpoint http://a:1") && trouble.is_lasting(), "{trouble}");
     }
 }

@@ -71,7 +71,7 @@ pub fn warnings(environment: impl Iterator<Item = (String, String)>, flags: &Com
         .filter(|(name, text)| name.starts_with("ETCDCTL_") && !text.trim().is_empty())
         .filter_map(|(name, text)| {
             if let Some(problem) = problem(&name, &text) {
-                return Some(format!("the variable {name} is ignored: {problem}"));
+                return Some(format!("the environment variable {name} is ignored: {problem}"));
             }
             let is_of_flag = |flag| variable_of(flag).is_some_and(|known| known == name);
             if OTHERS.contains(&&*name) || flags.get_arguments().any(is_of_flag) {
@@ -79,7 +79,7 @@ pub fn warnings(environment: impl Iterator<Item = (String, String)>, flags: &Com
             }
             let meant = MEANT.iter().find(|(wrong, _)| *wrong == name);
             let meant = meant.map(|(_, right)| format!("; did you mean {right}?")).unwrap_or_default();
-            Some(format!("the variable {name} has no effect: there is no such variable{meant}"))
+            Some(format!("the environment variable {name} is not recognized and has no effect{meant}"))
         })
         .collect();
     warnings.sort();
@@ -133,6 +133,6 @@ mod tests {
         assert!(warned("ETCDCTL_HEX", "perhaps").contains("neither true nor false"));
         assert!(warned("ETCDCTL_MAX_RECV_BYTES", "1MB").contains("not a number of bytes"));
         assert!(warned("ETCDCTL_CA_FILE", "/ca.pem").contains("did you mean ETCDCTL_CACERT?"));
-        assert!(warned("ETCDCTL_NONSENSE", "1").ends_with("there is no such variable"));
+        assert!(warned("ETCDCTL_NONSENSE", "1").ends_with("is not recognized and has no effect"));
     }
 }

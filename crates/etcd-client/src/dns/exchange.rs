@@ -43,7 +43,9 @@ enum Verdict {
 impl Exchange<'_> {
     /// Sends the query and waits for the response. An error completes the sentence "the name server …".
     pub async fn run(&self, tcp_only: bool) -> Result<Outcome, String> {
-        let id = getrandom::u32().map_err(|error| format!("was not asked: no random number ({error})"))? as u16;
+        let id = getrandom::u32()
+            .map_err(|error| format!("was not queried: cannot generate a random query ID ({error})"))?
+            as u16;
         let question = question(id, self.name);
         let mut verdict = Verdict::Truncated;
         if !tcp_only {
@@ -55,8 +57,8 @@ impl Exchange<'_> {
         match verdict {
             Verdict::Final(outcome) => Ok(outcome),
             Verdict::Useless(problem) => Err(problem),
-            Verdict::Truncated => Err("cannot send its whole answer".to_owned()),
-            Verdict::Foreign => Err("answered another question".to_owned()),
+            Verdict::Truncated => Err("sent a truncated response".to_owned()),
+            Verdict::Foreign => Err("sent a response that does not match the query".to_owned()),
         }
     }
 
@@ -107,7 +109,7 @@ impl Exchange<'_> {
         }
         let Some(body) = Body::read(message) else {
             return Verdict::Useless(match header.code {
-                0 => "sent an unreadable answer".to_owned(),
+                0 => "sent a malformed response".to_owned(),
                 code => failure(code),
             });
         };
@@ -118,7 +120,7 @@ impl Exchange<'_> {
             0 if !body.records.is_empty() => Verdict::Final(Outcome::Records(body.records)),
             // A server that is not responsible for the domain and does not ask others knows nothing about the name.
             0 if header.answers == 0 && !header.is_informed => {
-                Verdict::Useless("does not know this domain and does not ask others".to_owned())
+                Verdict::Useless("is not authoritative for this domain and does not offer recursion".to_owned())
             }
             0 | NO_SUCH_NAME => Verdict::Final(Outcome::NoRecord),
             code => Verdict::Useless(failure(code)),
@@ -130,10 +132,10 @@ const NO_SUCH_NAME: u16 = 3;
 
 fn failure(code: u16) -> String {
     match code {
-        1 => "did not understand the question (FORMERR)".to_owned(),
-        2 => "failed to find the answer (SERVFAIL)".to_owned(),
-        4 => "does not support such questions (NOTIMP)".to_owned(),
-        5 => "refused to answer (REFUSED)".to_owned(),
-        code => format!("answered with error {code}"),
+        1 => "rejected the query as malformed (FORMERR)".to_owned(),
+        2 => "failed to resolve the name (SERVFAIL)".to_owned(),
+        4 => "does not support this type of query (NOTIMP)".to_owned(),
+        5 => "refused the query (REFUSED)".to_owned(),
+        code => format!("responded with error code {code}"),
     }
 }

@@ -54,7 +54,7 @@ pub enum Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Failure::NoRecord => f.write_str("there is no such record"),
+            Failure::NoRecord => f.write_str("no such SRV record"),
             Failure::Server { server, problem } => write!(f, "the name server {server} {problem}"),
         }
     }
@@ -132,7 +132,7 @@ impl Resolver {
                     Ok(Outcome::Records(records)) => return Ok(records),
                     Ok(Outcome::NoRecord) => return Err(Failure::NoRecord),
                     Err(problem) => {
-                        tracing::debug!(%server, name, problem, "asking the next name server");
+                        tracing::debug!(%server, name, problem, "trying the next name server");
                         failure = Failure::Server { server, problem };
                     }
                 }

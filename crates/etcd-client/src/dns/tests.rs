@@ -265,7 +265,7 @@ async fn each_server_is_asked_as_often_as_the_settings_say_and_the_last_problem_
     resolver.attempts = 3;
     resolver.search = vec!["example.com".into()];
     let problem = ask(&resolver, "etcd-server", "example.org").await.unwrap_err();
-    assert_eq!(problem, format!("{BLUE}: the name server {} failed to find the answer (SERVFAIL)", failing.address));
+    assert_eq!(problem, format!("{BLUE}: the name server {} failed to resolve the name (SERVFAIL)", failing.address));
     assert_eq!((refusing.asked().len(), failing.asked().len()), (6, 6));
 }
 

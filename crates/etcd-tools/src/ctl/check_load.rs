@@ -9,7 +9,7 @@ use bytes::Bytes;
 use kontiki_api::rpc::PutRequest;
 use kontiki_cli::Failure;
 use kontiki_cli::progress::Progress;
-use kontiki_etcd_client::trouble::describe;
+use kontiki_etcd_client::trouble::{describe, status_hint};
 use kontiki_etcd_client::{Connection, Context};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -18,6 +18,8 @@ use tokio::time::{Instant, sleep, timeout};
 const VALUE: usize = 1024;
 /// Largest number of connections, which the clients share. A process can often have only about a thousand open files.
 const CONNECTIONS: u64 = 100;
+/// etcdctl's text for a write that got no response in time.
+const TIMED_OUT: &str = "context deadline exceeded";
 
 /// How much is written.
 #[derive(Clone, Copy, Debug)]
@@ -84,7 +86,7 @@ pub async fn run_load(context: &Context, prefix: &str, plan: Plan) -> Result<Out
     while !clients.is_empty() {
         tokio::select! {
             Some(done) = clients.join_next() => {
-                let done = done.map_err(|error| Failure::error(format!("a client ended: {error}")))?;
+                let done = done.map_err(|error| Failure::error(format!("a load-generating client failed: {error}")))?;
                 outcome.latencies.extend(done.latencies);
                 done.errors.into_iter().for_each(|(error, count)| *outcome.errors.entry(error).or_default() += count);
             }
@@ -94,6 +96,10 @@ pub async fn run_load(context: &Context, prefix: &str, plan: Plan) -> Result<Out
         }
     }
     outcome.took = start.elapsed();
+    drop(progress);
+    if outcome.errors.contains_key(TIMED_OUT) {
+        eprintln!("Some writes timed out. {}", status_hint(context.settings.names));
+    }
     Ok(outcome)
 }
 
@@ -128,7 +134,7 @@ async fn write(shared: Arc<LoadState>, connection: Arc<Connection>) -> Outcome {
                 continue;
             }
             Ok(Err(status)) => describe(&status, &connection.endpoint),
-            Err(_) => "context deadline exceeded".to_string(),
+            Err(_) => TIMED_OUT.to_string(),
         };
         *outcome.errors.entry(error).or_default() += 1;
     }

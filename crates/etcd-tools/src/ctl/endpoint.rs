@@ -9,6 +9,7 @@ use kontiki_cli::Failure;
 use kontiki_etcd_client::Context;
 use kontiki_etcd_client::calls;
 use kontiki_etcd_client::calls::confirmed_read;
+use kontiki_etcd_client::trouble::status_hint;
 use tokio::time::Instant;
 
 use super::endpoint_show::{Hash, Hashes, Health, Healths, State, States};
@@ -18,7 +19,7 @@ use super::show::{self, Format};
 /// Commands about endpoints.
 #[derive(Args, Debug)]
 pub struct EndpointArgs {
-    /// Include all members of the cluster, not only the given endpoints
+    /// Query every member of the cluster, not only those in --endpoints
     #[arg(long, global = true)]
     cluster: bool,
     #[command(subcommand)]
@@ -29,11 +30,11 @@ pub struct EndpointArgs {
 enum EndpointCommand {
     /// Check that each endpoint can reach a quorum.
     Health,
-    /// Show version, size and position in the log of each endpoint.
+    /// Show the version, database size and Raft status of each endpoint.
     Status,
-    /// Show a hash of the keys and their history at each endpoint.
+    /// Show a hash of the key history of each endpoint.
     Hashkv {
-        /// Last revision to include in the hash. 0 means the current one
+        /// Last revision to include in the hash. 0 means the current revision
         #[arg(long, default_value_t = 0, hide_default_value = true)]
         rev: i64,
     },
@@ -71,7 +72,7 @@ async fn health(context: &Context, endpoints: &[String]) -> Result<(), Failure> 
             eprintln!("{} is unhealthy: failed to commit proposal: {}", health.endpoint, health.error);
         });
     }
-    Err(Failure::error("unhealthy cluster"))
+    Err(Failure::error("unhealthy cluster").advising(Some(status_hint(context.settings.names))))
 }
 
 /// An endpoint is healthy if a linearizable read succeeds and no alarm is active.
