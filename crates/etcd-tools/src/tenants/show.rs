@@ -5,7 +5,7 @@ use std::fmt::Write;
 use kontiki_backups::time;
 use kontiki_cli::output::gotext;
 use kontiki_cli::output::table::Table;
-use kontiki_cli::units;
+use kontiki_health::exact_size;
 use serde_json::Value;
 
 fn text(value: &Value) -> &str {
@@ -26,7 +26,7 @@ fn state(tenant: &Value) -> String {
         ("deleted", _) => format!("deleted, kept until {}", until()),
         ("serving", Some(trouble)) => format!("not served by this member: {trouble}"),
         ("serving", None) if tenant["full"] == true => {
-            "full: takes no writes until a tenth of its --quota is free".to_owned()
+            "full: writes are rejected until 10% of the quota is free".to_owned()
         }
         ("serving", None) if tenant["backup_trouble"].is_string() => {
             format!("served, but its backup has failed: {}", text(&tenant["backup_trouble"]))
@@ -55,7 +55,7 @@ pub fn table(tenants: &[Value]) -> Table {
 pub fn whole(tenant: &Value) -> String {
     let (name, limits) = (text(&tenant["name"]), &tenant["limits"]);
     let limit = |key: &str, show: fn(u64) -> String| match limits[key].as_u64() {
-        None => format!("the members' --quota-backend-bytes ({})", units::shown(number(&tenant["quota_bytes"]))),
+        None => format!("the members' --quota-backend-bytes ({})", exact_size(number(&tenant["quota_bytes"]))),
         Some(0) => "no limit".to_owned(),
         Some(most) => show(most),
     };
@@ -65,12 +65,12 @@ pub fn whole(tenant: &Value) -> String {
         ("state", state(tenant)),
         ("leader", leader(tenant).to_owned()),
         ("data", format!("{} at revision {}", gotext::size(number(&tenant["bytes"])), tenant["revision"])),
-        ("quota", limit("quota_bytes", units::shown)),
-        ("requests a second", limit("requests_per_second", |most| most.to_string())),
-        ("bytes a second", limit("bytes_per_second", units::shown)),
-        ("processor", limit("cpu_percent", |most| format!("{most} % of a core"))),
+        ("quota", limit("quota_bytes", exact_size)),
+        ("requests/second", limit("requests_per_second", |most| most.to_string())),
+        ("bytes/second", limit("bytes_per_second", exact_size)),
+        ("CPU", limit("cpu_percent", |most| format!("{most}% of one core"))),
         ("watches", limit("watches", |most| most.to_string())),
-        ("delayed by limits", format!("{} calls at this member since its start", number(&tenant["delayed_requests"]))),
+        ("throttled", format!("{} requests on this member since it started", number(&tenant["delayed_requests"]))),
         ("admits", admits.unwrap_or_else(|| "no other tenant".to_owned())),
     ];
     lines.map(|(title, value)| format!("{title:<18} {value}\n")).concat() + &access(tenant)
@@ -80,27 +80,30 @@ fn access(tenant: &Value) -> String {
     let name = text(&tenant["name"]);
     let [certificate, host, port] =
         ["by_certificate", "by_name", "by_port"].map(|way| joined(&tenant["endpoints"][way]));
-    let mut out = "\nClients reach it:\n".to_owned();
+    let mut out = "\nClients can connect:\n".to_owned();
     let ways = [
-        (format!("with a certificate whose common name is {}", text(&tenant["certificate"])), &certificate),
-        ("by name, if these names lead to the members".to_owned(), &host),
-        ("at its own port".to_owned(), &port),
+        (format!("with a client certificate whose common name is {}", text(&tenant["certificate"])), &certificate),
+        ("by host name, if these names resolve to the members".to_owned(), &host),
+        ("on the tenant's dedicated port".to_owned(), &port),
     ];
     for (way, urls) in ways.iter().filter(|(_, urls)| !urls.is_empty()) {
         let _ = writeln!(out, "  {way}\n    {urls}");
     }
-    let _ = writeln!(out, "  with this program\n    kontiki ctl --tenant {name}");
+    let _ = writeln!(out, "  with the command-line client\n    kontiki ctl --tenant {name}");
     // The port is the one way that needs neither names nor certificates, so it cannot lead to the default tenant by mistake.
     let Some(urls) = [&port, &certificate, &host].into_iter().find(|urls| !urls.is_empty()) else {
         return out
-            + &format!("\nOther clients need TLS, a host name or a port: see `kontiki tenant set {name} --port`.\n");
+            + &format!(
+                "\nOther clients need a client certificate, a host name or a dedicated port. To assign a port, run \
+                 `kontiki tenant set {name} --port`.\n"
+            );
     };
     let _ = writeln!(out, "\nFlags for kube-apiserver:\n  --etcd-servers={urls}");
     if urls.starts_with("https:") {
         let _ = writeln!(out, "  --etcd-cafile=ca.crt --etcd-certfile={name}.crt --etcd-keyfile={name}.key");
         let _ = writeln!(
             out,
-            "{name}.crt must have the common name {}, and the members --client-cert-auth.",
+            "{name}.crt must have the common name {}, and the members must run with --client-cert-auth.",
             text(&tenant["certificate"])
         );
     }
@@ -111,9 +114,12 @@ fn access(tenant: &Value) -> String {
 pub fn warn_of_quota(tenant: &Value) {
     let (bytes, quota) = (number(&tenant["bytes"]), number(&tenant["quota_bytes"]));
     if tenant["state"] == "serving" && quota > 0 && bytes >= quota - quota / 10 {
-        let (name, size, quota) = (text(&tenant["name"]), gotext::size(bytes), gotext::size(quota));
+        let name = text(&tenant["name"]);
+        let size = gotext::size(bytes);
+        let quota = exact_size(quota);
         eprintln!(
-            "WARNING: the tenant has {size}, and takes no writes above its quota of {quota}. Raise that with `kontiki tenant set {name} --quota SIZE`"
+            "WARNING: the tenant holds {size} of data, and rejects writes above its quota of {quota}. Raise the \
+             quota with `kontiki tenant set {name} --quota SIZE`"
         );
     }
 }
@@ -121,7 +127,8 @@ pub fn warn_of_quota(tenant: &Value) {
 /// What an operator should know about a new tenant.
 pub fn warning(tenant: &Value) -> Option<&'static str> {
     (tenant["certificates_checked"] != true && tenant["default_has_auth"] != true).then_some(
-        "WARNING: the members ask for neither certificates nor passwords, so the clients of any tenant can use and delete all others. \
-         If they do not trust each other, start the members with --client-cert-auth",
+        "WARNING: the members require neither client certificates nor passwords, so any tenant's clients can access \
+         and delete every other tenant. If the tenants do not trust each other, start the members with \
+         --client-cert-auth",
     )
 }
