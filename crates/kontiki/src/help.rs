@@ -9,8 +9,8 @@ const GROUPS: [(&str, &[&str]); 5] = [
     ("Commands for the etcd store", &["server", "ctl", "tenant", "backup", "snapshot", "import", "export"]),
     ("Commands for the sharded store", &["store", "ranges"]),
     ("Commands for both stores", &["doctor", "check", "dump"]),
-    ("Commands to try, measure and learn", &["demo", "playground", "bench", "sim"]),
-    ("Commands about this program", &["completion", "man", "version"]),
+    ("Commands for evaluation and testing", &["demo", "playground", "bench", "sim"]),
+    ("Commands for shell integration and version information", &["completion", "man", "version"]),
 ];
 
 /// Gives the program a help in which its commands are grouped. clap has only one heading for them.

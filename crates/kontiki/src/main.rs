@@ -32,16 +32,15 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[derive(Parser)]
 #[command(
     name = "kontiki",
-    about = "Kontiki keeps data safe on several machines, with Raft",
+    about = "Kontiki: replicated, strongly consistent key-value stores built on Raft",
     long_about = "\
-Kontiki keeps data safe on several machines, with Raft. This program contains two stores:
+Kontiki provides replicated, strongly consistent key-value storage built on Raft. This binary contains two stores:
 
-  the etcd store     replaces etcd, with its API, flags and metrics
-  the sharded store  spreads more data over more machines, with transactions, for TiKV's clients
+  the etcd store     replaces etcd, with the same API, flags and metrics
+  the sharded store  scales out across many machines, supports transactions, and works with TiKV clients
 
-For a state machine of your own there is a Rust library, kontiki-embed. To try a cluster, run `kontiki demo`.",
-    after_help = "\
-`kontiki help COMMAND` explains a command. Without a command, `kontiki` runs a member, as `kontiki server` does."
+To replicate your own state machine, use the Rust library kontiki-embed. To try a local cluster, run `kontiki demo`.",
+    after_help = "Run `kontiki help COMMAND` for details. Without a command, `kontiki` behaves like `kontiki server`."
 )]
 struct Arguments {
     #[command(subcommand)]
@@ -50,55 +49,55 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run one member of a cluster, with etcd's flags and variables
+    /// Run a member of an etcd-compatible cluster, with etcd's flags and environment variables
     #[command(disable_help_flag = true)]
     Server {
-        /// etcd's flags: see `kontiki server --help`
+        /// Server flags, compatible with etcd's: see `kontiki server --help`
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         flags: Vec<String>,
     },
-    /// Run one store of a sharded cluster, which TiKV's clients can use
+    /// Run a store of a sharded cluster, compatible with TiKV clients
     Store(Box<store::StoreLine>),
-    /// Show and steer a sharded cluster: its ranges, stores, keys, locks and backups
+    /// Inspect and administer a sharded cluster: ranges, stores, keys, locks and backups
     Ranges(Box<ranges::RangesArgs>),
-    /// Run a whole cluster on this machine, to try things out
+    /// Start a local cluster for trying out Kontiki
     Demo(demo::DemoArgs),
-    /// Read and change a cluster, with etcdctl's commands
+    /// Read and write keys and administer a cluster (compatible with etcdctl)
     Ctl(Box<ctl::CtlArgs>),
-    /// Create, show, change, delete and restore tenants: further etcds in the same members
+    /// Manage tenants: isolated etcd instances that share one cluster
     Tenant(Box<tenant::TenantArgs>),
-    /// Save, check and restore snapshots
+    /// Save, inspect and restore snapshots
     Snapshot(Box<ctl::SnapshotArgs>),
-    /// Make, list, verify and restore backups in a folder or in S3-compatible storage
+    /// Take, list, verify and restore backups in a directory or S3-compatible storage
     Backup(Box<backup_commands::BackupArgs>),
-    /// Take over the files of a stopped etcd, or copy the data of a running one
+    /// Migrate from etcd: convert a stopped member's data directory, or copy a running cluster
     Import(Box<import::ImportArgs>),
-    /// Write a snapshot that etcd's own tools restore
+    /// Export a snapshot in etcd's format, for `etcdutl snapshot restore`
     Export(Box<export::ExportArgs>),
-    /// Examine a machine and a cluster, and report what to do
+    /// Diagnose problems with a host and a cluster, and recommend fixes
     ///
-    /// Exit status: 0 if nothing was found, 1 if something was
+    /// Exit status: 0 if no problems were found, 1 otherwise
     Doctor(Box<doctor::DoctorArgs>),
-    /// Check the data directory of a stopped member or store
+    /// Verify the integrity of the data directory of a stopped member or store
     ///
-    /// Exit status: 0 if it is intact, 1 if it is damaged, 2 if it cannot be checked
+    /// Exit status: 0 if the directory is intact, 1 if it is corrupt, 2 if it cannot be checked
     Check(CheckArgs),
-    /// Print the log and the state of a stopped member or store
+    /// Print the Raft log and the keys of a stopped member or store
     Dump(DumpArgs),
-    /// Simulate whole clusters with every kind of fault, and check that no data is lost
+    /// Run deterministic simulations with fault injection, and check that no data is lost
     Sim(sim::SimArgs),
-    /// Try Raft on simulated clusters, in a browser
+    /// Explore Raft with simulated clusters in a browser
     #[cfg(feature = "playground")]
     Playground(playground::PlaygroundArgs),
-    /// Measure either store, etcd, or many Raft groups in one process
+    /// Benchmark either store, etcd, or many Raft groups in one process
     Bench(Box<bench::BenchCommand>),
-    /// Print a script that completes commands and flags in a shell
+    /// Generate a shell completion script
     #[command(after_help = start::COMPLETION_HELP)]
     Completion {
-        /// The shell
+        /// Shell to generate the script for
         shell: clap_complete::Shell,
     },
-    /// Write the manual pages of all commands to a directory
+    /// Write the man pages for all commands to a directory
     Man(man::ManArgs),
     /// Print the version
     Version,
@@ -116,7 +115,7 @@ fn main() -> ExitCode {
             let words = kontiki_cli::order::arrange(words, &program, &["ctl", "snapshot", "bench"]);
             match program.try_get_matches_from(&words).and_then(|matches| Arguments::from_arg_matches(&matches)) {
                 Ok(arguments) => run(arguments.command),
-                Err(error) => start::refuse(&error, &words[1..], &command_line()),
+                Err(error) => start::refuse(error, &words[1..], &command_line()),
             }
         }
     }

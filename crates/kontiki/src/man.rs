@@ -13,7 +13,7 @@ use kontiki_etcd_member::flags::help;
 /// The arguments of `kontiki man`.
 #[derive(clap::Args)]
 pub struct ManArgs {
-    /// Directory for the pages, such as /usr/local/share/man/man1. It is created if it does not exist
+    /// Output directory, such as /usr/local/share/man/man1. It is created if it does not exist
     #[arg(value_name = "DIR", value_hint = clap::ValueHint::DirPath)]
     directory: PathBuf,
 }
@@ -26,7 +26,7 @@ pub fn run(args: &ManArgs, program: Command) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(problem) => {
-            eprintln!("kontiki: {problem}. Choose a directory that you can write to");
+            eprintln!("kontiki: {problem}. Choose a writable directory");
             ExitCode::FAILURE
         }
     }

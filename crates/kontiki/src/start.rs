@@ -5,9 +5,10 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::process::ExitCode;
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap_complete::{Shell, generate};
 use kontiki_cli::output;
+use kontiki_cli::settings::nearest::nearest;
 use kontiki_etcd_member::flags::{self, Asked};
 use kontiki_etcd_member::{config, server, version};
 
@@ -28,6 +29,15 @@ Examples:
   fish:        kontiki completion fish > ~/.config/fish/completions/kontiki.fish
   powershell:  kontiki completion powershell >> $PROFILE
   elvish:      kontiki completion elvish >> ~/.config/elvish/rc.elv";
+
+/// Verbs that people use interchangeably. Each command group has chosen one of them.
+const SYNONYMS: [&[&str]; 5] = [
+    &["add", "create", "new", "grant", "save", "now"],
+    &["remove", "delete", "del", "rm", "revoke"],
+    &["put", "set", "update"],
+    &["get", "show", "describe"],
+    &["list", "ls"],
+];
 
 /// Decides by the name of the program and by the first argument.
 pub fn program(name: &OsStr, words: Vec<OsString>) -> Program {
@@ -87,31 +97,90 @@ pub fn completion(shell: Shell, program: clap::Command) -> Vec<u8> {
 }
 
 /// Reports an invalid command line. Returns the exit code.
-pub fn refuse(error: &clap::Error, words: &[OsString], program: &clap::Command) -> ExitCode {
+pub fn refuse(mut error: clap::Error, words: &[OsString], program: &clap::Command) -> ExitCode {
+    if let Some(tip) = subcommand_tip(&error, program) {
+        // clap's own suggestions miss typos in short names (`gte`), and include unrelated names (`elect` for `health`).
+        error.remove(ContextKind::SuggestedSubcommand);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    }
     let _ = error.print(); // an error means that nobody reads it
     let first = words.first().map(|word| word.to_string_lossy().into_owned()).unwrap_or_default();
-    if error.kind() == ErrorKind::InvalidSubcommand
-        && let Some(tip) = tip(&first, program)
-    {
-        eprintln!("\n  tip: {tip}");
-    }
     // etcdctl returns 1 for an invalid command line. Its exit code 2 has another meaning.
     let is_ctl = ["ctl", "snapshot"].contains(&first.as_str()) && error.use_stderr();
     let code = if is_ctl { 1 } else { error.exit_code() };
     ExitCode::from(u8::try_from(code).unwrap_or(1))
 }
 
-/// A hint about the right command for a word that is not a command.
-fn tip(word: &str, program: &clap::Command) -> Option<String> {
-    match word {
-        "start" | "run" => Some("`kontiki server` runs a member, `kontiki demo` a whole cluster".to_owned()),
-        "gateway" => Some("etcd's gateway is not part of Kontiki: use any TCP proxy instead".to_owned()),
-        "grpc-proxy" => Some("etcd's gRPC proxy is not part of Kontiki, but works with its members".to_owned()),
-        _ => {
-            let ctl = program.find_subcommand("ctl")?;
-            ctl.find_subcommand(word).map(|_| format!("this is a command of `kontiki ctl`: use kontiki ctl {word}"))
+/// The tip for an error about an unknown subcommand. None for all other errors.
+fn subcommand_tip(error: &clap::Error, program: &clap::Command) -> Option<String> {
+    if error.kind() != ErrorKind::InvalidSubcommand {
+        return None;
+    }
+    let word = error.get(ContextKind::InvalidSubcommand)?.to_string().to_lowercase();
+    // The usage line names the command that rejected the word. Unlike the arguments, it has no abbreviations, and no values
+    // of flags that could be mistaken for subcommands.
+    let usage = error.get(ContextKind::Usage)?.to_string();
+    let mut parent = program;
+    let mut path = program.get_name().to_owned();
+    for name in usage.lines().next()?.split_whitespace() {
+        if let Some(subcommand) = parent.find_subcommand(name) {
+            parent = subcommand;
+            path = format!("{path} {name}");
         }
     }
+    tip(&word, parent, &path)
+}
+
+/// What to try instead of `word`, which is not a subcommand of `parent`. `path` is the full name of `parent`.
+fn tip(word: &str, parent: &clap::Command, path: &str) -> Option<String> {
+    let special = match (path, word) {
+        ("kontiki", "start" | "run") => {
+            Some("use `kontiki server` to run a member, or `kontiki demo` to start a local cluster")
+        }
+        ("kontiki", "gateway") => Some("etcd's gateway is not part of Kontiki: use any TCP proxy instead"),
+        ("kontiki", "grpc-proxy") => {
+            Some("etcd's gRPC proxy is not part of Kontiki, but it works with Kontiki members")
+        }
+        _ => None,
+    };
+    if let Some(special) = special {
+        return Some(special.to_owned());
+    }
+    let subcommands: Vec<&clap::Command> = parent.get_subcommands().filter(|command| !command.is_hide_set()).collect();
+    let names: Vec<&str> = subcommands.iter().map(|command| command.get_name()).collect();
+    if names.is_empty() {
+        return None;
+    }
+    let mut suggestions: Vec<String> = similar(word, &names).iter().map(|name| format!("`{path} {name}`")).collect();
+    // The word may be correct, but belong one level deeper: `ctl health` for `ctl endpoint health`.
+    for group in subcommands.iter().filter(|group| group.find_subcommand(word).is_some()) {
+        suggestions.push(format!("`{path} {} {word}`", group.get_name()));
+    }
+    if suggestions.is_empty() {
+        return Some(format!("the subcommands of `{path}` are: {}", names.join(", ")));
+    }
+    Some(format!("did you mean {}?", suggestions.join(" or ")))
+}
+
+/// The names that `word` most likely stands for: synonyms, completions and transposed letters, or else the closest spelling.
+fn similar<'a>(word: &str, names: &[&'a str]) -> Vec<&'a str> {
+    let letters = |text: &str| {
+        let mut letters: Vec<char> = text.chars().collect();
+        letters.sort_unstable();
+        letters
+    };
+    let mut found = Vec::new();
+    for &name in names {
+        let is_synonym = SYNONYMS.iter().any(|group| group.contains(&word) && group.contains(&name));
+        let is_completion = !word.is_empty() && name.starts_with(word);
+        if is_synonym || is_completion || letters(name) == letters(word) {
+            found.push(name);
+        }
+    }
+    if found.is_empty() {
+        found.extend(nearest(word, names.iter().copied()));
+    }
+    found
 }
 
 #[cfg(test)]
@@ -128,6 +197,21 @@ mod tests {
 
     fn commands(words: &[&str]) -> Program {
         Program::Commands(words.iter().map(OsString::from).collect())
+    }
+
+    #[test]
+    fn similar_names_cover_typos_abbreviations_and_synonyms() {
+        let names = ["add", "get", "list", "remove", "replace"];
+        for (word, expected) in [
+            ("gte", &["get"][..]),
+            ("lst", &["list"]),
+            ("re", &["remove", "replace"]),
+            ("delete", &["remove"]),
+            ("xyzzy", &[]),
+            ("", &[]),
+        ] {
+            assert_eq!(similar(word, &names), expected, "{word}");
+        }
     }
 
     #[test]

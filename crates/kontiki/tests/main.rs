@@ -29,6 +29,7 @@ mod guarantees {
     #[allow(dead_code, reason = "only the guarantees use all of it")]
     pub mod authority;
 }
+mod hints;
 mod import;
 mod ledger;
 mod lost_disks;
