@@ -30,7 +30,7 @@ pub fn run(args: &CheckArgs) -> ExitCode {
     let report = match report {
         Ok(report) => report,
         Err(error) => {
-            eprintln!("kontiki: cannot check: {error}");
+            eprintln!("kontiki: cannot check the data directory: {error}");
             return ExitCode::from(UNKNOWN);
         }
     };
@@ -45,11 +45,20 @@ pub fn run(args: &CheckArgs) -> ExitCode {
     if report.is_whole() { ExitCode::SUCCESS } else { ExitCode::from(DAMAGED) }
 }
 
+/// The severity in JSON, where the values are part of the released interface.
 fn word(severity: Severity) -> &'static str {
     match severity {
         Severity::Note => "note",
         Severity::Repairable => "damaged",
         Severity::Fatal => "fatal",
+    }
+}
+
+/// The severity in the report for people.
+fn label(severity: Severity) -> &'static str {
+    match severity {
+        Severity::Repairable => "corrupt",
+        Severity::Note | Severity::Fatal => word(severity),
     }
 }
 
@@ -78,15 +87,16 @@ fn simple(args: &CheckArgs, report: &CheckReport) -> String {
         );
     }
     for finding in &report.findings {
-        line(&mut text, format_args!("{}: {}; {}", word(finding.severity), finding.what, finding.advice));
+        line(&mut text, format_args!("{}: {}; {}", label(finding.severity), finding.what, finding.advice));
     }
     if let Some(log) = report.log.as_ref().filter(|_| args.before_force) {
         let revision = report.state.as_ref().map_or(0, |state| state.revision);
         line(
             &mut text,
             format_args!(
-                "if this member goes on alone, writes that the others have committed after entry {} are lost; it has at least \
-                 revision {revision}. Of several members, take the one with the highest term, and then the highest last entry",
+                "if you restart this member with --force-new-cluster, any writes that the other members committed \
+                 after log entry {} are lost. This member has at least revision {revision}. If several members \
+                 survive, choose the one with the highest term, and then the highest last log index",
                 log.last
             ),
         );
@@ -96,7 +106,10 @@ fn simple(args: &CheckArgs, report: &CheckReport) -> String {
         line(&mut text, format_args!("{dir} is whole"));
     } else {
         let damaged = report.findings.iter().filter(|finding| finding.severity != Severity::Note).count();
-        line(&mut text, format_args!("{dir} is damaged in {damaged} place{}", if damaged == 1 { "" } else { "s" }));
+        line(
+            &mut text,
+            format_args!("{dir} is corrupt: {damaged} problem{} found", if damaged == 1 { "" } else { "s" }),
+        );
     }
     text
 }

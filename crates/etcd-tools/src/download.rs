@@ -20,7 +20,10 @@ pub fn append(mut file: &File, bytes: &[u8], dir: &Path) -> Result<(), Error> {
 /// Says if a snapshot leaves out tenants.
 pub fn with_notice<T>(response: tonic::Response<T>) -> tonic::Response<T> {
     if response.metadata().contains_key(kontiki_server::TENANTS_HEADER) {
-        eprintln!("WARNING: this is only the default tenant. The cluster has others: save each with --tenant NAME");
+        eprintln!(
+            "WARNING: this snapshot contains only the default tenant. Save each of the cluster's other tenants with \
+             --tenant NAME"
+        );
     }
     response
 }

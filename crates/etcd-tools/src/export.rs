@@ -34,12 +34,12 @@ Examples:
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub struct ExportArgs {
-    /// The file to write. An existing file is replaced only when the new one is complete
+    /// Output file. An existing file is replaced only after the new snapshot is complete
     file: PathBuf,
-    /// Read the last checkpoint of a stopped member, instead of connecting to a running one
+    /// Export the last checkpoint in the data directory of a stopped member, instead of connecting to a running member
     #[arg(long, value_name = "DIR", conflicts_with = "snapshot")]
     data_dir: Option<PathBuf>,
-    /// Read a snapshot file of Kontiki, instead of connecting to a running member
+    /// Export a Kontiki snapshot file, instead of connecting to a running member
     #[arg(long, value_name = "FILE")]
     snapshot: Option<PathBuf>,
     #[command(flatten)]
@@ -61,7 +61,8 @@ fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -
     };
     if !dir.is_dir() || path.is_dir() || is_stream(&path) || snapshot.as_ref().is_some_and(is_source) {
         return Err(Failure::arguments(format!(
-            "cannot write {}: name a file in a directory that exists, and not the one that is read",
+            "cannot write {}: the output must be a regular file in an existing directory, and must differ from the \
+             source file",
             path.display()
         )));
     }
@@ -75,7 +76,7 @@ fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -
         refuse_ranges_backup(plain)?;
         if Database::is_one(plain) {
             return Err(Failure::error(
-                "the source is etcd's already: `snapshot save` writes a file that etcdutl restores",
+                "the source is already in etcd's format: use `snapshot save` to write a file that etcdutl can restore",
             ));
         }
         Ok(open(plain, dir)?)
@@ -90,10 +91,10 @@ fn export(ExportArgs { file: path, data_dir, snapshot, settings }: ExportArgs) -
     );
     text += match origin {
         SnapshotOrigin::Confirmed => "",
-        SnapshotOrigin::Alone => "WARNING: the member had no leader, so other members may have later writes\n",
+        SnapshotOrigin::Alone => "WARNING: the member had no leader, so other members may have more recent writes\n",
         SnapshotOrigin::Checkpoint => {
-            "WARNING: this is the last checkpoint of a stopped member. Later writes in its log are missing; to get them, \
-             start it and use --endpoints\n"
+            "WARNING: this is the last checkpoint of a stopped member, so later writes in its log are missing. To \
+             include them, start the member and export with --endpoints\n"
         }
     };
     print(text.as_bytes()).map_err(Failure::io)

@@ -17,31 +17,33 @@ use sha2::{Digest as _, Sha256};
 // The member that a restore creates.
 #[derive(Args, Debug)]
 pub struct MemberFlags {
-    /// The data directory to create. It must be empty, or not exist yet [default: NAME.etcd]
+    /// Data directory to create. Must be empty or not exist [default: NAME.etcd]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// The directory for the log. It must be empty, or not exist yet [default: in the data directory]
+    /// Directory for the write-ahead log. Must be empty or not exist [default: inside the data directory]
     #[arg(long, value_name = "DIR")]
     wal_dir: Option<PathBuf>,
-    /// Name of this member
+    /// Name of the restored member
     #[arg(long, default_value = "default")]
     name: String,
-    /// All members of the new cluster as NAME=PEER-URL, separated by commas [default: this one alone]
+    /// Initial members of the new cluster as NAME=PEER-URL, separated by commas [default: only this member]
     #[arg(long, value_name = "MEMBERS")]
     initial_cluster: Option<String>,
-    /// A text that differs between clusters, so that they cannot mix
+    /// Token that distinguishes the new cluster from other clusters
     #[arg(long, default_value = "etcd-cluster", value_name = "TOKEN")]
     initial_cluster_token: String,
-    /// Addresses at which the other members can reach this one, separated by commas
+    /// Peer URLs that this member advertises to the other members, separated by commas
     #[arg(long, default_value = "http://localhost:2380", value_name = "URLS")]
     initial_advertise_peer_urls: String,
-    /// Raise the revision by N, so that clients never see the same revision twice
+    /// Increase the revision by N, so that clients never see a revision number reused. Requires --mark-compacted
     #[arg(long, default_value_t = 0, hide_default_value = true, value_name = "N")]
     bump_revision: u64,
-    /// Mark all revisions before the raised one as compacted, so that older watches are canceled and must start again
+    /// Mark all revisions before the bumped revision as compacted, which cancels older watches and makes clients
+    /// resynchronize. Requires --bump-revision
     #[arg(long)]
     mark_compacted: bool,
-    /// Do nothing and succeed if exactly this command has already restored the data directory, as in an init container
+    /// Succeed without changing anything if an identical command has already restored the data directory. Useful in an
+    /// init container
     #[arg(long)]
     repeatable: bool,
 }
@@ -52,7 +54,7 @@ impl MemberFlags {
         let RestoreOptions { data_dir, wal_dir, .. } = self.options()?;
         let (path, command) = (data_dir.join(COMMAND_FILE), command_hash());
         if self.repeatable && fs::read_to_string(&path).is_ok_and(|found| found == command) {
-            let text = format!("This command has restored {} before. Nothing was changed.\n", data_dir.display());
+            let text = format!("{} was already restored by this command. Nothing was changed.\n", data_dir.display());
             return print(text.as_bytes()).map_err(Failure::io);
         }
         // The restore checks this, too, but only after a download that can take long.
@@ -77,7 +79,8 @@ impl MemberFlags {
         let discovers = ["discovery-srv", "discovery-token"].iter().any(|key| !file.text(key).is_empty());
         if discovers && self.initial_cluster.is_none() {
             return Err(Failure::arguments(
-                "the settings file finds the members by discovery: list them in --initial-cluster",
+                "the configuration file uses discovery, which a restore cannot use: list the members with \
+                 --initial-cluster",
             ));
         }
         let text = |key| Some(file.text(key).to_owned()).filter(|text| !text.is_empty());
@@ -108,7 +111,8 @@ impl MemberFlags {
     pub fn options(&self) -> Result<RestoreOptions, Failure> {
         if (self.bump_revision > 0) != self.mark_compacted {
             return Err(Failure::arguments(
-                "--mark-compacted is required if --bump-revision is above 0, and not allowed otherwise: give both or neither",
+                "--mark-compacted is required if --bump-revision is greater than 0, and not allowed otherwise: \
+                 specify both or neither",
             ));
         }
         let urls = &self.initial_advertise_peer_urls;
@@ -151,9 +155,9 @@ pub fn report(restored: &Restored, options: &RestoreOptions) -> String {
         text += &format!("added member {} ({})\n", member.name, member.peer_urls.join(","));
     }
     if restored.same_cluster {
-        text += "WARNING: the new cluster has the same ID as the one of the snapshot, because members, URLs and token \
-                 are the same.\nStart no member of the old one with its old data any more, or restore again with \
-                 another --initial-cluster-token.\n";
+        text += "WARNING: the new cluster has the same ID as the cluster in the snapshot, because the members, URLs \
+                 and token are the same.\nEither never start a member of the old cluster with its old data, or \
+                 restore again with a different --initial-cluster-token.\n";
     }
     text
 }

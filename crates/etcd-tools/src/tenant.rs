@@ -34,7 +34,8 @@ Examples:
   kontiki tenant restore shop --from /srv/backups --replace --bump-revision 1000000000
   kontiki import --from http://etcd:2379 --to http://kontiki:2379 --tenant shop
 
-A tenant is a complete etcd of its own in the members of a cluster. With authentication, these commands need the role root.";
+A tenant is an isolated etcd instance, with its own keys, revisions and users, hosted by the members of a cluster.
+If authentication is enabled, these commands require the root role.";
 
 /// The command line of `kontiki tenant`.
 #[derive(Args, Debug)]
@@ -48,113 +49,118 @@ pub struct TenantArgs {
 
 #[derive(Subcommand, Debug)]
 enum TenantCommand {
-    /// Create a tenant, and print how clients reach it
+    /// Create a tenant and print its connection details
     Create {
-        /// Lower-case letters, digits and hyphens
+        /// Name of the new tenant: up to 48 lower-case letters, digits and hyphens
         #[arg(value_parser = name)]
         name: String,
         #[command(flatten)]
         change: ChangeFlags,
     },
-    /// List the tenants, also deleted ones that can be brought back
+    /// List all tenants, including deleted tenants that can still be recovered
     List,
-    /// Show a tenant, and how clients reach it
+    /// Show the state, limits and connection details of a tenant
     Show {
-        /// Its name
+        /// Name of the tenant
         #[arg(value_parser = name)]
         name: String,
     },
-    /// Change the settings of a tenant
+    /// Change the limits and settings of a tenant
     Set {
-        /// Its name
+        /// Name of the tenant
         #[arg(value_parser = name)]
         name: String,
         #[command(flatten)]
         change: ChangeFlags,
     },
-    /// Stop serving a tenant, and remove its data later
+    /// Delete a tenant. Its data is kept for a retention period, and then removed
     Delete {
-        /// Its name
+        /// Name of the tenant
         #[arg(value_parser = name)]
         name: String,
-        /// How long it can be brought back. With 0s its data is removed within seconds [default: 7d]
+        /// Retention period during which `tenant undelete` can recover the tenant, such as 12h or 7d. With 0s, the data
+        /// is removed within seconds [default: 7d]
         #[arg(long, value_name = "TIME", value_parser = time::span_of)]
         keep: Option<Duration>,
-        /// Whom this means if deleted tenants have the same name, as after `restore --replace`
+        /// Which tenants to delete if an active ("served") tenant and deleted tenants share the name, as after `restore
+        /// --replace`
         #[arg(long, value_parser = ["served", "deleted", "all"])]
         which: Option<String>,
     },
-    /// Bring back the tenant that was deleted last with this name
+    /// Recover the most recently deleted tenant with this name
     Undelete {
-        /// Its name
+        /// Name of the tenant
         #[arg(value_parser = name)]
         name: String,
-        /// Another name for it, if its own is taken
+        /// Recover the tenant under a different name, for example if its original name is in use
         #[arg(long = "as", value_name = "NAME", value_parser = name)]
         new_name: Option<String>,
     },
-    /// Give the user root of a tenant a new password, without the old one
+    /// Reset the password of a tenant's root user, without needing the old password
     Passwd {
-        /// The name of the tenant
+        /// Name of the tenant
         #[arg(value_parser = name)]
         name: String,
         #[command(flatten)]
         source: Source,
     },
-    /// Make a tenant of a snapshot or a backup, while the others are served
+    /// Restore a tenant from a snapshot or backup, without interrupting other tenants
     Restore(Box<RestoreArgs>),
 }
 
 #[derive(Args, Debug)]
-#[command(next_help_heading = "Settings of the tenant (limits count at each member, and 0 means none)")]
+#[command(next_help_heading = "Tenant settings (limits apply per member; 0 means unlimited)")]
 struct ChangeFlags {
-    /// Give it a port of its own from the members' --tenant-ports: the next one, or this one. `false` takes it away
+    /// Assign a dedicated port from the members' --tenant-ports range: the given port, or the next free one if no
+    /// number is given. `false` removes the port
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_name = "NUMBER", value_parser = port)]
     port: Option<Port>,
-    /// Other tenants whose certificates may use this one, separated by commas. An empty text means none
+    /// Other tenants whose client certificates may access this tenant, separated by commas. An empty string clears the
+    /// list
     #[arg(long, value_name = "TENANTS", value_parser = names)]
     admit: Option<BTreeSet<String>>,
-    /// The largest size of its data [default: the members' --quota-backend-bytes]
+    /// Storage quota, such as 8GiB [default: the members' --quota-backend-bytes]
     #[arg(long, value_name = "SIZE", value_parser = size)]
     quota: Option<u64>,
-    /// Calls in a second. Further ones wait [default: 1000]
+    /// Rate limit in requests per second. Excess requests are throttled [default: 1000]
     #[arg(long, value_name = "N")]
     requests_per_second: Option<u32>,
-    /// Bytes of requests and responses in a second [default: 64MiB]
+    /// Bandwidth limit for requests and responses, in bytes per second [default: 64MiB]
     #[arg(long, value_name = "SIZE", value_parser = size)]
     bytes_per_second: Option<u64>,
-    /// The share of one core that its calls may take [default: 20]
+    /// CPU limit for the tenant's requests, as a percentage of one core [default: 20]
     #[arg(long, value_name = "N", value_parser = |text: &str| text.trim_end_matches('%').trim().parse::<u32>().map_err(|_| "expected a whole number, such as 50 for half a core"))]
     cpu_percent: Option<u32>,
-    /// Watches at the same time [default: 10000]
+    /// Maximum number of concurrent watches [default: 10000]
     #[arg(long, value_name = "N")]
     watches: Option<u32>,
 }
 
 #[derive(Args, Debug)]
 struct RestoreArgs {
-    /// The name of the tenant
+    /// Name of the tenant
     #[arg(value_parser = name)]
     name: String,
-    /// A snapshot file of Kontiki or of etcd, also compressed; - is standard input
+    /// Kontiki or etcd snapshot file, optionally compressed with gzip or zstd; - reads standard input
     #[arg(long, value_name = "FILE", required_unless_present = "from", conflicts_with = "from")]
     snapshot: Option<PathBuf>,
-    /// The members' --backup-to: a folder, or s3://BUCKET/PREFIX
-    #[arg(long, value_name = "PLACE")]
+    /// Backup destination to read from (the members' --backup-to): a directory or s3://BUCKET/PREFIX
+    #[arg(long, value_name = "DESTINATION")]
     from: Option<String>,
-    /// Take the backups of this tenant [default: the one that is restored]
+    /// Restore from the backups of this tenant [default: the tenant being restored]
     #[arg(long, value_name = "NAME", requires = "from", value_parser = name)]
     of: Option<String>,
-    /// The number or the name of the backup [default: the newest]
+    /// Number or name of the backup [default: the newest]
     #[arg(long, value_name = "BACKUP", requires = "from")]
     backup: Option<String>,
-    /// If the tenant exists, take over its name, port and settings. It is deleted, and can be brought back for --keep
+    /// Replace an existing tenant, taking over its name, port and settings. The replaced tenant is deleted, and can be
+    /// recovered during the --keep period
     #[arg(long)]
     replace: bool,
-    /// How long the tenant that is replaced can be brought back
+    /// Retention period during which the replaced tenant can be recovered
     #[arg(long, default_value = "7d", value_name = "TIME", requires = "replace", value_parser = time::span_of)]
     keep: Duration,
-    /// Add this to the revision, and compact all before it, so that clients such as Kubernetes read everything again
+    /// Increase the revision by N and compact all earlier revisions, so that clients such as Kubernetes resynchronize
     #[arg(long, default_value_t = 0, value_name = "N")]
     bump_revision: u64,
     #[command(flatten)]
@@ -164,7 +170,7 @@ struct RestoreArgs {
 }
 
 fn port(text: &str) -> Result<Port, String> {
-    let wrong = |_| "expected the number of a port, or false. The name of the tenant comes before --port".to_owned();
+    let wrong = |_| "expected a port number or false. Put the tenant name before --port".to_owned();
     text.parse().map(Port::Any).or_else(|_| text.parse().map(Port::Number)).map_err(wrong)
 }
 
@@ -175,7 +181,7 @@ fn names(text: &str) -> Result<BTreeSet<String>, String> {
 /// A small number is probably meant as gigabytes.
 fn size(text: &str) -> Result<u64, String> {
     match units::size::<0, { 1 << 50 }>(text)? {
-        1..65_536 => Err("it must be 0 for no limit, or at least 64KiB. Is the unit missing?".to_owned()),
+        1..65_536 => Err("must be at least 64KiB, or 0 for no limit. Is the unit missing?".to_owned()),
         bytes => Ok(bytes),
     }
 }
@@ -195,10 +201,13 @@ pub fn run(args: TenantArgs) -> ExitCode {
 fn carry_out(TenantArgs { mut settings, command }: TenantArgs) -> Result<(), Failure> {
     let format = settings.format()?;
     if matches!(format, Format::Fields | Format::Protobuf) {
-        return Err(Failure::feature("tenants are printed as simple, json or table"));
+        return Err(Failure::feature("tenant commands support only the output formats simple, json and table"));
     }
     if settings.tenant.is_some() {
-        return Err(Failure::arguments("these commands have no --tenant: write the name after the command"));
+        return Err(Failure::arguments(
+            "tenant commands do not accept --tenant: pass the tenant name as an argument, as in `kontiki tenant show \
+             NAME`",
+        ));
     }
     let runtime = runtime()?;
     runtime.block_on(settings.discover())?;
@@ -211,7 +220,7 @@ fn carry_out(TenantArgs { mut settings, command }: TenantArgs) -> Result<(), Fai
         TenantCommand::Create { name, change } => ask(Method::PUT, format!("/{name}"), json!(change.change()))?,
         TenantCommand::Set { name, change } => match change.change() {
             change if change == Change::default() => {
-                return Err(Failure::arguments("give a setting to change: see --help"));
+                return Err(Failure::arguments("no setting to change was specified: see `kontiki tenant set --help`"));
             }
             change => ask(Method::PATCH, format!("/{name}"), json!(change))?,
         },
@@ -225,14 +234,17 @@ fn carry_out(TenantArgs { mut settings, command }: TenantArgs) -> Result<(), Fai
         TenantCommand::Undelete { name, new_name } => {
             if runtime.block_on(admin.find(new_name.as_ref().unwrap_or(&name)))?.is_some() {
                 let advice = Some(
-                    "Give the deleted one another name with --as NAME. docs/etcd/tenants.md shows how to undo a restore".to_owned(),
+                    "Recover the deleted tenant under a different name with --as NAME. To undo a restore, see \
+                     docs/etcd/tenants.md"
+                        .to_owned(),
                 );
-                return Err(Failure::error("a tenant with this name exists").advising(advice));
+                return Err(Failure::error("a tenant with this name already exists").advising(advice));
             }
             let tenant = ask(Method::POST, format!("/{name}/undelete"), json!({ "name": new_name }))?;
             if tenant["port"].is_null() {
                 eprintln!(
-                    "It has no port. If it had one, another tenant has taken that: see `kontiki tenant set --port`"
+                    "The recovered tenant has no dedicated port. If it had one, that port now belongs to another \
+                     tenant; assign a new one with `kontiki tenant set NAME --port`"
                 );
             }
             tenant
@@ -244,8 +256,10 @@ fn carry_out(TenantArgs { mut settings, command }: TenantArgs) -> Result<(), Fai
         TenantCommand::Restore(args) => match (restore(&runtime, &admin, &args)?, args.change.change()) {
             (tenant, change) if change == Change::default() => tenant,
             (_, change) => ask(Method::PATCH, format!("/{}", args.name), json!(change)).map_err(|failure| {
-                failure
-                    .advising(Some("The data is restored. Give it its settings with `kontiki tenant set`".to_owned()))
+                failure.advising(Some(
+                    "The data was restored, but the settings were not applied. Apply them with `kontiki tenant set`"
+                        .to_owned(),
+                ))
             })?,
         },
     };
@@ -266,7 +280,7 @@ fn restore(runtime: &Runtime, admin: &Admin, args: &RestoreArgs) -> Result<Value
         let file = args.snapshot.as_deref().expect("one of the two is required");
         if file.extension().is_some_and(|ending| ending == "age") {
             return Err(Failure::arguments(
-                "an encrypted backup is read from its place: use --from PLACE, with --of TENANT and --backup NAME",
+                "--snapshot cannot read an encrypted backup: use --from DESTINATION with --of TENANT and --backup NAME",
             ));
         }
         return with_plain_file(file, &std::env::temp_dir(), send);
@@ -276,7 +290,7 @@ fn restore(runtime: &Runtime, admin: &Admin, args: &RestoreArgs) -> Result<Value
     let own = served.and_then(|it| u64::from_str_radix(it["id"].as_str()?, 16).ok());
     let place = kontiki_backups::flags::open("from", from, &args.place.options(&|_| String::new()))?;
     let (repository, backup) = backups::choose(&place, of, own, args.backup.as_deref())?;
-    eprintln!("Restoring the backup of {}, with revision {}", time::show(backup.name.time), backup.name.revision);
+    eprintln!("Restoring the backup taken at {} (revision {})", time::show(backup.name.time), backup.name.revision);
     backups::with_file(&repository, &backup, send)
 }
 
@@ -289,10 +303,11 @@ fn text(answer: &Value, format: Format) -> String {
             let (name, until) =
                 (answer["name"].as_str().unwrap_or_default(), answer["until_ms"].as_u64().unwrap_or_default());
             format!(
-                "Deleted the tenant {name} (ID {}). {}.\n",
+                "Deleted tenant {name} (ID {}). {}.\n",
                 answer["id"].as_str().unwrap_or_default(),
                 match until.saturating_sub(time::now()) > 1_000 {
-                    true => format!("Until {}, `kontiki tenant undelete {name}` brings it back", time::show(until)),
+                    true =>
+                        format!("You can recover it with `kontiki tenant undelete {name}` until {}", time::show(until)),
                     false => "Its data is being removed".to_owned(),
                 }
             )

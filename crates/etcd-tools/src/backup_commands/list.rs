@@ -22,7 +22,7 @@ pub struct ListArgs {
     #[command(flatten)]
     source: Source,
     /// Output format
-    #[arg(short, long, default_value = "simple", value_name = "FORM")]
+    #[arg(short, long, default_value = "simple", value_name = "FORMAT")]
     write_out: Form,
 }
 
@@ -60,22 +60,18 @@ fn text(found: &History) -> String {
     };
     let rows = found.backups.good.iter().map(row).collect();
     let table = Table::new(&["backup", "time", "revision", "bytes", "made by"], rows).draw();
-    let mut text = format!("Cluster {:x}\nHistory: --cluster {}\n{table}", found.repository.name.cluster, found.id);
+    let mut text = format!("Cluster {:x}\nLineage: --cluster {}\n{table}", found.repository.name.cluster, found.id);
     for range in restorable(found) {
         let (first, since) = (range.base.name.revision, show(range.base.name.time));
         let _ = match range.last() {
-            last if last == first => writeln!(text, "Can be restored: revision {first}, of {since}"),
+            last if last == first => writeln!(text, "Can be restored: revision {first}, as of {since}"),
             last => {
                 writeln!(text, "Can be restored: revisions {first} to {last}, from {since} to {}", show(range.until()))
             }
         };
         if let Some(beyond) = range.beyond {
-            let _ = writeln!(
-                text,
-                "Gap: the changes of revisions {} to {} are missing",
-                range.last() + 1,
-                beyond.first - 1
-            );
+            let _ =
+                writeln!(text, "Gap: the change log is missing revisions {} to {}", range.last() + 1, beyond.first - 1);
         }
     }
     for backup in &found.backups.good {
@@ -83,15 +79,18 @@ fn text(found: &History) -> String {
         if backup.is_cut() {
             let _ = writeln!(
                 text,
-                "Damaged: backup {number} is incomplete. `kontiki backup verify --all` checks the others"
+                "Corrupt: backup {number} is incomplete. Run `kontiki backup verify --all` to check the other backups"
             );
         } else if backup.name.time > now() + 60_000 {
-            let _ =
-                writeln!(text, "Backup {number} is dated in the future: check the clocks, and restore by --revision");
+            let _ = writeln!(
+                text,
+                "Backup {number} has a timestamp in the future: check the clocks, and restore with --revision \
+                 instead of --time"
+            );
         }
     }
     if let count @ 1.. = unfinished(found) {
-        let _ = writeln!(text, "Backups that are being written or were interrupted: {count}");
+        let _ = writeln!(text, "Backups in progress or interrupted: {count}");
     }
     text
 }

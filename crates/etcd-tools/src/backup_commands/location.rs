@@ -13,7 +13,8 @@ use kontiki_etcd_member::flags::Settings;
 // How to reach the place.
 #[derive(Args, Debug)]
 pub struct PlaceFlags {
-    /// The settings file of a member. It gives the defaults for the place, for S3 and for the flags about the member
+    /// Configuration file of a member. Supplies defaults for the backup destination, the S3 options and the member
+    /// flags
     #[arg(long, value_name = "FILE")]
     config_file: Option<String>,
     #[command(flatten)]
@@ -44,7 +45,7 @@ impl PlaceFlags {
         };
         if address.is_none() && value(None, "backup-to").is_empty() {
             return Err(Failure::arguments(format!(
-                "the settings file has no backup-to: give the place with --{flag}"
+                "the configuration file does not set backup-to: specify the backup destination with --{flag}"
             )));
         }
         let options = self.place.options(&|key| value(None, key));
@@ -70,7 +71,7 @@ impl Location {
             Vec::new()
         };
         if address.split('/').any(is_sharded) || !folders.is_empty() && folders.iter().all(|name| is_sharded(name)) {
-            let text = format!("{address} has the backups of a sharded store, and this command is for the etcd store");
+            let text = format!("{address} contains backups of a sharded store, but this command is for the etcd store");
             return Err(Failure::error(text).advising(Some("Use `kontiki ranges backups`.".to_owned())));
         }
         Ok(place)

@@ -18,10 +18,10 @@ Examples:
   kontiki backup restore --from /srv/backups --time '10m ago' --data-dir restored
   kontiki backup restore --config-file /etc/kontiki/kontiki.yaml
 
-`kontiki server --backup-to` makes backups by itself, and saves the changes between them.
-The keys for S3 come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from the credentials file.";
+`kontiki server --backup-to` takes scheduled backups and writes a change log for point-in-time recovery (PITR).
+S3 credentials are read from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from the AWS credentials file.";
 
-/// Make, list, verify and restore backups in a folder or in S3-compatible storage
+/// Take, list, verify and restore backups in a directory or S3-compatible storage
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub struct BackupArgs {
@@ -31,13 +31,13 @@ pub struct BackupArgs {
 
 #[derive(Subcommand, Debug)]
 enum BackupCommand {
-    /// Make a backup of a running cluster, and verify it
+    /// Take a backup of a running cluster and verify it
     Now(Box<now::NowArgs>),
-    /// Show the backups, and the moments that can be restored
+    /// List the backups and the windows available for point-in-time recovery
     List(list::ListArgs),
-    /// Read backups and changes, and check them. Exit status: 0 if all are intact, otherwise 1
+    /// Verify the integrity of backups and the change log. Exit status: 0 if everything is intact, 1 otherwise
     Verify(verify::VerifyArgs),
-    /// Create the data directory of a member of a new cluster, with the state of a chosen moment
+    /// Restore a backup, or recover to a point in time, into the data directory of a new cluster's member
     Restore(Box<restore::RestoreArgs>),
 }
 

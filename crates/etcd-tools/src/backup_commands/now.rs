@@ -28,10 +28,11 @@ use super::location::PlaceFlags;
 /// The flags of `backup now`.
 #[derive(Args, Debug)]
 pub struct NowArgs {
-    /// The place for the backup: a folder, or s3://BUCKET/PREFIX
-    #[arg(long, value_name = "PLACE", required_unless_present = "config_file")]
+    /// Backup destination: a directory or s3://BUCKET/PREFIX
+    #[arg(long, value_name = "DESTINATION", required_unless_present = "config_file")]
     to: Option<String>,
-    /// Then keep only the N newest backups that this command has made of the cluster [default: all]
+    /// After the backup, keep only the N newest on-demand backups of this cluster. Scheduled backups are not affected
+    /// [default: keep all]
     #[arg(long, value_name = "N")]
     keep: Option<NonZeroUsize>,
     #[command(flatten)]
@@ -54,11 +55,15 @@ pub fn run(args: NowArgs) -> Result<(), Failure> {
     let as_json = match settings.write_out.as_str() {
         "simple" | "table" => false,
         "json" => true,
-        other => return Err(Failure::feature(format!("backup now has no format {other:?}: use simple or json"))),
+        other => {
+            return Err(Failure::feature(format!(
+                "backup now does not support the output format {other:?}: use simple or json"
+            )));
+        }
     };
     // The connection has a thread of its own, so that it stays alive while this one waits for the place.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::io(format!("cannot start the program's threads: {error}")))?;
+    let runtime = runtime.map_err(|error| Failure::io(format!("cannot start the async runtime: {error}")))?;
     let (connection, headers, mut blobs, mut first) = runtime.block_on(async {
         settings.discover().await?;
         let connection = Context::new(settings)?.connect(0).await?;
@@ -70,7 +75,7 @@ pub fn run(args: NowArgs) -> Result<(), Failure> {
         Ok::<_, Failure>((connection, headers, blobs, first))
     })?;
     let header = first.as_ref().and_then(|first| SnapshotHeader::at_start_of(&first.blob)).ok_or_else(|| {
-        Failure::error("the endpoint is not a member of Kontiki. For an etcd, use `kontiki snapshot save`")
+        Failure::error("the endpoint is not a Kontiki member. To back up etcd, use `kontiki snapshot save`")
     })?;
     let estimate = first.as_ref().map_or(0, |first| first.remaining_bytes);
     let progress = Progress::of_bytes("saving", estimate);
@@ -99,8 +104,8 @@ pub fn run(args: NowArgs) -> Result<(), Failure> {
     }
     if keep.is_some() && repository.name.branch.is_none() {
         eprintln!(
-            "Warning: --keep removes nothing until the members are upgraded, because the older backups may be those of \
-             another cluster with the same ID"
+            "Warning: --keep does not delete any backups until the members are upgraded, because the older backups \
+             may belong to another cluster with the same ID"
         );
     }
     let tidy = || {
@@ -108,7 +113,9 @@ pub fn run(args: NowArgs) -> Result<(), Failure> {
         let rule = keep.map(|keep| Expiry { rule: Retention::newest(keep.get()), scheduled: false, by_all: false });
         rule.map_or(Ok(0), |rule| rule.apply(&repository, &backup.name, &[], time::now()))
     };
-    tidy().map(drop).map_err(|problem| Failure::error(format!("the backup is good, but old files remain: {problem}")))
+    tidy().map(drop).map_err(|problem| {
+        Failure::error(format!("the backup succeeded, but old backup files could not be deleted: {problem}"))
+    })
 }
 
 /// Takes the address and the certificates from a member's settings, unless flags or variables have changed them.

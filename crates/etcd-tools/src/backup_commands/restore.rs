@@ -29,18 +29,18 @@ use crate::new_member::{MemberFlags, report};
 pub struct RestoreArgs {
     #[command(flatten)]
     source: Source,
-    /// Restore the state at this time: 2026-03-01T14:05:00Z, "2026-03-01 14:05 Europe/Berlin", "14:05" in the local
-    /// zone, or "10m ago" [default: the latest state]
+    /// Recover to this point in time: 2026-03-01T14:05:00Z, "2026-03-01 14:05 Europe/Berlin", "14:05" (local time) or
+    /// "10m ago" [default: the latest state]
     #[arg(long, value_name = "TIME")]
     time: Option<String>,
-    /// Restore the state at this revision
+    /// Recover to this revision
     #[arg(long, value_name = "N", conflicts_with = "time", value_parser = clap::value_parser!(i64).range(1..))]
     revision: Option<i64>,
-    /// With --revision: also the changes of users, roles and leases that followed it, up to this entry of the log. The
-    /// restore of the first member prints the number for the others
+    /// With --revision, also replay the user, role and lease changes that follow the revision, up to this Raft log
+    /// index. Restoring the first member prints the value to use for the other members
     #[arg(long, value_name = "N", requires = "revision")]
     log_index: Option<u64>,
-    /// The number or name of the backup to begin with. Without --time and --revision, no changes are added to it
+    /// Number or name of the backup to start from. Without --time or --revision, the change log is not replayed
     #[arg(long, value_name = "BACKUP")]
     backup: Option<String>,
     #[command(flatten)]
@@ -66,9 +66,9 @@ impl RestoreArgs {
             let lines: String =
                 found.iter().map(|found| format!("\n  --cluster {}\n      {}", found.id, summary(found))).collect();
             return Err(Failure::arguments(format!(
-                "there are backups of several clusters or histories. A new history begins when a cluster starts with \
-                 empty disks, is restored, or is put back to an older time, so the newest may not be the one that you \
-                 want. Choose one:{lines}"
+                "the destination contains backups of several clusters or cluster lineages. A new lineage starts \
+                 whenever a cluster is bootstrapped with empty disks, restored, or rolled back to an earlier state, \
+                 so the newest lineage may not be the one you want. Choose one:{lines}"
             )));
         }
         Ok(found.remove(0))
@@ -113,7 +113,10 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
             (target, log_index) = (Target::Revision(base.name.revision), Some(0))
         }
         (Some(_), [one, other, ..]) => {
-            let problem = format!("--backup: this can be {} or {}: give the whole name", one.name, other.name);
+            let problem = format!(
+                "--backup is ambiguous: it matches both {} and {}. Specify the full name",
+                one.name, other.name
+            );
             return Err(Failure::arguments(problem));
         }
         _ => {}
@@ -123,7 +126,8 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
     let mut changes = Changes::of(&found.repository, &chain, target, log_index);
     let file = fetch(&found.repository, &chain.base, &options.data_dir).map_err(|problem| {
         let advice =
-            "If this backup is damaged, begin with an earlier one: add --backup NUMBER, and --time or --revision";
+            "If this backup is corrupt, start from an earlier backup: add --backup NUMBER together with --time or \
+             --revision";
         Failure::error(problem).advising(Some(advice.to_owned()))
     })?;
     changes.begin_after(file.header().index);
@@ -140,7 +144,7 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
     drop(progress);
     let restored = restored.map_err(|error| match unreadable {
         Some(problem) => Failure::error(format!(
-            "{problem}. The last state before it can be restored with --revision {}",
+            "{problem}. To restore the last state before the unreadable file, use --revision {}",
             changes.revision
         )),
         None => Failure::error(error.to_string()),
@@ -151,7 +155,7 @@ fn restore(args: &RestoreArgs, location: &Location, member: &MemberFlags) -> Res
         let index = changes.same_index.map(|index| format!(" --log-index {index}")).unwrap_or_default();
         let _ = writeln!(
             text,
-            "To give the other members the same state, use: --backup {name} --revision {revision}{index}"
+            "To restore the other members to the same state, use: --backup {name} --revision {revision}{index}"
         );
     }
     // The restore is complete, so a failure to look for tenants must not undo it.
@@ -178,7 +182,8 @@ fn fetch(repository: &Repository, backup: &Backup, data_dir: &Path) -> Result<Sn
         let mut builder = tempfile::Builder::new();
         let builder = builder.prefix("kontiki-backup-");
         let copy = builder.tempfile_in(beside).or_else(|_| builder.tempfile());
-        let mut copy = copy.map_err(|error| format!("cannot make a temporary file: {error}. Set TMPDIR"))?;
+        let mut copy = copy
+            .map_err(|error| format!("cannot create a temporary file: {error}. Set TMPDIR to a writable directory"))?;
         let copied = io::copy(
             &mut io::BufReader::with_capacity(
                 1 << 20,

@@ -14,10 +14,11 @@ use super::location::{Location, PlaceFlags};
 // The backups to read.
 #[derive(Args, Debug)]
 pub struct Source {
-    /// The place of the backups: a folder, or s3://BUCKET/PREFIX
-    #[arg(long, value_name = "PLACE", required_unless_present = "config_file")]
+    /// Backup destination to read from: a directory or s3://BUCKET/PREFIX
+    #[arg(long, value_name = "DESTINATION", required_unless_present = "config_file")]
     from: Option<String>,
-    /// The ID of a cluster or of one of its histories, as `backup list` shows them, if the place has several
+    /// Cluster ID or lineage ID, as shown by `backup list`. Selects one cluster if the destination holds backups of
+    /// several
     #[arg(long, value_name = "ID", value_parser = choice)]
     cluster: Option<String>,
     #[command(flatten)]
@@ -28,7 +29,7 @@ fn choice(text: &str) -> Result<String, &'static str> {
     let text = text.trim().trim_end_matches('/').to_lowercase();
     let (first, rest) = text.split_at(text.find('-').unwrap_or(text.len()));
     let id =
-        u64::from_str_radix(first, 16).map_err(|_| "expected a hexadecimal ID, as `kontiki backup list` shows it")?;
+        u64::from_str_radix(first, 16).map_err(|_| "expected a hexadecimal ID, as shown by `kontiki backup list`")?;
     Ok(format!("{id:x}{rest}"))
 }
 
@@ -43,7 +44,7 @@ impl Source {
         let place = location.open(&location.address)?;
         let folder = place.local("");
         if let Some(folder) = folder.as_ref().filter(|folder| !folder.is_dir()) {
-            return Err(Failure::error(format!("--from: there is no folder {}", folder.display())));
+            return Err(Failure::error(format!("--from: the directory {} does not exist", folder.display())));
         }
         let found = histories(&place, self.cluster.as_deref()).map_err(Failure::caused_by)?;
         // People also name the folder of a history, or one in it.
@@ -59,8 +60,8 @@ impl Source {
                     named.retain(|named| chosen.iter().any(|chosen| chosen.id == named.id));
                     if named.is_empty() {
                         return Err(Failure::error(format!(
-                            "--from names the folder {name}, which has no backups of --cluster {cluster}: name the folder \
-                             around it, or leave --cluster out"
+                            "--from points to the directory {name}, which contains no backups of --cluster \
+                             {cluster}: specify its parent directory, or omit --cluster"
                         )));
                     }
                 }
@@ -89,7 +90,8 @@ impl Source {
         let (count, place) = (self.tenants(location)?.len(), location.address.trim_end_matches('/'));
         if count > 0 {
             eprintln!(
-                "This is only the default tenant. For the {count} others, use --from {place}/tenants/NAME, `kontiki backup verify --all` and `kontiki tenant restore`"
+                "This command covered only the default tenant. For the other tenants ({count}), use --from \
+                 {place}/tenants/NAME, `kontiki backup verify --all` or `kontiki tenant restore`"
             );
         }
         Ok(())
@@ -103,7 +105,8 @@ impl Source {
             let name = named.map(|name| format!(" {name:?}")).unwrap_or_default();
             let cluster = self.cluster.as_ref().map(|id| format!(" of cluster {id}")).unwrap_or_default();
             return Err(Failure::error(format!(
-                "there is no complete backup{name}{cluster} in {}. `kontiki backup list` shows what a place contains",
+                "there is no complete backup{name}{cluster} in {}. Run `kontiki backup list` to see the available \
+                 backups",
                 location.address
             )));
         }

@@ -16,10 +16,11 @@ use super::source::Source;
 pub struct VerifyArgs {
     #[command(flatten)]
     source: Source,
-    /// The number or name of the backup to check, with the changes after it [default: what the latest state needs]
+    /// Number or name of the backup to verify, together with the change log that follows it [default: everything needed
+    /// to restore the latest state]
     #[arg(long, value_name = "BACKUP")]
     backup: Option<String>,
-    /// Check all backups and changes, also those of tenants
+    /// Verify all backups and the entire change log, including the backups of tenants
     #[arg(long, conflicts_with = "backup")]
     all: bool,
 }
@@ -47,7 +48,7 @@ pub fn run(args: &VerifyArgs) -> Result<(), Failure> {
     }
     match problems {
         0 => Ok(()),
-        _ => Err(Failure::error(format!("problems found: {problems}. Make a new backup with `kontiki backup now`"))),
+        _ => Err(Failure::error(format!("problems found: {problems}. Take a new backup with `kontiki backup now`"))),
     }
 }
 
@@ -69,7 +70,7 @@ fn check(found: &History, backups: &[Backup]) -> Result<usize, Failure> {
             range.segments.iter().filter_map(|name| verification.file(segment::read(repository, name))).count();
         if intact > 0 && intact == range.segments.len() {
             print_text(&format!(
-                "ok: the changes of revisions {} to {}\n",
+                "ok: change log for revisions {} to {}\n",
                 range.base.name.revision + 1,
                 range.last()
             ))?;

@@ -12,11 +12,11 @@ use super::show::{self, Show, Text, print};
 /// Commands about authentication.
 #[derive(Subcommand, Debug)]
 pub enum AuthCommand {
-    /// Turn authentication on. A user named root must exist.
+    /// Enable authentication. The user root must exist.
     Enable,
-    /// Turn authentication off.
+    /// Disable authentication.
     Disable,
-    /// Show whether authentication is on.
+    /// Show whether authentication is enabled.
     Status,
 }
 

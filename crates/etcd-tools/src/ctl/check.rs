@@ -14,38 +14,38 @@ use super::show::print;
 /// Commands that measure.
 #[derive(Subcommand, Debug)]
 pub enum CheckCommand {
-    /// Write for a minute, then report throughput and latency.
+    /// Run a write workload for one minute, then report throughput and latency.
     Perf(CheckArgs<PerfPrefix>),
-    /// Write many keys, then report how much memory a member needs for them.
+    /// Write many keys, then report how much memory a member uses for them.
     Datascale(CheckArgs<ScalePrefix>),
 }
 
 // The flags of both commands. Only the default of the prefix differs.
 #[derive(Args, Debug)]
 pub struct CheckArgs<P: Args> {
-    /// Size of the load: s, m, l or xl
+    /// Workload size: s, m, l or xl
     #[arg(long, default_value = "s", value_enum, ignore_case = true)]
     load: Load,
     #[command(flatten)]
     prefix: P,
-    /// Compact the history at the end
+    /// Compact the key history after the test
     #[arg(long)]
     auto_compact: bool,
-    /// Free unused space in the members' files at the end
+    /// Defragment the members after the test
     #[arg(long)]
     auto_defrag: bool,
 }
 
 #[derive(Args, Debug)]
 pub struct PerfPrefix {
-    /// Prefix of the keys to write. No key may exist under it
+    /// Prefix for the test keys. No keys with this prefix may exist
     #[arg(long, default_value = "/etcdctl-check-perf/")]
     prefix: String,
 }
 
 #[derive(Args, Debug)]
 pub struct ScalePrefix {
-    /// Prefix of the keys to write. No key may exist under it
+    /// Prefix for the test keys. No keys with this prefix may exist
     #[arg(long, default_value = "/etcdctl-check-datascale/")]
     prefix: String,
 }
@@ -107,7 +107,7 @@ async fn datascale(context: &Context, args: &CheckArgs<ScalePrefix>) -> Result<(
     let prefix = &args.prefix.prefix;
     let [endpoint] = context.settings.endpoints.as_slice() else {
         return Err(Failure::arguments(
-            "check datascale measures the memory of one member: give only its address with --endpoints",
+            "check datascale measures the memory of a single member: specify exactly one address with --endpoints",
         ));
     };
     refuse_keys(context, prefix).await?;

@@ -10,22 +10,23 @@ use super::words::quoted;
 /// Reads one condition: a field, the quoted key in parentheses, a relation (`=` `!=` `<` `>`) and a quoted value.
 pub fn parse(line: &str) -> Result<Compare, Failure> {
     let malformed = |why: &str| Failure::input(format!("malformed comparison: {line} ({why})"));
-    let (field, rest) = line.split_once('(').ok_or_else(|| malformed("write it like mod(\"key\") > \"0\""))?;
-    let (key, rest) = quoted(rest.trim_start()).map_err(|why| malformed(&format!("around the key: {why}")))?;
+    let (field, rest) =
+        line.split_once('(').ok_or_else(|| malformed("expected a comparison such as mod(\"key\") > \"0\""))?;
+    let (key, rest) = quoted(rest.trim_start()).map_err(|why| malformed(&format!("invalid key: {why}")))?;
     let rest = rest.trim_start().strip_prefix(')').ok_or_else(|| malformed("`)` is missing after the key"))?;
     let rest = rest.trim_start();
     let end = rest.find(|c: char| c.is_whitespace() || c == '"').unwrap_or(rest.len());
     let (relation, rest) = rest.split_at(end);
-    let (value, rest) = quoted(rest.trim_start()).map_err(|why| malformed(&format!("around the value: {why}")))?;
+    let (value, rest) = quoted(rest.trim_start()).map_err(|why| malformed(&format!("invalid value: {why}")))?;
     if !rest.trim().is_empty() {
-        return Err(malformed("something follows the value"));
+        return Err(malformed("unexpected text after the value"));
     }
     let result = match relation {
         "=" => CompareResult::Equal,
         "!=" => CompareResult::NotEqual,
         ">" => CompareResult::Greater,
         "<" => CompareResult::Less,
-        _ => return Err(malformed(&format!("`{relation}` is not a relation; use = != < or >"))),
+        _ => return Err(malformed(&format!("`{relation}` is not a comparison operator; use =, !=, < or >"))),
     };
     let number = |radix| {
         let text = std::str::from_utf8(&value).ok();
@@ -74,11 +75,11 @@ mod tests {
     fn complaints() {
         let complaint = |line: &str| parse(line).unwrap_err().to_string();
         assert!(complaint("bogus").starts_with("malformed comparison: bogus"));
-        assert!(complaint(r#"mod(k) = "1""#).contains("around the key"));
-        assert!(complaint(r#"mod("k") = 1"#).contains("around the value"));
-        assert!(complaint(r#"mod("k") >= "1""#).contains("`>=` is not a relation"));
+        assert!(complaint(r#"mod(k) = "1""#).contains("invalid key"));
+        assert!(complaint(r#"mod("k") = 1"#).contains("invalid value"));
+        assert!(complaint(r#"mod("k") >= "1""#).contains("`>=` is not a comparison operator"));
         assert!(complaint(r#"size("k") = "1""#).contains("unknown target size"));
         assert!(complaint(r#"mod("k") = "x""#).starts_with("invalid txn compare request"));
-        assert!(complaint(r#"mod("k") = "1" or"#).contains("something follows"));
+        assert!(complaint(r#"mod("k") = "1" or"#).contains("unexpected text after the value"));
     }
 }

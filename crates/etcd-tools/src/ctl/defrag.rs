@@ -13,7 +13,7 @@ use super::show::print;
 /// Flags of `defrag`.
 #[derive(Args, Debug)]
 pub struct DefragArgs {
-    /// Include all members of the cluster, not only the given endpoints
+    /// Defragment every member of the cluster, not only those in --endpoints
     #[arg(long)]
     pub cluster: bool,
 }

@@ -15,19 +15,19 @@ use super::show::{self, Fields, Show, Text};
 /// Arguments and flags of `del`.
 #[derive(Args, Debug)]
 pub struct DelArgs {
-    /// The key, or the first key of a range and the first key after it
+    /// Key to delete, or the start (inclusive) and end (exclusive) of a key range
     #[arg(value_names = ["KEY", "RANGE_END"], num_args = 0..)]
     words: Vec<OsString>,
-    /// Delete all keys that begin with KEY
+    /// Delete all keys with the prefix KEY
     #[arg(long)]
     prefix: bool,
-    /// Delete KEY and all keys after it
+    /// Delete all keys greater than or equal to KEY
     #[arg(long)]
     from_key: bool,
     /// Print the deleted keys and values
     #[arg(long)]
     prev_kv: bool,
-    /// Accepted because scripts for etcdctl use it. A second argument is always the end of a range
+    /// Accepted for compatibility with etcdctl. A second argument is always treated as the end of a range
     #[arg(long)]
     range: bool,
 }
@@ -44,7 +44,7 @@ impl DelArgs {
     /// The request for these arguments.
     pub fn request(self) -> Result<DeleteRangeRequest, Failure> {
         if self.range && self.words.len() != 2 {
-            return Err(Failure::arguments("`--range` needs two keys: the first one and the end of the range"));
+            return Err(Failure::arguments("`--range` requires two arguments: the start and the end of the key range"));
         }
         let range = KeyRange::parse("del", self.words, Meaning { prefix: self.prefix, from_key: self.from_key })?;
         Ok(DeleteRangeRequest { key: range.key, range_end: range.range_end, prev_kv: self.prev_kv })

@@ -13,15 +13,15 @@ use super::show::{self, Show, Text};
 /// Commands about going back to an earlier version.
 #[derive(Subcommand, Debug)]
 pub enum DowngradeCommand {
-    /// Check whether the cluster can go back to a version.
+    /// Check whether the cluster can be downgraded to a version.
     Validate {
-        /// The version to go back to
+        /// Target version of the downgrade
         #[arg(num_args = 0..)]
         version: Vec<String>,
     },
-    /// Prepare the cluster for members of an earlier version.
+    /// Prepare the cluster for a downgrade to an earlier version.
     Enable {
-        /// The version to go back to
+        /// Target version of the downgrade
         #[arg(num_args = 0..)]
         version: Vec<String>,
     },

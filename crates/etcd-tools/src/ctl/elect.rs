@@ -18,10 +18,10 @@ const TTL: i64 = 60;
 /// Arguments and flags of `elect`.
 #[derive(Args, Debug)]
 pub struct ElectArgs {
-    /// Name of the election, and the value to publish when it is won
+    /// Name of the election, and the value to publish after winning it
     #[arg(value_names = ["NAME", "PROPOSAL"], num_args = 0..)]
     words: Vec<OsString>,
-    /// Print the current winner, and every new one
+    /// Observe the election: print the current leader and every change of leader
     #[arg(short, long)]
     listen: bool,
 }

@@ -16,17 +16,17 @@ use super::show::{self, Fields, Format, Printer, Show, Text};
 /// Arguments and flags of `get`.
 #[derive(Args, Debug)]
 pub struct GetArgs {
-    /// The key, or the first key of a range and the first key after it
+    /// Key to read, or the start (inclusive) and end (exclusive) of a key range
     #[arg(value_names = ["KEY", "RANGE_END"], num_args = 0..)]
     words: Vec<OsString>,
-    /// Read all keys that begin with KEY
+    /// Read all keys with the prefix KEY
     #[arg(long)]
     prefix: bool,
-    /// Read KEY and all keys after it
+    /// Read all keys greater than or equal to KEY
     #[arg(long)]
     from_key: bool,
-    /// "l" (linearizable) reads the current state; "s" (serializable) reads the contacted member's own data, which may
-    /// be old
+    /// Read consistency: "l" (linearizable) returns the latest data; "s" (serializable) returns the contacted member's
+    /// local data, which may be stale
     #[arg(long, default_value = "l")]
     consistency: String,
     /// Sort order: ASCEND or DESCEND
@@ -35,22 +35,22 @@ pub struct GetArgs {
     /// Field to sort by: CREATE, KEY, MODIFY, VALUE or VERSION
     #[arg(long, default_value = "", hide_default_value = true)]
     sort_by: String,
-    /// Largest number of keys to read. 0 means all
+    /// Maximum number of keys to return. 0 means no limit
     #[arg(long, default_value_t = 0, hide_default_value = true)]
     limit: i64,
-    /// Revision to read at. 0 means the current one
+    /// Revision to read at. 0 means the current revision
     #[arg(long, default_value_t = 0, hide_default_value = true)]
     rev: i64,
     /// Print only the keys
     #[arg(long)]
     keys_only: bool,
-    /// Print only the number of keys (with -w fields)
+    /// Print only the number of keys (requires -w fields)
     #[arg(long)]
     count_only: bool,
-    /// Receive the response in parts (needs version 3.7 or later of the server)
+    /// Stream the response in chunks (requires server version 3.7 or later)
     #[arg(long)]
     pub stream: bool,
-    /// Print only the values (with -w simple)
+    /// Print only the values (requires -w simple)
     #[arg(long)]
     print_value_only: bool,
     /// Skip keys created before this revision
@@ -59,10 +59,10 @@ pub struct GetArgs {
     /// Skip keys created after this revision
     #[arg(long, default_value_t = 0, hide_default_value = true)]
     max_create_rev: i64,
-    /// Skip keys last changed before this revision
+    /// Skip keys last modified before this revision
     #[arg(long, default_value_t = 0, hide_default_value = true)]
     min_mod_rev: i64,
-    /// Skip keys last changed after this revision
+    /// Skip keys last modified after this revision
     #[arg(long, default_value_t = 0, hide_default_value = true)]
     max_mod_rev: i64,
 }
@@ -138,7 +138,7 @@ pub fn serializable(consistency: &str) -> Result<bool, Failure> {
     match consistency {
         "l" => Ok(false),
         "s" => Ok(true),
-        other => Err(Failure::feature(format!("unknown consistency flag {other:?}; it takes l or s"))),
+        other => Err(Failure::feature(format!("unknown consistency flag {other:?}; expected l or s"))),
     }
 }
 
@@ -149,7 +149,7 @@ fn sort_target(name: &str) -> Result<SortTarget, Failure> {
         "MODIFY" => Ok(SortTarget::Mod),
         "VALUE" => Ok(SortTarget::Value),
         "VERSION" => Ok(SortTarget::Version),
-        _ => Err(Failure::feature(format!("bad sort target {name}; it is CREATE, KEY, MODIFY, VALUE or VERSION"))),
+        _ => Err(Failure::feature(format!("bad sort target {name}; expected CREATE, KEY, MODIFY, VALUE or VERSION"))),
     }
 }
 
@@ -161,7 +161,7 @@ fn sort_order(name: &str, target: SortTarget) -> Result<SortOrder, Failure> {
         "ASCEND" if target == SortTarget::Key => Ok(SortOrder::None),
         "ASCEND" => Ok(SortOrder::Ascend),
         "DESCEND" => Ok(SortOrder::Descend),
-        _ => Err(Failure::feature(format!("bad sort order {name}; it is ASCEND or DESCEND"))),
+        _ => Err(Failure::feature(format!("bad sort order {name}; expected ASCEND or DESCEND"))),
     }
 }
 

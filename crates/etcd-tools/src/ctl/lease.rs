@@ -24,17 +24,17 @@ pub enum LeaseCommand {
         #[arg(num_args = 0..)]
         ttl: Vec<String>,
     },
-    /// Revoke a lease and delete its keys.
+    /// Revoke a lease and delete the keys attached to it.
     Revoke {
         /// ID of the lease, in hexadecimal
         #[arg(num_args = 0..)]
         id: Vec<String>,
     },
-    /// Show how many seconds a lease has left.
+    /// Show the remaining time to live of a lease.
     Timetolive(TimeToLiveArgs),
     /// List all leases.
     List,
-    /// Renew a lease again and again until it expires.
+    /// Keep a lease alive by renewing it until interrupted.
     KeepAlive(KeepAliveArgs),
 }
 
@@ -44,7 +44,7 @@ pub struct TimeToLiveArgs {
     /// ID of the lease, in hexadecimal
     #[arg(num_args = 0..)]
     id: Vec<String>,
-    /// Also list the keys that are attached to it
+    /// Also list the keys attached to the lease
     #[arg(long)]
     keys: bool,
 }
@@ -55,7 +55,7 @@ pub struct KeepAliveArgs {
     /// ID of the lease, in hexadecimal
     #[arg(num_args = 0..)]
     id: Vec<String>,
-    /// Renew once and stop
+    /// Renew the lease once and exit
     #[arg(long)]
     once: bool,
 }

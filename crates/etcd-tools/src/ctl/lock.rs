@@ -18,13 +18,13 @@ use super::show;
 /// Arguments and flags of `lock`.
 #[derive(Args, Debug)]
 pub struct LockArgs {
-    /// Name of the lock, and a command to run while it is held
+    /// Name of the lock, optionally followed by a command to run while the lock is held
     #[arg(value_names = ["NAME", "COMMAND"], num_args = 0..)]
     words: Vec<OsString>,
-    /// The command, if it has flags of its own
+    /// Command to run while the lock is held. Put it after -- if it has flags of its own
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
-    /// Seconds after which the lock is released if this program loses its connection
+    /// Time to live of the lock's lease, in seconds. The lock is released if the lease is not renewed within this time
     #[arg(long, default_value_t = 10)]
     ttl: i64,
 }

@@ -28,40 +28,40 @@ const REPORT_EVERY: Duration = Duration::from_secs(30);
 /// Arguments and flags of `make-mirror`.
 #[derive(Args, Debug)]
 pub struct MirrorArgs {
-    /// Addresses of members of the destination, separated by commas
+    /// Client endpoints of the destination cluster, separated by commas
     #[arg(num_args = 0..)]
     destination: Vec<String>,
-    /// Copy only keys that begin with this text
+    /// Mirror only keys with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
-    /// Copy only changes, starting at this revision. 0 means: copy the existing keys first, then the changes
+    /// Mirror only the changes from this revision onward. 0 copies the existing keys first, then the changes
     #[arg(long, default_value_t = 0, hide_default_value = true)]
     rev: i64,
-    /// Replace the prefix of the keys with this text
+    /// Replace --prefix with this prefix in the destination
     #[arg(long, default_value = "", hide_default_value = true)]
     dest_prefix: String,
-    /// Remove the prefix from the keys
+    /// Strip --prefix from the keys in the destination
     #[arg(long)]
     no_dest_prefix: bool,
-    /// Largest number of changes in one transaction
+    /// Maximum number of operations per transaction in the destination
     #[arg(long, default_value_t = 128)]
     max_txn_ops: usize,
-    /// User to log in as at the destination
+    /// User to authenticate as in the destination: name or name:password
     #[arg(long)]
     dest_user: Option<String>,
-    /// Password of that user
+    /// Password for --dest-user
     #[arg(long)]
     dest_password: Option<String>,
-    /// File with this client's certificate for the destination
+    /// Client certificate file for the destination
     #[arg(long)]
     dest_cert: Option<String>,
-    /// File with the private key of that certificate
+    /// Private key file for --dest-cert
     #[arg(long)]
     dest_key: Option<String>,
-    /// File with the certificate authorities that the destination's certificate may come from
+    /// CA bundle file for verifying the destination's certificate
     #[arg(long)]
     dest_cacert: Option<String>,
-    /// Connect to the destination without TLS if it begins with neither http:// nor https://
+    /// Use plaintext for destination endpoints without an http:// or https:// scheme, unless a certificate is given
     #[arg(long, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true",
         value_parser = BoolishValueParser::new(), action = clap::ArgAction::Set, value_name = "BOOL", hide_possible_values = true)]
     dest_insecure_transport: bool,

@@ -18,7 +18,7 @@ use super::show::{self, Fields, Show, Text};
 /// Arguments and flags of `put`.
 #[derive(Args, Debug)]
 pub struct PutArgs {
-    /// The key and its value. Without a value, it is read from standard input
+    /// Key and value to write. If the value is omitted, it is read from standard input
     #[arg(value_names = ["KEY", "VALUE"], num_args = 0..)]
     words: Vec<OsString>,
     /// ID of the lease to attach the key to, in hexadecimal
@@ -73,7 +73,7 @@ impl PutArgs {
 
 fn wrong_count() -> Failure {
     Failure::arguments(
-        "put command needs 1 argument and input from stdin or 2 arguments; put a value that contains spaces in quotes",
+        "put command needs 1 argument and input from stdin or 2 arguments; quote the value if it contains spaces",
     )
 }
 
@@ -82,8 +82,8 @@ fn read_value(input: &mut dyn Read) -> Result<Bytes, Failure> {
     input.read_to_end(&mut value).map_err(|error| Failure::io(format!("cannot read the value: {error}")))?;
     if value.is_empty() {
         return Err(Failure::arguments(
-            "put command needs 1 argument and input from stdin or 2 arguments: the input is empty; for an empty value \
-             write put KEY ''",
+            "put command needs 1 argument and input from stdin or 2 arguments: standard input is empty; to store an \
+             empty value, use put KEY ''",
         ));
     }
     Ok(value.into())

@@ -18,16 +18,16 @@ use crate::new_member::{MemberFlags, report};
 /// Arguments and flags of `snapshot restore`.
 #[derive(Args, Debug)]
 pub struct RestoreArgs {
-    /// The snapshot file, of Kontiki or of etcd, also compressed with gzip or zstd; - is standard input. Restore every
-    /// member of the new cluster from the same one
+    /// Kontiki or etcd snapshot file, optionally compressed with gzip or zstd; - reads standard input. Restore every
+    /// member of the new cluster from the same snapshot
     #[arg(num_args = 0..)]
     file: Vec<PathBuf>,
     #[command(flatten)]
     member: MemberFlags,
-    /// Skip the check of the hash at the end of the file
+    /// Do not verify the integrity hash at the end of the file
     #[arg(long)]
     skip_hash_check: bool,
-    /// Setting of etcdutl for mapping its file into memory. It has no effect here
+    /// Accepted for compatibility with etcdutl; has no effect
     #[arg(long, hide = true)]
     initial_memory_map_size: Option<u64>,
 }

@@ -26,13 +26,13 @@ pub enum RoleCommand {
         #[arg(num_args = 0..)]
         name: Vec<String>,
     },
-    /// Remove a role.
+    /// Delete a role.
     Delete {
         /// Name of the role
         #[arg(num_args = 0..)]
         name: Vec<String>,
     },
-    /// Show what a role permits.
+    /// Show the permissions of a role.
     Get {
         /// Name of the role
         #[arg(num_args = 0..)]
@@ -43,18 +43,18 @@ pub enum RoleCommand {
         #[arg(num_args = 0.., hide = true)]
         words: Vec<String>,
     },
-    /// Allow a role to read or write a key or a range of keys.
+    /// Grant a role read or write access to a key or a range of keys.
     GrantPermission {
-        /// Name of the role, the permission (read, write or readwrite), and the key, or the first key of a range and
-        /// the first key after it
+        /// Role name, permission type (read, write or readwrite), and a key or the start (inclusive) and end
+        /// (exclusive) of a key range
         #[arg(num_args = 0.., value_names = ["ROLE", "PERMISSION", "KEY", "RANGE_END"])]
         words: Vec<OsString>,
         #[command(flatten)]
         meaning: Meaning,
     },
-    /// Remove a permission from a role.
+    /// Revoke a permission from a role.
     RevokePermission {
-        /// Name of the role, and the key or range exactly as it was granted
+        /// Role name, and the key or key range exactly as it was granted
         #[arg(num_args = 0.., value_names = ["ROLE", "KEY", "RANGE_END"])]
         words: Vec<OsString>,
         #[command(flatten)]
@@ -65,10 +65,10 @@ pub enum RoleCommand {
 // Flags that determine what the keys mean.
 #[derive(Args, Clone, Copy, Debug)]
 pub struct Meaning {
-    /// All keys that begin with KEY
+    /// Apply to all keys with the prefix KEY
     #[arg(long)]
     prefix: bool,
-    /// KEY and all keys after it
+    /// Apply to all keys greater than or equal to KEY
     #[arg(long)]
     from_key: bool,
 }

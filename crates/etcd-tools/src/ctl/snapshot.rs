@@ -24,13 +24,13 @@ use super::snapshot_show::State;
 pub enum SnapshotCommand {
     /// Save a snapshot of a member to a file.
     Save(SaveArgs),
-    /// Check a snapshot file and summarize its contents.
+    /// Verify a snapshot file and summarize its contents.
     Status {
-        /// The file, of Kontiki or of etcd, also compressed with gzip or zstd; - is standard input
+        /// Kontiki or etcd snapshot file, optionally compressed with gzip or zstd; - reads standard input
         #[arg(num_args = 0..)]
         file: Vec<PathBuf>,
     },
-    /// Create the data directory of a member of a new cluster from a snapshot file.
+    /// Restore a snapshot file into the data directory of a new cluster's member.
     #[command(after_help = super::examples::RESTORE)]
     Restore(Box<RestoreArgs>),
 }
@@ -48,7 +48,7 @@ impl SnapshotCommand {
 /// Arguments and flags of `snapshot save`.
 #[derive(Args, Debug)]
 pub struct SaveArgs {
-    /// The file to write; - is standard output. An existing file is replaced only when the new one is complete
+    /// Output file; - writes to standard output. An existing file is replaced only after the new snapshot is complete
     #[arg(num_args = 0..)]
     file: Vec<PathBuf>,
     /// Read the last checkpoint of a stopped member from its data directory, instead of connecting to a running member
@@ -79,7 +79,9 @@ pub async fn run(context: &Context, command: SnapshotCommand) -> Result<(), Fail
 pub(super) fn only_file<'a>(command: &str, files: &'a [PathBuf]) -> Result<&'a Path, Failure> {
     match files {
         [file] if !file.as_os_str().is_empty() => Ok(file),
-        _ => Err(Failure::arguments(format!("snapshot {command} requires exactly one argument: the snapshot's file"))),
+        _ => Err(Failure::arguments(format!(
+            "snapshot {command} requires exactly one argument: the path of the snapshot file"
+        ))),
     }
 }
 
@@ -87,8 +89,8 @@ async fn save(context: &Context, path: &Path) -> Result<(), Failure> {
     let endpoints = &context.settings.endpoints;
     if endpoints.len() > 1 {
         return Err(Failure::arguments(format!(
-            "snapshot must be requested to one selected node, not multiple {endpoints:?}: give one address with \
-             --endpoints"
+            "snapshot must be requested to one selected node, not multiple {endpoints:?}: specify a single address \
+             with --endpoints"
         )));
     }
     let connection = context.connect(0).await?;
@@ -111,7 +113,8 @@ async fn save(context: &Context, path: &Path) -> Result<(), Failure> {
     drop(progress);
     if let Some(header) = header.filter(|header| header.origin == SnapshotOrigin::Alone) {
         eprintln!(
-            "Warning: this member has no leader, so its data (revision {}) may be old. If other members work, save one of them",
+            "Warning: this member has no leader, so its data (revision {}) may be stale. If other members are \
+             healthy, take the snapshot from one of them",
             header.revision
         );
     }
@@ -133,10 +136,11 @@ fn save_stopped(data_dir: &Path, path: &Path) -> Result<(), Failure> {
     drop(progress);
     let header = stream.header();
     let text = format!(
-        "Snapshot saved at {}\nIt contains the member's last checkpoint: revision {}, log index {}. Later log entries \
-         are not in it,\nbecause a single member cannot know which of them are committed. While the cluster runs, use \
-         --endpoints instead.\nAfter a crash these may be many: `kontiki check` shows where the log ends. To get them, start a \
-         copy of the directory\nwith --force-new-cluster, and save that.\n",
+        "Snapshot saved at {}\nIt contains the member's last checkpoint: revision {}, log index {}. Later log \
+         entries are not included,\nbecause a single member cannot tell which of them were committed. If the cluster \
+         is running, use --endpoints instead.\nAfter a crash, many entries may be missing; `kontiki check` shows the \
+         last log index. To include them, start a member\nwith --force-new-cluster on a copy of the data directory, \
+         and take a snapshot of that member.\n",
         path.display(),
         header.revision,
         header.index,

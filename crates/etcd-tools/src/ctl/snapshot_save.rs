@@ -51,7 +51,8 @@ impl Saving {
         if is_ranges_backup(path) || is_live_data(path) {
             let path = path.display();
             return Err(Failure::error(format!(
-                "{path} is a backup of a sharded store or part of a data directory, and was not replaced: choose another name"
+                "refusing to overwrite {path}: it is a backup of a sharded store or part of a data directory. Choose \
+                 another file name"
             )));
         }
         let mut part = path.as_os_str().to_owned();
@@ -63,7 +64,7 @@ impl Saving {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
             _ => options.open(&part), // the file of an earlier attempt has been removed
         };
-        let file = file.map_err(|error| failed("make", &part, &error))?;
+        let file = file.map_err(|error| failed("create", &part, &error))?;
         Ok(saving(file, part))
     }
 
@@ -88,7 +89,8 @@ impl Saving {
         let digest: [u8; DIGEST_BYTES] = self.digest.clone().finalize().into();
         if self.bytes % SECTOR != DIGEST_BYTES as u64 || self.last != digest {
             return Err(Failure::error(format!(
-                "the snapshot is incomplete: its {} bytes do not end with their hash. Nothing was saved; try again",
+                "the snapshot is incomplete: the {} bytes received do not end with a valid integrity hash. Nothing \
+                 was saved; try again",
                 self.bytes
             )));
         }
@@ -125,8 +127,8 @@ impl Saving {
         });
         fs::rename(&self.path, &kept).map_err(|error| failed("rename", &self.path, &error))?;
         eprintln!(
-            "Warning: this snapshot (cluster {:x}, revision {}) does not continue the one that it replaces (cluster {:x}, \
-             revision {}), so that file is kept as {}",
+            "Warning: this snapshot (cluster {:x}, revision {}) is not a successor of the snapshot it replaces \
+             (cluster {:x}, revision {}), so the previous file was kept as {}",
             new.cluster_id,
             new.revision,
             former.cluster_id,

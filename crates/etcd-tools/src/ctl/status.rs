@@ -18,7 +18,8 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
     let report = judge::judge(&facts);
     if let Some(name) = context.settings.tenant.as_ref().filter(|_| !report.findings.is_empty()) {
         eprintln!(
-            "This is the tenant {name}: add --tenant {name} to the commands below. `kontiki tenant set {name} --quota` sets its quota"
+            "This report is for tenant {name}: add --tenant {name} to the commands below. To change the tenant's \
+             quota, use `kontiki tenant set {name} --quota`"
         );
     }
     let text = match format {
@@ -29,7 +30,7 @@ pub async fn run(context: &Context) -> Result<(), Failure> {
         Format::Json => format!("{}\n", report::json(&report)),
         Format::Table => report::table(&report).draw(),
         Format::Fields | Format::Protobuf => {
-            return Err(Failure::feature("status is printed as simple, json or table"));
+            return Err(Failure::feature("status supports only the output formats simple, json and table"));
         }
     };
     print(text.as_bytes())?;

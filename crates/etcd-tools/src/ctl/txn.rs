@@ -22,7 +22,7 @@ use super::{compare, del, get, put, words};
 /// Flags of `txn`.
 #[derive(Args, Debug)]
 pub struct TxnArgs {
-    /// Print a prompt before each of the three parts
+    /// Prompt for the comparisons, the success requests and the failure requests
     #[arg(short, long)]
     interactive: bool,
 }

@@ -20,18 +20,18 @@ use super::show::{self, print};
 pub enum UserCommand {
     /// Create a user.
     Add(AddArgs),
-    /// Remove a user.
+    /// Delete a user.
     Delete {
-        /// The user
+        /// Name of the user
         #[arg(num_args = 0..)]
         name: Vec<String>,
     },
     /// Show the roles of a user.
     Get {
-        /// The user
+        /// Name of the user
         #[arg(num_args = 0..)]
         name: Vec<String>,
-        /// Also show what these roles permit
+        /// Also show the permissions of each role
         #[arg(long)]
         detail: bool,
     },
@@ -42,21 +42,21 @@ pub enum UserCommand {
     },
     /// Change the password of a user.
     Passwd {
-        /// The user
+        /// Name of the user
         #[arg(num_args = 0..)]
         name: Vec<String>,
         #[command(flatten)]
         source: Source,
     },
-    /// Give a role to a user.
+    /// Grant a role to a user.
     GrantRole {
-        /// Names of the user and of the role
+        /// User name and role name
         #[arg(num_args = 0.., value_names = ["USER", "ROLE"])]
         words: Vec<String>,
     },
-    /// Remove a role from a user.
+    /// Revoke a role from a user.
     RevokeRole {
-        /// Names of the user and of the role
+        /// User name and role name
         #[arg(num_args = 0.., value_names = ["USER", "ROLE"])]
         words: Vec<String>,
     },
@@ -70,10 +70,10 @@ pub struct AddArgs {
     name: Vec<String>,
     #[command(flatten)]
     source: Source,
-    /// The new user's password
+    /// Password of the new user
     #[arg(long, default_value = "", hide_default_value = true)]
     new_user_password: String,
-    /// Create a user without a password, who logs in with a client certificate
+    /// Create a user without a password, who authenticates with a client certificate
     #[arg(long)]
     no_password: bool,
 }
@@ -81,7 +81,7 @@ pub struct AddArgs {
 // How the password is read.
 #[derive(Args, Debug)]
 pub struct Source {
-    /// Ask for the password twice. If false, read it from standard input
+    /// Prompt for the password and a confirmation. If false, read the password from standard input
     #[arg(long, default_value = "true", num_args = 0..=1, require_equals = true, default_missing_value = "true",
         value_parser = BoolishValueParser::new(), action = clap::ArgAction::Set, value_name = "BOOL", hide_possible_values = true)]
     interactive: bool,

@@ -24,25 +24,25 @@ use super::watch_lines;
 /// Arguments and flags of `watch`.
 #[derive(Args, Clone, Debug)]
 pub struct WatchArgs {
-    /// The key, or the first key of a range and the first key after it
+    /// Key to watch, or the start (inclusive) and end (exclusive) of a key range
     #[arg(value_names = ["KEY", "RANGE_END"], num_args = 0..)]
     words: Vec<OsString>,
-    /// Command to run for each change. It finds the change in ETCD_WATCH_* variables
+    /// Command to run for each event. The event is passed in the ETCD_WATCH_* environment variables
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
-    /// Read watches from standard input: `watch [flags] KEY [RANGE_END] [-- COMMAND]`, or `progress`
+    /// Read watch requests from standard input: `watch [flags] KEY [RANGE_END] [-- COMMAND]` or `progress`
     #[arg(short, long)]
     pub interactive: bool,
-    /// Watch all keys that begin with KEY
+    /// Watch all keys with the prefix KEY
     #[arg(long)]
     prefix: bool,
-    /// First revision to print. 0 prints only new changes
+    /// Revision to start watching from. 0 reports only new changes
     #[arg(long, default_value_t = 0, hide_default_value = true)]
     rev: i64,
-    /// Also print each key and value as they were before the change
+    /// Also print the previous key and value for each event
     #[arg(long)]
     prev_kv: bool,
-    /// Print the current revision from time to time while there are no changes
+    /// Periodically print the current revision while there are no events
     #[arg(long)]
     progress_notify: bool,
 }
@@ -74,7 +74,7 @@ pub async fn run(context: &Context, args: WatchArgs) -> Result<(), Failure> {
             None => format!("{} closed the stream", connection.endpoint),
         };
         if !std::mem::replace(&mut watcher.interrupted, true) {
-            eprintln!("the watch was interrupted ({broken}); trying again");
+            eprintln!("the watch was interrupted ({broken}); retrying");
         }
         connection = loop {
             sleep(RETRY_PAUSE).await;
@@ -110,7 +110,8 @@ impl WatchArgs {
             (true, None) => return Err(Failure::arguments("bad number of arguments: watch KEY [RANGE_END]")),
             (false, Some(_)) => {
                 return Err(Failure::arguments(
-                    "bad number of arguments (found conflicting environment key): give a key or set ETCDCTL_WATCH_KEY, not both",
+                    "bad number of arguments (found conflicting environment key): specify a key or set \
+                     ETCDCTL_WATCH_KEY, but not both",
                 ));
             }
             (false, None) => {}

@@ -42,7 +42,7 @@ pub fn quoted(text: &str) -> Result<(Vec<u8>, &str), String> {
 
 /// Reads what follows a backslash.
 fn escape<'a>(text: &'a str, word: &mut Vec<u8>) -> Result<&'a str, String> {
-    let letter = text.chars().next().ok_or("a backslash ends the line")?;
+    let letter = text.chars().next().ok_or("the line ends with a backslash")?;
     let tail = &text[letter.len_utf8()..];
     let simple = match letter {
         'a' => 0x07,
@@ -57,7 +57,7 @@ fn escape<'a>(text: &'a str, word: &mut Vec<u8>) -> Result<&'a str, String> {
         'u' => return character(tail, 4, letter, word),
         'U' => return character(tail, 8, letter, word),
         '0'..='3' => return number(text, 3, 8, letter, |value| word.push(value as u8)),
-        _ => return Err(format!("`\\{letter}` is not an escape sequence")),
+        _ => return Err(format!("`\\{letter}` is not a valid escape sequence")),
     };
     word.push(simple);
     Ok(tail)
@@ -66,7 +66,7 @@ fn escape<'a>(text: &'a str, word: &mut Vec<u8>) -> Result<&'a str, String> {
 fn character<'a>(text: &'a str, digits: usize, letter: char, word: &mut Vec<u8>) -> Result<&'a str, String> {
     let mut character = None;
     let rest = number(text, digits, 16, letter, |value| character = char::from_u32(value))?;
-    let character = character.ok_or_else(|| format!("`\\{letter}` is not a character"))?;
+    let character = character.ok_or_else(|| format!("the `\\{letter}` escape is not a valid Unicode code point"))?;
     word.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
     Ok(rest)
 }

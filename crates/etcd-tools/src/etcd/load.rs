@@ -69,8 +69,8 @@ pub fn load(database: &Database, meta: &Meta, near: &Path) -> Result<Loader, Err
     drop(progress);
     for id in loader.end_history()? {
         eprintln!(
-            "WARNING: etcd has keys with the lease {id:x}, which does not exist, so they never expire. They stay: \
-             `kontiki ctl lease revoke {id:x}` deletes them"
+            "WARNING: etcd has keys attached to lease {id:x}, which does not exist, so these keys never expire. They \
+             were imported; to delete them, run `kontiki ctl lease revoke {id:x}`"
         );
     }
     for key in schema::small_bucket(database, schema::ALARMS)?.into_keys() {
@@ -159,8 +159,9 @@ pub fn open_snapshot(path: &Path, check_digest: bool) -> Result<Database, Error>
     let database = Database::open_snapshot(path, check_digest)?;
     if check_digest && !database.has_digest() {
         eprintln!(
-            "WARNING: the snapshot has no hash at its end, so damaged values would not be noticed. If it is a copy of \
-             member/snap/db, it lacks the last writes: `kontiki import --data-dir` also reads etcd's log"
+            "WARNING: the snapshot has no integrity hash, so corrupt values cannot be detected. If the file is a \
+             copy of member/snap/db, it lacks the most recent writes: use `kontiki import --data-dir`, which also \
+             replays etcd's write-ahead log"
         );
     }
     Ok(database)

@@ -21,7 +21,7 @@ pub enum Error {
     #[error(transparent)]
     File(#[from] FileError),
     /// The state in the temporary file failed.
-    #[error("cannot keep the state in a temporary file: {0}")]
+    #[error("cannot store the converted data in a temporary file: {0}")]
     State(#[from] kontiki_kv::KvError),
     /// A snapshot or a member of ours failed.
     #[error(transparent)]
@@ -37,13 +37,13 @@ impl From<Error> for Failure {
 /// A file without a name, close to `near`.
 pub fn temporary_file(near: &Path) -> Result<std::fs::File, Error> {
     let dir = kontiki_cli::pipes::existing_dir(near);
-    Ok(tempfile::tempfile_in(dir).map_err(FileError::io("make a temporary file in", dir))?)
+    Ok(tempfile::tempfile_in(dir).map_err(FileError::io("create a temporary file in", dir))?)
 }
 
 /// A temporary file close to `near` that readers can open by its path.
 pub fn spool_file(near: &Path) -> Result<SpoolFile, Error> {
     let dir = kontiki_cli::pipes::existing_dir(near);
-    Ok(SpoolFile::create_in(dir).map_err(FileError::io("make a temporary file in", dir))?)
+    Ok(SpoolFile::create_in(dir).map_err(FileError::io("create a temporary file in", dir))?)
 }
 
 /// A file as the place for a state.

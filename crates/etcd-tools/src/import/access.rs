@@ -41,7 +41,7 @@ pub struct Brought {
 
 /// Reads the users and roles of the source.
 pub async fn read(source: &Context) -> Result<Access, Failure> {
-    source.read(read_at).await.map_err(|failure| failure.within("users and roles cannot be read"))
+    source.read(read_at).await.map_err(|failure| failure.within("cannot read users and roles"))
 }
 
 async fn read_at(at: &Connection) -> Result<Access, Status> {
@@ -114,6 +114,7 @@ fn exists(outcome: Result<(), Status>) -> Result<(), Status> {
 /// A random password that is not stored anywhere.
 fn nobodys_password() -> Result<String, Failure> {
     let mut bytes = [0; 24];
-    getrandom::fill(&mut bytes).map_err(|error| Failure::error(format!("no random numbers for passwords: {error}")))?;
+    getrandom::fill(&mut bytes)
+        .map_err(|error| Failure::error(format!("cannot generate a random password: {error}")))?;
     Ok(BASE64_STANDARD.encode(bytes))
 }

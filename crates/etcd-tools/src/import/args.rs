@@ -19,121 +19,123 @@ Examples:
   kontiki import --from https://etcd-0:2379 --from-cacert ca.crt --from-user root --passwords passwords.txt \\
       --to http://kontiki-0:2379
 
-The file of --passwords has a line user:password for each user.
+The --passwords file contains one user:password line per user.
 
-To take over a cluster, stop the clients and all members of etcd, and import each member's directory. All must print
-the same cluster ID. If they differ, start etcd again on its old files, wait until the members have caught up, and
-repeat. Or choose the member whose log ends with the highest term and, within it, the highest index, and make the
-directories of the others from its files: --data-dir DIR --into NEW_DIR --member NAME.";
+To migrate a cluster in place, stop the clients and all etcd members, then import each member's data directory. Every
+import must print the same cluster ID. If the IDs differ, restart etcd on its original files, wait until the members
+have caught up, and repeat. Alternatively, choose the member whose log ends with the highest term (and then the highest
+index), and create the other members' directories from its files: --data-dir DIR --into NEW_DIR --member NAME.";
 
 /// The command line of `kontiki import`.
 #[derive(Args, Debug)]
 #[command(args_override_self = true, after_help = EXAMPLES)]
 pub struct ImportArgs {
-    /// Addresses of the etcd members to read from, separated by commas
+    /// Client endpoints of the source etcd cluster, separated by commas
     #[arg(long, required_unless_present = "data_dir", value_delimiter = ',', value_name = "ENDPOINTS", value_parser = endpoint)]
     pub from: Vec<String>,
     #[command(flatten)]
     source: Source,
-    /// Addresses of members of the cluster to write to, separated by commas
+    /// Client endpoints of the target cluster, separated by commas
     #[arg(long, value_delimiter = ',', value_name = "ENDPOINTS", required_unless_present = "data_dir", value_parser = endpoint)]
     pub to: Vec<String>,
     #[command(flatten)]
     target: Target,
-    /// Create this tenant in the cluster of --to, from a snapshot of etcd: with its revisions, its history and its users' passwords. Stop etcd's clients first
+    /// Import a snapshot of etcd as a new tenant of the target cluster, preserving revisions, key history and user
+    /// passwords. Stop etcd's clients first
     #[arg(long, value_name = "NAME", requires_all = ["from", "to"], value_parser = kontiki_etcd_client::settings::tenant,
 conflicts_with_all = ["follow", "resume", "force", "passwords"])]
     pub tenant: Option<String>,
-    /// Without --from: the data directory of a stopped etcd, which is taken over in place. With --from: the data
-    /// directory to create for the first member of a new cluster, instead of writing to a running one
+    /// Without --from: the data directory of a stopped etcd member, which is converted in place. With --from: the data
+    /// directory to create for the first member of a new cluster, instead of writing to a running cluster
     #[arg(long, value_name = "DIR", conflicts_with = "to")]
     pub data_dir: Option<PathBuf>,
-    /// The --wal-dir of the stopped etcd, if it has one
+    /// Write-ahead log directory of the stopped etcd member, if it ran with --wal-dir
     #[arg(long, value_name = "DIR", requires = "data_dir", conflicts_with = "from")]
     pub wal_dir: Option<PathBuf>,
-    /// Leave the directory of the stopped etcd as it is, and create this data directory instead. If root runs the
-    /// import, the files get the owner of this directory or of the one above it, or else that of etcd's
+    /// Write the converted data to this new data directory, and leave etcd's directory unchanged. When run as root, the
+    /// new files are assigned to the owner of this directory or its parent, or otherwise to the owner of etcd's
+    /// directory
     #[arg(long, value_name = "NEW_DIR", requires = "data_dir", conflicts_with = "from")]
     pub into: Option<PathBuf>,
-    /// Create the directory of --into for another member of the same cluster, by its name or ID
+    /// Create the --into directory for a different member of the same cluster, given by name or hexadecimal ID
     #[arg(long, value_name = "NAME", requires = "into")]
     pub member: Option<String>,
     /// With --from and --data-dir: name of the new member
     #[arg(long, default_value = "default", requires_all = ["data_dir", "from"])]
     pub name: String,
-    /// Address at which other members can reach that member
+    /// With --from and --data-dir: peer URL that the new member advertises
     #[arg(long, default_value = "http://localhost:2380", requires_all = ["data_dir", "from"], value_name = "URL")]
     pub initial_advertise_peer_urls: String,
-    /// A text that differs between clusters, so that they cannot mix
+    /// With --from and --data-dir: token that distinguishes the new cluster from other clusters
     #[arg(long, default_value = "etcd-cluster", requires_all = ["data_dir", "from"], value_name = "TOKEN")]
     pub initial_cluster_token: String,
-    /// After the first copy, keep copying changes until interrupted (Ctrl-C), so that clients can switch over quickly
+    /// After the initial copy, keep replicating changes until interrupted (Ctrl-C), to minimize downtime at cutover
     #[arg(long, requires = "from")]
     pub follow: bool,
-    /// Continue an interrupted import: write only what differs
+    /// Resume an interrupted import, writing only the keys that differ
     #[arg(long, requires = "from")]
     pub resume: bool,
-    /// Like --resume, but also delete keys that etcd does not have
+    /// Like --resume, but also delete keys from the target that do not exist in etcd
     #[arg(long, requires = "from")]
     pub force: bool,
-    /// File with a line user:password for each user, because passwords cannot be read from etcd
+    /// File with one user:password line per user. Passwords cannot be read through etcd's API
     #[arg(long, value_name = "FILE", requires = "from")]
     pub passwords: Option<PathBuf>,
-    /// Number of etcd's revisions to write in one transaction. More than 1 is faster, but the keys of one transaction
-    /// then have the same revision
+    /// Number of etcd revisions to write per transaction. Values above 1 are faster, but all keys in a transaction get
+    /// the same revision
     #[arg(long, default_value_t = 1, value_name = "N")]
     pub batch: usize,
-    /// Largest number of keys to write in one transaction
+    /// Maximum number of keys to write per transaction
     #[arg(long, default_value_t = 128, value_name = "N")]
     pub max_txn_ops: usize,
-    /// Longest time to wait for a response
+    /// Timeout for each request, such as 30s or 2m
     #[arg(long, default_value = "30s", value_parser = goflags::duration)]
     command_timeout: Duration,
-    /// Format of the report
+    /// Output format of the report
     #[arg(short, long, value_enum, default_value = "simple")]
     pub write_out: Form,
 }
 
 #[derive(Args, Debug)]
 struct Source {
-    /// User to read as: name or name:password. If authentication is enabled in etcd, this must be root
+    /// User for the source cluster: name or name:password. Must be root if authentication is enabled in etcd
     #[arg(long, env = "KONTIKI_FROM_USER", hide_env_values = true)]
     from_user: Option<String>,
-    /// That user's password
+    /// Password for --from-user
     #[arg(long, env = "KONTIKI_FROM_PASSWORD", hide_env_values = true)]
     from_password: Option<String>,
-    /// File with the certificate authorities that etcd's certificate may come from
+    /// CA bundle for verifying the source cluster's certificates
     #[arg(long, value_name = "FILE")]
     from_cacert: Option<String>,
-    /// File with this client's certificate for etcd
+    /// Client certificate for the source cluster
     #[arg(long, value_name = "FILE")]
     from_cert: Option<String>,
-    /// File with the private key of that certificate
+    /// Private key for --from-cert
     #[arg(long, value_name = "FILE")]
     from_key: Option<String>,
-    /// Skip certificate verification of etcd, for example if it runs with --auto-tls
+    /// Do not verify the source cluster's certificates, for example if etcd runs with --auto-tls
     #[arg(long)]
     from_insecure_skip_tls_verify: bool,
 }
 
 #[derive(Args, Debug)]
 struct Target {
-    /// User to write as: name or name:password
+    /// User for the target cluster: name or name:password
     #[arg(long, env = "KONTIKI_TO_USER", hide_env_values = true)]
     to_user: Option<String>,
-    /// That user's password
+    /// Password for --to-user
     #[arg(long, env = "KONTIKI_TO_PASSWORD", hide_env_values = true)]
     to_password: Option<String>,
-    /// File with the certificate authorities that the certificate of the cluster to write to may come from
+    /// CA bundle for verifying the target cluster's certificates
     #[arg(long, value_name = "FILE")]
     to_cacert: Option<String>,
-    /// File with this client's certificate for that cluster
+    /// Client certificate for the target cluster
     #[arg(long, value_name = "FILE")]
     to_cert: Option<String>,
-    /// File with the private key of that certificate
+    /// Private key for --to-cert
     #[arg(long, value_name = "FILE")]
     to_key: Option<String>,
-    /// Skip certificate verification of the cluster to write to
+    /// Do not verify the target cluster's certificates
     #[arg(long)]
     to_insecure_skip_tls_verify: bool,
 }

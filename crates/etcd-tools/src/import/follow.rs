@@ -43,7 +43,7 @@ pub async fn follow(
     let mut stop = std::pin::pin!(asked_to_end());
     let mut last = None;
     let mut said = Instant::now();
-    eprintln!("copying changes in etcd after revision {from}; press Ctrl-C when its clients have stopped");
+    eprintln!("replicating changes from etcd after revision {from}; press Ctrl-C once etcd's clients have stopped");
     while last.is_none_or(|last| followed.revision < last) {
         tokio::select! {
             change = changes.next() => match change? {
@@ -60,7 +60,7 @@ pub async fn follow(
         }
         if said.elapsed() >= SAY_EVERY {
             said = Instant::now();
-            eprintln!("at revision {}: {} changes", followed.revision, followed.changes);
+            eprintln!("at revision {}: {} changes replicated", followed.revision, followed.changes);
         }
     }
     Ok(followed)

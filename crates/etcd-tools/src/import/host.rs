@@ -35,7 +35,7 @@ impl Host {
         let client = port().map_err(|error| failed("find a free port", error))?;
         let peer = port().map_err(|error| failed("find a free port", error))?;
         let endpoint = format!("http://127.0.0.1:{client}");
-        let program = std::env::current_exe().map_err(|error| failed("find this program", error))?;
+        let program = std::env::current_exe().map_err(|error| failed("locate the kontiki binary", error))?;
         let process = Command::new(program)
             .arg("server")
             .arg(format!("--name={}", args.name))
@@ -51,16 +51,23 @@ impl Host {
             .stdout(std::process::Stdio::null())
             .kill_on_drop(true)
             .spawn()
-            .map_err(|error| failed("start a member", error))?;
+            .map_err(|error| failed("start a temporary member", error))?;
         let mut host = Host { process, endpoint };
         let deadline = Instant::now() + TIMEOUT;
         while !healthy(client).await {
-            let ended = host.process.try_wait().map_err(|error| failed("watch the member", error))?;
+            let ended =
+                host.process.try_wait().map_err(|error| failed("check the status of the temporary member", error))?;
             if let Some(status) = ended {
-                return Err(Failure::error(format!("the member for {} has ended ({status})", directory.display())));
+                return Err(Failure::error(format!(
+                    "the temporary member for {} exited unexpectedly ({status})",
+                    directory.display()
+                )));
             }
             if Instant::now() >= deadline {
-                return Err(Failure::error(format!("the member for {} does not become ready", directory.display())));
+                return Err(Failure::error(format!(
+                    "timed out waiting for the temporary member for {} to become ready",
+                    directory.display()
+                )));
             }
             sleep(POLL).await;
         }
@@ -74,9 +81,9 @@ impl Host {
         }
         match timeout(TIMEOUT, self.process.wait()).await {
             Ok(Ok(status)) if status.success() => Ok(()),
-            Ok(Ok(status)) => Err(Failure::error(format!("the member did not stop cleanly ({status})"))),
-            Ok(Err(error)) => Err(Failure::io(format!("cannot wait for the member: {error}"))),
-            Err(_) => Err(Failure::error("the member does not stop")),
+            Ok(Ok(status)) => Err(Failure::error(format!("the temporary member did not shut down cleanly ({status})"))),
+            Ok(Err(error)) => Err(Failure::io(format!("cannot wait for the temporary member to exit: {error}"))),
+            Err(_) => Err(Failure::error("timed out waiting for the temporary member to shut down")),
         }
     }
 }

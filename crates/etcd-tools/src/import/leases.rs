@@ -92,7 +92,7 @@ impl<'a> Leases<'a> {
                 Ok::<(), Failure>(())
             };
             if let Err(failure) = outcome.await {
-                return failure.within("leases cannot be renewed");
+                return failure.within("cannot renew the imported leases");
             }
         }
     }

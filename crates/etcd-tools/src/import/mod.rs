@@ -84,7 +84,11 @@ async fn import(args: &ImportArgs) -> Result<(), Failure> {
         Form::Json => format!("{}\n", report.json()),
     };
     print(text.as_bytes()).map_err(Failure::io)?;
-    if report.same() { Ok(()) } else { Err(Failure::error("the data of the cluster differs from that of etcd")) }
+    if report.same() {
+        Ok(())
+    } else {
+        Err(Failure::error("verification failed: the data in the target cluster differs from the data in etcd"))
+    }
 }
 
 async fn bring(args: &ImportArgs, source: &Context, target: &Context) -> Result<Report, Failure> {
@@ -104,7 +108,7 @@ async fn bring(args: &ImportArgs, source: &Context, target: &Context) -> Result<
         let written = write::write(target, &spool, &leases, cut).await?;
         let access = access::read(source).await?;
         for name in passwords.keys().filter(|name| !access.users.contains_key(*name)) {
-            eprintln!("WARNING: --passwords has a password for the user {name}, who does not exist in etcd");
+            eprintln!("WARNING: --passwords lists the user {name}, who does not exist in etcd");
         }
         let brought = access::write(target, &access, &passwords).await?;
         let followed = match args.follow {

@@ -22,7 +22,7 @@ pub fn read(path: &Path) -> Result<Passwords, Failure> {
     let bytes = std::fs::read(path).map_err(|error| Failure::io(format!("cannot read {place}: {error}")))?;
     let text = String::from_utf8(bytes).map_err(|_| {
         Failure::input(format!(
-            "{place} is not text in UTF-8: save it in that encoding (PowerShell: Out-File -Encoding utf8)"
+            "{place} is not valid UTF-8: save the file as UTF-8 (PowerShell: Out-File -Encoding utf8)"
         ))
     })?;
     parse(&text).map_err(|(line, problem)| Failure::input(format!("{place}: line {line} {problem}")))
@@ -35,7 +35,7 @@ fn parse(text: &str) -> Result<Passwords, (usize, &'static str)> {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let (name, password) = line.split_once(':').ok_or((number, "is not written as user:password"))?;
+        let (name, password) = line.split_once(':').ok_or((number, "is not in the format user:password"))?;
         let (name, _) = bare(name);
         let (password, had_quotes) = bare(password);
         if name.is_empty() || password.is_empty() {
@@ -43,8 +43,8 @@ fn parse(text: &str) -> Result<Passwords, (usize, &'static str)> {
         }
         if had_quotes {
             passwords.warnings.push(format!(
-                "line {number}: the quotes around the password of {name} are removed; if they belong to the password, \
-                 add quotes of the other kind around them"
+                "line {number}: the quotes around the password of {name} were removed; if they are part of the \
+                 password, enclose it in the other kind of quotes"
             ));
         }
         passwords.of.insert(name.to_owned(), password.to_owned());
@@ -89,7 +89,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("passwords");
         std::fs::write(&path, b"\xff\xfer\0o\0").unwrap();
-        assert!(read(&path).unwrap_err().to_string().contains("save it in that encoding"));
+        assert!(read(&path).unwrap_err().to_string().contains("save the file as UTF-8"));
         assert!(read(&directory.path().join("none")).unwrap_err().to_string().contains("cannot read --passwords"));
     }
 }

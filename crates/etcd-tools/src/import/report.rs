@@ -66,14 +66,14 @@ impl Report {
     /// What was not copied, in most cases because the API does not provide it.
     pub fn missing(&self) -> Vec<String> {
         let mut missing = vec![
-            "revisions: the keys keep their order, but get new revisions; clients that have stored a revision of etcd \
-             must read the keys again"
+            "revisions: keys keep their order but get new revisions; clients that stored an etcd revision must read \
+             the keys again"
                 .to_string(),
-            "create revisions and versions of keys: every key begins with version 1".to_string(),
+            "create revisions and versions of keys: every key starts at version 1".to_string(),
             "history: only the current value of each key was copied".to_string(),
         ];
         if self.leases > 0 {
-            missing.push("the remaining time of leases: each lease begins with its full time to live".to_string());
+            missing.push("remaining lease times: each lease restarts with its full time to live".to_string());
         }
         if !self.users_without_password.is_empty() {
             missing.push(format!(
@@ -83,26 +83,25 @@ impl Report {
         }
         if self.users > 0 {
             missing.push(
-                "which users have no password (because they log in with certificates): the API does not show it"
+                "the no-password option of users who authenticate with certificates: etcd's API does not expose it"
                     .to_string(),
             );
         }
         if self.auth == Auth::LeftOff {
             missing.push(
-                "authentication: it is enabled in etcd but not here, because nobody could log in as root; set root's \
-                 password, then run `kontiki ctl auth enable`"
+                "authentication: enabled in etcd, but left disabled in the target because root's password is \
+                 unknown; set root's password, then run `kontiki ctl auth enable`"
                     .to_string(),
             );
         }
         if self.access_changed {
             missing.push(
-                "changes of users or roles that were made in etcd during the import: run it again with --resume"
-                    .to_string(),
+                "user or role changes made in etcd during the import: run the import again with --resume".to_string(),
             );
         }
         if self.revision_at_end > self.revision {
             missing.push(format!(
-                "changes after revision {}: etcd is now at revision {}; use --follow, or stop its clients first",
+                "changes after revision {}: etcd is now at revision {}; use --follow, or stop etcd's clients first",
                 self.revision, self.revision_at_end
             ));
         }
@@ -110,8 +109,10 @@ impl Report {
             missing.push(format!("{} keys whose leases expired during the import", self.expired));
         }
         if self.split > 0 {
-            missing
-                .push(format!("{} revisions that were too large for one transaction, and became several", self.split));
+            missing.push(format!(
+                "the atomicity of {} revisions that were too large for one transaction and had to be split",
+                self.split
+            ));
         }
         missing
     }
@@ -127,23 +128,25 @@ impl Report {
             gotext::duration(Duration::from_millis(u64::try_from(self.took.as_millis()).unwrap_or(u64::MAX))),
         );
         text += &format!(
-            "  keys    {} written in {} transactions ({}), {} were there already, {} deleted\n",
+            "  keys    {} written in {} transactions ({}), {} already present, {} deleted\n",
             self.keys_written,
             self.transactions,
             gotext::size(self.bytes),
             self.keys_there_already,
             self.keys_deleted,
         );
-        text += &format!("  changes {} followed\n", self.changes_followed);
+        text += &format!("  changes {} replicated\n", self.changes_followed);
         text += &format!("  leases  {}\n  roles   {}\n  users   {}\n", self.leases, self.roles, self.users);
-        text += &format!("  check of users: {}\n", self.auth.word());
+        text += &format!("  authentication: {}\n", self.auth.word());
         if self.same() {
             let Sum { keys, digest } = &self.target_sum;
-            text += &format!("Verified: both hold {keys} keys with the same values and leases (SHA-256 {digest})\n");
+            text += &format!(
+                "Verified: both clusters hold {keys} keys with the same values and leases (SHA-256 {digest})\n"
+            );
         } else {
             let (source, target) = (&self.source_sum, &self.target_sum);
             text += &format!(
-                "NOT THE SAME: etcd has {} keys (SHA-256 {}), the target has {} ({}). Either a client wrote to the \
+                "MISMATCH: etcd has {} keys (SHA-256 {}), but the target has {} ({}). Either a client wrote to the \
                  target, or leases expired. Run the import again with --resume\n",
                 source.keys, source.digest, target.keys, target.digest
             );

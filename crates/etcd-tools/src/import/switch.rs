@@ -92,7 +92,10 @@ impl Places {
         let own_log = self.own_log()?;
         let in_the_way = [&self.aside, &self.importing].into_iter().chain(&own_log).find(|path| exists(path));
         if let Some(path) = in_the_way {
-            return Err(Error::unusable(path, "this is left from an earlier import. Move it away, and import again"));
+            return Err(Error::unusable(
+                path,
+                "left over from an earlier import. Move it out of the way and run the import again",
+            ));
         }
         make_dir(&self.importing)?;
         sync(self.parent())
@@ -112,7 +115,8 @@ impl Places {
     /// Gives the new files to the owner of etcd's, and exchanges them.
     pub fn switch(&self) -> Result<(), Error> {
         if let Some(dir) = self.wal_dir.as_ref().filter(|_| self.links_log) {
-            symlink(dir, self.importing.join("wal")).map_err(Error::io("make a link in", &self.importing))?;
+            symlink(dir, self.importing.join("wal"))
+                .map_err(Error::io("create a symbolic link in", &self.importing))?;
             sync(&self.importing)?;
         }
         if let Some(owner) = Owner::of(&self.member) {
@@ -122,7 +126,10 @@ impl Places {
         }
         sync(self.parent())?;
         platform::exchange(&self.importing, &self.member).map_err(|error| {
-            let what = format!("cannot exchange it with the new member ({error}). Import with --into NEW_DIR instead");
+            let what = format!(
+                "cannot atomically swap this directory with the converted one ({error}). Import with --into NEW_DIR \
+                 instead"
+            );
             Error::unusable(&self.member, what)
         })?;
         sync(self.parent())
@@ -196,7 +203,7 @@ fn exists(path: &Path) -> bool {
 }
 
 fn make_dir(dir: &Path) -> Result<(), Error> {
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(Error::io("make", dir))
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(Error::io("create", dir))
 }
 
 fn sync(dir: &Path) -> Result<(), Error> {

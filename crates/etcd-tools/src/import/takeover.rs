@@ -32,7 +32,11 @@ pub fn run(args: &ImportArgs, dir: &Path) -> Result<(), Failure> {
         (Some(report), Form::Simple) => report.text(),
         (Some(report), Form::Json) => format!("{}\n", report.json()),
         (None, Form::Simple) => {
-            format!("{} has been taken over already. etcd's files are in {}\n", dir.display(), source.aside.display())
+            format!(
+                "{} has already been imported. The original etcd files are in {}\n",
+                dir.display(),
+                source.aside.display()
+            )
         }
         (None, Form::Json) => format!("{}\n", json!({ "alreadyTakenOver": true })),
     };
@@ -72,8 +76,9 @@ fn take_over(args: &ImportArgs, source: &Places) -> Result<Option<Report>, Error
     for (old, new) in left_behind {
         let (old, new) = (old.display(), new.display());
         eprintln!(
-            "WARNING: {old} was a link or a mount point, but the new files in {new} are not on its disk. To use that \
-             disk, move {new} there before the first start, and leave a link in its place"
+            "WARNING: {old} was a symbolic link or a mount point, but the new files in {new} are not on the same \
+             disk. To keep using that disk, move {new} to it before the first start, and leave a symbolic link in \
+             its place"
         );
     }
     Ok(Some(Report { aside: into.is_none().then(|| source.aside.clone()), ..report }))
@@ -81,12 +86,12 @@ fn take_over(args: &ImportArgs, source: &Places) -> Result<Option<Report>, Error
 
 fn not_etcds(source: &Places) -> FileError {
     let what = if source.is_switched() {
-        "this is the data directory of a member of Kontiki, and it has no files of etcd"
+        "this is a Kontiki data directory, and it contains no etcd files"
     } else if is_etcds(&source.dir) {
-        "this is the directory `member` of a data directory. Name the directory that contains it"
+        "this is the `member` subdirectory of a data directory. Specify its parent directory"
     } else {
-        "this is no data directory of etcd, because it has no file member/snap/db. Name etcd's --data-dir, or copy a \
-         running etcd with --from"
+        "not an etcd data directory: member/snap/db is missing. Specify etcd's --data-dir, or use --from to copy a \
+         running etcd cluster"
     };
     FileError::unusable(&source.dir, what)
 }
@@ -95,7 +100,10 @@ fn not_etcds(source: &Places) -> FileError {
 fn refuse_content(into: &Places) -> Result<(), FileError> {
     let entries = kontiki_world::directory_content(&into.dir).map_err(FileError::io("read", &into.dir))?;
     if entries.iter().any(|entry| entry.path() != into.importing) {
-        return Err(FileError::unusable(&into.dir, "this directory is not empty. Name a new one with --into"));
+        return Err(FileError::unusable(
+            &into.dir,
+            "this directory is not empty. Specify a new or empty directory with --into",
+        ));
     }
     Ok(())
 }
@@ -145,13 +153,13 @@ fn build(directory: &mut Directory, wanted: Option<&str>, target: &Places) -> Re
 
 fn warn(directory: &Directory) {
     if directory.has_old_keys {
-        eprintln!("WARNING: clients have written keys with etcd's old API 2. These keys are not taken over");
+        eprintln!("WARNING: etcd contains keys that were written with the v2 API. These keys are not imported");
     }
     let (database, log) = (directory.meta.index, directory.log.last.0);
     if database > log {
         eprintln!(
-            "WARNING: etcd's database has entry {database}, but its log ends at entry {log}. A crash can cause that. If \
-             the files were copied, make sure that the newest *.wal is among them"
+            "WARNING: etcd's database is at index {database}, but its write-ahead log ends at index {log}. This can \
+             happen after a crash. If you copied the files, make sure that the newest *.wal file is included"
         );
     }
 }
@@ -166,9 +174,11 @@ fn own_id(directory: &Directory, members: &[Member], wanted: Option<&str>) -> Re
     let listed: Vec<String> = members.iter().map(|member| format!("{:?} ({:x})", member.name, member.id)).collect();
     let what = match (&found[..], wanted) {
         ([member], _) if members.iter().any(|member| !member.is_learner) => return Ok(member.id),
-        (_, Some(wanted)) => format!("--member {wanted:?} must be the name or the ID of one of {}", listed.join(", ")),
+        (_, Some(wanted)) => {
+            format!("--member {wanted:?} must be the name or ID of one of these members: {}", listed.join(", "))
+        }
         (_, None) => {
-            "this member was removed from its cluster, or has not joined it yet. Import another one".to_owned()
+            "this member was removed from its cluster, or has not joined it yet. Import a different member".to_owned()
         }
     };
     Err(FileError::unusable(directory.database.path(), what))

@@ -40,18 +40,19 @@ impl Report {
     pub fn text(&self) -> String {
         let Report { revision, compacted, keys, leases, alarms, requests, uncommitted, accounts, .. } = self;
         let Adoption { cluster_id, member_id, members } = &self.adoption;
-        let history = if *compacted < 0 { "all history".to_owned() } else { format!("history since {compacted}") };
+        let history =
+            if *compacted < 0 { "all history".to_owned() } else { format!("history since revision {compacted}") };
         let (users, roles, auth) =
             (accounts.users.len(), accounts.roles.len(), if accounts.enabled { "on" } else { "off" });
         let (index, term) = self.last_entry;
         let mut text = format!(
-            "Took over etcd's data into {} in {:.1} s\n  \
+            "Imported etcd's data into {} in {:.1} s\n  \
              keys     {keys} at revision {revision}, with {history}\n  \
-             leases   {leases}, each with its full time\n  \
+             leases   {leases}, each reset to its full time to live\n  \
              users    {users}, roles {roles}, authentication {auth}\n  \
              alarms   {alarms}\n  \
-             log      ends at term {term}, index {index}. Requests only in the log: {requests}; not marked as committed: \
-             {uncommitted}\n  \
+             log      ends at term {term}, index {index}. Requests only in the log: {requests}; not marked as \
+             committed: {uncommitted}\n  \
              cluster  {cluster_id:x}\n",
             self.dir.display(),
             self.took.as_secs_f64(),
@@ -67,17 +68,20 @@ impl Report {
     fn next_steps(&self) -> String {
         let mut text = match self.adoption.members.len() {
             1 => String::new(),
-            _ => "Import the other members, too. Each must print the same cluster ID, because it is a fingerprint of the\n\
-                  data. If one differs, `kontiki import --help` says what to do.\n"
+            _ => "Import the other members as well. Every import must print the same cluster ID, which is a \
+                 fingerprint of the\ndata. If the IDs differ, see `kontiki import --help`.\n"
                 .to_owned(),
         };
         let Some(aside) = &self.aside else {
             let dir = self.dir.display();
-            return text + &format!("Start `kontiki server` with etcd's flags, but on {dir} and without --wal-dir.\n");
+            return text
+                + &format!(
+                    "Start `kontiki server` with etcd's flags, but with --data-dir {dir} and without --wal-dir.\n"
+                );
         };
         text += &format!(
-            "Start `kontiki server` with etcd's flags. etcd's files are unchanged in {}.\nTo go back to them, move {} away \
-             and give them that name",
+            "Start `kontiki server` with etcd's flags. The original etcd files are preserved in {}.\nTo roll back, \
+             move {} out of the way and rename the preserved directory to that path",
             aside.display(),
             self.member.display(),
         );
@@ -85,7 +89,7 @@ impl Report {
             text +=
                 &format!(",\nand replace the files in {} with those in {}", dir.display(), dir.join("etcd").display());
         }
-        text + ". `kontiki export` also takes later writes back.\n"
+        text + ".\nTo roll back without losing later writes, use `kontiki export` instead.\n"
     }
 
     /// The report for programs. IDs are hexadecimal.

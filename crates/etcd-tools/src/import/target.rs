@@ -36,7 +36,7 @@ pub async fn refuse_data(target: &Context) -> Result<(), Failure> {
     }
     Err(Failure::arguments(format!(
         "the target already contains {keys} keys, {leases} leases, {users} users and {roles} roles: use an empty \
-         cluster, or continue an interrupted import with --resume"
+         cluster, or resume an interrupted import with --resume"
     )))
 }
 
@@ -80,7 +80,7 @@ pub async fn settle_extra(target: &Context, extra: Vec<Bytes>, delete_them: bool
         let named: Vec<String> =
             extra.iter().take(NAMED).map(|key| String::from_utf8_lossy(key).into_owned()).collect();
         return Err(Failure::arguments(format!(
-            "the target contains {} keys that etcd does not have ({}…): to delete them, use --force",
+            "the target contains {} keys that do not exist in etcd ({}…): use --force to delete them",
             extra.len(),
             named.join(", ")
         )));

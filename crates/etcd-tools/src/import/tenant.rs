@@ -26,9 +26,12 @@ pub async fn run(args: &ImportArgs, name: &str) -> Result<(), Failure> {
     })?;
     let (now, copied) = (present_revision(&source).await?, tenant["revision"].as_i64().unwrap_or_default());
     if now > copied {
-        let advice = format!("Stop its clients, run `kontiki tenant delete {name}`, and import it again");
-        return Err(Failure::error(format!("the tenant has revision {copied}, but etcd has gone on to {now}"))
-            .advising(Some(advice)));
+        let advice = format!("Stop etcd's clients, run `kontiki tenant delete {name}`, and run the import again");
+        return Err(Failure::error(format!(
+            "etcd was modified during the import: the tenant is at revision {copied}, but etcd is now at revision \
+             {now}"
+        ))
+        .advising(Some(advice)));
     }
     Ok(())
 }

@@ -17,8 +17,9 @@ pub fn choose(
     own: Option<u64>,
     chosen: Option<&str>,
 ) -> Result<(Repository, Backup), Failure> {
-    let mut warn =
-        |file: String| eprintln!("WARNING: {file} belongs to a later backup that is being written, or lacks a file");
+    let mut warn = |file: String| {
+        eprintln!("WARNING: {file} belongs to a newer backup that is still being written or is incomplete")
+    };
     tenants::choose(whole, name, own, chosen, &mut warn).map_err(Failure::caused_by)
 }
 
@@ -28,7 +29,7 @@ pub fn with_file<T>(
     backup: &Backup,
     read: impl FnOnce(&Path) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let advice = || Some("An earlier backup can be chosen with --backup NUMBER".to_owned());
+    let advice = || Some("To restore an earlier backup, use --backup NUMBER".to_owned());
     save::verify(repository, backup).map_err(|problem| Failure::caused_by(problem).advising(advice()))?;
     let path = repository.backup_path(&backup.name, SNAPSHOT);
     if let Some(local) = repository.destination.local(&path) {
@@ -36,7 +37,7 @@ pub fn with_file<T>(
     }
     let failed = |error| {
         Failure::io(format!(
-            "cannot copy {} to a temporary file: {error}. Set TMPDIR",
+            "cannot copy {} to a temporary file: {error}. Set TMPDIR to a writable directory with enough space",
             repository.destination.show(&path)
         ))
     };

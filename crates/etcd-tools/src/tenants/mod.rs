@@ -37,7 +37,8 @@ impl Admin {
         }
         connected?;
         Err(Failure::connection(
-            "no endpoint serves HTTP. If the members have --listen-client-http-urls, add one of those to the endpoints",
+            "none of the endpoints serves HTTP. If the members use --listen-client-http-urls, add one of those URLs \
+             to the endpoints",
         ))
     }
 
@@ -73,22 +74,26 @@ impl Admin {
         let request = Request { method, path: &path, token: token.as_deref(), timeout };
         let response = self.context.http_with(&self.endpoint, request, body).await.map_err(|problem| {
             let advice =
-                changes.then(|| "The change may have been made nevertheless: see `kontiki tenant list`".to_owned());
+                changes.then(|| "The change may still have been applied: check with `kontiki tenant list`".to_owned());
             Failure::connection(format!("{}: {problem}", self.endpoint)).advising(advice)
         })?;
         let Ok(answer) = serde_json::from_str::<Value>(&response.body) else {
             return Err(Failure::error(format!(
-                "{} has no /tenants. It is etcd or an earlier version of Kontiki, or the address or the certificate is that of a tenant",
+                "{} does not serve the tenant API (/tenants). Either the server is etcd or an older version of \
+                 Kontiki, or the address or client certificate belongs to a tenant",
                 self.endpoint
             )));
         };
         let message = answer["message"].as_str().unwrap_or(&response.body).trim_start_matches("kontiki: ").to_owned();
         match response.status {
             200 => Ok(Ok(answer)),
-            400..=403 if message.starts_with("etcdserver: ") => Err(Failure::error(message)
-                .advising(Some("Tenants are managed by users with the role root: log in as one".to_owned()))),
-            503 | 504 if message.starts_with("etcdserver: ") => Err(Failure::error(message)
-                .advising(Some("This needs a majority of the members: see `kontiki ctl status`".to_owned()))),
+            400..=403 if message.starts_with("etcdserver: ") => Err(Failure::error(message).advising(Some(
+                "Managing tenants requires the root role: authenticate as a user with that role".to_owned(),
+            ))),
+            503 | 504 if message.starts_with("etcdserver: ") => Err(Failure::error(message).advising(Some(
+                "This operation requires a quorum. Run `kontiki ctl status` to check the health of the cluster"
+                    .to_owned(),
+            ))),
             status => Ok(Err((status, message))),
         }
     }

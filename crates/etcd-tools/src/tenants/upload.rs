@@ -37,19 +37,22 @@ impl Admin {
         let exists = self.find(name).await?.is_some();
         if exists && restore.replace.is_some() && restore.bump_revision == 0 {
             eprintln!(
-                "WARNING: without --bump-revision, clients that cache what they have read, such as Kubernetes, must be restarted afterwards"
+                "WARNING: without --bump-revision, you must restart clients that cache data, such as Kubernetes, \
+                 after the restore"
             );
         }
         if !exists && restore.replace.is_some() {
             eprintln!(
-                "WARNING: there is no tenant {name:?} to replace, so this creates one, with default limits and no port"
+                "WARNING: there is no tenant {name:?} to replace, so a new tenant is created with default limits and \
+                 no dedicated port"
             );
         }
         if exists && restore.replace.is_none() {
             let advice = format!(
-                "Choose another name, delete the tenant, or put a snapshot in its place with `kontiki tenant restore {name} --replace --snapshot FILE`"
+                "Choose another name, delete the existing tenant, or replace it with `kontiki tenant restore {name} \
+                 --replace --snapshot FILE`"
             );
-            return Err(Failure::error(format!("the tenant {name:?} exists already")).advising(Some(advice)));
+            return Err(Failure::error(format!("the tenant {name:?} already exists")).advising(Some(advice)));
         }
         Ok(())
     }
