@@ -28,8 +28,8 @@ const UNITS: [(&str, u64); 8] = [
 
 /// A configured limit, such as a quota, without rounding: `100 GiB`, `1.5 GiB`, `20 GB`.
 ///
-/// Only the number of bytes is stored, so this picks the unit that gives the shortest exact number, which is normally the
-/// unit that the operator entered. Use [`size`] for measured sizes.
+/// Only the number of bytes is stored, so this picks the unit that gives the shortest exact number, which is normally
+/// the unit that the operator entered. Use [`size`] for measured sizes.
 #[must_use]
 pub fn exact_size(bytes: u64) -> String {
     let candidates = UNITS.iter().filter_map(|&(name, unit)| Some((exact_number(bytes, unit)?, name)));

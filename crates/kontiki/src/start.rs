@@ -117,8 +117,8 @@ fn subcommand_tip(error: &clap::Error, program: &clap::Command) -> Option<String
         return None;
     }
     let word = error.get(ContextKind::InvalidSubcommand)?.to_string().to_lowercase();
-    // The usage line names the command that rejected the word. Unlike the arguments, it has no abbreviations, and no values
-    // of flags that could be mistaken for subcommands.
+    // The usage line names the command that rejected the word. Unlike the arguments, it has no abbreviations, and no
+    // values of flags that could be mistaken for subcommands.
     let usage = error.get(ContextKind::Usage)?.to_string();
     let mut parent = program;
     let mut path = program.get_name().to_owned();
@@ -162,7 +162,8 @@ fn tip(word: &str, parent: &clap::Command, path: &str) -> Option<String> {
     Some(format!("did you mean {}?", suggestions.join(" or ")))
 }
 
-/// The names that `word` most likely stands for: synonyms, completions and transposed letters, or else the closest spelling.
+/// The names that `word` most likely stands for: synonyms, completions and transposed letters, or else the closest
+/// spelling.
 fn similar<'a>(word: &str, names: &[&'a str]) -> Vec<&'a str> {
     let letters = |text: &str| {
         let mut letters: Vec<char> = text.chars().collect();
