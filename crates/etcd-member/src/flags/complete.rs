@@ -7,8 +7,8 @@ use super::{Flag, Kind, help, table};
 /// The command with the server's flags.
 pub fn with_flags(command: Command) -> Command {
     let questions = [
-        ("help-all", "Show all flags, with those of etcd that have no effect here"),
-        ("check-config", "Check the settings, and show them in the form of a settings file"),
+        ("help-all", "Show all flags, including etcd flags that have no effect in Kontiki"),
+        ("check-config", "Validate the configuration and print it as a configuration file"),
     ];
     let questions = questions.map(|(name, text)| Arg::new(name).long(name).action(ArgAction::SetTrue).help(text));
     command.args(table::GROUPS.iter().flat_map(|(_, flags)| flags.iter()).map(argument)).args(questions)

@@ -45,6 +45,6 @@ pub struct Flag {
     pub default: &'static str,
     /// What it does here.
     pub effect: Effect,
-    /// One line for `--help`.
+    /// The description for `--help` and the configuration reference, without a final period.
     pub help: &'static str,
 }

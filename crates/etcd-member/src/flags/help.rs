@@ -10,21 +10,22 @@ const WIDTH: usize = 112;
 
 /// The text in front of the flags.
 pub const USAGE: &str = "\
-Run one member of a cluster.
+Run a member of an etcd-compatible cluster.
 
-Usage: kontiki server [FLAGS]      (the word `server` can be left out)
+Usage: kontiki server [FLAGS]      (the `server` subcommand is optional)
 
-All flags of etcd are accepted, with one dash or two. Each can also be set by a variable (for --data-dir: ETCD_DATA_DIR)
-or in a settings file (--config-file). A flag wins over its variable. Values in brackets are the defaults; a switch that
-is on by default is turned off by --NAME=false.
+Kontiki accepts etcd's flags, with either one or two dashes. Each flag can also be set with an environment variable
+(ETCD_DATA_DIR for --data-dir) or in a configuration file (--config-file). A flag takes precedence over its environment
+variable. To disable a boolean flag that defaults to true, use --NAME=false. A TIME value is a duration with a unit,
+such as 500ms, 10s or 1h30m.
 
 Example: kontiki server --name m0 --data-dir /var/lib/kontiki
 
-Instead of running a member:
+These flags print information and exit instead of starting a member:
   --help                              Show the flags that have an effect
-  --help-all                          Show all flags, with those of etcd that have no effect here
+  --help-all                          Show all flags, including etcd flags that have no effect in Kontiki
   --version                           Show the version
-  --check-config                      Check the settings, and show them in the form of a settings file
+  --check-config                      Validate the configuration and print it as a configuration file
 ";
 
 /// The text of `--help`.
@@ -32,7 +33,7 @@ pub fn help() -> String {
     let mut text = USAGE.to_owned();
     table::GROUPS.iter().for_each(|(title, flags)| group(&mut text, title, flags));
     let hidden: usize = unused::GROUPS.iter().map(|(_, flags)| flags.len()).sum();
-    let _ = writeln!(text, "\nAnother {hidden} flags of etcd have no effect or are refused: see --help-all.");
+    let _ = writeln!(text, "\nUse --help-all to see {hidden} more etcd flags that are ignored or rejected.");
     text
 }
 
@@ -81,13 +82,13 @@ pub fn takes(flag: &Flag) -> &'static str {
 pub fn explanation(flag: &Flag) -> String {
     let text = match flag.effect {
         Effect::Used => flag.help.to_owned(),
-        Effect::Own => format!("{}. Not in etcd", flag.help),
-        Effect::Differs(how) => format!("{} ({how})", flag.help),
+        Effect::Own => format!("{}. Kontiki only", flag.help),
+        Effect::Differs(how) => format!("{}. Difference from etcd: {how}", flag.help),
         Effect::Idle(why) | Effect::Refused(why) => return why.to_owned(),
     };
     match flag.default {
         "" | "false" => text,
-        default => format!("{text} [{default}]"),
+        default => format!("{text} [default: {default}]"),
     }
 }
 

@@ -4,6 +4,8 @@
 use super::Kind::{Bool, Duration, List, Signed, Text, Unsigned};
 use super::{Effect, Flag, Kind, unused};
 
+mod security;
+
 /// A flag that does the same as in etcd.
 const fn used(name: &'static str, kind: Kind, default: &'static str, help: &'static str) -> Flag {
     Flag { name, kind, default, effect: Effect::Used, help }
@@ -21,21 +23,21 @@ const fn own(name: &'static str, kind: Kind, default: &'static str, help: &'stat
 
 /// The groups of `--help`.
 pub const GROUPS: &[(&str, &[Flag])] = &[
-    ("Basics", BASICS),
-    ("Addresses", ADDRESSES),
-    ("Starting a new cluster, or joining one", BOOTSTRAP),
-    ("Running a cluster", CLUSTER),
-    ("Storage", STORAGE),
-    ("Backups", BACKUPS),
-    ("TLS for clients", CLIENT_TLS),
-    ("TLS between members", PEER_TLS),
-    ("TLS for both", TLS),
-    ("Users and tokens", AUTH),
-    ("Limits", LIMITS),
-    ("HTTP and browsers", WEB),
+    ("General", BASICS),
+    ("Networking", ADDRESSES),
+    ("Bootstrapping or joining a cluster", BOOTSTRAP),
+    ("Raft and membership", CLUSTER),
+    ("Storage and compaction", STORAGE),
+    ("Scheduled backups", BACKUPS),
+    ("Client TLS", security::CLIENT_TLS),
+    ("Peer TLS", security::PEER_TLS),
+    ("TLS settings for both clients and peers", security::TLS),
+    ("Authentication", security::AUTH),
+    ("Request limits and keepalive", LIMITS),
+    ("HTTP and the web console", WEB),
     ("Logging", LOGGING),
     ("Metrics and tracing", OBSERVE),
-    ("Discovery: find the members of a new cluster without --initial-cluster", DISCOVERY),
+    ("Discovery (bootstrapping without --initial-cluster)", DISCOVERY),
 ];
 
 /// Flags that etcd 3.5 and 3.6 also accept with the prefix `experimental-`.
@@ -96,63 +98,101 @@ pub const FEATURE_GATES: &[Gate] = &[
     gate("AllAlpha", false, "ALPHA", ""),
     gate("AllBeta", false, "BETA", ""),
     gate("CompactHashCheck", false, "ALPHA", unused::COMPARED),
-    gate("FastLeaseKeepAlive", true, "BETA", "there is only one way to keep leases alive"),
+    gate("FastLeaseKeepAlive", true, "BETA", "Kontiki has a single implementation of lease keep-alives"),
     gate("InitialCorruptCheck", false, "ALPHA", unused::COMPARED),
     gate("LeaseCheckpoint", false, "ALPHA", unused::LEASES),
     gate("LeaseCheckpointPersist", false, "ALPHA", unused::LEASES),
-    gate("PriorityRequest", false, "ALPHA", "requests are limited by their size in bytes, all in the same way"),
+    gate(
+        "PriorityRequest",
+        false,
+        "ALPHA",
+        "requests are not prioritized; backpressure applies to all of them equally, based on their size in bytes",
+    ),
     gate("SetMemberLocalAddr", false, "ALPHA", ""),
     gate("StopGRPCServiceOnDefrag", false, "ALPHA", "defragmentation does not interrupt the service"),
-    gate("TxnModeWriteWithSharedBuffer", true, "BETA", "the storage engine has no such buffer"),
+    gate("TxnModeWriteWithSharedBuffer", true, "BETA", "the storage engine has no shared transaction buffer"),
 ];
 
 const BASICS: &[Flag] = &[
-    used("name", Text, "default", "Name of this member, which must be different for every member of the cluster"),
-    used("data-dir", Text, "", "Directory for the member's data. Without it: NAME.etcd in the current directory"),
-    used("wal-dir", Text, "", "Directory for the write-ahead log, for example on another disk"),
+    used(
+        "name",
+        Text,
+        "default",
+        "Name of this member. It must be unique within the cluster and match the member's entry in --initial-cluster",
+    ),
+    used(
+        "data-dir",
+        Text,
+        "",
+        "Path to the member's data directory. Defaults to NAME.etcd in the current directory, where NAME is the value \
+         of --name",
+    ),
+    used(
+        "wal-dir",
+        Text,
+        "",
+        "Path to the directory for the write-ahead log (WAL), for example on a dedicated disk. Defaults to member/wal \
+         in the data directory",
+    ),
     used(
         "config-file",
         Text,
         "",
-        "Read the settings from this YAML or JSON file. Other flags and variables are then ignored",
+        "Path to a YAML or JSON configuration file whose keys are flag names. If it is set, all other flags and all \
+         ETCD_ environment variables are ignored",
     ),
 ];
 
 const ADDRESSES: &[Flag] = &[
-    used("listen-client-urls", List, "http://localhost:2379", "Addresses on which this member listens for clients"),
+    used("listen-client-urls", List, "http://localhost:2379", "Comma-separated URLs to listen on for client traffic"),
     used(
         "advertise-client-urls",
         List,
         "http://localhost:2379",
-        "Addresses at which clients can reach this member; needed if --listen-client-urls is given",
+        "Comma-separated URLs at which clients can reach this member, as published in the member list. Required if \
+         --listen-client-urls is set by a flag or an environment variable",
     ),
-    used("listen-peer-urls", List, "http://localhost:2380", "Addresses on which this member listens for other members"),
+    used(
+        "listen-peer-urls",
+        List,
+        "http://localhost:2380",
+        "Comma-separated URLs to listen on for traffic from other members",
+    ),
     used(
         "initial-advertise-peer-urls",
         List,
         "http://localhost:2380",
-        "Addresses at which the other members can reach this one",
+        "Comma-separated URLs at which other members can reach this member. On the first start, they must match the \
+         member's entry in --initial-cluster",
     ),
     used(
         "experimental-set-member-localaddr",
         Bool,
         "false",
-        "Connect to other members from the first address in --initial-advertise-peer-urls; the same as \
-         --feature-gates=SetMemberLocalAddr=true",
+        "Use the first non-loopback IP address in --initial-advertise-peer-urls as the source address for connections \
+         to other members. Equivalent to --feature-gates=SetMemberLocalAddr=true",
     ),
-    used("listen-metrics-urls", List, "", "Additional addresses for /metrics, /health, /livez and /readyz"),
+    used(
+        "listen-metrics-urls",
+        List,
+        "",
+        "Comma-separated additional URLs on which to serve /metrics and the health endpoints /health, /livez and \
+         /readyz",
+    ),
     used(
         "listen-client-http-urls",
         List,
         "",
-        "Addresses for HTTP and JSON. The addresses of --listen-client-urls then serve gRPC only",
+        "Comma-separated URLs to listen on for HTTP client traffic, such as the JSON gateway. If this flag is set, the \
+         URLs in --listen-client-urls serve only gRPC",
     ),
     differs(
         "socket-reuse-address",
         Bool,
         "false",
-        "Allow listening on an address although connections to it have just ended",
-        "this is always done",
+        "Set SO_REUSEADDR on listening sockets, so that a restarted member can bind to an address that still has \
+         connections in the TIME_WAIT state",
+        "the option is always enabled",
     ),
 ];
 
@@ -161,70 +201,138 @@ const BOOTSTRAP: &[Flag] = &[
         "initial-cluster",
         Text,
         "default=http://localhost:2380",
-        "All members of the cluster, as NAME=PEER-URL,NAME=PEER-URL,… Without it: this member alone",
+        "Comma-separated list of all members, as NAME=PEER-URL pairs, used to bootstrap or join a cluster on the first \
+         start. If neither this flag nor discovery is set, the list contains only this member",
     ),
-    used("initial-cluster-state", Text, "new", "\"new\" to start a new cluster, \"existing\" to join a running one"),
+    used(
+        "initial-cluster-state",
+        Text,
+        "new",
+        "What a member with an empty data directory does: \"new\" bootstraps a new cluster, and \"existing\" joins a \
+         running cluster to which the member has been added",
+    ),
     used(
         "initial-cluster-token",
         Text,
         "etcd-cluster",
-        "A text that differs between clusters, so that they cannot mix",
+        "Token that identifies the cluster during bootstrap. Use the same value on all initial members and a unique \
+         value for each cluster, so that members cannot join the wrong cluster",
     ),
     used(
         "force-new-cluster",
         Bool,
         "false",
-        "Start a new cluster with this member's data and no other members. Only for when a majority of the members is \
-         permanently lost",
+        "Force a new single-member cluster from this member's data, removing all other members. Use it only for \
+         disaster recovery, when a majority of the members is permanently lost",
     ),
 ];
 
 const DISCOVERY: &[Flag] = &[
-    used("discovery-srv", Text, "", "Domain whose SRV records list the members"),
-    used("discovery-srv-name", Text, "", "Name of the cluster, if the domain has records of several"),
-    used("discovery-endpoints", List, "", "Addresses of another cluster that keeps a list of the members"),
-    used("discovery-token", Text, "", "Name of the new cluster in that list"),
-    used("discovery-dial-timeout", Duration, "2s", "Longest time to connect to the other cluster"),
-    used("discovery-request-timeout", Duration, "5s", "Longest time for a request to the other cluster"),
-    used("discovery-keepalive-time", Duration, "2s", "Time without traffic after which the connection is checked"),
-    used("discovery-keepalive-timeout", Duration, "6s", "Longest time for the response to such a check"),
+    used(
+        "discovery-srv",
+        Text,
+        "",
+        "DNS domain whose SRV records (_etcd-server-ssl._tcp and _etcd-server._tcp) list the peer URLs of the initial \
+         members",
+    ),
+    used(
+        "discovery-srv-name",
+        Text,
+        "",
+        "Suffix of the SRV service name, which selects one of several clusters in the --discovery-srv domain",
+    ),
+    used(
+        "discovery-endpoints",
+        List,
+        "",
+        "Comma-separated client endpoints of the discovery service: an existing cluster in which the initial members \
+         register to find each other. Requires --discovery-token",
+    ),
+    used(
+        "discovery-token",
+        Text,
+        "",
+        "Token that identifies the new cluster in the discovery service. Requires --discovery-endpoints",
+    ),
+    used("discovery-dial-timeout", Duration, "2s", "Timeout for connecting to the discovery service"),
+    used("discovery-request-timeout", Duration, "5s", "Timeout for each request to the discovery service"),
+    used(
+        "discovery-keepalive-time",
+        Duration,
+        "2s",
+        "Idle time after which a keepalive ping is sent to the discovery service",
+    ),
+    used(
+        "discovery-keepalive-timeout",
+        Duration,
+        "6s",
+        "How long to wait for the discovery service to respond to a keepalive ping",
+    ),
     used(
         "discovery-insecure-transport",
         Bool,
         "true",
-        "Connect without TLS if an address has neither http:// nor https://",
+        "Connect to the discovery service without TLS if its endpoint has no http:// or https:// scheme",
     ),
     used(
         "discovery-insecure-skip-tls-verify",
         Bool,
         "false",
-        "Skip certificate verification of the other cluster. For tests only",
+        "Do not verify the discovery service's TLS certificate. This is insecure; use it only for testing",
     ),
-    used("discovery-cert", Text, "", "This member's client certificate for the other cluster"),
-    used("discovery-key", Text, "", "Private key of that certificate"),
-    used("discovery-cacert", Text, "", "Certificate authorities that the other cluster's certificate may come from"),
-    used("discovery-user", Text, "", "User to log in as at the other cluster: NAME or NAME:PASSWORD"),
-    used("discovery-password", Text, "", "Password of that user"),
+    used(
+        "discovery-cert",
+        Text,
+        "",
+        "Path to the TLS client certificate that this member presents to the discovery service",
+    ),
+    used("discovery-key", Text, "", "Path to the private key for --discovery-cert"),
+    used(
+        "discovery-cacert",
+        Text,
+        "",
+        "Path to the certificate authority (CA) bundle used to verify the discovery service's certificate",
+    ),
+    used("discovery-user", Text, "", "User for authenticating to the discovery service, as NAME or NAME:PASSWORD"),
+    used("discovery-password", Text, "", "Password for --discovery-user"),
 ];
 
 const CLUSTER: &[Flag] = &[
-    used("heartbeat-interval", Unsigned, "100", "Milliseconds between the heartbeats of the leader"),
-    used("election-timeout", Unsigned, "1000", "Milliseconds without a heartbeat before a new leader is elected"),
-    used("pre-vote", Bool, "true", "Before an election, ask the other members whether it could succeed"),
+    used("heartbeat-interval", Unsigned, "100", "Interval between the leader's heartbeats, in milliseconds"),
+    used(
+        "election-timeout",
+        Unsigned,
+        "1000",
+        "How long a follower waits without hearing from the leader before it starts an election, in milliseconds. It \
+         must be at least five times --heartbeat-interval and at most 50000",
+    ),
+    used(
+        "pre-vote",
+        Bool,
+        "true",
+        "Enable Raft's pre-vote phase, in which a member checks that it could win an election before starting one. \
+         This keeps a member that returns from a network partition from disrupting the cluster",
+    ),
     used(
         "strict-reconfig-check",
         Bool,
         "true",
-        "Refuse to add or remove a member if that could cost the cluster its quorum",
+        "Reject membership changes that could cause the cluster to lose quorum",
     ),
-    used("max-learners", Unsigned, "1", "Largest number of learners (members without a vote)"),
-    own("auto-promote-learners", Bool, "false", "Give learners a vote as soon as they have caught up with the leader"),
+    used("max-learners", Unsigned, "1", "Maximum number of learners (non-voting members) in the cluster"),
+    own(
+        "auto-promote-learners",
+        Bool,
+        "false",
+        "Automatically promote a learner to a voting member once it has caught up with the leader",
+    ),
     differs(
         "feature-gates",
         List,
         "",
-        "Features to turn on or off, as NAME=true,NAME=false,…",
-        "names and values are checked and shown in the metrics, but only SetMemberLocalAddr changes what a member does",
+        "Comma-separated feature gates to enable or disable, as NAME=true or NAME=false",
+        "all gates are validated and reported in the metrics, but only SetMemberLocalAddr changes the member's \
+         behavior",
     ),
 ];
 
@@ -233,187 +341,206 @@ const STORAGE: &[Flag] = &[
         "quota-backend-bytes",
         Signed,
         "0",
-        "Largest size of the data in bytes; above it, writes are refused. 0 means 2 GiB, -1 means no limit",
+        "Storage quota, in bytes. When the database exceeds it, the member raises the NOSPACE alarm and the cluster \
+         rejects writes that add data. 0 selects the default of 2 GiB, and a negative value disables the quota",
     ),
     own(
         "auto-disarm-nospace",
         Bool,
         "false",
-        "Accept writes again automatically when a tenth of the quota is free, without `alarm disarm`",
+        "Automatically clear this member's NOSPACE alarm once at least 10% of the quota is free, so that writes resume \
+         without `kontiki ctl alarm disarm`",
     ),
     used(
         "auto-compaction-mode",
         Text,
         "periodic",
-        "Compact by time (\"periodic\") or by number of revisions (\"revision\")",
+        "How --auto-compaction-retention is interpreted: \"periodic\" keeps history for a length of time, and \
+         \"revision\" keeps a number of revisions",
     ),
     used(
         "auto-compaction-retention",
         Text,
         "0",
-        "History that compaction keeps: a time such as 30m, hours as a number, or a number of revisions. 0 compacts nothing",
+        "How much key history automatic compaction keeps. In periodic mode, this is a duration such as 30m, or a plain \
+         number of hours; in revision mode, it is a number of revisions. 0 disables automatic compaction",
     ),
     used(
         "snapshot-catchup-entries",
         Unsigned,
         "5000",
-        "Number of log entries to keep for members that are disconnected for a short time",
+        "Number of Raft log entries to keep after a checkpoint, so that a lagging follower can catch up from the log \
+         instead of receiving a snapshot",
     ),
 ];
 
 const BACKUPS: &[Flag] = &[
-    own("backup-to", Text, "", "Make backups in this folder, or in s3://BUCKET/PREFIX. Give it to all members"),
-    own("backup-interval", Text, "1h", "Time between two backups"),
-    own("backup-retention", Text, "7d", "How long backups and changes are kept. 0 keeps all"),
+    own(
+        "backup-to",
+        Text,
+        "",
+        "Destination for scheduled backups: a directory, or s3://BUCKET/PREFIX. Set it on every member. If it is not \
+         set, scheduled backups are disabled",
+    ),
+    own(
+        "backup-interval",
+        Text,
+        "1h",
+        "Interval between scheduled backups, as a duration with the unit s, m, h, d or w. The minimum is 1s",
+    ),
+    own(
+        "backup-retention",
+        Text,
+        "7d",
+        "How long to keep scheduled backups and their change log, as a duration with the unit s, m, h, d or w. The \
+         newest backup is always kept. 0 keeps everything",
+    ),
     own(
         "backup-changes-interval",
         Text,
         "5s",
-        "How often the changes between backups are saved, so that any moment can be restored. 0 saves none",
+        "How often new writes are saved to the change log (continuous backup), which enables point-in-time recovery. \
+         This is roughly how much data you lose if the whole cluster is lost. 0 disables the change log",
     ),
     own(
         "backup-by",
         Text,
         "leader",
-        "Who makes backups: the \"leader\", or \"all\" members if each has a folder of its own",
+        "Which members take scheduled backups: \"leader\" for a destination that all members share, or \"all\" if each \
+         member backs up to its own local directory",
     ),
-    own("backup-age-key-file", Text, "", "Encrypt the backups with the keys in this file, which age-keygen makes"),
-    own("backup-s3-endpoint", Text, "", "URL of the storage. Without it: AWS_ENDPOINT_URL, or that of Amazon S3"),
-    own("backup-s3-region", Text, "", "Region of the bucket. Without it: AWS_REGION, or us-east-1"),
+    own(
+        "backup-age-key-file",
+        Text,
+        "",
+        "Path to a key file, as generated by age-keygen, with which to encrypt backups and the change log. Set it on \
+         every member, and keep a copy elsewhere: the backups cannot be restored without it",
+    ),
+    own(
+        "backup-s3-endpoint",
+        Text,
+        "",
+        "Endpoint URL of the S3-compatible object store. Defaults to the environment variable AWS_ENDPOINT_URL_S3 or \
+         AWS_ENDPOINT_URL, and otherwise to Amazon S3",
+    ),
+    own(
+        "backup-s3-region",
+        Text,
+        "",
+        "Region of the S3 bucket. Defaults to the environment variable AWS_REGION or AWS_DEFAULT_REGION, and otherwise \
+         to us-east-1",
+    ),
     own(
         "backup-s3-style",
         Text,
         "auto",
-        "Where the bucket's name is in a URL: path, host, or auto for host with Amazon S3 and path otherwise",
+        "S3 addressing style: \"path\" puts the bucket name in the URL path, \"host\" puts it in the host name \
+         (virtual-hosted style), and \"auto\" uses host for Amazon S3 and path for other object stores",
     ),
-    own("backup-s3-ca-file", Text, "", "Certificate authorities of the storage. Without it: the system's"),
-];
-
-const CLIENT_TLS: &[Flag] = &[
-    used("cert-file", Text, "", "Certificate for clients, with its chain"),
-    used("key-file", Text, "", "Private key of that certificate"),
-    used("trusted-ca-file", Text, "", "Certificate authorities that clients' certificates may come from"),
-    used("client-cert-auth", Bool, "false", "Accept only clients with a certificate of a trusted authority"),
-    used(
-        "client-cert-allowed-hostname",
-        List,
-        "",
-        "Accept only client certificates that contain one of these host names",
-    ),
-    used("client-crl-file", Text, "", "File with revoked client certificates (CRL)"),
-    used("client-cert-file", Text, "", "Certificate for connections that this member opens to client addresses"),
-    used("client-key-file", Text, "", "Private key of that certificate"),
-    used("auto-tls", Bool, "false", "Create a self-signed certificate for the client addresses if none is given"),
-];
-
-const PEER_TLS: &[Flag] = &[
-    used("peer-cert-file", Text, "", "Certificate of this member, with its chain"),
-    used("peer-key-file", Text, "", "Private key of that certificate"),
-    used("peer-trusted-ca-file", Text, "", "Certificate authorities that members' certificates may come from"),
-    used("peer-client-cert-auth", Bool, "false", "Accept only members with a certificate of a trusted authority"),
-    used("peer-cert-allowed-cn", List, "", "Accept only member certificates with one of these common names"),
-    used(
-        "peer-cert-allowed-hostname",
-        List,
-        "",
-        "Accept only member certificates that contain one of these host names",
-    ),
-    used("peer-crl-file", Text, "", "File with revoked member certificates (CRL)"),
-    used("peer-client-cert-file", Text, "", "Certificate for connections that this member opens to other members"),
-    used("peer-client-key-file", Text, "", "Private key of that certificate"),
-    used(
-        "peer-skip-client-san-verification",
-        Bool,
-        "false",
-        "Accept member certificates that do not contain the member's address",
-    ),
-    used("peer-auto-tls", Bool, "false", "Create a self-signed certificate for the peer addresses if none is given"),
-];
-
-const TLS: &[Flag] = &[
-    used("tls-min-version", Text, "TLS1.2", "Oldest accepted TLS version: TLS1.2 or TLS1.3"),
-    used("tls-max-version", Text, "", "Newest accepted TLS version: TLS1.2 or TLS1.3. Without it: the newest"),
-    used("cipher-suites", List, "", "Cipher suites of TLS 1.2, by their Go names. Without it: all secure ones"),
-    used(
-        "self-signed-cert-validity",
-        Unsigned,
-        "1",
-        "Years for which the certificates of --auto-tls and --peer-auto-tls are valid",
-    ),
-];
-
-const AUTH: &[Flag] = &[
-    used(
-        "auth-token",
+    own(
+        "backup-s3-ca-file",
         Text,
-        "simple",
-        "Kind of tokens: simple, or jwt,pub-key=FILE,priv-key=FILE,sign-method=RS256,ttl=10m",
+        "",
+        "Path to the certificate authority (CA) bundle used to verify the S3 endpoint's certificate. Defaults to the \
+         system's trusted CAs",
     ),
-    used("auth-token-ttl", Unsigned, "300", "Seconds after which an unused simple token expires"),
-    used("bcrypt-cost", Unsigned, "10", "Cost of hashing a password, from 4 to 31"),
 ];
 
 const LIMITS: &[Flag] = &[
-    used("max-request-bytes", Unsigned, "1572864", "Largest size of a request in bytes"),
-    used("max-txn-ops", Unsigned, "128", "Largest number of operations in a transaction"),
+    used("max-request-bytes", Unsigned, "1572864", "Maximum size of a client request, in bytes"),
+    used("max-txn-ops", Unsigned, "128", "Maximum number of operations in a transaction"),
     differs(
         "max-concurrent-streams",
         Unsigned,
         "4294967295",
-        "Largest number of calls at the same time on one connection",
-        "more than 16,384 count as 16,384",
+        "Maximum number of concurrent gRPC streams (requests in flight) on each client connection",
+        "the effective limit is capped at 16,384",
     ),
     used(
         "grpc-keepalive-min-time",
         Duration,
         "5s",
-        "Shortest time between the pings of a client; one that pings more often is disconnected",
+        "Minimum interval that a client must leave between keepalive pings. A client that pings more often is \
+         disconnected",
     ),
-    used("grpc-keepalive-interval", Duration, "2h", "Time between pings to an idle client. 0 sends none"),
-    used("grpc-keepalive-timeout", Duration, "20s", "Longest time for the response to a ping"),
-    used("watch-progress-notify-interval", Duration, "10m", "Time between progress reports to watches without events"),
+    used(
+        "grpc-keepalive-interval",
+        Duration,
+        "2h",
+        "Idle time after which the member sends a keepalive ping to a client. 0 disables these pings",
+    ),
+    used(
+        "grpc-keepalive-timeout",
+        Duration,
+        "20s",
+        "How long to wait for a client to respond to a keepalive ping before closing the connection",
+    ),
+    used(
+        "watch-progress-notify-interval",
+        Duration,
+        "10m",
+        "Interval between progress notifications to idle watches that requested them. The minimum is 100ms, and 0 \
+         selects the default",
+    ),
 ];
 
 const WEB: &[Flag] = &[
-    used("enable-grpc-gateway", Bool, "true", "Serve JSON under /v3/"),
+    used(
+        "enable-grpc-gateway",
+        Bool,
+        "true",
+        "Serve the gRPC gateway, which exposes the etcd API as JSON over HTTP under /v3/",
+    ),
     own(
         "tenant-ports",
         Text,
         "",
-        "Ports for tenants that have one of their own, such as 24000-24999. All members need a range",
+        "Port range from which tenants are assigned dedicated client ports, such as 24000-24999. Set a range on every \
+         member. The ports use the addresses and TLS settings of --listen-client-urls",
     ),
     own(
         "tenant-memory",
         Text,
         "1GiB",
-        "Memory for the data of all open tenants. Above it, idle ones become dormant early",
+        "Memory budget for the data of all open tenants on this member, as a size such as 512MiB. When the budget is \
+         exceeded, idle tenants become dormant before --tenant-idle-timeout has elapsed",
     ),
     own(
         "tenant-idle-timeout",
         Duration,
         "30s",
-        "Time without a request or an open stream after which a tenant becomes dormant",
+        "How long a tenant must have no requests and no open streams before it becomes dormant, from 1s to 8760h. A \
+         dormant tenant has no open files or timers, and wakes up on its next request",
     ),
     own(
         "console",
         Text,
         "read",
-        "Serve a page under /ui/ that shows the cluster: \"off\", \"read\", or \"write\" to add buttons that change it",
+        "Mode of the web console at /ui/: \"read\" shows the cluster, \"write\" also offers controls that modify it, \
+         and \"off\" disables the console. The mode does not replace access control: what a user may do depends on the \
+         user's roles",
     ),
     differs(
         "cors",
         List,
         "*",
-        "Origins of web pages that may read responses (CORS)",
-        "requests from other pages that could change something get status 403 and are not carried out",
+        "Comma-separated origins that are allowed to make cross-origin (CORS) requests from a browser, or * for any \
+         origin",
+        "a request from any other origin that could modify data is rejected with status 403 instead of being executed",
     ),
-    used("host-whitelist", List, "*", "Host names that HTTP requests without TLS may use"),
+    used(
+        "host-whitelist",
+        List,
+        "*",
+        "Comma-separated host names accepted in the Host header of HTTP requests without TLS, or * for any host. This \
+         protects against DNS rebinding attacks",
+    ),
     differs(
         "enable-pprof",
         Bool,
         "false",
-        "Serve /debug/pprof/",
-        "there are no profiles, because there is no Go runtime; the pages show the threads and their processor time",
+        "Serve diagnostic endpoints under /debug/pprof/ on the client URLs",
+        "Go runtime profiles are not available; /debug/pprof/threads lists the threads and their CPU time",
     ),
 ];
 
@@ -422,40 +549,92 @@ const LOGGING: &[Flag] = &[
         "log-level",
         Text,
         "info",
-        "Lowest level of messages to log: debug, info, warn or error",
-        "panic, dpanic and fatal mean error",
+        "Minimum level of log messages: debug, info, warn or error",
+        "the levels panic, dpanic and fatal are treated as error",
     ),
-    used("log-format", Text, "json", "Format of log lines: json or console"),
-    used("log-outputs", List, "default", "Where to log: stderr, stdout or paths of files"),
-    used("enable-log-rotation", Bool, "false", "Start a new log file when the file of --log-outputs is full"),
+    used(
+        "log-format",
+        Text,
+        "json",
+        "Log format: \"json\" for one JSON object per line, or \"console\" for human-readable text",
+    ),
+    used(
+        "log-outputs",
+        List,
+        "default",
+        "Comma-separated log destinations: stderr, stdout or file paths. \"default\" means stderr",
+    ),
+    used(
+        "enable-log-rotation",
+        Bool,
+        "false",
+        "Rotate the log file as configured by --log-rotation-config-json. Requires exactly one file path in \
+         --log-outputs",
+    ),
     differs(
         "log-rotation-config-json",
         Text,
         "{\"maxsize\": 100, \"maxage\": 0, \"maxbackups\": 0, \"localtime\": false, \"compress\": false}",
-        "Size of a log file in megabytes, and the age in days and number of old files to keep. 0 keeps all",
-        "old files are named in UTC and not compressed; localtime and compress only cause a warning",
+        "Log rotation settings, as a JSON object: maxsize is the size in megabytes at which the file is rotated, \
+         maxage is the number of days to keep rotated files, and maxbackups is the number of rotated files to keep. \
+         For maxage and maxbackups, 0 means no limit",
+        "rotated files are always named in UTC and are never compressed; enabling localtime or compress only logs a \
+         warning",
     ),
-    used("logger", Text, "zap", "The logger. \"zap\", which writes lines in etcd's format, is the only choice"),
-    used("warning-unary-request-duration", Duration, "300ms", "Log a warning for requests that take longer than this"),
-    used("warning-apply-duration", Duration, "100ms", "Log a warning for requests that take longer than this to apply"),
+    used(
+        "logger",
+        Text,
+        "zap",
+        "Logging backend. The only supported value is \"zap\", which writes logs in etcd's format",
+    ),
+    used(
+        "warning-unary-request-duration",
+        Duration,
+        "300ms",
+        "Log a warning for each unary (non-streaming) request that takes longer than this duration. 0 disables the \
+         warning",
+    ),
+    used(
+        "warning-apply-duration",
+        Duration,
+        "100ms",
+        "Log a warning when applying a request takes longer than this duration",
+    ),
 ];
 
 const OBSERVE: &[Flag] = &[
-    used("metrics", Text, "basic", "\"basic\", or \"extensive\" to add the duration of every kind of call"),
+    used(
+        "metrics",
+        Text,
+        "basic",
+        "Level of detail of /metrics: \"basic\", or \"extensive\" to add a latency histogram for each gRPC method",
+    ),
     differs(
         "enable-distributed-tracing",
         Bool,
         "false",
-        "Send traces to a collector (OTLP over gRPC)",
-        "calls over gRPC become spans; calls over JSON, and the steps within a call, do not",
+        "Export OpenTelemetry traces to the collector at --distributed-tracing-address, using OTLP over gRPC",
+        "each gRPC request produces a single span; there are no spans for JSON gateway requests or for the steps \
+         within a request",
     ),
-    used("distributed-tracing-address", Text, "localhost:4317", "Address of the collector"),
-    used("distributed-tracing-service-name", Text, "etcd", "Name of the service in the traces"),
-    used("distributed-tracing-instance-id", Text, "", "Name of this process in the traces"),
+    used("distributed-tracing-address", Text, "localhost:4317", "Address of the OpenTelemetry collector, as HOST:PORT"),
+    used(
+        "distributed-tracing-service-name",
+        Text,
+        "etcd",
+        "Service name reported in traces (the service.name attribute)",
+    ),
+    used(
+        "distributed-tracing-instance-id",
+        Text,
+        "",
+        "Identifier of this member in traces (the service.instance.id attribute)",
+    ),
     used(
         "distributed-tracing-sampling-rate",
         Unsigned,
         "0",
-        "Number of calls, out of a million, to trace although the client does not trace them",
+        "Number of requests per million to sample among those that carry no trace context. Requests that the client \
+         has sampled are always traced",
     ),
 ];

@@ -14,57 +14,61 @@ const fn refused(name: &'static str, kind: Kind, default: &'static str, why: &'s
     Flag { name, kind, default, effect: Effect::Refused(why), help: why }
 }
 
-const OLD: &str = "etcd no longer uses it either";
-const NO_PROXY: &str = "the proxy mode belonged to etcd's API v2, which no longer exists";
-const NO_BBOLT: &str = "the storage engine has no such setting";
-const NO_SNAPSHOT_FILES: &str = "the state is saved, and the log shortened, by size and time";
+const OLD: &str = "the flag is obsolete, and etcd ignores it too";
+const NO_PROXY: &str = "etcd's proxy mode was part of the v2 API, which has been removed";
+const NO_BBOLT: &str = "it tunes etcd's bbolt backend, which Kontiki does not use";
+const NO_SNAPSHOT_FILES: &str = "Kontiki writes checkpoints and truncates the log automatically, based on size and \
+                                 time";
 // These three contain etcd's log message for the flag, because scripts look for it.
-const MAX_SNAPSHOTS: &str = "the state is saved, and the log shortened, by size and time; in etcd, --max-snapshots is \
-                             deprecated in 3.6 and will be decommissioned in 3.8.";
-const V2_DEPRECATION: &str = "the API v2 no longer exists; in etcd, --v2-deprecation is deprecated and scheduled for \
-                              removal in v3.8. The default value is enforced, ignoring user input.";
-const DEFRAGMENTATION: &str = "Skipping defragmentation: free space is reused without it";
-const NO_DISCOVERY: &str = "discovery by URL belonged to etcd's API v2, which no longer exists; use --discovery-endpoints and --discovery-token";
-const COMPACTED: &str = "compacted revisions are removed in the background, a small part at a time";
+const MAX_SNAPSHOTS: &str = "Kontiki writes checkpoints and truncates the log automatically, based on size and time; \
+                             in etcd, --max-snapshots is deprecated in 3.6 and will be decommissioned in 3.8.";
+const V2_DEPRECATION: &str = "the etcd v2 API has been removed; in etcd, --v2-deprecation is deprecated and scheduled \
+                              for removal in v3.8. The default value is enforced, ignoring user input.";
+const DEFRAGMENTATION: &str = "Skipping defragmentation: free space is reused automatically";
+const NO_DISCOVERY: &str = "URL-based discovery was part of the etcd v2 API, which has been removed; use \
+                            --discovery-endpoints and --discovery-token";
+const COMPACTED: &str = "compacted revisions are removed incrementally in the background";
 /// Why checks of the data need no settings.
-pub const COMPARED: &str = "all data has checksums, and members compare their data every five seconds";
+pub const COMPARED: &str = "corruption checks are always on: all data is checksummed, and members compare their data \
+                            every five seconds";
 /// Why checkpoints of leases need no settings.
-pub const LEASES: &str = "leases always keep their remaining time, to within about half of their TTL or 5 minutes";
-const HEARTBEATS: &str = "a member that does not respond is noticed by its missing heartbeats";
+pub const LEASES: &str = "the remaining TTL of a lease is always preserved, to within about half of its TTL or 5 \
+                          minutes";
+const HEARTBEATS: &str = "an unresponsive member is detected by its missed heartbeats";
 
 /// The groups of `--help-all` after those of `--help`.
 pub const GROUPS: &[(&str, &[Flag])] = &[
-    ("Accepted without effect", IDLE),
-    ("Accepted without effect, from old versions of etcd", LEGACY),
-    ("Refused", REFUSED),
+    ("etcd flags that are accepted but have no effect", IDLE),
+    ("Flags from older etcd versions that are accepted but have no effect", LEGACY),
+    ("etcd flags that are rejected", REFUSED),
 ];
 
 const IDLE: &[Flag] = &[
     idle("snapshot-count", Unsigned, "10000", NO_SNAPSHOT_FILES),
     idle("max-snapshots", Unsigned, "5", MAX_SNAPSHOTS),
     idle("max-wals", Unsigned, "5", NO_SNAPSHOT_FILES),
-    idle(
-        "initial-election-tick-advance",
-        Bool,
-        "true",
-        "a member that starts always waits for a full election timeout",
-    ),
+    idle("initial-election-tick-advance", Bool, "true", "a member always waits for a full election timeout at startup"),
     idle("socket-reuse-port", Bool, "false", "a port is never shared between processes"),
-    idle("discovery-fallback", Text, "exit", "it belonged to discovery by URL, which no longer exists"),
+    idle("discovery-fallback", Text, "exit", "it applies only to URL-based discovery, which has been removed"),
     idle("backend-batch-interval", Duration, "100ms", NO_BBOLT),
     idle("backend-batch-limit", Unsigned, "10000", NO_BBOLT),
     idle("backend-bbolt-freelist-type", Text, "map", NO_BBOLT),
     idle("bootstrap-defrag-threshold-megabytes", Unsigned, "0", DEFRAGMENTATION),
     idle("compaction-batch-limit", Unsigned, "1000", COMPACTED),
     idle("compaction-sleep-interval", Duration, "10ms", COMPACTED),
-    idle("memory-mlock", Bool, "false", "the data is not kept in memory, so there is nothing to lock"),
+    idle("memory-mlock", Bool, "false", "the database is not held in memory, so there are no pages to lock"),
     idle("unsafe-no-fsync", Bool, "false", "writes are always synced to disk before they are acknowledged"),
     idle("raft-read-timeout", Duration, "5s", HEARTBEATS),
     idle("raft-write-timeout", Duration, "5s", HEARTBEATS),
-    idle("disable-log-sampling", Bool, "false", "log lines are never left out"),
+    idle("disable-log-sampling", Bool, "false", "log messages are never sampled"),
     idle("corrupt-check-time", Duration, "0s", COMPARED),
     idle("compact-hash-check-time", Duration, "1m", COMPARED),
-    idle("downgrade-check-time", Duration, "5s", "the conditions of a downgrade are checked when it is requested"),
+    idle(
+        "downgrade-check-time",
+        Duration,
+        "5s",
+        "the preconditions for a downgrade are checked when the downgrade is requested",
+    ),
     idle("experimental-initial-corrupt-check", Bool, "false", COMPARED),
     idle("experimental-compact-hash-check-enabled", Bool, "false", COMPARED),
     idle("experimental-enable-lease-checkpoint", Bool, "false", LEASES),
@@ -91,7 +95,12 @@ const LEGACY: &[Flag] = &[
     idle("cluster-active-size", Anything, "", OLD),
     idle("cluster-remove-delay", Anything, "", OLD),
     idle("cluster-sync-interval", Anything, "", OLD),
-    idle("config", Anything, "", "etcd no longer uses it either; the flag for a settings file is --config-file"),
+    idle(
+        "config",
+        Anything,
+        "",
+        "the flag is obsolete, and etcd ignores it too; use --config-file to load a configuration file",
+    ),
     idle("force", Anything, "", OLD),
     idle("max-result-buffer", Anything, "", OLD),
     idle("max-retry-attempts", Anything, "", OLD),
