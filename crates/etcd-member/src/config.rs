@@ -237,7 +237,8 @@ impl ServerConfig {
         let listened = [&config.listen_client, &config.listen_peer, &config.listen_client_http, &config.listen_metrics];
         config.tenants.check_apart(listened.into_iter().flatten())?;
         if config.name == "default" {
-            let warning = "--name is the default: members that have the same name cannot be told apart";
+            let warning = "--name is set to \"default\": give each member a unique name so that members can be told \
+                           apart";
             config.warnings.push(warning.to_owned());
         }
         config.check_ports()?;
@@ -278,7 +279,7 @@ impl ServerConfig {
                 if let Some((_, other)) = taken.iter().find(is_taken) {
                     return Err(value_error(
                         flag,
-                        format!("{url} is already used by --{other}: give each its own port"),
+                        format!("{url} is already used by --{other}: choose a different port"),
                     ));
                 }
                 taken.push((url, flag));
@@ -368,8 +369,8 @@ fn timing(settings: &Settings) -> Result<(Duration, Duration), ConfigError> {
     let election = bounded(settings, "election-timeout", 1, ELECTION_TIMEOUT_MS_MAX)?;
     if election < heartbeat * 5 {
         let problem = format!(
-            "{election} ms is less than five times --heartbeat-interval ({heartbeat} ms), so that one late heartbeat \
-             could start an election: set it to {} or more",
+            "{election} ms is less than five times --heartbeat-interval ({heartbeat} ms), so a single delayed \
+             heartbeat could trigger an election: set it to at least {}",
             heartbeat * 5
         );
         return Err(value_error("election-timeout", problem));
@@ -385,7 +386,7 @@ fn console(settings: &Settings, warnings: &mut Vec<String>) -> Result<Console, C
         _ => Console::Read,
     };
     if cfg!(not(feature = "console")) && settings.is_set("console") && console != Console::Off {
-        warnings.push("--console has no effect: this program was built without the console".to_owned());
+        warnings.push("--console has no effect: this binary was built without the console".to_owned());
     }
     Ok(console)
 }
@@ -394,7 +395,7 @@ fn console(settings: &Settings, warnings: &mut Vec<String>) -> Result<Console, C
 /// too.
 fn check_unused(settings: &Settings) -> Result<(), ConfigError> {
     if settings.duration("compact-hash-check-time").is_zero() {
-        return Err(value_error("compact-hash-check-time", "must be longer than zero"));
+        return Err(value_error("compact-hash-check-time", "must be greater than zero"));
     }
     Ok(())
 }
@@ -410,7 +411,12 @@ fn progress_notify_interval(settings: &Settings) -> Duration {
 fn log_settings(settings: &Settings, warnings: &mut Vec<String>) -> Result<LogSettings, ConfigError> {
     match settings.text("logger") {
         "zap" | "" => {}
-        other => return Err(value_error("logger", format!("{other:?} is not known: zap is the only logger"))),
+        other => {
+            return Err(value_error(
+                "logger",
+                format!("{other:?} is not a valid value: zap is the only supported logger"),
+            ));
+        }
     }
     let flags = LogFlags {
         level: settings.text("log-level"),
@@ -448,19 +454,22 @@ fn read_initial_cluster(text: &str) -> Result<Vec<InitialMember>, ConfigError> {
         let url: Url = text.parse().map_err(|problem| ConfigError::Url { flag, text: text.to_owned(), problem })?;
         printable(flag, name)?;
         if name.is_empty() {
-            return Err(value_error(flag, format!("{part:?} has no name before its =")));
+            return Err(value_error(flag, format!("{part:?} has no member name before the =")));
         }
         if let Some((_, other)) = owners.iter().find(|(taken, _)| *taken == url) {
             if other == name {
                 continue;
             }
-            return Err(value_error(flag, format!("{url} is listed for {other:?} and again for {name:?}")));
+            return Err(value_error(
+                flag,
+                format!("{url} is listed for both {other:?} and {name:?}: each member needs its own peer URL"),
+            ));
         }
         owners.push((url.clone(), name.to_owned()));
         members.entry(name.to_owned()).or_default().push(url);
     }
     if members.is_empty() {
-        return Err(value_error(flag, "is empty: it must list all members as name=peer-url,…"));
+        return Err(value_error(flag, "must not be empty: list all members as name=peer-url,…"));
     }
     Ok(members.into_iter().map(|(name, peer_urls)| InitialMember { name, peer_urls }).collect())
 }

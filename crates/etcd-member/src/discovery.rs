@@ -27,7 +27,8 @@ pub enum Discovery {
 pub enum DiscoveryError {
     /// There are no records.
     #[error(
-        "--discovery-srv={domain}: {problem}; publish a record for each member's peer URL, or use --initial-cluster"
+        "--discovery-srv={domain}: {problem}; publish an SRV record for each member's peer URL, or use \
+         --initial-cluster"
     )]
     Dns {
         /// The domain.
@@ -52,8 +53,8 @@ impl Discovery {
         let domain = settings.text("discovery-srv");
         let ways = [settings.is_set("initial-cluster"), !domain.is_empty(), registry.is_some()];
         if ways.iter().filter(|given| **given).count() > 1 {
-            let problem = "only one of --initial-cluster, --discovery-srv and --discovery-endpoints can define the \
-                           members of a new cluster: leave the others out";
+            let problem = "only one of --initial-cluster, --discovery-srv and --discovery-endpoints can be set, \
+                           because each of them defines the initial members";
             return Err(value_error("initial-cluster", problem));
         }
         let dns = || Discovery::Dns {
@@ -102,20 +103,20 @@ fn name_members(found: Vec<Url>, own_name: &str, own_urls: &[Url]) -> Result<Str
         // During a change to TLS, a domain can have two records for a member. Only one of them is right.
         let twin = |other: &Url| (&other.host, other.port) == (&url.host, url.port) && other.scheme != url.scheme;
         if own_scheme != Some(url.scheme) && found.iter().any(twin) {
-            tracing::warn!(%url, "ignoring a service record: another record for this address has the scheme that this \
-                                  member uses");
+            tracing::warn!(%url, "ignoring an SRV record: another record for the same address matches this member's \
+                                  URL scheme");
             continue;
         }
         let is_own = own_urls.iter().any(|own| own.is_same_place(url));
         found_itself |= is_own;
         let name = if is_own { Some(own_name.to_owned()) } else { numbers.next() };
         let name = name.unwrap_or_default();
-        tracing::info!(name, %url, "found a member by its service record");
+        tracing::info!(name, %url, "discovered a member from its SRV record");
         members.push(format!("{name}={url}"));
     }
     if !found_itself {
         return Err(format!(
-            "the records contain {}, but none of these is this member, which has --initial-advertise-peer-urls={}",
+            "the SRV records list {}, but none of them matches this member's --initial-advertise-peer-urls={}",
             joined(&found),
             joined(own_urls)
         ));

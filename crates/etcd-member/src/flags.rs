@@ -62,8 +62,9 @@ pub fn read(words: &[String], environment: &[(String, String)]) -> Result<Reques
         settings.read_file(&path)?;
         let other_flags = line.flags.iter().any(|(flag, _)| flag.name != "config-file");
         if other_flags || environment::has_settings(environment) {
-            settings
-                .warn(format!("all other flags and all ETCD_ variables are ignored because of --config-file {path}"));
+            settings.warn(format!(
+                "all other flags and all ETCD_ environment variables are ignored because --config-file {path} is set"
+            ));
         }
         return Ok(Request::Serve(settings));
     }

@@ -17,6 +17,7 @@ pub fn end_repetition(data_dir: &Path) {
         && let Err(error) = fs::remove_file(&path)
         && error.kind() != std::io::ErrorKind::NotFound
     {
-        tracing::warn!(%error, path = %path.display(), "cannot remove the mark of the last restore: remove it by hand");
+        tracing::warn!(%error, path = %path.display(), "cannot remove the marker file of the last restore; delete it \
+                                                        manually");
     }
 }

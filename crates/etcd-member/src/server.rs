@@ -91,7 +91,7 @@ async fn serve(config: &mut ServerConfig) -> Result<(), ServerError> {
     tokio::select! {
         found = discover(config) => found?,
         name = signals.next() => {
-            tracing::info!(signal = name, "stopping before the other members were found");
+            tracing::info!(signal = name, "stopping before discovery has completed");
             return Ok(());
         }
     }
@@ -110,7 +110,7 @@ async fn serve(config: &mut ServerConfig) -> Result<(), ServerError> {
     let member = tokio::select! {
         member = Member::start(config, ports) => member?,
         name = signals.next() => {
-            tracing::info!(signal = name, "stopping before the start was complete");
+            tracing::info!(signal = name, "stopping before startup has completed");
             return Ok(());
         }
     };
@@ -138,14 +138,14 @@ async fn serve(config: &mut ServerConfig) -> Result<(), ServerError> {
     tokio::select! {
         () = member.stop() => tracing::info!("stopped"),
         name = signals.next() => {
-            tracing::warn!(signal = name, "received a second signal: ending the process now");
+            tracing::warn!(signal = name, "received a second signal; exiting immediately");
             std::process::exit(1); // everything acknowledged is on disk; the next start replays the log
         }
         () = tokio::time::sleep(STOP_TIMEOUT) => {
             tracing::warn!(
                 after = ?STOP_TIMEOUT,
-                "this member cannot stop cleanly, perhaps because its disk is full or does not respond: ending the \
-                 process now. No acknowledged write is lost"
+                "graceful shutdown timed out, possibly because the disk is full or unresponsive; exiting immediately. \
+                 No acknowledged write is lost"
             );
             std::process::exit(1);
         }

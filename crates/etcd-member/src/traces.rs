@@ -68,7 +68,10 @@ impl Collected {
     fn with(settings: &TraceSettings, mut environment: Environment) -> Result<Collected, ConfigError> {
         let endpoint = Endpoint::from_shared(format!("http://{}", settings.address));
         let endpoint = endpoint.map_err(|error| {
-            value_error("distributed-tracing-address", format!("{:?} is not host:port ({error})", settings.address))
+            value_error(
+                "distributed-tracing-address",
+                format!("{:?} is not a valid host:port address ({error})", settings.address),
+            )
         })?;
         let mut attributes = vec![
             KeyValue::text("service.name", settings.service_name.clone()),

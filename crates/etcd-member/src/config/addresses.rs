@@ -21,7 +21,7 @@ pub fn read_urls(flag: &'static str, texts: &[String]) -> Result<Vec<Url>, Confi
         }
     }
     if urls.is_empty() && !["listen-metrics-urls", "listen-client-http-urls"].contains(&flag) {
-        return Err(value_error(flag, "needs at least one URL"));
+        return Err(value_error(flag, "requires at least one URL"));
     }
     Ok(urls)
 }
@@ -38,7 +38,7 @@ pub fn listened(settings: &Settings, flag: &'static str, warnings: &mut Vec<Stri
             same_port && every.host != url.host && (every.host == "0.0.0.0") == url.is_ipv4()
         };
         let Some(every) = every.iter().find(is_among) else { return true };
-        warnings.push(format!("--{flag}: {url} is left out, because {every} includes it"));
+        warnings.push(format!("--{flag}: ignoring {url}, because {every} already covers that address"));
         false
     });
     Ok(urls)
@@ -58,15 +58,15 @@ pub fn advertise_client(
         let advertised = urls(settings, flag)?;
         if let Some(url) = advertised.iter().find(|url| url.is_every_address()) {
             warnings.push(format!(
-                "--{flag}: clients on other machines cannot connect to {url}: use this machine's name or address \
-                 instead"
+                "--{flag}: clients on other hosts cannot connect to {url}: use this host's name or IP address instead"
             ));
         }
         return Ok(with_capitals(advertised, settings.list(flag)));
     }
     if !settings.is_in_file("listen-client-urls") {
         let problem = format!(
-            "must be given when --listen-client-urls is, because clients connect to these URLs: for instance {}",
+            "is required when --listen-client-urls is set: specify the URLs at which clients can reach this member, \
+             for example {}",
             listen[0]
         );
         return Err(value_error(flag, problem));
@@ -85,7 +85,7 @@ pub fn advertise_client(
     }
     let written = [settings.list("listen-client-urls"), settings.list("initial-advertise-peer-urls")].concat();
     let advertised = with_capitals(advertised, &written);
-    warnings.push(format!("{flag} is not set: clients are told to connect to {}", joined(&advertised)));
+    warnings.push(format!("{flag} is not set; advertising {} to clients", joined(&advertised)));
     Ok(advertised)
 }
 
@@ -112,8 +112,9 @@ pub fn local_address(advertise_peer: &[Url], warnings: &mut Vec<String>) -> Opti
     if found.is_none() {
         // It begins with etcd's text, because scripts look for it.
         warnings.push(format!(
-            "unable to set a member local address due to lack of suitable local addresses: the system chooses one, \
-             because none of --initial-advertise-peer-urls={} contains an IP address that other machines can reach",
+            "unable to set a member local address due to lack of suitable local addresses: \
+             --initial-advertise-peer-urls={} contains no IP address that other hosts can reach, so the operating \
+             system chooses the source address",
             joined(advertise_peer)
         ));
     }

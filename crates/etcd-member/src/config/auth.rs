@@ -33,7 +33,7 @@ impl AuthSettings {
         let bcrypt_cost = if BCRYPT_COSTS.contains(&cost) {
             u32::try_from(cost).expect("it lies in the range")
         } else {
-            warnings.push(format!("--bcrypt-cost: {cost} is not between 4 and 31: {BCRYPT_COST} is used instead"));
+            warnings.push(format!("--bcrypt-cost: {cost} is not between 4 and 31; using {BCRYPT_COST} instead"));
             BCRYPT_COST
         };
         let ttl = bounded(settings, "auth-token-ttl", 0, u64::from(u32::MAX))?;
@@ -52,7 +52,7 @@ fn token(text: &str, warnings: &mut Vec<String>) -> Result<String, ConfigError> 
     match parts.next().unwrap_or_default() {
         "simple" | "" => return Ok("simple".to_owned()),
         "jwt" => {}
-        other => return Err(value_error(flag, format!("{other:?} is not known: it must be simple or jwt,…"))),
+        other => return Err(value_error(flag, format!("unknown token type {other:?}: it must be simple or jwt,…"))),
     }
     let (mut sign_method, mut public_key, mut private_key) = ("", false, false);
     for part in parts.filter(|part| !part.is_empty()) {
@@ -65,27 +65,26 @@ fn token(text: &str, warnings: &mut Vec<String>) -> Result<String, ConfigError> 
             "priv-key" => private_key = !value.is_empty(),
             "ttl" if value.is_empty() => {}
             "ttl" => match duration_of(value) {
-                Ok(ttl) if ttl.is_zero() => return Err(value_error(flag, "ttl must be longer than zero")),
+                Ok(ttl) if ttl.is_zero() => return Err(value_error(flag, "ttl must be greater than zero")),
                 Ok(_) => {}
                 Err(expected) => return Err(value_error(flag, format!("ttl: {expected}"))),
             },
             other => warnings.push(format!(
-                "--{flag}: option {other:?} is not known and is ignored: jwt takes pub-key, priv-key, sign-method and ttl"
+                "--{flag}: ignoring unknown option {other:?}; the jwt options are pub-key, priv-key, sign-method and \
+                 ttl"
             )),
         }
     }
     if !SIGN_METHODS.contains(&sign_method) {
         let known = SIGN_METHODS.join(", ");
-        return Err(value_error(flag, format!("sign-method {sign_method:?} is not known: it must be one of {known}")));
+        return Err(value_error(flag, format!("unknown sign-method {sign_method:?}: it must be one of {known}")));
     }
     if !public_key && !private_key {
-        return Err(value_error(
-            flag,
-            "jwt needs a key: give priv-key, or pub-key if this member only verifies tokens",
-        ));
+        return Err(value_error(flag, "jwt needs a key: set priv-key, or pub-key if this member only verifies tokens"));
     }
     if sign_method.starts_with("HS") && !private_key {
-        let problem = format!("{sign_method} needs priv-key: the file with the secret that members share");
+        let problem =
+            format!("{sign_method} requires priv-key, the path to a file with the secret shared by all members");
         return Err(value_error(flag, problem));
     }
     Ok(text.to_owned())

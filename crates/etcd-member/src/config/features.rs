@@ -38,7 +38,7 @@ impl FeatureGates {
             .collect();
         let gates = FeatureGates { all };
         if gates.is_on("LeaseCheckpointPersist") && !gates.is_on("LeaseCheckpoint") {
-            return Err(value_error("feature-gates", "LeaseCheckpointPersist=true needs LeaseCheckpoint=true"));
+            return Err(value_error("feature-gates", "LeaseCheckpointPersist=true requires LeaseCheckpoint=true"));
         }
         for gate in FEATURE_GATES.iter().filter(|gate| !gate.differs.is_empty()) {
             if gates.is_on(gate.name) != gate.default && named.contains_key(gate.name) {

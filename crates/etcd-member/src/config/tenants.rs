@@ -28,12 +28,16 @@ impl TenantSettings {
         let memory_bytes = memory.map_err(|problem| value_error("tenant-memory", problem))?;
         let idle_timeout = settings.duration("tenant-idle-timeout");
         if !IDLE_TIMEOUTS.contains(&idle_timeout) {
-            let problem = format!("{idle_timeout:?} is out of range: choose a time between 1s and 8760h (one year)");
+            let problem = format!("{idle_timeout:?} is out of range: it must be between 1s and 8760h (one year)");
             return Err(value_error("tenant-idle-timeout", problem));
         }
         let text = settings.text("tenant-ports").trim();
-        let wrong =
-            || value_error("tenant-ports", format!("{text:?} is not a range of ports: write it like 24000-24999"));
+        let wrong = || {
+            value_error(
+                "tenant-ports",
+                format!("{text:?} is not a valid port range: use FIRST-LAST, for example 24000-24999"),
+            )
+        };
         Ok(TenantSettings {
             ports: (!text.is_empty()).then(|| range(text).ok_or_else(wrong)).transpose()?,
             memory_bytes,
@@ -46,7 +50,13 @@ impl TenantSettings {
         let inside =
             own.find(|url| !url.is_path() && self.ports.as_ref().is_some_and(|ports| ports.contains(&url.port)));
         inside.map_or(Ok(()), |url| {
-            Err(value_error("tenant-ports", format!("the member itself listens at {url}: choose another range")))
+            Err(value_error(
+                "tenant-ports",
+                format!(
+                    "the range includes the port of {url}, on which this member already listens: choose a different \
+                     range"
+                ),
+            ))
         })
     }
 }

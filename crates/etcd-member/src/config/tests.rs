@@ -80,40 +80,40 @@ fn a_member_may_have_several_peer_urls() {
 #[test]
 fn mistakes_between_flags_are_explained() {
     let cases: [(&[&str], &str); 37] = [
-        (&["--election-timeout=400"], "500 or more"),
+        (&["--election-timeout=400"], "at least 500"),
         (&["--election-timeout=60000"], "between 1 and 50000"),
-        (&["--heartbeat-interval=0"], "out of bounds"),
+        (&["--heartbeat-interval=0"], "out of range"),
         (&["--initial-cluster=a=http://h:1"], "does not name this member"),
         (&["--name=a", "--initial-cluster=a=http://127.0.0.1:9"], "make both the same"),
-        (&["--initial-cluster=default=http://h:1,x=http://h:1"], "again for \"x\""),
+        (&["--initial-cluster=default=http://h:1,x=http://h:1"], "both \"default\" and \"x\""),
         (&["--initial-cluster=default"], "name=peer-url"),
         (&["--initial-cluster-state=newish"], "new or existing"),
-        (&["--listen-client-urls=http://127.0.0.1:1"], "must be given when --listen-client-urls is"),
+        (&["--listen-client-urls=http://127.0.0.1:1"], "is required when --listen-client-urls is set"),
         (&["--listen-peer-urls=ftp://127.0.0.1:1"], "scheme"),
-        (&["--listen-peer-urls=http://localhost:2379"], "give each its own port"),
+        (&["--listen-peer-urls=http://localhost:2379"], "choose a different port"),
         (&["--log-level=loud"], "--log-level"),
         (&["--console=on"], "read or write or off"),
         (&["--listen-metrics-urls=https://127.0.0.1:1"], "must be provided for metrics secure url"),
-        (&["--cert-file=a.pem"], "--key-file: must be given when --cert-file is"),
-        (&["--peer-key-file=a.pem"], "--peer-cert-file: must be given"),
+        (&["--cert-file=a.pem"], "--key-file: is required when --cert-file is set"),
+        (&["--peer-key-file=a.pem"], "--peer-cert-file: is required"),
         (&["--peer-cert-allowed-cn=a", "--peer-cert-allowed-hostname=b"], "choose one"),
         (&["--tls-min-version=TLS1.1"], "TLS1.2 or TLS1.3"),
         (&["--tls-min-version=TLS1.3", "--tls-max-version=TLS1.2"], "lower than --tls-min-version"),
-        (&["--tls-min-version=TLS1.3", "--cipher-suites=TLS_AES_128_GCM_SHA256"], "its own cipher suites"),
+        (&["--tls-min-version=TLS1.3", "--cipher-suites=TLS_AES_128_GCM_SHA256"], "are not configurable"),
         (&["--auth-token=basic"], "simple or jwt"),
         (&["--auth-token=jwt"], "sign-method"),
         (&["--auth-token=jwt,sign-method=RS256"], "needs a key"),
         (&["--auto-compaction-mode=sometimes"], "periodic or revision"),
         (&["--auto-compaction-mode=revision", "--auto-compaction-retention=1h"], "number of revisions"),
         (&["--auto-compaction-retention=-1"], "negative"),
-        (&["--compact-hash-check-time=0s"], "longer than zero"),
-        (&["--feature-gates=LeaseCheckpointPersist=true"], "needs LeaseCheckpoint=true"),
+        (&["--compact-hash-check-time=0s"], "greater than zero"),
+        (&["--feature-gates=LeaseCheckpointPersist=true"], "requires LeaseCheckpoint=true"),
         (&["--enable-log-rotation"], "exactly one file"),
         (&["--enable-log-rotation", "--log-outputs=/tmp/a", "--log-rotation-config-json={"], "must be an object"),
         (&["--enable-distributed-tracing", "--distributed-tracing-sampling-rate=1000001"], "between 0 and 1000000"),
         (&["--discovery-srv=x", "--initial-cluster=default=http://localhost:2380"], "only one of"),
-        (&["--discovery-token=t"], "--discovery-endpoints: must be given"),
-        (&["--discovery-endpoints=http://r:2379"], "--discovery-token: must be given"),
+        (&["--discovery-token=t"], "--discovery-endpoints: is required"),
+        (&["--discovery-endpoints=http://r:2379"], "--discovery-token: is required"),
         (&["--name=a\nb"], "control character"),
         (&["--initial-cluster-token=a\tb"], "control character"),
         (&["--initial-cluster=default=http://localhost:2380,a\u{7f}=http://h:1"], "control character"),
@@ -161,7 +161,7 @@ fn typed_settings_carry_what_the_flags_say() {
     assert_eq!(config.auto_compaction, AutoCompaction::Periodic(Duration::from_secs(10 * 3600)));
     let on = |name: &str| config.gates.all.iter().any(|(gate, _, on)| *gate == name && *on);
     assert!(on("CompactHashCheck") && on("LeaseCheckpointPersist") && !on("InitialCorruptCheck"));
-    for expected in ["plaintext although TLS", "--bcrypt-cost", "--name is the default"] {
+    for expected in ["plaintext even though TLS", "--bcrypt-cost", "give each member a unique name"] {
         assert!(config.warnings.iter().any(|warning| warning.contains(expected)), "{:?}", config.warnings);
     }
 }
@@ -227,7 +227,7 @@ fn clients_may_use_http_and_https_on_one_port_and_members_a_path() {
     assert_eq!(joined(&config.listen_client), "http://0.0.0.0:2379,https://0.0.0.0:2379");
     assert_eq!(joined(&config.listen_peer), "unix:///run/m0.sock");
     assert_eq!(config.initial_cluster[0].peer_urls, config.advertise_peer);
-    assert!(message(&["--listen-peer-urls=https://localhost:2379"]).contains("give each its own port"));
+    assert!(message(&["--listen-peer-urls=https://localhost:2379"]).contains("choose a different port"));
 }
 
 #[test]

@@ -82,13 +82,14 @@ pub fn check_urls(
 ) -> Result<(), ConfigError> {
     let (secure, plain): (Vec<Url>, Vec<Url>) = urls.iter().cloned().partition(is_secure);
     if let Some(url) = secure.first().filter(|_| !has_identity(tls)) {
-        let problem =
-            format!("{url} needs a certificate: give --{cert_flag} and its key, or use --auto-tls or --peer-auto-tls");
+        let problem = format!(
+            "{url} needs a certificate: set --{cert_flag} and its key file, or use --auto-tls or --peer-auto-tls"
+        );
         return Err(value_error(flag, problem));
     }
     if !plain.is_empty() && (has_identity(tls) || tls.client_cert_auth) {
         warnings.push(format!(
-            "--{flag}: {} uses plaintext although TLS flags are given: these apply only to https:// and unixs:// URLs",
+            "--{flag}: {} uses plaintext even though TLS is configured; TLS applies only to https:// and unixs:// URLs",
             joined(&plain)
         ));
     }
@@ -134,8 +135,8 @@ fn pair(
     key_file: &Option<PathBuf>,
 ) -> Result<(), ConfigError> {
     match (cert_file, key_file) {
-        (Some(_), None) => Err(value_error(key, format!("must be given when --{cert} is"))),
-        (None, Some(_)) => Err(value_error(cert, format!("must be given when --{key} is"))),
+        (Some(_), None) => Err(value_error(key, format!("is required when --{cert} is set"))),
+        (None, Some(_)) => Err(value_error(cert, format!("is required when --{key} is set"))),
         (Some(_), Some(_)) | (None, None) => Ok(()),
     }
 }
@@ -145,7 +146,7 @@ fn versions(settings: &Settings) -> Result<(Option<TlsVersion>, Option<TlsVersio
         "" => Ok(None),
         "TLS1.2" => Ok(Some(TlsVersion::Tls12)),
         "TLS1.3" => Ok(Some(TlsVersion::Tls13)),
-        other => Err(value_error(flag, format!("{other:?} is not known: it must be TLS1.2 or TLS1.3"))),
+        other => Err(value_error(flag, format!("{other:?} is not a valid value: it must be TLS1.2 or TLS1.3"))),
     };
     let (least, most) = (version("tls-min-version")?, version("tls-max-version")?);
     if let (Some(least), Some(most)) = (least, most)
@@ -154,7 +155,8 @@ fn versions(settings: &Settings) -> Result<(Option<TlsVersion>, Option<TlsVersio
         return Err(value_error("tls-max-version", "is lower than --tls-min-version"));
     }
     if least == Some(TlsVersion::Tls13) && !settings.list("cipher-suites").is_empty() {
-        let problem = "cannot be set when --tls-min-version is TLS1.3, which has its own cipher suites";
+        let problem = "cannot be set when --tls-min-version is TLS1.3, because TLS 1.3 cipher suites are not \
+                       configurable";
         return Err(value_error("cipher-suites", problem));
     }
     Ok((least, most))

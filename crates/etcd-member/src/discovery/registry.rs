@@ -43,10 +43,10 @@ impl Registry {
             return Ok(None);
         }
         if token.is_empty() {
-            return Err(value_error("discovery-token", "must be given when --discovery-endpoints is"));
+            return Err(value_error("discovery-token", "is required when --discovery-endpoints is set"));
         }
         if endpoints.iter().all(|endpoint| endpoint.trim().is_empty()) {
-            return Err(value_error("discovery-endpoints", "must be given when --discovery-token is"));
+            return Err(value_error("discovery-endpoints", "is required when --discovery-token is set"));
         }
         let text = |flag| Some(settings.text(flag).to_owned()).filter(|text| !text.is_empty());
         let mut login =
@@ -112,8 +112,9 @@ impl Registry {
         let key = self.key("_config/size");
         match persist(|| read(context, &key, false)).await.first() {
             Some(found) => size(&found.value).map_err(|problem| self.fail(format!("{key} {problem}"))),
-            None => Err(self
-                .fail(format!("the registry does not know this token; write the number of members to the key {key}"))),
+            None => Err(self.fail(format!(
+                "the discovery service does not know this token; write the expected number of members to the key {key}"
+            ))),
         }
     }
 
@@ -126,8 +127,9 @@ impl Registry {
         members.sort_by_key(|kv| kv.create_revision);
         members.truncate(size);
         if members.len() == size && members.iter().all(|kv| kv.key != own.as_bytes()) {
-            let problem = format!("its {size} members have been found already, and this member is not one of them");
-            return Err(self.fail(format!("{problem}; add it with `ctl member add`, or use another token")));
+            let problem =
+                format!("all {size} initial members have already registered, and this member is not one of them");
+            return Err(self.fail(format!("{problem}; add it with `kontiki ctl member add`, or use a different token")));
         }
         Ok(members.iter().map(|kv| String::from_utf8_lossy(&kv.value).trim().to_owned()).collect())
     }
@@ -137,7 +139,7 @@ fn size(text: &[u8]) -> Result<usize, String> {
     let text = String::from_utf8_lossy(text);
     match text.trim().parse() {
         Ok(size) if size > 0 => Ok(size),
-        _ => Err(format!("has the value {text:?}; it must be the number of members")),
+        _ => Err(format!("has the value {text:?}, but must be the expected number of members")),
     }
 }
 
@@ -156,7 +158,10 @@ async fn persist<T, F: Future<Output = Result<T, Failure>>>(ask: impl Fn() -> F)
             Ok(answer) => return answer,
             Err(failure) => {
                 let problem = failure.in_one_line();
-                tracing::warn!(again_in_s = time_limit.as_secs(), "the registry of members does not answer: {problem}");
+                tracing::warn!(
+                    again_in_s = time_limit.as_secs(),
+                    "request to the discovery service failed; retrying: {problem}"
+                );
                 sleep(time_limit).await;
                 time_limit = (time_limit * 2).min(TIMEOUT_MAX);
             }

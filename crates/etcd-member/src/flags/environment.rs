@@ -47,7 +47,7 @@ impl Settings {
             if text.trim().is_empty() {
                 if flag_of(key).is_some_and(|flag| resembles_backup_key(flag.name)) {
                     return Err(FlagError::Refused {
-                        origin: format!("variable {key}"),
+                        origin: format!("environment variable {key}"),
                         why: EMPTY_BACKUP_KEY.to_owned(),
                     });
                 }
@@ -57,32 +57,33 @@ impl Settings {
                 // Tools for backups of etcd have variables of their own, which must stay harmless.
                 if resembles_backup_key(rest) && rest.split('_').any(|word| word == "AGE") {
                     return Err(FlagError::Refused {
-                        origin: format!("variable {key}"),
+                        origin: format!("environment variable {key}"),
                         why: NOT_THE_BACKUP_KEY.to_owned(),
                     });
                 }
                 match former::find(&name_of(rest)) {
-                    Some(former) => self.warn(format!("variable {key} has no effect: {former}")),
+                    Some(former) => self.warn(format!("environment variable {key} has no effect: {former}")),
                     None => unknown.push(key.as_str()),
                 }
                 continue;
             };
             if given.iter().any(|(other, _)| other.name == flag.name) {
-                self.warn(format!("variable {key} is overridden by flag --{}", flag.name));
+                self.warn(format!("environment variable {key} is overridden by flag --{}", flag.name));
                 continue;
             }
             let Tidy { text, remark } = tidy(flag, text);
             if let Some(remark) = remark {
-                self.warn(format!("variable {key}: {remark}"));
+                self.warn(format!("environment variable {key}: {remark}"));
             }
             if !text.is_empty() {
-                self.set_text(flag, &text, Source::Environment, &format!("variable {key}"))?;
+                self.set_text(flag, &text, Source::Environment, &format!("environment variable {key}"))?;
             }
         }
         match unknown[..] {
             [] => {}
-            [key] => self.warn(format!("variable {key} is ignored: there is no such flag")),
-            _ => self.warn(format!("variables {} are ignored: there are no such flags", unknown.join(", "))),
+            [key] => self.warn(format!("environment variable {key} is ignored: it does not match any flag")),
+            _ => self
+                .warn(format!("environment variables {} are ignored: they do not match any flag", unknown.join(", "))),
         }
         Ok(())
     }

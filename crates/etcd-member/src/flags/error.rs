@@ -4,7 +4,7 @@
 #[derive(Debug, thiserror::Error)]
 pub enum FlagError {
     /// No such flag.
-    #[error("unknown flag --{name}{}; `kontiki server --help` lists the flags", suggestion(.nearest))]
+    #[error("unknown flag --{name}{}; run `kontiki server --help` to list the flags", suggestion(.nearest))]
     Unknown {
         /// As typed.
         name: String,
@@ -12,13 +12,13 @@ pub enum FlagError {
         nearest: Option<String>,
     },
     /// An argument that does not belong to a flag.
-    #[error("unexpected word {0:?}: {why}", why = stray(.0))]
+    #[error("unexpected argument {0:?}: {why}", why = stray(.0))]
     Stray(String),
     /// A flag at the end of the line that needs a value.
-    #[error("flag --{0} needs a value: write --{0}=VALUE")]
+    #[error("flag --{0} needs a value: use --{0}=VALUE")]
     NoValue(&'static str),
     /// A value that cannot be read.
-    #[error("{origin}: {text:?} is not valid: {expected}")]
+    #[error("{origin}: {text:?} is not a valid value: {expected}")]
     Value {
         /// The flag, variable or file entry.
         origin: String,
@@ -53,8 +53,8 @@ fn suggestion(nearest: &Option<String>) -> String {
 fn stray(word: &str) -> &'static str {
     match word.chars().next() {
         Some('\u{2010}'..='\u{2015}' | '\u{2212}') => {
-            "it begins with a typographic dash, perhaps copied from a web page: use two hyphens (--) instead"
+            "it starts with a typographic dash, possibly copied from a web page; use two hyphens (--) instead"
         }
-        _ => "every argument of the server is a flag; quote values that contain spaces",
+        _ => "the server takes only flags; quote any value that contains spaces",
     }
 }

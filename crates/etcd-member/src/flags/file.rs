@@ -60,17 +60,19 @@ fn problem(path: &str, problem: impl Into<String>) -> FlagError {
 /// The settings in a file's text. A file of comments alone has none.
 fn parse(path: &str, text: &str) -> Result<Contents, FlagError> {
     // JSON is YAML, too.
-    let document =
-        yaml::read(text).map_err(|error| problem(path, format!("is not YAML or JSON: {error}{}", hint(text))))?;
+    let document = yaml::read(text)
+        .map_err(|error| problem(path, format!("the file is not valid YAML or JSON: {error}{}", hint(text))))?;
     let mut reader = Reader { path, contents: Contents::default() };
     if document.is_followed {
-        reader.contents.warnings.push(format!("{path}: only the part before the second \"---\" is read"));
+        reader.contents.warnings.push(format!(
+            "{path}: the file contains several YAML documents; everything after the second \"---\" is ignored"
+        ));
     }
     match document.root {
         Node::Map(entries) => reader.settings(entries)?,
-        Node::Null => reader.contents.warnings.push(format!("{path} is empty: all settings have their defaults")),
+        Node::Null => reader.contents.warnings.push(format!("{path} is empty: using the default for every setting")),
         Node::Text(_) | Node::List(_) => {
-            let form = "must be a map whose keys are flag names, as in \"name: infra1\"";
+            let form = "the file must be a map whose keys are flag names, as in \"name: infra1\"";
             return Err(problem(path, format!("{form}{}", hint(text))));
         }
     }
@@ -84,8 +86,8 @@ fn hint(text: &str) -> &'static str {
     match lines.next() {
         Some(first) if first.starts_with("//") || first.starts_with("/*") => " (comments begin with #)",
         Some(first) if is_variable(first) => {
-            " (these are environment variables: use the file as EnvironmentFile= of systemd or as --env-file of \
-             docker, without --config-file)"
+            " (the file contains environment variables: load it with systemd's EnvironmentFile= or Docker's --env-file \
+             instead of --config-file)"
         }
         Some(first)
             if first.split_once(':').is_some_and(|(key, rest)| find(key).is_some() && !rest.starts_with(' ')) =>
@@ -194,7 +196,10 @@ impl Reader<'_> {
                 && !former.merged
                 && former.value != value
             {
-                self.warn(line, &format!("{key:?} appears twice and replaces line {}", former.line));
+                self.warn(
+                    line,
+                    &format!("{key:?} appears twice; this value overrides the one on line {}", former.line),
+                );
             }
         }
         let mut entries: Vec<Entry> = last.into_values().collect();

@@ -169,7 +169,7 @@ fn check_gates(value: &Value, origin: &str) -> Result<(), FlagError> {
             return Err(FlagError::Value {
                 origin: origin.to_owned(),
                 text: gate.clone(),
-                expected: format!("expected Name=true or Name=false, with one of {}", names.join(", ")),
+                expected: format!("expected NAME=true or NAME=false, where NAME is one of {}", names.join(", ")),
             });
         }
     }
@@ -180,7 +180,7 @@ fn check_gates(value: &Value, origin: &str) -> Result<(), FlagError> {
 pub fn bounded(settings: &Settings, flag: &'static str, least: u64, most: u64) -> Result<u64, ConfigError> {
     let number = settings.unsigned(flag);
     if number < least || number > most {
-        return Err(value_error(flag, format!("{number} is out of bounds: it must be between {least} and {most}")));
+        return Err(value_error(flag, format!("{number} is out of range: it must be between {least} and {most}")));
     }
     Ok(number)
 }
@@ -190,5 +190,7 @@ pub fn bounded(settings: &Settings, flag: &'static str, least: u64, most: u64) -
 pub fn choice(settings: &Settings, flag: &'static str, known: &[&'static str]) -> Result<&'static str, ConfigError> {
     let text = settings.text(flag);
     let found = known.iter().find(|word| text.is_empty() || word.eq_ignore_ascii_case(text));
-    found.copied().ok_or_else(|| value_error(flag, format!("{text:?} is not known: it must be {}", known.join(" or "))))
+    found
+        .copied()
+        .ok_or_else(|| value_error(flag, format!("{text:?} is not a valid value: it must be {}", known.join(" or "))))
 }

@@ -71,7 +71,7 @@ fn mistakes_say_what_and_what_to_do() {
     assert!(message(&["--datadir", "x"]).contains("did you mean --data-dir?"));
     assert!(message(&["--election-timeout", "1s"]).contains("--election-timeout: \"1s\""));
     assert!(message(&["--name"]).contains("--name=VALUE"));
-    assert!(message(&["--pre-vote", "never"]).contains("unexpected word \"never\""));
+    assert!(message(&["--pre-vote", "never"]).contains("unexpected argument \"never\""));
     assert!(message(&["--name", "--data-dir=/x"]).contains("flag --name needs a value"));
     assert!(message(&["\u{2013}\u{2013}name=a"]).contains("typographic dash"));
     assert!(message(&["--ca-file=a.pem"]).contains("did you mean --trusted-ca-file?"));
@@ -122,7 +122,7 @@ fn values_of_docker_and_windows_lose_their_quotes_and_line_ends() {
     assert_eq!((settings.text("name"), settings.text("data-dir")), ("m0", "/var/lib/etcd"));
     assert_eq!(settings.list("listen-client-urls"), ["http://a:1".to_owned(), "http://b:2".to_owned()]);
     assert_eq!(settings.text("discovery-password"), "\"secret\"");
-    assert!(settings.warnings.iter().any(|warning| warning.starts_with("variable ETCD_NAME: the quotes")));
+    assert!(settings.warnings.iter().any(|warning| warning.starts_with("environment variable ETCD_NAME: ")));
     assert!(settings.warnings.iter().all(|warning| !warning.contains("secret")), "{:?}", settings.warnings);
 }
 
@@ -139,8 +139,8 @@ fn variables_of_other_tools_never_stop_a_member() {
     ];
     let warnings = serve(&["--debug=false", "--log-package-levels", "etcdserver=WARN"], &environment).unwrap().warnings;
     assert_eq!(warnings.len(), 6, "{warnings:?}");
-    let others = "variables ETCD_VERSION, ETCD_UNSUPPORTED_ARCH, ETCD_IMAGE, ETCD_PORT are ignored: there are no such \
-                  flags";
+    let others = "environment variables ETCD_VERSION, ETCD_UNSUPPORTED_ARCH, ETCD_IMAGE, ETCD_PORT are ignored: they \
+                  do not match any flag";
     assert!(warnings.iter().any(|warning| warning == others), "{warnings:?}");
     assert!(message(&["--proxy=on"]).contains("cannot be used"));
 }

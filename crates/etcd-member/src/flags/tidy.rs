@@ -14,7 +14,7 @@ pub fn is_secret(flag: &str) -> bool {
 pub fn tidy(flag: &Flag, text: &str) -> Tidy {
     if is_secret(flag.name) {
         let is_quoted = unquoted(text).is_some();
-        let remark = is_quoted.then(|| "the quotes around the value are part of it".to_owned());
+        let remark = is_quoted.then(|| "the surrounding quotes are treated as part of the value".to_owned());
         return Tidy { text: text.trim_end_matches(['\r', '\n']).to_owned(), remark };
     }
     kontiki_cli::settings::tidy::tidy(text, flag.kind == Kind::List)
@@ -51,7 +51,7 @@ mod tests {
     fn what_was_changed_or_looks_wrong_is_remarked() {
         assert_eq!(tidied("name", "m0").remark, None);
         assert!(tidied("name", "\"m0\"").remark.unwrap().contains("are removed"));
-        assert!(tidied("discovery-password", "\"x\"").remark.unwrap().contains("part of it"));
+        assert!(tidied("discovery-password", "\"x\"").remark.unwrap().contains("part of the value"));
         assert!(tidied("data-dir", "~/etcd").remark.unwrap().contains("contains ~"));
         for text in ["m-$(POD_NAME)", "m-${HOSTNAME}", "m-{{ name }}"] {
             assert!(tidied("name", text).remark.unwrap().contains(&text[2..]), "{text}");

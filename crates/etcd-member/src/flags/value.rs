@@ -30,9 +30,9 @@ impl Value {
             Kind::Duration => duration_of(text).map(Value::Duration),
             Kind::Unsigned => match integer_of(text).filter(|number| *number >= 0) {
                 Some(number) => Ok(Value::Number(number)),
-                None => Err("expected a whole number that is not negative".to_owned()),
+                None => Err("expected a non-negative integer".to_owned()),
             },
-            Kind::Signed => integer_of(text).map(Value::Number).ok_or_else(|| "expected a whole number".to_owned()),
+            Kind::Signed => integer_of(text).map(Value::Number).ok_or_else(|| "expected an integer".to_owned()),
             Kind::List => Ok(Value::List(
                 text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect(),
             )),

@@ -100,7 +100,7 @@ impl Line {
         if let Some(index) = self.flags.iter().position(|(other, _)| other.name == flag.name) {
             let (_, before) = self.flags.remove(index);
             if before != text {
-                self.warnings.push(format!("--{} is given more than once: the last one counts", flag.name));
+                self.warnings.push(format!("--{} is given more than once; using the last value", flag.name));
             }
         }
         self.flags.push((flag, text));

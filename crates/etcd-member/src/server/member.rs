@@ -52,7 +52,8 @@ impl Member {
                 store.stop().await;
                 return Err(error.into());
             }
-            tracing::warn!(%error, "this member runs alone, without its socket for other members: correct that before you add one");
+            tracing::warn!(%error, "cannot open the peer socket; running as a single-member cluster without it. Fix \
+                                    the error before you add a member");
         }
         store.slow_applies().set_limit(config.slow_apply);
         if let Some(tenants) = store.tenants() {
@@ -73,7 +74,7 @@ impl Member {
             });
         let door = tokio::spawn(async move {
             if let Err(error) = serving.await {
-                report.send_replace(Some(format!("clients can no longer be served: {error}")));
+                report.send_replace(Some(format!("the client server failed: {error}")));
             }
         });
         Ok(Member { store, door, close_door, door_failed, traces, backups })

@@ -73,7 +73,8 @@ fn connector(config: &ServerConfig, tls: &TlsFiles) -> Result<Option<Arc<Connect
             Ok(None)
         }
         Err(error) => {
-            tracing::warn!(%error, "this member cannot connect to members whose peer URLs change to https");
+            tracing::warn!(%error, "cannot load the peer TLS files; this member will be unable to connect to any \
+                                    member that switches to an https peer URL");
             Ok(None)
         }
     }

@@ -55,7 +55,7 @@ impl Delivery {
         {
             task.abort();
             tracing::warn!(
-                "the last spans could not be sent to the trace collector within {} s",
+                "could not flush the remaining spans to the trace collector within {} s",
                 time_limit.as_secs_f32()
             );
         }
@@ -93,12 +93,12 @@ impl Courier {
         let outcome = match timeout(self.environment.timeout, otlp::export(self.channel.clone(), request)).await {
             Ok(Ok(response)) => match response.partial_success {
                 Some(partial) if partial.rejected_spans > 0 => {
-                    Err(format!("it rejected {} spans: {}", partial.rejected_spans, partial.error_message))
+                    Err(format!("the collector rejected {} spans: {}", partial.rejected_spans, partial.error_message))
                 }
                 _ => Ok(()),
             },
             Ok(Err(status)) => Err(format!("{}: {}", status.code(), status.message())),
-            Err(_) => Err(format!("it did not respond within {} s", self.environment.timeout.as_secs_f32())),
+            Err(_) => Err(format!("no response within {} s", self.environment.timeout.as_secs_f32())),
         };
         self.report(outcome);
     }
@@ -107,9 +107,9 @@ impl Courier {
     fn report(&mut self, outcome: Result<(), String>) {
         match &outcome {
             Err(problem) if !self.is_failing => {
-                tracing::warn!("the trace collector does not accept spans, so they are lost: {problem}");
+                tracing::warn!("cannot export spans to the trace collector; dropping them: {problem}");
             }
-            Ok(()) if self.is_failing => tracing::info!("the trace collector accepts spans again"),
+            Ok(()) if self.is_failing => tracing::info!("the trace collector is accepting spans again"),
             _ => {}
         }
         self.is_failing = outcome.is_err();

@@ -32,7 +32,7 @@ impl Environment {
         let number = |name: &str, usual: u64| {
             let Some(text) = given(name) else { return usual };
             text.trim().parse().ok().filter(|&number| number > 0).unwrap_or_else(|| {
-                tracing::warn!("{name}={text}: must be a number above zero; using {usual}");
+                tracing::warn!("{name}={text}: must be a positive number; using {usual}");
                 usual
             })
         };

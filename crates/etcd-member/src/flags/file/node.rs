@@ -44,9 +44,9 @@ pub fn value_of(flag: &Flag, node: Node) -> Result<Found, String> {
 /// Numbers of durations are nanoseconds, as in etcd's file.
 fn nanoseconds_of(number: i64) -> Result<Found, String> {
     let nanoseconds = u64::try_from(number)
-        .map_err(|_| "expected a time such as 5s, or nanoseconds that are not negative".to_owned())?;
+        .map_err(|_| "expected a duration such as 5s, or a non-negative number of nanoseconds".to_owned())?;
     let is_a_slip = (1..1_000_000).contains(&nanoseconds);
-    let remark = is_a_slip.then(|| format!("{number} means nanoseconds: for seconds write {number}s"));
+    let remark = is_a_slip.then(|| format!("{number} is interpreted as nanoseconds; for seconds, write {number}s"));
     Ok(Found { value: Some(Value::Duration(Duration::from_nanos(nanoseconds))), remark })
 }
 

@@ -96,7 +96,7 @@ fn a_misspelled_key_for_backups_is_refused() {
 fn of_two_entries_with_a_key_the_last_counts() {
     let file = "name: a\nNAME: b\n";
     assert_eq!(value(file, "name"), text("b"));
-    assert!(warning(file).contains("f.yml, line 2: \"name\" appears twice and replaces line 1"));
+    assert!(warning(file).contains("f.yml, line 2: \"name\" appears twice; this value overrides the one on line 1"));
     assert_eq!(value("name: a\nname:\n", "name"), None);
     assert!(contents("name: a\nname: a\n").warnings.is_empty());
     let shared = "tls: &t {cert-file: a, key-file: b}\npeer-transport-security:\n  <<: *t\n  cert-file: c\n";
@@ -119,7 +119,7 @@ fn durations_are_nanoseconds_or_words() {
         assert!(contents(&file).warnings.is_empty());
     }
     assert!(message("grpc-keepalive-interval: -1").contains("nanoseconds"));
-    assert!(warning("grpc-keepalive-interval: 30").contains("for seconds write 30s"));
+    assert!(warning("grpc-keepalive-interval: 30").contains("for seconds, write 30s"));
 }
 
 #[test]
