@@ -72,7 +72,10 @@ impl Serving {
                 let Ok(mut connections) = accepting else { continue };
                 let all = async { while connections.join_next().await.is_some() {} };
                 if timeout_at(deadline, all).await.is_err() {
-                    tracing::warn!(open = connections.len(), "some connections did not end in time and were closed");
+                    tracing::warn!(
+                        open = connections.len(),
+                        "closed connections that were still open after the shutdown grace period"
+                    );
                     connections.shutdown().await;
                 }
             }

@@ -72,7 +72,10 @@ impl Service for Endpoint {
 
     fn calls<'a>(&'a self, arrival: &'a Arrival) -> Box<dyn Calls + 'a> {
         if self.kind == ListenerKind::Http {
-            let status = Status::unimplemented("this port does not serve gRPC (--listen-client-http-urls)");
+            let status = Status::unimplemented(
+                "this port does not serve gRPC, because it is listed in --listen-client-http-urls; use a port from \
+                 --listen-client-urls",
+            );
             return calls(move |_, respond| {
                 grpc::refuse(respond, &status);
                 std::future::ready(())

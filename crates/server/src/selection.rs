@@ -69,8 +69,10 @@ impl Selection {
     pub async fn server(self, default: &Server, metadata: Option<&Metadata<'_>>) -> Result<Arc<Server>, Status> {
         within(metadata.and_then(|metadata| metadata.timeout), async {
             if let Some(conflict) = default.store.history_conflict().filter(|conflict| conflict.isolated) {
-                tracing::debug!(conflict.text, "refused the client of a tenant");
-                return Err(Status::unavailable("kontiki: this member is cut off from its cluster; use another one"));
+                tracing::debug!(conflict.text, "rejected a tenant request because of a split brain");
+                return Err(Status::unavailable(
+                    "kontiki: this member has isolated itself because it detected a split brain; use another endpoint",
+                ));
             }
             let host = match default.store.tenants() {
                 Some(tenants) => tenants.host().await.map_err(errors::tenant)?,
@@ -100,10 +102,12 @@ impl Selection {
         let name = self.names.first().or(self.owner.as_ref().filter(|_| self.port.is_none()));
         match (&self.owner, name) {
             (Some(owner), name) if name != Some(owner) || self.port.is_some() => Status::permission_denied(format!(
-                "kontiki: the certificate of the tenant {owner:?} may not use this one: check the port or the host name. Only if both tenants are of one owner, see --admit of `kontiki tenant set`"
+                "kontiki: the certificate belongs to tenant {owner:?} and is not authorized for the requested tenant: \
+                 check the port or host name. If both tenants have the same owner, you can grant access with `kontiki \
+                 tenant set --admit`"
             )),
             (_, Some(name)) => errors::tenant(TenantError::NotFound(name.clone())),
-            (_, None) => Status::not_found("kontiki: the tenant of this port is deleted"),
+            (_, None) => Status::not_found("kontiki: the tenant assigned to this port has been deleted"),
         }
     }
 
@@ -132,7 +136,7 @@ impl Selection {
         let Some(record) = found.filter(admits) else { return Ok(None) };
         match self.names.iter().find(|name| **name != record.name) {
             Some(other) => Err(Status::invalid_argument(format!(
-                "kontiki: the request is for the tenant {:?}, and also names {other:?}: correct its address",
+                "kontiki: the request names two different tenants, {:?} and {other:?}: check the endpoint address",
                 record.name
             ))),
             None => Ok(Some(record)),
@@ -163,7 +167,7 @@ impl TenantConnections {
             tracing::warn!(
                 tenant = name,
                 most = CONNECTIONS_MAX,
-                "a tenant has as many connections as it may; new ones are closed"
+                "a tenant has reached its connection limit; rejecting new connections"
             );
         }
         Some(Box::new(Counted(Arc::clone(self), name)))

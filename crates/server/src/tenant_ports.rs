@@ -60,7 +60,7 @@ impl Ports {
         let Some(tenants) = server.store.tenants() else { return };
         let host = tenants.until_running().await;
         while let Err(error) = host.announce_ports(self.range.clone()).await {
-            tracing::debug!(%error, "cannot announce the ports for tenants; trying again");
+            tracing::debug!(%error, "cannot announce the tenant port range; retrying");
             server.tenant_troubles.send_replace(troubles(&host, &mut 0)); // the directory may be damaged
             tokio::time::sleep(AGAIN / 10).await;
         }
@@ -72,7 +72,10 @@ impl Ports {
             for (position, id) in host.ports() {
                 match host.port_number(position) {
                     Some(port) => _ = wanted.insert((port, id)),
-                    None => drop(failing.insert(id, "its port is outside this member's --tenant-ports".to_owned())),
+                    None => drop(
+                        failing
+                            .insert(id, "the tenant's port is outside this member's --tenant-ports range".to_owned()),
+                    ),
                 }
             }
             // A port that goes to another tenant must be closed before it is opened again.
@@ -88,11 +91,14 @@ impl Ports {
                     Ok(serving) => drop(listening.insert(key, serving)),
                     Err(error) => {
                         if !failed.contains_key(&id) {
-                            tracing::error!(port, %error, "cannot open the port of a tenant; trying again");
+                            tracing::error!(port, %error, "cannot listen on a tenant's port; retrying");
                         }
                         failing.insert(
                             id,
-                            format!("its port {port} cannot be opened ({error}): free it, or set another --port"),
+                            format!(
+                                "cannot listen on the tenant's port {port} ({error}): free the port, or assign another \
+                                 with `kontiki tenant set --port`"
+                            ),
                         );
                     }
                 }
@@ -118,10 +124,10 @@ fn troubles(host: &Host, leaderless: &mut u64) -> Vec<String> {
     let leaderless = std::mem::replace(leaderless, figures.leaderless).min(figures.leaderless);
     let has_quorum = host.directory_replica().leader.is_some();
     let all = [
-        directory.map(|why| format!("cannot read the directory of tenants, because {why}")),
+        directory.map(|why| format!("cannot read the tenant directory: {why}")),
         (figures.troubled > 0).then(|| format!("cannot serve {} of the tenants", figures.troubled)),
         (leaderless > figures.troubled && has_quorum)
-            .then(|| format!("knows no leader of {leaderless} of the tenants")),
+            .then(|| format!("sees no leader for {leaderless} of the tenants")),
     ];
     all.into_iter().flatten().map(|trouble| format!("{}{trouble}", kontiki_etcd_health::messages::TENANTS)).collect()
 }

@@ -24,9 +24,9 @@ const REFUSED_PAUSE: Duration = Duration::from_millis(5);
 const REFUSED_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Such failures are logged at most once in this time, and so are connections beyond a limit.
 const REFUSED_LOG_INTERVAL: Duration = Duration::from_secs(10);
-const TOO_MANY: &str = "look for clients that do not close their connections. A low limit of open files also lowers the limit of \
-                        connections: raise it with LimitNOFILE or ulimit -n";
-const TOO_MANY_OF_ONE: &str = "look for a client at this address that does not close its connections";
+const TOO_MANY: &str = "check for clients that leak connections. The connection limit also depends on the open file \
+                        limit, which you can raise with LimitNOFILE or ulimit -n";
+const TOO_MANY_OF_ONE: &str = "check for a client at this address that leaks connections";
 /// The first byte of every TLS connection: the type of a handshake record.
 const TLS_HANDSHAKE: u8 = 0x16;
 
@@ -48,7 +48,7 @@ pub(crate) async fn accept(listening: Listening, open: Arc<OpenConnections>, por
             // This is not fatal: the next connection may succeed.
             Err(error) => {
                 if failures.is_due() {
-                    tracing::warn!(%error, "cannot accept a connection of a client; trying again");
+                    tracing::warn!(%error, "cannot accept a client connection; retrying");
                 }
                 tokio::time::sleep(pause).await;
                 pause = (pause * 2).min(REFUSED_PAUSE_MAX);
@@ -75,7 +75,8 @@ pub(crate) async fn accept(listening: Listening, open: Arc<OpenConnections>, por
                 count(counter);
                 if refusals.is_due() {
                     let client = client.map(display);
-                    tracing::warn!(client, most, bound = ?full, advice, "too many connections: a new one was closed");
+                    tracing::warn!(client, most, bound = ?full, advice, "too many connections; rejected a new \
+                                                                         connection");
                 }
             }
         }
@@ -155,7 +156,7 @@ async fn enter(raw: PlainSocket, client: Option<SocketAddr>, port: &Port) -> Opt
 /// Tells a client that this port needs TLS. It fails only if the client has gone.
 async fn ask_for_tls(mut raw: PlainSocket, port: &Port) -> std::io::Result<()> {
     count(&port.counters.plain_on_tls);
-    tracing::debug!("a client uses HTTP without TLS on a TLS port");
+    tracing::debug!("a client sent plaintext HTTP to a TLS port");
     raw.write_all(format!("HTTP/1.0 400 Bad Request\r\n\r\n{}\n", port.settings.tls_wanted).as_bytes()).await?;
     raw.shutdown().await?;
     kontiki_tls::linger(Socket::from(raw)).await;

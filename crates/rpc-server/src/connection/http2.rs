@@ -136,6 +136,6 @@ async fn drive(
 fn note_end(port: &Port, error: &h2::Error) {
     if error.get_io().is_some_and(|error| error.kind() == io::ErrorKind::ConnectionAborted) {
         count(&port.counters.pings);
-        tracing::info!("a client that pinged too often was disconnected");
+        tracing::info!("disconnected a client that sent too many keepalive pings");
     }
 }

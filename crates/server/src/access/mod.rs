@@ -26,9 +26,10 @@ pub(crate) async fn administrator(server: &Server, verb: &http::Method, path: &s
     let permitted = server.store.permit(&subject, &[Need::Root]).await.map_err(|failure| server.read_failed(failure));
     match &permitted {
         Ok(()) if verb == http::Method::GET => {}
-        Ok(()) => tracing::info!(user = &*subject.user, %verb, path, "an administrator changes tenants"),
+        Ok(()) => tracing::info!(user = &*subject.user, %verb, path, "authorized a tenant administration request"),
         Err(status) => {
-            tracing::warn!(user = &*subject.user, %verb, path, reason = status.message(), "refused a request about tenants")
+            tracing::warn!(user = &*subject.user, %verb, path, reason = status.message(), "denied a tenant \
+                                                                                           administration request")
         }
     }
     permitted
@@ -120,7 +121,7 @@ async fn decide<R: NeedsPermission>(server: &Server, method: Method, request: &R
         errors::operation(refusal)
     })?;
     if needs.is_empty() {
-        audit::refused(method, &subject.user, &needs, "the request does not say what it needs");
+        audit::refused(method, &subject.user, &needs, "cannot determine the permissions that the request requires");
         return Err(errors::operation(OperationError::PermissionDenied));
     }
     if let Err(failure) = server.store.permit(&subject, &needs).await {

@@ -98,7 +98,8 @@ async fn handle(
     }
 }
 
-const RESPONSE_DROPPED: &str = "kontiki: the request was carried out, but its response was dropped, because this connection does not read its responses";
+const RESPONSE_DROPPED: &str = "kontiki: the request was executed, but its response was dropped because the client is \
+                                not reading responses on this connection";
 
 async fn unary(
     server: &Arc<Server>,

@@ -199,7 +199,7 @@ impl LongRange {
 
 fn put_json(text: &mut Vec<u8>, message: &impl Serialize) -> Result<(), Status> {
     let written = serde_json::to_writer(text, message);
-    written.map_err(|error| Status::internal(format!("the response cannot be written as JSON: {error}")))
+    written.map_err(|error| Status::internal(format!("cannot encode the response as JSON: {error}")))
 }
 
 /// The lengths of the parts, and the fields after the pairs.

@@ -83,7 +83,7 @@ pub(crate) async fn hash_kv(server: &Server, request: rpc::HashKvRequest) -> Res
 /// Lists, raises or clears alarms. The list is up to date: it contains every alarm that was raised before the call.
 pub(crate) async fn alarm(server: &Server, request: rpc::AlarmRequest) -> Result<rpc::AlarmResponse, Status> {
     let action = AlarmAction::try_from(request.action)
-        .map_err(|_| Status::invalid_argument(format!("etcdserver: no alarm action has number {}", request.action)))?;
+        .map_err(|_| Status::invalid_argument(format!("etcdserver: unknown alarm action {}", request.action)))?;
     let wanted = wanted(request.alarm)?;
     let raise = match action {
         AlarmAction::Get => return list_alarms(server, wanted).await,
@@ -115,7 +115,7 @@ fn wanted(alarm: i32) -> Result<Option<Alarm>, Status> {
         Ok(rpc::AlarmType::None) => Ok(None),
         Ok(rpc::AlarmType::Nospace) => Ok(Some(Alarm::NoSpace)),
         Ok(rpc::AlarmType::Corrupt) => Ok(Some(Alarm::Corrupt)),
-        Err(_) => Err(Status::invalid_argument(format!("etcdserver: no alarm has number {alarm}"))),
+        Err(_) => Err(Status::invalid_argument(format!("etcdserver: unknown alarm type {alarm}"))),
     }
 }
 

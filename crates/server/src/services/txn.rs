@@ -72,7 +72,7 @@ async fn read_apart(server: &Server, request: TxnRequest) -> Result<(TxnReply, T
     };
     server.apart(read).await?.ok_or_else(|| {
         Status::resource_exhausted(format!(
-            "etcdserver: the answer is larger than {} MiB; read the ranges one by one, at the same revision",
+            "etcdserver: the response is larger than {} MiB; read the ranges in separate requests at the same revision",
             bytes_max >> 20
         ))
     })

@@ -217,7 +217,7 @@ impl Server {
                 seconds = took.as_secs_f64(),
                 expected,
                 tenant,
-                "request stats: a request took long"
+                "request stats: slow request"
             );
         }
     }
@@ -227,7 +227,7 @@ impl Server {
         self.metrics.count_client(info.kind, metadata.client_version);
         if self.tenant.is_some() && info.method.changes_cluster() {
             return Err(Status::permission_denied(
-                "kontiki: the clients of a tenant cannot change the members, the leader or the version",
+                "kontiki: a tenant's clients cannot change the cluster's membership, leader or version",
             ));
         }
         if self.store.is_learner() && !info.method.is_for_learners() {

@@ -20,7 +20,7 @@ pub(crate) fn serve(server: &Server, method: &Method, path: &str) -> Response<Bo
         "/debug/pprof/threads" => text(StatusCode::OK, threads()),
         "/debug/pprof/profile" | "/debug/pprof/heap" | "/debug/pprof/goroutine" | "/debug/pprof/trace" => text(
             StatusCode::NOT_IMPLEMENTED,
-            "profiles of the Go runtime do not exist here: use /debug/pprof/threads, or run `perf record -p PID`\n",
+            "Go runtime profiles are not available in Kontiki: use /debug/pprof/threads, or run `perf record -p PID`\n",
         ),
         _ => not_found(),
     })
@@ -53,7 +53,7 @@ fn vars(server: &Server) -> Response<Body> {
 
 /// Name, state and processor time of every thread. Only Linux lists them.
 fn threads() -> String {
-    let mut out = String::from("seconds of processor time, state, thread\n");
+    let mut out = String::from("CPU seconds, state, thread\n");
     let mut threads = platform::current().threads();
     threads.sort_by_key(|thread| Reverse(thread.cpu_time));
     for ThreadUsage { name, state, cpu_time } in threads {

@@ -112,7 +112,9 @@ pub(super) async fn whole(mut body: Body, bytes_max: usize) -> Result<Bytes, Sta
     while let Some(data) = body.next().await {
         let data = data.map_err(|error| Status::cancelled(format!("the request ended early: {error}")))?;
         if read.len() + data.len() > bytes_max {
-            return Err(Status::resource_exhausted(format!("the request has more than {bytes_max} bytes")));
+            return Err(Status::resource_exhausted(format!(
+                "the request is larger than the limit of {bytes_max} bytes"
+            )));
         }
         read.extend_from_slice(&data);
     }

@@ -152,7 +152,7 @@ async fn send<T: Message + Serialize>(
         result: &'a T,
     }
     let mut line = serde_json::to_vec(&Line { result: message })
-        .map_err(|error| Status::internal(format!("the response cannot be written as JSON: {error}")))?;
+        .map_err(|error| Status::internal(format!("cannot encode the response as JSON: {error}")))?;
     line.push(b'\n');
     counters.sent(1, line.len());
     lines.send(line.into()).await.map_err(|_| Status::cancelled("context canceled"))
@@ -185,7 +185,7 @@ impl Objects {
                 Some(Err(_)) | None => {}
             }
             if self.pending.len() > self.bytes_max {
-                let text = format!("the request has more than {} bytes", self.bytes_max);
+                let text = format!("the request is larger than the limit of {} bytes", self.bytes_max);
                 return Err(Status::resource_exhausted(text));
             }
             match self.body.next().await {

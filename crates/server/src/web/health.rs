@@ -135,8 +135,9 @@ async fn gather(server: &Server) -> Facts {
         }
         broken_links.extend(told.iter().flat_map(|told| &told.unconnected).map(|other| (member.id, *other)));
         unheard.extend(told.iter().flat_map(|told| &told.unheard));
-        let status =
-            told.and_then(|told| told.status.ok_or_else(|| unseen("it is starting, or runs an earlier version")));
+        let status = told.and_then(|told| {
+            told.status.ok_or_else(|| unseen("the member is starting or is running an older version"))
+        });
         answers.push(Answer::of(member, status));
     }
     let is_cut_off = unheard.contains(&server.current_header().member_id);
@@ -145,9 +146,9 @@ async fn gather(server: &Server) -> Facts {
         Ok(Ok(())) => Ok(()),
         // This member is the one that is cut off, so its read says nothing about the others.
         _ if (is_cut_off || !is_led(&answers[0])) && answers.iter().any(is_led) => {
-            Err(unseen("this member is cut off"))
+            Err(unseen("this member is partitioned from the rest of the cluster"))
         }
-        _ => Err(Trouble::away("no majority confirms a read")),
+        _ => Err(Trouble::away("a linearizable read could not reach a quorum")),
     };
     let alarm = |(member_id, alarm)| {
         let alarm = if alarm == Alarm::NoSpace { AlarmType::Nospace } else { AlarmType::Corrupt };
@@ -170,11 +171,11 @@ pub(super) async fn check_that_all_know_tenants(server: &Server) -> Result<(), t
     for member in server.store.members().into_iter().filter(|member| member.id != own).map(convert::member) {
         let problem = match told_by(server, &member).await {
             Ok(told) if told.knows_tenants => continue,
-            Ok(_) => "is starting, or runs an earlier version".to_owned(),
-            Err(trouble) => format!("does not respond ({})", trouble.text),
+            Ok(_) => "is starting or is running an older version".to_owned(),
+            Err(trouble) => format!("is not responding ({})", trouble.text),
         };
         return Err(tonic::Status::failed_precondition(format!(
-            "the first tenant can be created only while all members run this version, but member {:x} {:?} {problem}",
+            "cannot create the first tenant until all members are running this version: member {:x} {:?} {problem}",
             member.id, member.name
         )));
     }
@@ -190,8 +191,8 @@ pub(super) async fn check_that_none_is_downgraded(server: &Server) -> Result<(),
     for member in server.store.members().into_iter().map(convert::member).filter(is_asked) {
         if told_by(server, &member).await.is_ok_and(|told| told.knows_tenants && !told.reads_fences) {
             return Err(tonic::Status::failed_precondition(format!(
-                "tenants cannot be changed while member {:x} {:?} runs an earlier version than it has run before: upgrade \
-                 that member again, or finish the downgrade of the others",
+                "cannot change tenants while member {:x} {:?} is downgraded to an older version: upgrade that member \
+                 again, or finish downgrading the other members",
                 member.id, member.name
             )));
         }
@@ -200,7 +201,7 @@ pub(super) async fn check_that_none_is_downgraded(server: &Server) -> Result<(),
 }
 
 async fn told_by(server: &Server, member: &Member) -> Result<Told, Trouble> {
-    let transport = server.store.transport().ok_or_else(|| unseen("this member has no connections"))?;
+    let transport = server.store.transport().ok_or_else(|| unseen("this member has no peer connections"))?;
     let told = transport.ask_status(NodeId(member.id), TIMEOUT).await;
     let told = told.map_err(|failure| match failure.is_about_tls() {
         true => unseen(&failure.to_string()),

@@ -24,14 +24,13 @@ impl Codec for Json {
 
     fn encode<T: Message + Serialize>(message: &T) -> Result<Bytes, Status> {
         let text = serde_json::to_vec(message);
-        text.map(Bytes::from)
-            .map_err(|error| Status::internal(format!("the response cannot be written as JSON: {error}")))
+        text.map(Bytes::from).map_err(|error| Status::internal(format!("cannot encode the response as JSON: {error}")))
     }
 }
 
 /// The status for a body that is no valid request of the call.
 pub(crate) fn malformed(error: &serde_json::Error) -> Status {
-    Status::invalid_argument(format!("the request is not valid JSON for this call: {error}"))
+    Status::invalid_argument(format!("the request is not valid JSON for this method: {error}"))
 }
 
 /// The largest body that is read. Base64 needs four bytes for three, and escapes and field names need some room as

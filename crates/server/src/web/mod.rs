@@ -46,10 +46,10 @@ pub(crate) async fn respond(
     // With TLS, the certificate already excludes other names, as in etcd. Unix sockets have no host names.
     let mut response = if !secure && !host_admitted(&settings.host_whitelist, request.headers(), request.uri().host()) {
         server.metrics.hosts_refused.fetch_add(1, Relaxed);
-        text(StatusCode::MISDIRECTED_REQUEST, "requests for this host name are not allowed (--host-whitelist)\n")
+        text(StatusCode::MISDIRECTED_REQUEST, "the host name in this request is not allowed by --host-whitelist\n")
     } else if settings.origins.is_foreign(&request) {
         server.metrics.origins_refused.fetch_add(1, Relaxed);
-        text(StatusCode::FORBIDDEN, "pages from this origin may not use this server (--cors)\n")
+        text(StatusCode::FORBIDDEN, "requests from this origin are not allowed by --cors\n")
     } else if request.method() == Method::OPTIONS {
         Response::new(Body::from(Bytes::new())) // a browser asks before it sends JSON
     } else {
@@ -62,9 +62,10 @@ pub(crate) async fn respond(
 async fn route(server: &Arc<Server>, listener_kind: ListenerKind, request: Request<Body>) -> Response<Body> {
     let path = request.uri().path().to_owned();
     match (path.as_str(), listener_kind) {
-        (_, ListenerKind::Grpc) => {
-            text(StatusCode::UNSUPPORTED_MEDIA_TYPE, "this port serves only gRPC (--listen-client-http-urls)\n")
-        }
+        (_, ListenerKind::Grpc) => text(
+            StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            "this port serves only gRPC; send HTTP requests to a port from --listen-client-http-urls\n",
+        ),
         // The others show the cluster or other tenants.
         (path, _) if server.tenant.is_some() && !is_for_tenants(path) => not_found(),
         (path, ListenerKind::Clients | ListenerKind::Http) if path == "/tenants" || path.starts_with("/tenants/") => {

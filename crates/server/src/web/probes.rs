@@ -24,7 +24,10 @@ pub(crate) async fn prestop(server: &Server, method: &Method) -> Response<Body> 
         return get_expected();
     }
     if server.store.is_needed_for_quorum() {
-        tracing::warn!("/prestop waits: another member is down, and without this one the cluster would have no quorum");
+        tracing::warn!(
+            "/prestop is waiting: another member is down, so stopping this member would cause the cluster to lose \
+             quorum"
+        );
     }
     while server.store.is_needed_for_quorum() {
         tokio::time::sleep(PRESTOP_POLL).await;

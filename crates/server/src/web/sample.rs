@@ -25,7 +25,7 @@ const TOP: usize = 10;
 pub(super) async fn serve(server: &Arc<Server>, method: &Method, headers: &HeaderMap) -> Response<Body> {
     // Browsers send an origin with every POST. So no web page learns keys here, even if the gateway is switched off.
     if method != Method::POST || headers.contains_key(header::ORIGIN) {
-        return text(StatusCode::BAD_REQUEST, "this path needs a POST, and is not for web pages\n");
+        return text(StatusCode::BAD_REQUEST, "this endpoint accepts only POST requests, and not from browsers\n");
     }
     match sample(server, headers).await {
         Ok(sample) => json_response(StatusCode::OK, sample.to_string()),
@@ -38,7 +38,10 @@ async fn sample(server: &Arc<Server>, headers: &HeaderMap) -> Result<Value, Stat
     let all = Bytes::from_static(&[0]);
     let all_keys = RangeRequest { key: all.clone(), range_end: all, ..RangeRequest::default() };
     let pass = access::admit(&caller, methods::Method::Range, &all_keys).await?;
-    let sample = server.traffic.sample().ok_or_else(|| Status::resource_exhausted("too many samples are running"))?;
+    let sample = server
+        .traffic
+        .sample()
+        .ok_or_else(|| Status::resource_exhausted("too many traffic samples are in progress; try again later"))?;
     let began = Instant::now();
     tokio::time::sleep(DURATION).await;
     let [reads, writes, watches, events] = sample.finish().map(ranked);

@@ -57,7 +57,8 @@ impl Query {
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let wrong = || {
                 Status::invalid_argument(format!(
-                    "{pair:?} is none of keep_seconds=N, bump_revision=N, replace=true and which=served|deleted|all"
+                    "invalid query parameter {pair:?}: expected keep_seconds=N, bump_revision=N, replace=true or \
+                     which=served|deleted|all"
                 ))
             };
             match pair.split_once('=').ok_or_else(wrong)? {
@@ -65,7 +66,7 @@ impl Query {
                 ("bump_revision", by) => {
                     read.bump_revision = by.parse().map_err(|_| wrong())?;
                     if read.bump_revision >= 1 << 60 {
-                        return Err(Status::invalid_argument("the revision can be bumped only by less than 2^60"));
+                        return Err(Status::invalid_argument("the revision bump must be less than 2^60"));
                     }
                 }
                 ("replace", switch) => read.replace = switch.parse().map_err(|_| wrong())?,
@@ -99,12 +100,13 @@ async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, S
     // A browser sends its certificate with the requests of any page. A foreign page cannot read a response that needed one, and
     // the console must list the tenants of other members.
     if request.method() != Method::GET && request.headers().contains_key(header::ORIGIN) {
-        return Err(Status::permission_denied("web pages may not change tenants"));
+        return Err(Status::permission_denied("tenants cannot be changed from a browser"));
     }
     server.until_caught_up().await?;
     server.store.check_agreement().map_err(errors::store)?;
     access::administrator(&server.called(access::caller(&request)), request.method(), request.uri().path()).await?;
-    let tenants = server.store.tenants().ok_or_else(|| Status::unimplemented("this member has no tenants"))?;
+    let tenants =
+        server.store.tenants().ok_or_else(|| Status::unimplemented("tenants are not available on this member"))?;
     let (head, body) = request.into_parts();
     let query = Query::read(head.uri.query().unwrap_or_default())?;
     let path: Vec<&str> = head.uri.path().trim_end_matches('/').split('/').skip(2).collect();
@@ -144,7 +146,7 @@ async fn answer(server: &Arc<Server>, request: Request<Body>) -> Result<Value, S
             upload.receive(body).await?;
             (Arc::clone(&host), host.restore(name, upload.0.clone(), query.bump_revision, replace).await)
         }
-        (method, _) => return Err(Status::not_found(format!("there is no request {method} {}", head.uri.path()))),
+        (method, _) => return Err(Status::not_found(format!("no such endpoint: {method} {}", head.uri.path()))),
     };
     let record = record.map_err(errors::tenant)?;
     if head.method != Method::GET {
@@ -159,7 +161,7 @@ async fn find(host: &Host, name: &str) -> Result<Arc<Record>, Status> {
     let is_deleted = |record: &Arc<Record>| record.name == name && matches!(record.state, State::Deleted { .. });
     match host.find(name).await {
         Err(TenantError::NotFound(_)) if host.records().iter().any(is_deleted) => Err(Status::not_found(format!(
-            "the tenant {name:?} is deleted: `kontiki tenant undelete {name}` brings it back"
+            "the tenant {name:?} is deleted; run `kontiki tenant undelete {name}` to recover it"
         ))),
         found => found.map_err(errors::tenant),
     }
@@ -178,7 +180,7 @@ async fn set_root(host: &Arc<Host>, name: &str, body: Body) -> Result<Arc<Record
 async fn read<T: DeserializeOwned + Default>(body: Body) -> Result<T, Status> {
     let body = gateway::whole(body, BODY_BYTES_MAX).await?;
     let read = if body.trim_ascii().is_empty() { Ok(T::default()) } else { serde_json::from_slice(&body) };
-    read.map_err(|error| Status::invalid_argument(format!("the body is wrong: {error}")))
+    read.map_err(|error| Status::invalid_argument(format!("invalid request body: {error}")))
 }
 
 async fn list(server: &Server, host: Option<&Host>) -> Result<Value, Status> {
@@ -256,7 +258,8 @@ impl Upload {
             std::iter::from_fn(|| pieces.blocking_recv()).try_for_each(|piece| file.write_all(&piece))
         });
         while let Some(piece) = body.next().await {
-            let piece = piece.map_err(|error| Status::cancelled(format!("the snapshot ended early: {error}")))?;
+            let piece =
+                piece.map_err(|error| Status::cancelled(format!("the snapshot upload ended early: {error}")))?;
             if sender.send(piece).await.is_err() {
                 break; // the writer has the reason
             }

@@ -46,7 +46,10 @@ pub(crate) fn serve(server: &Arc<Server>, info: &'static MethodInfo, mut request
         request.headers().get(header::SEC_WEBSOCKET_KEY).cloned(),
         request.headers().get(header::SEC_WEBSOCKET_VERSION).and_then(|version| version.to_str().ok()),
     ) else {
-        return text(StatusCode::BAD_REQUEST, "a WebSocket needs Sec-WebSocket-Key, and Sec-WebSocket-Version: 13\n");
+        return text(
+            StatusCode::BAD_REQUEST,
+            "a WebSocket handshake requires the headers Sec-WebSocket-Key and Sec-WebSocket-Version: 13\n",
+        );
     };
     let Some(permit) = SocketPermit::take(server) else {
         return text(StatusCode::SERVICE_UNAVAILABLE, "too many WebSockets are open\n");

@@ -94,11 +94,7 @@ async fn alarms_and_what_they_forbid() {
         assert_eq!(alarm(AlarmAction::Activate, AlarmType::Nospace).await, no_space);
     }
     let unknown = AlarmRequest { action: 9, member_id: id, alarm: AlarmType::Nospace as i32 };
-    refused(
-        member.maintenance().alarm(unknown).await,
-        Code::InvalidArgument,
-        "etcdserver: no alarm action has number 9",
-    );
+    refused(member.maintenance().alarm(unknown).await, Code::InvalidArgument, "etcdserver: unknown alarm action 9");
     assert_eq!(alarm(AlarmAction::Get, AlarmType::None).await, no_space);
     assert_eq!(alarm(AlarmAction::Get, AlarmType::Corrupt).await, []);
     refused(member.kv().put(put("b", "1")).await, Code::ResourceExhausted, "etcdserver: mvcc: database space exceeded");

@@ -143,7 +143,7 @@ async fn an_answer_that_would_fill_memory_is_refused_and_the_write_stands() {
     let text = "etcdserver: the answer is larger than 64 MiB; what was to be written is written";
     let ranges = vec![op(Request::RequestRange(range("k", "l"))); 100];
     let read = member.kv().txn(success(ranges.clone())).await.unwrap_err();
-    assert!(read.code() == Code::ResourceExhausted && read.message().contains("read the ranges one by one"), "{read}");
+    assert!(read.code() == Code::ResourceExhausted && read.message().contains("in separate requests"), "{read}");
     let written = success([vec![puts("a", "written")], ranges].concat());
     refused(member.kv().txn(written).await, Code::ResourceExhausted, text);
     assert_eq!(member.range(get("a")).await.count, 1);
