@@ -75,11 +75,11 @@ impl Acceptor {
     fn speaking(protocols: &'static [&'static [u8]], role: Role, files: TlsFiles) -> Result<Acceptor, TlsError> {
         // A file of authorities is required. Go would accept every authority that the system trusts.
         if files.client_cert_auth && files.trusted_ca_file.is_none() {
-            let problem = format!("needs --{}: the certificates of clients are checked against it", role.ca_flag());
+            let problem = format!("requires --{}, the CA bundle used to verify client certificates", role.ca_flag());
             return Err(TlsError::new(role.cert_auth_flag(), problem));
         }
         if files.crl_file.is_some() && files.trusted_ca_file.is_none() {
-            let problem = format!("needs --{}: without it, clients are not asked for a certificate", role.ca_flag());
+            let problem = format!("requires --{}; without it, clients are not asked for a certificate", role.ca_flag());
             return Err(TlsError::new(role.crl_flag(), problem));
         }
         let identifies = files.client_cert_auth;
@@ -87,7 +87,7 @@ impl Acceptor {
         let watched = [&files.cert_file, &files.key_file, &files.trusted_ca_file, &files.crl_file];
         let watched: Vec<PathBuf> = watched.into_iter().flatten().cloned().collect();
         let file = files.cert_file.as_ref().map(|file| file.display().to_string()).unwrap_or_default();
-        let shown = format!("of this member, {file} (--{})", role.cert_flag());
+        let shown = format!("of this server, {file} (--{})", role.cert_flag());
         let config = Reloading::new(watched, move || config(protocols, role, &files).map(Arc::new))?;
         Ok(Acceptor { config, identifies, checks_address, shown, allows_plaintext: false })
     }
@@ -151,14 +151,14 @@ impl std::fmt::Debug for Acceptor {
 fn config(protocols: &[&[u8]], role: Role, files: &TlsFiles) -> Result<ServerConfig, TlsError> {
     let Some(cert_file) = &files.cert_file else {
         let problem = format!(
-            "is required for https, together with --{}; or use --{} to create one",
+            "is required for https, together with --{}; alternatively, use --{} to generate a self-signed certificate",
             role.key_flag(),
             role.auto_flag()
         );
         return Err(TlsError::new(role.cert_flag(), problem));
     };
     let Some(key_file) = &files.key_file else {
-        return Err(TlsError::new(role.key_flag(), format!("is needed with --{}", role.cert_flag())));
+        return Err(TlsError::new(role.key_flag(), format!("is required when --{} is set", role.cert_flag())));
     };
     let builder = ServerConfig::builder_with_provider(ciphers::provider(files)?)
         .with_protocol_versions(&ciphers::versions(files)?)

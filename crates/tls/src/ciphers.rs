@@ -60,12 +60,12 @@ pub(crate) fn provider(files: &TlsFiles) -> Result<Arc<CryptoProvider>, TlsError
         match known {
             Some((_, suite)) => chosen.push(*suite),
             None if ALWAYS.contains(&name.as_str()) => {}
-            None if WEAK.contains(&name.as_str()) => tracing::warn!(suite = name, "a weak cipher suite is not offered"),
+            None if WEAK.contains(&name.as_str()) => tracing::warn!(suite = name, "ignoring a weak cipher suite"),
             None => return Err(unknown(name)),
         }
     }
     if chosen.is_empty() && files.max_version == Some(TlsVersion::Tls12) {
-        return Err(TlsError::new(FLAG, format!("contains no secure cipher suite: choose among {}", choice())));
+        return Err(TlsError::new(FLAG, format!("contains no secure cipher suite: choose from {}", choice())));
     }
     provider.cipher_suites.retain(|suite| match suite {
         rustls::SupportedCipherSuite::Tls12(_) => chosen.contains(&suite.suite()),
@@ -77,7 +77,7 @@ pub(crate) fn provider(files: &TlsFiles) -> Result<Arc<CryptoProvider>, TlsError
 }
 
 fn unknown(name: &str) -> TlsError {
-    TlsError::new(FLAG, format!("{name:?} is not known: choose among {}", choice()))
+    TlsError::new(FLAG, format!("unknown cipher suite {name:?}: choose from {}", choice()))
 }
 
 fn choice() -> String {

@@ -100,7 +100,7 @@ impl Connector {
     fn new(role: Role, given: ConnectorFiles, files: TlsFiles, protocols: Protocols) -> Result<Connector, TlsError> {
         let server_name = given.server_name.clone().map(ServerName::try_from).transpose();
         let server_name =
-            server_name.map_err(|_| TlsError::new("server-name", "is neither a host name nor an address"))?;
+            server_name.map_err(|_| TlsError::new("server-name", "is not a valid host name or IP address"))?;
         let watched = [&given.ca_file, &given.cert_file, &given.key_file, &files.crl_file];
         let watched: Vec<PathBuf> = watched.into_iter().flatten().cloned().collect();
         let shown = given.cert_file.as_ref().map(|file| format!("{} (--{})", file.display(), role.client_cert_flag()));
@@ -210,10 +210,16 @@ fn config(
             builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
         }
         (Some(_), None) => {
-            return Err(TlsError::new(role.client_key_flag(), format!("is needed with --{}", role.client_cert_flag())));
+            return Err(TlsError::new(
+                role.client_key_flag(),
+                format!("is required when --{} is set", role.client_cert_flag()),
+            ));
         }
         (None, Some(_)) => {
-            return Err(TlsError::new(role.client_cert_flag(), format!("is needed with --{}", role.client_key_flag())));
+            return Err(TlsError::new(
+                role.client_cert_flag(),
+                format!("is required when --{} is set", role.client_key_flag()),
+            ));
         }
     };
     config.resumption = Resumption::disabled();

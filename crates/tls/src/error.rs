@@ -16,21 +16,22 @@ pub struct TlsError {
 #[derive(Debug, thiserror::Error)]
 pub enum HandshakeError {
     /// The handshake took too long.
-    #[error("no TLS handshake within {0:?}")]
+    #[error("the TLS handshake timed out after {0:?}")]
     Timeout(Duration),
     /// The other side does not use TLS.
-    #[error("the other side does not use TLS; are the URLs http where they should be https, or the reverse?")]
+    #[error("the other side does not use TLS; check that the URLs use the same scheme (http or https) on both sides")]
     NotTls,
     /// The other side closed the connection during the handshake, often because it does not expect TLS.
     #[error(
-        "the other side closed the connection during the TLS handshake; does it use https, and require a certificate?"
+        "the other side closed the connection during the TLS handshake; check that it uses https, and whether it \
+         requires a client certificate"
     )]
     Closed,
     /// TLS reported an error.
     #[error("the TLS handshake failed: {0}")]
     Failed(String),
     /// The certificate is valid, but not for the address that the other side connects from.
-    #[error("the certificate does not fit the address: {0}")]
+    #[error("the certificate does not match the address that the peer connects from: {0}")]
     Address(String),
     /// The name to dial is not a valid host name.
     #[error("{0:?} is not a valid host name for a certificate")]

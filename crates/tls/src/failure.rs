@@ -27,8 +27,8 @@ impl From<io::Error> for HandshakeError {
             )) => HandshakeError::NotTls,
             Some(rustls::Error::AlertReceived(alert)) => HandshakeError::Failed(told(*alert, None)),
             Some(rustls::Error::NoCertificatesPresented) => HandshakeError::Failed(
-                "the client showed no certificate, but one is required here (--client-cert-auth, --trusted-ca-file): \
-                 etcdctl and ctl take --cert and --key, curl --cert and --key"
+                "the client presented no certificate, but this server requires one (--client-cert-auth, \
+                 --trusted-ca-file): pass --cert and --key to etcdctl, kontiki or curl"
                     .to_owned(),
             ),
             Some(reason) => HandshakeError::Failed(reason.to_string()),
@@ -140,30 +140,33 @@ fn told(alert: AlertDescription, shown: Option<&str>) -> String {
     let certificate = format!("{CERTIFICATE_REFUSED}{shown}");
     match alert {
         AlertDescription::UnknownCA => {
-            format!("{certificate}: it does not trust the authority that issued it (its file of authorities lacks it)")
+            format!("{certificate}: the issuing certificate authority (CA) is not in the other side's trusted CA file")
         }
-        AlertDescription::CertificateExpired => format!("{certificate}: it has expired, or is not valid yet; renew it"),
-        AlertDescription::CertificateRevoked => format!("{certificate}: it was revoked"),
+        AlertDescription::CertificateExpired => {
+            format!("{certificate}: the certificate has expired or is not yet valid; renew it, or check the clocks")
+        }
+        AlertDescription::CertificateRevoked => format!("{certificate}: the certificate has been revoked"),
         AlertDescription::UnsupportedCertificate => {
-            format!("{certificate}: it is not meant for this use (its extended key usage)")
+            format!("{certificate}: the certificate's extended key usage does not permit this use")
         }
-        AlertDescription::AccessDenied => format!("{certificate}: its names are not among the allowed ones"),
+        AlertDescription::AccessDenied => format!("{certificate}: the certificate has none of the allowed names"),
         AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
-            format!("{certificate}, perhaps because it has another name; its log says more ({alert:?})")
+            format!(
+                "{certificate}, possibly because of a name mismatch; see the other side's log for details ({alert:?})"
+            )
         }
         AlertDescription::CertificateRequired => {
-            format!("{CERTIFICATE_WANTED}, and none was shown: give one, with its key (--cert and --key)")
+            format!(
+                "{CERTIFICATE_WANTED}, but none was presented: provide a client certificate and its key (--cert and \
+                 --key)"
+            )
         }
-        AlertDescription::ProtocolVersion => {
-            "the other side supports no version of TLS that is allowed here (--tls-min-version, \
-             --tls-max-version)"
-                .to_owned()
-        }
-        AlertDescription::HandshakeFailure => {
-            "the other side found no cipher suite, version or kind of key that both sides have; or it wants a \
-             certificate, and none was shown"
-                .to_owned()
-        }
-        other => format!("the other side ended the connection: {other:?}"),
+        AlertDescription::ProtocolVersion => "the two sides have no TLS version in common (--tls-min-version, \
+                                              --tls-max-version)"
+            .to_owned(),
+        AlertDescription::HandshakeFailure => "the two sides have no cipher suite, TLS version or key type in common, \
+                                               or the other side requires a client certificate and none was presented"
+            .to_owned(),
+        other => format!("the other side closed the connection with the TLS alert {other:?}"),
     }
 }

@@ -36,7 +36,11 @@ fn read(flag: &'static str, path: &Path) -> Result<Vec<u8>, TlsError> {
     let fail = |error: std::io::Error| TlsError::file(flag, path, format!("cannot be read: {error}"));
     let length = std::fs::metadata(path).map_err(fail)?.len();
     if length > FILE_BYTES_MAX {
-        return Err(TlsError::file(flag, path, format!("has {length} bytes, which is no certificate")));
+        return Err(TlsError::file(
+            flag,
+            path,
+            format!("the file is too large for a certificate, key or revocation list ({length} bytes)"),
+        ));
     }
     std::fs::read(path).map_err(fail)
 }
@@ -45,8 +49,8 @@ fn read(flag: &'static str, path: &Path) -> Result<Vec<u8>, TlsError> {
 fn blocks(flag: &'static str, path: &Path) -> Result<Vec<Block>, TlsError> {
     let file = read(flag, path)?;
     if is_der(&file) {
-        let problem = "is not in PEM, but in DER or PKCS#12: convert it with `openssl x509 -inform der`, `openssl pkey \
-                       -inform der` or `openssl pkcs12 -nodes`";
+        let problem = "the file is in DER or PKCS#12 format instead of PEM: convert it with `openssl x509 -inform \
+                       der`, `openssl pkey -inform der` or `openssl pkcs12 -nodes`";
         return Err(TlsError::file(flag, path, problem));
     }
     pem::blocks(&file).map_err(|problem| TlsError::file(flag, path, problem))
@@ -61,7 +65,11 @@ pub(crate) fn certificates(flag: &'static str, path: &Path) -> Result<Vec<Certif
     let found = blocks(flag, path)?.into_iter().filter(is_certificate);
     let found: Vec<_> = found.map(|block| CertificateDer::from(block.der)).collect();
     if found.is_empty() {
-        return Err(TlsError::file(flag, path, "has no certificate in PEM (-----BEGIN CERTIFICATE-----)"));
+        return Err(TlsError::file(
+            flag,
+            path,
+            "the file contains no certificate in PEM format (-----BEGIN CERTIFICATE-----)",
+        ));
     }
     Ok(found)
 }
@@ -75,12 +83,16 @@ pub(crate) fn identity(
     let mut public = Vec::with_capacity(chain.len());
     for certificate in &chain {
         let certificate = Certificate::read(certificate).map_err(|part| {
-            TlsError::file(cert_flag, cert_file, format!("has a certificate that cannot be read: {part} is malformed"))
+            TlsError::file(
+                cert_flag,
+                cert_file,
+                format!("a certificate in the file cannot be parsed: {part} is malformed"),
+            )
         })?;
         public.push(certificate.key.info.to_vec());
     }
     let keys: Vec<Block> = blocks(key_flag, key_file)?.into_iter().filter(keys::is_private_key).collect();
-    let mut problem = "has no private key in PEM (-----BEGIN PRIVATE KEY-----)".to_owned();
+    let mut problem = "the file contains no private key in PEM format (-----BEGIN PRIVATE KEY-----)".to_owned();
     for key in &keys {
         // The certificate of the key need not be the first one: some files begin with the authority's certificate.
         for (at, info) in public.iter().enumerate() {
@@ -91,7 +103,10 @@ pub(crate) fn identity(
                     return Ok(Arc::new(CertifiedKey::new(chain, private.0)));
                 }
                 Ok(_) => {
-                    problem = format!("does not belong to the certificate in {} (--{cert_flag})", cert_file.display())
+                    problem = format!(
+                        "the private key does not match the certificate in {} (--{cert_flag})",
+                        cert_file.display()
+                    )
                 }
                 Err(reason) => problem = reason,
             }
@@ -111,12 +126,12 @@ pub(crate) fn authorities(flag: &'static str, path: &Path) -> Result<Authorities
 pub(crate) fn system_authorities(flag: &'static str) -> Result<Authorities, TlsError> {
     let bundle = SYSTEM_BUNDLES.iter().map(Path::new).find(|path| path.exists());
     let Some(bundle) = bundle else {
-        return Err(TlsError::new(flag, "is needed: this system has no list of authorities of its own"));
+        return Err(TlsError::new(flag, "is required, because no system CA bundle was found"));
     };
     let mut found = certificates(flag, bundle)?;
     // A list of this size contains a few certificates that cannot be read. They are skipped, as in other programs.
     found.retain(|certificate| Certificate::read(certificate).is_ok());
-    let place = format!("the system's list of authorities, {}; --{flag} names another", bundle.display());
+    let place = format!("the system CA bundle {} (use --{flag} to specify another)", bundle.display());
     Authorities::new(found, place, keys::algorithms().all).map_err(|problem| TlsError::file(flag, bundle, problem))
 }
 
@@ -136,7 +151,7 @@ pub(crate) fn revocation_lists(
         found.into_iter().filter(|block| block.label == "X509 CRL").map(|block| block.der).collect()
     };
     if lists.is_empty() {
-        let problem = "has no revocation list, neither PEM (-----BEGIN X509 CRL-----) nor DER";
+        let problem = "the file contains no revocation list in PEM (-----BEGIN X509 CRL-----) or DER format";
         return Err(TlsError::file(flag, path, problem));
     }
     let place = format!("the revocation list {} (--{flag})", path.display());

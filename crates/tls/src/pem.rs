@@ -37,17 +37,17 @@ pub(crate) fn blocks(file: &[u8]) -> Result<Vec<Block>, String> {
         let (mut content, mut is_encrypted) = (String::new(), label.starts_with("ENCRYPTED"));
         loop {
             match lines.next() {
-                None => return Err(format!("has no end of its {label}: the line {end} is missing")),
+                None => return Err(format!("the {label} block is incomplete: the line {end} is missing")),
                 Some(line) if line == end => break,
                 // Old key files begin with lines such as `Proc-Type: 4,ENCRYPTED`.
                 Some(line) if line.contains(':') => is_encrypted |= line.contains("ENCRYPTED"),
                 Some(line) if line.starts_with("-----") => {
-                    return Err(format!("has no end of its {label}: the line {end} is missing"));
+                    return Err(format!("the {label} block is incomplete: the line {end} is missing"));
                 }
                 Some(line) => content.extend(line.split_whitespace()),
             }
         }
-        let der = DECODER.decode(content).map_err(|error| format!("has a damaged {label}: {error}"));
+        let der = DECODER.decode(content).map_err(|error| format!("the {label} block is corrupt: {error}"));
         // The content of an encrypted block is not used, so errors in it do not matter.
         let der = if is_encrypted { der.unwrap_or_default() } else { der? };
         found.push(Block { label: label.to_owned(), der, is_encrypted });
@@ -105,7 +105,7 @@ mod tests {
         let error = |text: &str| blocks(text.as_bytes()).err().unwrap();
         assert!(error("-----BEGIN A-----\nAQID").contains("-----END A-----"));
         assert!(error(&format!("-----BEGIN A-----\nAQID\n{PLAIN}")).contains("-----END A-----"));
-        assert!(error("-----BEGIN A-----\nA*ID\n-----END A-----").contains("damaged A"));
+        assert!(error("-----BEGIN A-----\nA*ID\n-----END A-----").contains("A block is corrupt"));
     }
 
     #[test]

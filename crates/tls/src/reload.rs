@@ -41,11 +41,12 @@ impl<T: Clone> Reloading<T> {
             current.stamp = stamp;
             match (self.make)() {
                 Ok(value) => {
-                    tracing::info!(files = ?self.paths, "TLS files have changed and were read again");
+                    tracing::info!(files = ?self.paths, "TLS files have changed and were reloaded");
                     current.value = value;
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "TLS files have changed and cannot be used: the previous ones stay in use");
+                    tracing::warn!(%error, "TLS files have changed but cannot be loaded; continuing with the previous \
+                                            versions");
                 }
             }
         }

@@ -48,10 +48,10 @@ impl Rules {
     pub(crate) fn new(role: Role, files: &TlsFiles) -> Result<Rules, TlsError> {
         let flag = role.hostname_flag();
         if !files.allowed_cn.is_empty() && !files.allowed_hostname.is_empty() {
-            return Err(TlsError::new(flag, "common names and host names cannot both be required"));
+            return Err(TlsError::new(flag, "allowed common names and allowed host names cannot be combined"));
         }
         if let Some(text) = files.allowed_hostname.iter().find(|text| ServerName::try_from(text.as_str()).is_err()) {
-            return Err(TlsError::new(flag, format!("{text:?} is neither a host name nor an address")));
+            return Err(TlsError::new(flag, format!("{text:?} is not a valid host name or IP address")));
         }
         Ok(Rules { common_names: files.allowed_cn.clone(), hostnames: files.allowed_hostname.clone(), flag })
     }
@@ -64,9 +64,7 @@ impl Rules {
         if !self.common_names.is_empty() {
             let name = certificate.common_name().unwrap_or_default();
             if !self.common_names.contains(&name) {
-                return refuse(format!(
-                    "has the common name {name:?}, which is not among the allowed ones (--peer-cert-allowed-cn)"
-                ));
+                return refuse(format!("has the common name {name:?}, which is not allowed by --peer-cert-allowed-cn"));
             }
         }
         let names = certificate.extensions.names.as_ref();

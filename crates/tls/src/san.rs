@@ -15,7 +15,7 @@ const RESOLVE: Duration = Duration::from_secs(3);
 /// also decides what it returns.
 pub(crate) async fn check(certificate: &[u8], from: IpAddr, hosts: &[String]) -> Result<(), HandshakeError> {
     let certificate = Certificate::read(certificate);
-    let certificate = certificate.map_err(|part| HandshakeError::Address(format!("{part} cannot be read")))?;
+    let certificate = certificate.map_err(|part| HandshakeError::Address(format!("{part} is malformed")))?;
     let from = from.to_canonical();
     let Some(owner) = &certificate.extensions.names else { return Ok(()) };
     let here = |address: &IpAddr| address.to_canonical() == from;
@@ -34,7 +34,8 @@ pub(crate) async fn check(certificate: &[u8], from: IpAddr, hosts: &[String]) ->
         }
     }
     Err(HandshakeError::Address(format!(
-        "{from} is none of the addresses {:?}, and no name among {:?} resolves to it",
+        "{from} is not among the certificate's IP addresses {:?}, and none of its DNS names {:?} resolves to that \
+         address",
         owner.addresses, owner.hosts
     )))
 }

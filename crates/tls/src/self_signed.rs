@@ -23,15 +23,16 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// If the directory cannot be written.
 pub fn self_signed(role: Role, dir: &Path, hosts: &[String], years: u32) -> Result<(PathBuf, PathBuf), TlsError> {
     if years == 0 {
-        return Err(TlsError::new("self-signed-cert-validity", "must be one year or more"));
+        return Err(TlsError::new("self-signed-cert-validity", "must be at least one year"));
     }
     let (cert_file, key_file) = (dir.join("cert.pem"), dir.join("key.pem"));
     let validity = DAY * 365 * years;
     if is_young(&cert_file, validity.saturating_sub(MARGIN)) && key_file.exists() {
         return Ok((cert_file, key_file));
     }
-    let (certificate, key) = make(hosts, validity)
-        .map_err(|error| TlsError::file(role.auto_flag(), dir, format!("no certificate: {error}")))?;
+    let (certificate, key) = make(hosts, validity).map_err(|error| {
+        TlsError::file(role.auto_flag(), dir, format!("cannot generate a self-signed certificate: {error}"))
+    })?;
     let written = DirBuilder::new()
         .recursive(true)
         .mode(0o700)

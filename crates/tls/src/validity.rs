@@ -26,7 +26,7 @@ impl Validity {
         let found: Vec<Validity> =
             files::certificates(flag, path)?.iter().filter_map(|der| Validity::of(der)).collect();
         if found.is_empty() {
-            return Err(TlsError::file(flag, path, "has no certificate that can be read"));
+            return Err(TlsError::file(flag, path, "the file contains no certificate that can be parsed"));
         }
         Ok(found)
     }

@@ -131,7 +131,7 @@ async fn a_certificate_by_itself_is_trusted_by_being_in_the_file() {
     let [server, client] =
         meet(&acceptor, &shop.connector(Some("namesake"), "member.crt"), "127.0.0.1").await.unwrap_err();
     assert!(server.contains("CN=root") && server.contains("root.crt (--trusted-ca-file)"), "{server}");
-    assert!(client.contains("does not trust the authority"), "{client}");
+    assert!(client.contains("trusted CA file"), "{client}");
 }
 
 #[tokio::test]
@@ -156,20 +156,20 @@ async fn refusals_say_why_on_both_sides() {
     // The server refuses the client's certificate.
     let [server, client] = said(&acceptor, Some("client"), "ca.crt", "localhost").await;
     assert!(server.contains("CN=client") && server.contains("lacks clientAuth"), "{server}");
-    assert!(client.contains("not meant for this use"), "{client}");
+    assert!(client.contains("does not permit this use"), "{client}");
     let [server, client] = said(&acceptor, None, "ca.crt", "localhost").await;
-    assert!(server.contains("showed no certificate"), "{server}");
+    assert!(server.contains("presented no certificate"), "{server}");
     assert!(client.contains("wants a certificate"), "{client}");
     // The client refuses the server's certificate.
     let [server, client] = said(&acceptor, Some("server"), "stranger.crt", "localhost").await;
     assert!(client.contains("CN=etcd-ca") && client.contains("stranger.crt (--cacert)"), "{client}");
-    assert!(server.contains("server.crt (--cert-file)") && server.contains("does not trust"), "{server}");
+    assert!(server.contains("server.crt (--cert-file)") && server.contains("trusted CA file"), "{server}");
     let [_, client] = said(&acceptor, Some("server"), "ca.crt", "10.0.0.1").await;
     assert!(client.contains("valid for localhost, *.etcd.svc, 127.0.0.1, not for 10.0.0.1"), "{client}");
     let [_, client] = said(&shop.acceptor("text", "ca.crt"), Some("server"), "ca.crt", "127.0.0.1").await;
     assert!(client.contains("issue it with IP:127.0.0.1"), "{client}");
     let [_, client] = said(&shop.acceptor("nameless", "ca.crt"), Some("server"), "ca.crt", "nameless").await;
-    assert!(client.contains("no alternative names"), "{client}");
+    assert!(client.contains("no subject alternative names"), "{client}");
 }
 
 /// The peer's certificate is checked against the same name that is sent to the peer.
@@ -233,9 +233,9 @@ fn files_that_cannot_be_used_are_explained() {
         Connector::for_command_line(files).unwrap_err().to_string()
     };
     let cases = [
-        ("server.crt", "client.key", "--key: ", "does not belong to the certificate"),
+        ("server.crt", "client.key", "--key: ", "does not match the certificate"),
         ("server.crt", "locked.key", "--key: ", "password"),
-        ("short.crt", "short.key", "--key: ", "RSA key of 1024 bits"),
+        ("short.crt", "short.key", "--key: ", "RSA key has 1024 bits"),
         ("server.crt", "coin.key", "--key: ", "P-256"),
         ("server.crt", "server.crt", "--key: ", "no private key"),
         ("server.key", "server.key", "--cert: ", "no certificate"),

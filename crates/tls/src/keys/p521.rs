@@ -95,7 +95,7 @@ impl Signer for Key {
         let signature: Signature = self
             .signing
             .sign_prehash_with_rng(&mut OsRng, &digest)
-            .map_err(|error| Error::General(format!("signing with a key on P-521 failed: {error}")))?;
+            .map_err(|error| Error::General(format!("signing with a P-521 key failed: {error}")))?;
         Ok(signature.to_der().as_bytes().to_vec())
     }
 

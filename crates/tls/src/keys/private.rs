@@ -46,18 +46,19 @@ impl PrivateKey {
     /// What is wrong, and how to solve it.
     pub(crate) fn read(block: &Block, public: Option<PublicKey<'_>>) -> Result<PrivateKey, String> {
         if block.is_encrypted {
-            return Err("is protected by a password, which nobody can enter here: write it without one, with \
-                        `openssl pkey -in FILE -out NEW`"
-                .to_owned());
+            return Err(
+                "the private key is protected by a password, which is not supported: decrypt it with `openssl pkey -in \
+                 FILE -out NEW`"
+                    .to_owned(),
+            );
         }
-        let parts = parts(&block.der).ok_or_else(|| format!("has a malformed {}", block.label))?;
+        let parts = parts(&block.der).ok_or_else(|| format!("the {} block is malformed", block.label))?;
         match parts {
             Parts::Rsa(key) => rsa(key),
             Parts::Curve(curve, key) => on_curve(curve, &key, public),
             Parts::Ed25519(key) => load(PrivateKeyDer::Pkcs8(key.to_vec().into())),
             Parts::Other(algorithm) => Err(format!(
-                "has a key of the kind {algorithm}, which is not supported: use RSA, Ed25519, or ECDSA on P-256, \
-                 P-384 or P-521"
+                "unsupported key type ({algorithm}): use RSA, Ed25519, or ECDSA with P-256, P-384 or P-521"
             )),
         }
     }
@@ -82,9 +83,8 @@ fn parts(der: &[u8]) -> Option<Parts<'_>> {
         Tag::OctetString => {
             let curve = fields.enter(der::field(0)).and_then(|mut curve| curve.expect(Tag::ObjectIdentifier));
             Some(curve.map_or_else(unnamed_curve, |curve| {
-                sec1(der).map_or(Parts::Other("of an elliptic curve that is malformed".to_owned()), |key| {
-                    Parts::Curve(curve, key)
-                })
+                sec1(der)
+                    .map_or(Parts::Other("malformed elliptic curve key".to_owned()), |key| Parts::Curve(curve, key))
             }))
         }
         Tag::Sequence => {
@@ -110,7 +110,7 @@ fn parts(der: &[u8]) -> Option<Parts<'_>> {
 }
 
 fn unnamed_curve<'a>() -> Parts<'a> {
-    Parts::Other("ECDSA without the name of its curve".to_owned())
+    Parts::Other("ECDSA without a named curve".to_owned())
 }
 
 fn sec1(der: &[u8]) -> Option<Curve<'_>> {
@@ -124,17 +124,17 @@ fn sec1(der: &[u8]) -> Option<Curve<'_>> {
 
 fn load(key: PrivateKeyDer<'_>) -> Result<PrivateKey, String> {
     let loaded = any_supported_type(&key);
-    loaded.map(PrivateKey).map_err(|_| "has a private key whose parts do not fit together".to_owned())
+    loaded.map(PrivateKey).map_err(|_| "the components of the private key are inconsistent".to_owned())
 }
 
 fn rsa(key: &[u8]) -> Result<PrivateKey, String> {
-    let mut fields = Der::new(key).enter(Tag::Sequence).ok_or("has a malformed RSA key")?;
+    let mut fields = Der::new(key).enter(Tag::Sequence).ok_or("the RSA key is malformed")?;
     fields.expect(Tag::Integer);
     let modulus = der::without_zeros(fields.expect(Tag::Integer).unwrap_or_default());
     let bits = modulus.len() * 8 - modulus.first().map_or(0, |first| first.leading_zeros() as usize);
     if !RSA_BITS.contains(&bits) {
         return Err(format!(
-            "has an RSA key of {bits} bits; use one of {} to {}, or one for ECDSA",
+            "the RSA key has {bits} bits; use a key of {} to {} bits, or an ECDSA key",
             RSA_BITS.start(),
             RSA_BITS.end()
         ));
@@ -154,21 +154,22 @@ fn on_curve(curve: &[u8], key: &Curve<'_>, elsewhere: Option<PublicKey<'_>>) -> 
         () if named(&alg_id::ECDSA_P521) => p521::BYTES,
         () => {
             let curve = der::dotted(curve);
-            return Err(format!("has a key on the curve {curve}, which is not supported: use P-256, P-384 or P-521"));
+            return Err(format!("the key uses the unsupported curve {curve}: use P-256, P-384 or P-521"));
         }
     };
     // Some programs omit leading zeros.
     let digits = der::without_zeros(key.private);
-    let zeros = length.checked_sub(digits.len()).ok_or("has a private key that is too long for its curve")?;
+    let zeros = length.checked_sub(digits.len()).ok_or("the private key is too long for its curve")?;
     let private = [&vec![0; zeros][..], digits].concat();
     if length == p521::BYTES {
-        let key = p521::Key::new(&private).ok_or("has a private key that is not on its curve")?;
+        let key = p521::Key::new(&private).ok_or("the private key is not valid for its curve")?;
         return Ok(PrivateKey(Arc::new(key)));
     }
     let public = key.public.or(elsewhere.map(|public| public.bits)).ok_or(
-        "has a private key without its public part, which is needed here: add it with `openssl pkey -in FILE -out NEW`",
+        "the private key file does not include the public key, which is required: add it with `openssl pkey -in FILE \
+         -out NEW`",
     )?;
-    let whole = write_sec1(&private, public).ok_or("has a private key whose parts do not fit together")?;
+    let whole = write_sec1(&private, public).ok_or("the components of the private key are inconsistent")?;
     load(PrivateKeyDer::Sec1(whole.into()))
 }
 

@@ -69,7 +69,7 @@ impl TokenKey {
     pub fn new(method: &str, public: Option<&[u8]>, private: Option<&[u8]>) -> Result<TokenKey, String> {
         if let Some((method, algorithm)) = SHARED.iter().find(|(name, _)| *name == method) {
             let secret = private.filter(|secret| !secret.is_empty());
-            let secret = secret.ok_or("priv-key is missing: the file with the secret that members share")?;
+            let secret = secret.ok_or("priv-key is missing: set it to a file with the secret shared by all members")?;
             return Ok(TokenKey { method, kind: Kind::Shared(hmac::Key::new(**algorithm, secret)) });
         }
         let known = PAIRS.iter().find(|(name, ..)| *name == method);
@@ -79,10 +79,10 @@ impl TokenKey {
         let of_private = private.as_ref().map(PrivateKey::public);
         let public = match (public, of_private) {
             (Some(public), Some(of_private)) if public != of_private => {
-                return Err("pub-key and priv-key do not belong together".to_owned());
+                return Err("pub-key does not match priv-key".to_owned());
             }
             (Some(public), _) | (None, Some(public)) => public,
-            (None, None) => return Err("a key is missing: give priv-key, or pub-key to verify tokens only".to_owned()),
+            (None, None) => return Err("a key is missing: set priv-key, or pub-key to only verify tokens".to_owned()),
         };
         let algorithms = algorithms();
         let verifiers = algorithms.mapping.iter().find(|(known, _)| known == scheme).map(|(_, verifiers)| verifiers[0]);
@@ -90,7 +90,7 @@ impl TokenKey {
             PublicKey::read(&public).is_some_and(|key| key.algorithm == verifier.public_key_alg_id().as_ref())
         };
         let verifier =
-            verifiers.filter(fits).ok_or_else(|| format!("the key is of another kind than {method} needs"))?;
+            verifiers.filter(fits).ok_or_else(|| format!("the key type does not match sign-method {method}"))?;
         let pair = Pair { scheme: *scheme, width: *width, public, verifier, private };
         Ok(TokenKey { method, kind: Kind::Pair(Box::new(pair)) })
     }
@@ -148,7 +148,7 @@ impl Pair {
 
 fn unknown_method(method: &str) -> String {
     let known = PAIRS.iter().map(|(name, ..)| *name).chain(SHARED.iter().map(|(name, _)| *name));
-    format!("there is no sign-method `{method}`: it must be one of {}", known.collect::<Vec<_>>().join(", "))
+    format!("unknown sign-method `{method}`: it must be one of {}", known.collect::<Vec<_>>().join(", "))
 }
 
 /// Tokens contain the two numbers of an ECDSA signature one after the other. Everything else uses DER.
@@ -175,7 +175,7 @@ fn to_der(signature: &[u8], width: usize) -> Option<Vec<u8>> {
 }
 
 fn read_public(file: &[u8]) -> Result<Vec<u8>, String> {
-    let blocks = pem::blocks(file).map_err(|problem| format!("the file of pub-key {problem}"))?;
+    let blocks = pem::blocks(file).map_err(|problem| format!("pub-key: {problem}"))?;
     let public = |block: &Block| match block.label.as_str() {
         "PUBLIC KEY" => PublicKey::read(&block.der).map(|key| key.info.to_vec()),
         "RSA PUBLIC KEY" => Some(public_key_to_spki(&alg_id::RSA_ENCRYPTION, &block.der).to_vec()),
@@ -183,14 +183,14 @@ fn read_public(file: &[u8]) -> Result<Vec<u8>, String> {
         _ => None,
     };
     blocks.iter().find_map(public).ok_or_else(|| {
-        "the file of pub-key has no public key in PEM (-----BEGIN PUBLIC KEY-----), nor a certificate".to_owned()
+        "pub-key: the file contains no public key (-----BEGIN PUBLIC KEY-----) or certificate in PEM format".to_owned()
     })
 }
 
 fn read_private(file: &[u8], public: Option<&[u8]>) -> Result<PrivateKey, String> {
-    let blocks = pem::blocks(file).map_err(|problem| format!("the file of priv-key {problem}"))?;
+    let blocks = pem::blocks(file).map_err(|problem| format!("priv-key: {problem}"))?;
     let block = blocks.iter().find(|block| is_private_key(block));
-    let block = block.ok_or("the file of priv-key has no private key in PEM (-----BEGIN PRIVATE KEY-----)")?;
-    PrivateKey::read(block, public.and_then(PublicKey::read))
-        .map_err(|problem| format!("the file of priv-key {problem}"))
+    let block =
+        block.ok_or("priv-key: the file contains no private key in PEM format (-----BEGIN PRIVATE KEY-----)")?;
+    PrivateKey::read(block, public.and_then(PublicKey::read)).map_err(|problem| format!("priv-key: {problem}"))
 }

@@ -54,7 +54,9 @@ impl Authorities {
         let mut trusted = Vec::with_capacity(certificates.len());
         for (number, certificate) in certificates.into_iter().enumerate() {
             let read = Certificate::read(&certificate);
-            let read = read.map_err(|part| format!("certificate {} in it cannot be read: {part}", number + 1))?;
+            let read = read.map_err(|part| {
+                format!("certificate {} in the file cannot be parsed: {part} is malformed", number + 1)
+            })?;
             let subject = read.subject.to_vec();
             trusted.push(Trusted { certificate, subject });
         }
@@ -114,12 +116,12 @@ impl Authorities {
         }
         let is_self_signed = certificate.issuer == certificate.subject;
         let text = if is_self_signed {
-            format!("the certificate {name} is signed by itself, and is not in {place}: add it there to trust it")
+            format!("the certificate {name} is self-signed and is not in {place}: to trust it, add it to that file")
         } else {
             let issuer = super::subject::show(last.issuer);
             format!(
                 "the certificate {name} was issued by an unknown authority: {issuer:?} is not in {place}. Add that \
-                 authority's certificate there, or use a certificate that an authority in it has issued"
+                 CA's certificate to the file, or use a certificate issued by a trusted CA"
             )
         };
         Refusal { is_self_signed, ..Refusal::new(CertificateError::UnknownIssuer, text) }
@@ -197,12 +199,15 @@ impl<'a> Search<'a> {
         // as one if it is in the file.
         let is_authority = extensions.authority.unwrap_or(is_trusted && issuer.version < 3);
         if !is_authority {
-            return refuse(CertificateError::UnknownIssuer, "which is no authority (basicConstraints without CA:TRUE)");
+            return refuse(
+                CertificateError::UnknownIssuer,
+                "which is not a certificate authority (basicConstraints without CA:TRUE)",
+            );
         }
         if extensions.signs == Some(false) {
             return refuse(
                 CertificateError::UnknownIssuer,
-                "whose key must not sign certificates (keyUsage without keyCertSign)",
+                "whose key is not allowed to sign certificates (keyUsage without keyCertSign)",
             );
         }
         is_valid(issuer, self.now).map_err(|reason| (2, reason))?;
@@ -210,7 +215,7 @@ impl<'a> Search<'a> {
         if extensions.path_length.is_some_and(|most| between > most) {
             return refuse(
                 CertificateError::UnknownIssuer,
-                "which must not have so many authorities below it (pathlen)",
+                "whose path length constraint (pathlen) does not allow this many intermediate CAs",
             );
         }
         Ok(())
@@ -224,15 +229,15 @@ impl<'a> Search<'a> {
                 let (name, by, place) = (child.name(), issuer.name(), &self.authorities.place);
                 let text = match rsa_bits(&issuer.key).filter(|bits| *bits < RSA_BITS_MIN) {
                     Some(bits) => format!(
-                        "the authority {by} has an RSA key of {bits} bits, which is too short: make one of \
-                         {RSA_BITS_MIN} or more"
+                        "the CA {by} has an RSA key of {bits} bits, which is too short: use a key of at least \
+                         {RSA_BITS_MIN} bits"
                     ),
                     None if is_trusted => format!(
-                        "the certificate {name} names {by} as its issuer, but was not signed with the key of that \
-                         name in {place}. The authority was probably made anew: issue the certificate again, or add \
-                         the former authority to the file"
+                        "the certificate {name} names {by} as its issuer, but was not signed by the CA of that name in \
+                         {place}. The CA was probably regenerated with a new key: reissue the certificate, or add the \
+                         previous CA certificate to the file"
                     ),
-                    None => format!("the certificate {name} was not signed by the {by} that came with it"),
+                    None => format!("the certificate {name} was not signed by the issuer {by} in its chain"),
                 };
                 Some(Refusal::new(CertificateError::UnknownIssuer, text))
             }
@@ -299,8 +304,8 @@ fn allows(chain: &[Certificate<'_>], purpose: Purpose) -> Result<(), Refusal> {
         if !usages.is_empty() && !usages.iter().any(|usage| [wanted, FOR_ANYTHING].contains(usage)) {
             let name = certificate.name();
             let text = format!(
-                "the certificate {name} is not meant for {whom}: its extended key usage lacks {word}; issue it again \
-                 with {word}, or without this extension"
+                "the certificate {name} cannot be used by {whom}: its extended key usage lacks {word}; reissue it with \
+                 {word}, or without this extension"
             );
             return Err(Refusal::new(CertificateError::InvalidPurpose, text));
         }
@@ -312,8 +317,8 @@ fn allows(chain: &[Certificate<'_>], purpose: Purpose) -> Result<(), Refusal> {
             {
                 let by = issuer.name();
                 let text = format!(
-                    "the certificate {} is valid for {name:?}, and the authority {by} must not issue certificates for \
-                     that name (nameConstraints)",
+                    "the certificate {} is valid for {name:?}, but the CA {by} is not allowed to issue certificates \
+                     for that name (nameConstraints)",
                     certificate.name()
                 );
                 return Err(Refusal::new(CertificateError::NotValidForName, text));

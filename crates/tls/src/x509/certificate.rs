@@ -75,8 +75,8 @@ impl<'a> Certificate<'a> {
     /// # Errors
     /// Which part cannot be read.
     pub(crate) fn read(whole: &'a [u8]) -> Result<Certificate<'a>, &'static str> {
-        let signed = Signed::read(whole).ok_or("its outer parts")?;
-        let mut fields = Der::new(signed.message).enter(Tag::Sequence).ok_or("its outer parts")?;
+        let signed = Signed::read(whole).ok_or("its outer structure")?;
+        let mut fields = Der::new(signed.message).enter(Tag::Sequence).ok_or("its outer structure")?;
         let version = match fields.optional(der::field(0)) {
             None => 1,
             Some(number) => 1 + u64::from(Der::new(number).decode::<u8>().ok_or("its version")?),
@@ -90,12 +90,12 @@ impl<'a> Certificate<'a> {
             return Err("its serial number");
         }
         if fields.expect(Tag::Sequence) != Some(signed.algorithm) {
-            return Err("its signature's algorithm");
+            return Err("its signature algorithm");
         }
         let issuer = fields.next().filter(|value| value.tag == Tag::Sequence).ok_or("its issuer")?.whole;
-        let mut validity = fields.enter(Tag::Sequence).ok_or("its time of validity")?;
+        let mut validity = fields.enter(Tag::Sequence).ok_or("its validity period")?;
         let times = (time::read(&mut validity), time::read(&mut validity));
-        let (Some(not_before), Some(not_after)) = times else { return Err("its time of validity") };
+        let (Some(not_before), Some(not_after)) = times else { return Err("its validity period") };
         let subject = fields.next().filter(|value| value.tag == Tag::Sequence).ok_or("its subject")?.whole;
         let key = fields.next().and_then(|value| PublicKey::read(value.whole)).ok_or("its public key")?;
         if version > 1 {
@@ -105,11 +105,11 @@ impl<'a> Certificate<'a> {
         }
         let extensions = match fields.optional(der::field(3)) {
             Some(all) if version == 3 => Extensions::read(all)?,
-            Some(_) => return Err("its extensions, which its version does not have"),
+            Some(_) => return Err("its extension list, which requires X.509 version 3,"),
             None => Extensions::default(),
         };
         if !fields.is_empty() {
-            return Err("its last fields");
+            return Err("its trailing data");
         }
         let serial = der::without_zeros(serial);
         Ok(Certificate { whole, signed, version, serial, issuer, subject, not_before, not_after, key, extensions })

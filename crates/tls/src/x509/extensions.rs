@@ -35,7 +35,7 @@ pub(crate) struct Extensions<'a> {
 
 impl<'a> Extensions<'a> {
     pub(super) fn read(all: &'a [u8]) -> Result<Extensions<'a>, &'static str> {
-        let malformed = "its extensions";
+        let malformed = "its extension list";
         let mut list = Der::new(all).enter(Tag::Sequence).ok_or(malformed)?;
         let mut extensions = Extensions::default();
         let mut seen = HashSet::new();
@@ -66,19 +66,19 @@ impl<'a> Extensions<'a> {
                 self.signs = limited.then(|| bits.first().is_some_and(|first| first & SIGNS_CERTIFICATES != 0));
             }
             17 => {
-                let names = Names::read(value).ok_or("its subject's alternative names")?;
+                let names = Names::read(value).ok_or("its subject alternative name extension")?;
                 let understood = !names.is_empty();
                 self.names = Some(names);
                 return Ok(understood);
             }
             19 => {
-                let malformed = "its basic constraints";
+                let malformed = "its basic constraints extension";
                 let mut constraints = value.enter(Tag::Sequence).ok_or(malformed)?;
                 self.authority = Some(constraints.decode::<Option<bool>>().ok_or(malformed)?.unwrap_or(false));
                 self.path_length = constraints.decode::<Option<u64>>().ok_or(malformed)?;
             }
             30 => {
-                let constraints = Constraints::read(value).ok_or("its name constraints")?;
+                let constraints = Constraints::read(value).ok_or("its name constraints extension")?;
                 let understood = constraints.understood;
                 self.constraints = Some(constraints);
                 return Ok(understood);
@@ -90,7 +90,7 @@ impl<'a> Extensions<'a> {
                 }
             }
             // Key identifiers. They must not be critical.
-            14 | 35 if critical => return Err("its key identifiers, which must not be marked as critical"),
+            14 | 35 if critical => return Err("its key identifier extension, which must not be marked critical,"),
             // The locations of revocation lists, and policies, which are not used here.
             14 | 31 | 32 | 33 | 35 | 54 => {}
             _ => return Ok(false),

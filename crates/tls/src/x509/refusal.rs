@@ -22,7 +22,7 @@ impl Refusal {
     }
 
     pub(crate) fn unreadable(part: &str) -> Refusal {
-        Refusal::new(CertificateError::BadEncoding, format!("the certificate cannot be read: {part} is malformed"))
+        Refusal::new(CertificateError::BadEncoding, format!("the certificate cannot be parsed: {part} is malformed"))
     }
 
     /// The certificate is expired or not valid yet.
@@ -31,19 +31,20 @@ impl Refusal {
         let now_text = time::show(now);
         if now < certificate.not_before {
             let from = time::show(certificate.not_before);
-            let text =
-                format!("the certificate {name} is not valid before {from}, and it is {now_text}: check the clocks");
+            let text = format!(
+                "the certificate {name} is not valid before {from} (the current time is {now_text}): check the clocks"
+            );
             return Refusal::new(CertificateError::NotValidYet, text);
         }
         let until = time::show(certificate.not_after);
-        let text = format!("the certificate {name} expired on {until}, and it is {now_text}: renew it");
+        let text = format!("the certificate {name} expired on {until} (the current time is {now_text}): renew it");
         Refusal::new(CertificateError::Expired, text)
     }
 
     /// A critical extension is not supported.
     pub(super) fn extension(certificate: &Certificate<'_>, unknown: &str) -> Refusal {
         let name = certificate.name();
-        let text = format!("the certificate {name} has the critical extension {unknown}, which is not supported here");
+        let text = format!("the certificate {name} has the unsupported critical extension {unknown}");
         Refusal::new(CertificateError::UnhandledCriticalExtension, text)
     }
 
@@ -54,16 +55,16 @@ impl Refusal {
         let as_text = names.is_some_and(|names| names.hosts.contains(&host));
         let text = match names.map(super::names::Names::list).filter(|list| !list.is_empty()) {
             Some(_) if as_text => format!(
-                "the certificate {name} has the address {host} as a host name (DNS:{host}), which does not count: \
-                 issue it with IP:{host}"
+                "the certificate {name} lists the IP address {host} as a DNS name (DNS:{host}), which is not accepted: \
+                 reissue it with IP:{host}"
             ),
             Some(list) => format!(
-                "the certificate {name} is valid for {list}, not for {host}: use one of these names, or issue it again \
-                 with {host} among its alternative names"
+                "the certificate {name} is valid for {list}, not for {host}: connect using one of those names, or \
+                 reissue the certificate with {host} as a subject alternative name"
             ),
             None => format!(
-                "the certificate {name} has no alternative names (subjectAltName), and the common name does not count: \
-                 issue it again with {host} among them"
+                "the certificate {name} has no subject alternative names (subjectAltName), and the common name is not \
+                 used for host verification: reissue it with {host} as a subject alternative name"
             ),
         };
         Refusal::new(CertificateError::NotValidForName, text)
@@ -77,11 +78,11 @@ impl Refusal {
             "1.2.840.113549.1.1.4" => "with MD5, which is no longer secure".to_owned(),
             "1.2.840.113549.1.1.5" | "1.2.840.10045.4.1" => "with SHA-1, which is no longer secure".to_owned(),
             other => {
-                format!("with the algorithm {other} and a key of its issuer that does not fit, or is not supported")
+                format!("with the algorithm {other}, which is unsupported or does not match the issuer's key")
             }
         };
         let (name, by) = (certificate.name(), issuer.name());
-        let text = format!("the certificate {name} was signed by {by} {method}: issue it again, with SHA-256");
+        let text = format!("the certificate {name} was signed by {by} {method}: reissue it with SHA-256");
         Refusal::new(CertificateError::BadSignature, text)
     }
 }

@@ -46,7 +46,7 @@ impl RevocationLists {
         now: i64,
     ) -> Result<RevocationLists, String> {
         let read = |bytes: &Vec<u8>| {
-            let (signed, mut list) = read(bytes).ok_or("a revocation list in it is malformed")?;
+            let (signed, mut list) = read(bytes).ok_or("a revocation list in the file is malformed")?;
             list.is_known = is_signed(&signed, &list, authorities)?;
             if let Some(end) = list.next_update.filter(|end| *end < now) {
                 let (issuer, end) = (subject::show(&list.issuer), time::show(end));
@@ -54,7 +54,8 @@ impl RevocationLists {
                     file = place,
                     issuer,
                     end,
-                    "a revocation list is out of date: it is still used, but may lack certificates"
+                    "a certificate revocation list is out of date; it is still enforced, but may be missing recent \
+                     revocations"
                 );
             }
             Ok::<_, String>(list)
@@ -93,11 +94,11 @@ fn is_signed(signed: &Signed<'_>, list: &List, authorities: &Authorities) -> Res
     let issuer = subject::show(&list.issuer);
     let place = authorities.place();
     let problem = if results.contains(&Verified::No) {
-        format!("was not signed with the key of that name in {place}")
+        format!("was not signed by the CA of that name in {place}")
     } else {
-        "was signed with a method that is not supported, or no longer secure: sign it with SHA-256".to_owned()
+        "was signed with an unsupported or insecure algorithm: sign it with SHA-256".to_owned()
     };
-    Err(format!("the revocation list of {issuer:?} in it {problem}"))
+    Err(format!("the revocation list issued by {issuer:?} {problem}"))
 }
 
 fn read(whole: &[u8]) -> Option<(Signed<'_>, List)> {

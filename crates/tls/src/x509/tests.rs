@@ -168,7 +168,7 @@ fn time_counts_for_every_certificate() {
 fn an_authority_that_was_made_anew_is_another_one() {
     let (old, new) = (by_itself(authority("etcd-ca")), by_itself(authority("etcd-ca")));
     let leaf = old.issue(parameters("leaf"));
-    assert!(refusal(&[&new], &leaf, &[]).1.contains("made anew"));
+    assert!(refusal(&[&new], &leaf, &[]).1.contains("probably regenerated"));
     assert_eq!(verify(&[&new, &old], &leaf.der, &[], Purpose::Client), Ok(2), "both are tried");
 }
 
