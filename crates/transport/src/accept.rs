@@ -24,14 +24,14 @@ use crate::transport::TransportState;
 /// Answers a request for the list of members; [`crate::member_list`] describes the bytes.
 async fn tell_members(shared: &TransportState, stream: Stream, address: Origin) {
     let told = shared.tell();
-    let refusal = told.is_none().then(|| "this member is just starting; try again in a moment".to_owned());
+    let refusal = told.is_none().then(|| "this node is still starting; try again shortly".to_owned());
     let mut bytes = Answer { identity: shared.identity, refusal, removed: false }.encode();
     for told in told.into_iter().flat_map(|list| [Some(list), shared.status()]).flatten() {
         bytes.extend((told.len() as u32).to_le_bytes());
         bytes.extend(crc32c::crc32c(&told).to_le_bytes());
         bytes.extend(told);
     }
-    tracing::debug!(%address, "sent the list of members");
+    tracing::debug!(%address, "sent the peer list");
     // If the other side is already gone, the answer does not matter.
     let _ = timeout(shared.options.handshake_timeout, stream.write_all(&bytes)).await;
 }
@@ -61,10 +61,10 @@ pub(crate) async fn accept(shared: Arc<TransportState>, listener: Listening, tls
                 Ok((stream, address)) if handshakes.len() < shared.options.handshakes_max => {
                     handshakes.spawn(welcome(shared.clone(), tls.clone(), stream, address));
                 }
-                Ok((_, address)) => shared.warn_inbound(address, "too many connections are doing their handshake"),
+                Ok((_, address)) => shared.warn_inbound(address, "too many handshakes are in progress"),
                 Err(error) => {
                     if shared.warnings.is_due() {
-                        tracing::warn!(%error, "cannot accept a peer's connection, trying again");
+                        tracing::warn!(%error, "cannot accept a peer connection; retrying");
                     }
                     sleep(ACCEPT_PAUSE).await;
                 }
@@ -155,7 +155,10 @@ async fn secure(shared: &TransportState, acceptor: &Acceptor, stream: PlainSocke
         && let Err(error) = acceptor.check_address(&stream, ip, &shared.hosts()).await
     {
         // Its certificate is from our authority, so it may hear the reason. Its operator looks at that log first.
-        let reason = format!("{error}; --peer-skip-client-san-verification would let it in");
+        let reason = format!(
+            "{error}; reissue the certificate for that address, or disable this check with \
+             --peer-skip-client-san-verification"
+        );
         opening = Err(HandshakeError::Refused { reason, removed: false });
     }
     Ok((Stream::Tls(Box::new(TlsSocket::from(stream))), opening))
@@ -166,7 +169,7 @@ async fn opening_in_time(
     stream: &mut (impl AsyncRead + Unpin),
 ) -> Result<Result<Opening, HandshakeError>, String> {
     let opening = timeout(shared.options.handshake_timeout, Opening::read(stream)).await;
-    opening.map_err(|_| "no handshake arrived in time".to_owned())
+    opening.map_err(|_| "timed out waiting for the peer handshake".to_owned())
 }
 
 /// Tells the peer and the operator why the connection is refused. The layer above is not told, because anyone who can
@@ -212,7 +215,7 @@ impl Receiver {
         };
         drop(stream);
         if let Ended::Failed(reason) = &ended {
-            tracing::warn!(peer = %self.peer.id, class = ?self.class, %reason, "connection from peer is closed");
+            tracing::warn!(peer = %self.peer.id, class = ?self.class, %reason, "closed a connection from a peer");
         }
         self.peer.accepted_ended(self.class, self.number, matches!(ended, Ended::Lost));
     }
@@ -252,7 +255,10 @@ impl Receiver {
                     batch.extend(frames.into_iter().map(|frame| Received::Frame { from: self.peer.id, frame }));
                 }
                 Ok(Packet::Frame(_) | Packet::Batch(_)) => {
-                    return (batch, Err(Ended::Failed("a frame of another class arrived".to_owned())));
+                    return (
+                        batch,
+                        Err(Ended::Failed("received a frame of the wrong class for this connection".to_owned())),
+                    );
                 }
                 Ok(Packet::Ping(stamp)) => {
                     if let Err(ended) = answer_ping(stream, stamp) {
@@ -260,7 +266,7 @@ impl Receiver {
                     }
                 }
                 Ok(Packet::Pong(_)) => {
-                    return (batch, Err(Ended::Failed("an answer without a ping arrived".to_owned())));
+                    return (batch, Err(Ended::Failed("received an unsolicited ping response".to_owned())));
                 }
                 Err(error) => return (batch, Err(error.into())),
             }
@@ -285,7 +291,7 @@ fn answer_ping(stream: &Stream, stamp: u64) -> Result<(), Ended> {
     codec::encode_echo(&mut pong, codec::kind::PONG, stamp);
     match stream.try_write(&pong) {
         Ok(written) if written == pong.len() => Ok(()),
-        Ok(_) => Err(Ended::Failed("answers to pings are not read".to_owned())),
+        Ok(_) => Err(Ended::Failed("the peer is not reading ping responses".to_owned())),
         Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(()),
         Err(_) => Err(Ended::Lost),
     }

@@ -16,11 +16,14 @@ use crate::member_list::{self, AskError, AskFailure};
 /// Why a connection could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConnectError {
-    #[error("cannot resolve the name: {0}")]
+    #[error("cannot resolve the host name: {0}")]
     Resolve(io::Error),
     #[error("cannot connect: {0}")]
     Connect(io::Error),
-    #[error("its URL is https, but this member has no TLS for peers: set --peer-cert-file and --peer-trusted-ca-file")]
+    #[error(
+        "the peer's URL uses https, but peer TLS is not configured on this node: set --peer-cert-file and \
+         --peer-trusted-ca-file"
+    )]
     NoTls,
     #[error(transparent)]
     Tls(#[from] kontiki_tls::HandshakeError),
@@ -38,7 +41,7 @@ async fn connect(address: Address<'_>, from: Option<IpAddr>) -> Result<PlainSock
             Err(error) => Err(ConnectError::Connect(error)),
         };
     }
-    let mut last = io::Error::new(ErrorKind::NotFound, "the name has no address");
+    let mut last = io::Error::new(ErrorKind::NotFound, "the host name does not resolve to any address");
     for target in lookup_host(address.authority).await.map_err(ConnectError::Resolve)? {
         match connect_tcp(target, from).await {
             Ok(stream) => return Ok(stream.into()),
@@ -109,7 +112,8 @@ impl<'a> Dialer<'a> {
         match self.connector.ok_or(ConnectError::NoTls)?.connect(address.host(), stream, time_limit).await {
             Ok(stream) => Ok(Dialed::Tls(Box::new(stream))),
             Err(error) if !address.secure && usage == TlsUsage::Preferred => {
-                tracing::info!(address = address.authority, %error, "no TLS connection to this peer: trying without");
+                tracing::info!(address = address.authority, %error, "cannot connect to the peer over TLS; falling back \
+                                                                     to plaintext");
                 Ok(Dialed::Plain(connect(address, self.from).await?))
             }
             Err(error) => Err(error.into()),

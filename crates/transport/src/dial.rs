@@ -34,26 +34,26 @@ enum DialError {
     Handshake(#[from] HandshakeError),
     #[error(transparent)]
     Ask(#[from] AskFailure),
-    #[error("this member must not talk to its peers")]
+    #[error("this node is not allowed to connect to the node at this address")]
     Prevented,
-    #[error("no answer within {0:?}")]
+    #[error("no response within {0:?}")]
     Timeout(Duration),
 }
 
 /// Why an established connection ended.
 #[derive(Debug, thiserror::Error)]
 enum Ended {
-    #[error("the peer closed it")]
+    #[error("the peer closed the connection")]
     Closed,
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("the peer is silent")]
+    #[error("the peer stopped responding to pings")]
     Silent,
     #[error("the peer was restarted or removed")]
     GivenUp,
     #[error(transparent)]
     Frame(#[from] FrameError),
-    #[error("a frame arrived on a connection that has none in this direction")]
+    #[error("received an unexpected frame on an outbound connection")]
     Unexpected,
 }
 
@@ -69,7 +69,7 @@ pub(crate) async fn keep_connected(shared: Arc<TransportState>, peer: Arc<Peer>,
             let ended = run(&shared, &peer, class, &stream, given_up).await;
             drop(stream);
             peer.dialed_ended(class, boot, matches!(ended, Ended::Closed | Ended::Io(_)));
-            tracing::info!(peer = %peer.id, ?class, reason = %ended, "connection to peer ended");
+            tracing::info!(peer = %peer.id, ?class, reason = %ended, "disconnected from peer");
             if since.elapsed() >= STABLE {
                 pause = options.redial_min;
             }
@@ -100,7 +100,7 @@ async fn dial(shared: &TransportState, peer: &Peer, class: Class) -> Option<(Str
         );
         if peer.warnings.is_due() {
             let error = kontiki_tls::explain(&error).unwrap_or_else(|| error.to_string());
-            tracing::warn!(peer = %peer.id, %address, error, "cannot reach peer, trying again");
+            tracing::warn!(peer = %peer.id, %address, error, "cannot reach peer; retrying");
         }
         // A refusal may stop this member, so it counts only from a known address: anyone who reaches the port can name
         // an address and answer there.

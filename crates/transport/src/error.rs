@@ -5,7 +5,7 @@
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The frame is longer than any member sends.
-    #[error("frame of {length} bytes is over the limit of {max}")]
+    #[error("frame of {length} bytes exceeds the limit of {max} bytes")]
     TooLong {
         /// The length in the frame's head.
         length: u64,
@@ -13,7 +13,7 @@ pub enum FrameError {
         max: u64,
     },
     /// The given bytes are not exactly one frame.
-    #[error("frame should have {expected} bytes, but {found} were given")]
+    #[error("frame length mismatch: expected {expected} bytes, found {found}")]
     WrongLength {
         /// The length from the frame's head, including the head. If the head is incomplete, the length of a head.
         expected: u64,
@@ -21,7 +21,7 @@ pub enum FrameError {
         found: u64,
     },
     /// The bytes were changed on the way.
-    #[error("frame has checksum {found:08x}, but its head contains {expected:08x}")]
+    #[error("frame checksum mismatch: computed {found:08x}, but the header has {expected:08x}")]
     Checksum {
         /// The checksum in the frame's head.
         expected: u32,
@@ -35,7 +35,7 @@ pub enum FrameError {
         kind: u8,
     },
     /// The frame ends in the middle of a field.
-    #[error("frame ends within {what} at offset {offset}")]
+    #[error("frame is truncated in {what} at offset {offset}")]
     Truncated {
         /// The field.
         what: &'static str,
@@ -43,7 +43,7 @@ pub enum FrameError {
         offset: usize,
     },
     /// A field has an impossible value.
-    #[error("{what} at offset {offset} cannot be {value}")]
+    #[error("invalid value {value} for {what} at offset {offset}")]
     Invalid {
         /// The field.
         what: &'static str,
@@ -53,7 +53,7 @@ pub enum FrameError {
         value: u64,
     },
     /// The frame continues after its last field.
-    #[error("{extra} bytes after the frame's last field, at offset {offset}")]
+    #[error("{extra} unexpected bytes after the frame's last field, at offset {offset}")]
     Trailing {
         /// Position where the frame should have ended.
         offset: usize,

@@ -35,16 +35,19 @@ const REFUSAL_BYTES_MAX: usize = 1024;
 pub(crate) enum HandshakeError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("the other side does not use kontiki's peer protocol")]
+    #[error("the other side does not use Kontiki's peer protocol; check that the address is a peer address")]
     NotKontiki,
-    #[error("the other side uses TLS; are the URLs https where they should be http, or the reverse?")]
+    #[error(
+        "the other side uses TLS, but this connection is plaintext; check that the peer URLs use the same scheme (http \
+         or https) on both sides"
+    )]
     Tls,
     #[error(
-        "peer protocol version {0} is not spoken by this release, which speaks version {VERSION}; run the same release \
-         on both members, and read in the changelog of the newer one how to upgrade"
+        "unsupported peer protocol version {0}: this release uses version {VERSION}; run the same release on both \
+         nodes, and see the changelog of the newer release for upgrade instructions"
     )]
     Version(u16),
-    #[error("handshake is damaged: {0}")]
+    #[error("invalid peer handshake: {0}")]
     Damaged(&'static str),
     #[error("refused by the peer: {reason}")]
     Refused { reason: String, removed: bool },
@@ -106,23 +109,24 @@ impl Hello {
         let theirs = self.identity;
         if theirs.cluster_id != ours.cluster_id {
             return Some(format!(
-                "cluster id mismatch: this member belongs to cluster {:x}, the peer at {address} says {:x}; check \
-                 --initial-cluster-token and --initial-cluster. If both were taken over from etcd, they had different \
-                 data: see `kontiki import --help`",
+                "cluster id mismatch: this node belongs to cluster {:x}, but the peer at {address} belongs to cluster \
+                 {:x}. In the etcd store, check --initial-cluster-token and --initial-cluster; if both nodes were \
+                 imported from etcd, they had different data (see `kontiki import --help`)",
                 ours.cluster_id, theirs.cluster_id
             ));
         }
         if self.expected != ours.member_id {
             return Some(format!(
-                "member id mismatch: the peer at {address} means to reach member {}, this is member {}; check the peer \
-                 URLs in --initial-cluster",
+                "node id mismatch: the peer at {address} is trying to reach node {}, but this is node {}; check the \
+                 peer addresses (--initial-cluster in the etcd store)",
                 self.expected, ours.member_id
             ));
         }
         (!known).then(|| {
             format!(
-                "unknown member: the peer at {address} claims to be member {}, which is not in the member list of \
-                 member {}; add it, or check --initial-cluster",
+                "unknown peer: the peer at {address} identifies itself as node {}, which node {} does not know as part \
+                 of the cluster; add it to the cluster, or check the list of initial nodes (--initial-cluster in the \
+                 etcd store)",
                 theirs.member_id, ours.member_id
             )
         })
@@ -138,7 +142,7 @@ impl Opening {
             [0, 0 | 1] => Class::Consensus,
             [1, 0 | 1] => Class::Snapshot,
             [MEMBER_LIST, 0] => return Ok(Opening::MemberList),
-            _ => return Err(HandshakeError::Damaged("unknown class")),
+            _ => return Err(HandshakeError::Damaged("unknown connection class")),
         };
         let [cluster_id, member_id, boot, expected, sequence] = numbers(&bytes);
         let identity = Identity { cluster_id, member_id: NodeId(member_id), boot };
@@ -152,14 +156,14 @@ impl Opening {
 async fn read_addresses(stream: &mut (impl AsyncRead + Unpin)) -> Result<Vec<String>, HandshakeError> {
     let (length, checksum) = (stream.read_u32_le().await? as usize, stream.read_u32_le().await?);
     if length > ADDRESSES_BYTES_MAX {
-        return Err(HandshakeError::Damaged("addresses too long"));
+        return Err(HandshakeError::Damaged("the address list is too long"));
     }
     let mut text = vec![0; length];
     stream.read_exact(&mut text).await?;
     if crc32c::crc32c(&text) != checksum {
-        return Err(HandshakeError::Damaged("checksum"));
+        return Err(HandshakeError::Damaged("checksum mismatch"));
     }
-    let text = String::from_utf8(text).map_err(|_| HandshakeError::Damaged("addresses are not text"))?;
+    let text = String::from_utf8(text).map_err(|_| HandshakeError::Damaged("the address list is not valid UTF-8"))?;
     Ok(text.split(',').filter(|address| !address.is_empty()).map(str::to_owned).collect())
 }
 
@@ -196,12 +200,12 @@ impl Answer {
             [0, 0] => (false, false),
             [1, 0] => (true, false),
             [2, 0] => (true, true),
-            _ => return Err(HandshakeError::Damaged("unknown verdict")),
+            _ => return Err(HandshakeError::Damaged("unknown response code")),
         };
         let [cluster_id, member_id, boot, text_bytes] = numbers(&bytes);
         let text_bytes = (text_bytes as u32) as usize; // the upper half of the fourth word is the checksum
         if text_bytes > REFUSAL_BYTES_MAX {
-            return Err(HandshakeError::Damaged("refusal too long"));
+            return Err(HandshakeError::Damaged("the reason for the refusal is too long"));
         }
         let mut text = vec![0; text_bytes];
         stream.read_exact(&mut text).await?;
@@ -227,7 +231,7 @@ pub(crate) async fn open(
         return Err(HandshakeError::Refused { reason, removed: removed && called });
     }
     if identity.cluster_id != hello.identity.cluster_id || identity.member_id != hello.expected {
-        return Err(HandshakeError::Damaged("another member than the expected one accepted the connection"));
+        return Err(HandshakeError::Damaged("the connection was accepted by a different node than expected"));
     }
     Ok(identity.boot)
 }
@@ -281,7 +285,7 @@ fn put_checksum(out: &mut Vec<u8>) {
 /// The last four bytes are the checksum of all bytes before them.
 fn check_checksum(bytes: &[u8]) -> Result<(), HandshakeError> {
     let (body, sum) = bytes.split_at(bytes.len() - 4);
-    if crc32c::crc32c(body).to_le_bytes() == sum { Ok(()) } else { Err(HandshakeError::Damaged("checksum")) }
+    if crc32c::crc32c(body).to_le_bytes() == sum { Ok(()) } else { Err(HandshakeError::Damaged("checksum mismatch")) }
 }
 
 #[cfg(test)]
@@ -348,11 +352,13 @@ mod tests {
         let mut other_cluster = hello();
         other_cluster.identity.cluster_id = 0xbeef;
         let text = other_cluster.objection(OURS, true, "a:1").unwrap();
-        assert!(text.starts_with("cluster id mismatch: this member belongs to cluster c1, the peer at a:1 says beef;"));
+        assert!(text.starts_with(
+            "cluster id mismatch: this node belongs to cluster c1, but the peer at a:1 belongs to cluster beef."
+        ));
         let text = Hello { expected: NodeId(3), ..hello() }.objection(OURS, true, "a:1").unwrap();
-        assert!(text.starts_with("member id mismatch:"), "{text}");
+        assert!(text.starts_with("node id mismatch:"), "{text}");
         let text = hello().objection(OURS, false, "a:1").unwrap();
-        assert!(text.starts_with("unknown member:"), "{text}");
+        assert!(text.starts_with("unknown peer:"), "{text}");
     }
 
     /// What a dialer learns from this answer.
@@ -372,7 +378,7 @@ mod tests {
         );
         for identity in [other_cluster, other_member] {
             let error = dialed(&Answer { identity, refusal: None, removed: false }.encode()).await.unwrap_err();
-            assert!(error.to_string().contains("another member than the expected one"), "{error}");
+            assert!(error.to_string().contains("a different node than expected"), "{error}");
         }
         for (identity, said, believed) in
             [(OURS, true, true), (OURS, false, false), (other_cluster, true, false), (other_member, true, false)]
@@ -395,7 +401,7 @@ mod tests {
         let mut longer = hello().encode(&addresses(ADDRESSES_BYTES_MAX));
         longer[HELLO_BYTES..HELLO_BYTES + 4].copy_from_slice(&(ADDRESSES_BYTES_MAX as u32 + 1).to_le_bytes());
         let error = Opening::read(&mut &longer[..]).await.unwrap_err();
-        assert_eq!(error.to_string(), "handshake is damaged: addresses too long");
+        assert_eq!(error.to_string(), "invalid peer handshake: the address list is too long");
         let answer = Answer { identity: OURS, refusal: Some("x".repeat(REFUSAL_BYTES_MAX + 1)), removed: false };
         let mut bytes = answer.encode();
         let read = Answer::read(&mut &bytes[..]).await.unwrap();
@@ -404,14 +410,14 @@ mod tests {
         bytes.extend((REFUSAL_BYTES_MAX as u32 + 1).to_le_bytes());
         put_checksum(&mut bytes);
         let error = Answer::read(&mut &bytes[..]).await.unwrap_err();
-        assert_eq!(error.to_string(), "handshake is damaged: refusal too long");
+        assert_eq!(error.to_string(), "invalid peer handshake: the reason for the refusal is too long");
     }
 
     #[tokio::test]
     async fn what_this_version_does_not_know_is_refused() {
         for kind in [[0, 2], [2, 1], [3, 0]] {
             let error = Opening::read(&mut &opening(kind, [0; 5])[..]).await.unwrap_err();
-            assert_eq!(error.to_string(), "handshake is damaged: unknown class", "{kind:?}");
+            assert_eq!(error.to_string(), "invalid peer handshake: unknown connection class", "{kind:?}");
         }
         for verdict in [[3, 0], [0, 1]] {
             let mut bytes = Answer { identity: OURS, refusal: None, removed: false }.encode();
@@ -419,7 +425,7 @@ mod tests {
             bytes[PREFIX_BYTES..PREFIX_BYTES + 2].copy_from_slice(&verdict);
             put_checksum(&mut bytes);
             let error = dialed(&bytes).await.unwrap_err();
-            assert_eq!(error.to_string(), "handshake is damaged: unknown verdict", "{verdict:?}");
+            assert_eq!(error.to_string(), "invalid peer handshake: unknown response code", "{verdict:?}");
         }
         for (start, tls) in [([0x15, 3], true), ([0x16, 3], true), ([0x16, 2], false), ([0x17, 3], false)] {
             let error = Opening::read(&mut &[&start[..], &[0; 100]].concat()[..]).await.unwrap_err();

@@ -28,13 +28,16 @@ pub type Tell = Arc<dyn Fn() -> Bytes + Send + Sync>;
 #[derive(Debug, thiserror::Error)]
 pub enum AskError {
     /// The name has no address.
-    #[error("cannot resolve the name: {0}")]
+    #[error("cannot resolve the host name: {0}")]
     Resolve(io::Error),
     /// The connection was not accepted.
     #[error("cannot connect: {0}")]
     Connect(io::Error),
     /// The address is `https`, but there is no connector for TLS.
-    #[error("its URL is https, but this member has no TLS for peers: set --peer-cert-file and --peer-trusted-ca-file")]
+    #[error(
+        "the peer's URL uses https, but peer TLS is not configured on this node: set --peer-cert-file and \
+         --peer-trusted-ca-file"
+    )]
     NoTls,
     /// The TLS handshake failed.
     #[error(transparent)]
@@ -43,10 +46,10 @@ pub enum AskError {
     #[error("{0}")]
     Handshake(String),
     /// The answer is incomplete or damaged.
-    #[error("the answer is damaged")]
+    #[error("the response is truncated or corrupt")]
     Damaged,
     /// There was no answer in time.
-    #[error("no answer within {0:?}")]
+    #[error("no response within {0:?}")]
     Timeout(Duration),
 }
 
@@ -128,7 +131,7 @@ pub(crate) async fn ask_status_on(
 ) -> Result<Option<Bytes>, AskFailure> {
     let identity = handshake::ask(&mut stream).await?;
     if (identity.cluster_id, identity.member_id) != expected {
-        return Err(AskError::Handshake("another member responds at its address".to_owned()).into());
+        return Err(AskError::Handshake("a different node is responding at the peer's address".to_owned()).into());
     }
     read(&mut stream).await?;
     Ok(read(&mut stream).await.ok())

@@ -188,7 +188,7 @@ impl Peer {
     ) -> Result<(), String> {
         let mut state = lock(&self.state);
         if state.closed {
-            return Err(format!("unknown member: the peer at {address} was removed"));
+            return Err(format!("unknown peer: the peer at {address} has been removed from the cluster"));
         }
         let boot = hello.identity.boot;
         let newer = state.accepted[hello.class.slot()]

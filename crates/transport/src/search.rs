@@ -27,7 +27,7 @@ pub(crate) async fn search(address: &str, cluster: u64, dialer: Dialer<'_>, peer
             && found.cluster_id == cluster
         {
             if let Some(peer) = peers().into_iter().find(|peer| peer.id == found.member_id) {
-                tracing::info!(peer = %peer.id, address, "found a peer at another address");
+                tracing::info!(peer = %peer.id, address, "found a peer at a new address");
                 peer.found_at(address.to_owned());
             }
             return;

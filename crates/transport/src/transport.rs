@@ -409,7 +409,7 @@ impl TransportState {
     /// Warns the operator about a refused connection, but not too often.
     pub(crate) fn warn_inbound(&self, address: Origin, reason: &str) {
         if self.warnings.is_due() {
-            tracing::warn!(%address, %reason, "a connection to the peer port is closed");
+            tracing::warn!(%address, %reason, "rejected a connection to the peer port");
         }
     }
 }

@@ -114,7 +114,7 @@ async fn a_member_that_never_was_there_is_suspected_once() {
     assert_eq!(member.statistics(2).frames_dropped, 1);
     let other = Member::start(identity(2, 1), listener_at(address).await, &[], Options::default());
     let reason = member.refusal().await;
-    assert!(reason.starts_with("unknown member: "), "{reason}");
+    assert!(reason.starts_with("unknown peer: "), "{reason}");
     other.transport.set_peers(vec![(NodeId(1), vec![])]);
     member.connected(2).await;
 }
@@ -127,9 +127,9 @@ async fn another_cluster_is_refused_with_a_reason_on_both_sides() {
     let mut member = Member::start(identity(1, 1), ours, &[(2, their_address)], Options::default());
     let mut other = Member::start(stranger, theirs, &[(1, our_address)], Options::default());
     let expected = |reason: &str, here: &str, there: &str| {
-        reason
-            .starts_with(&format!("cluster id mismatch: this member belongs to cluster {here}, the peer at 127.0.0.1:"))
-            && reason.contains(&format!("says {there}; check --initial-cluster-token"))
+        reason.starts_with(&format!(
+            "cluster id mismatch: this node belongs to cluster {here}, but the peer at 127.0.0.1:"
+        )) && reason.contains(&format!("cluster {there}. In the etcd store, check --initial-cluster-token"))
     };
     for (refused, here, there) in [(&mut member, "bad", "c1"), (&mut other, "c1", "bad")] {
         let reason = refused.refusal().await;
@@ -145,8 +145,8 @@ async fn a_wrong_address_is_named() {
     let mut member = Member::start(identity(1, 1), ours, &[(3, address)], Options::default());
     let _other = Member::start(identity(2, 1), theirs, &[], Options::default());
     let reason = member.refusal().await;
-    assert!(reason.starts_with("member id mismatch: "), "{reason}");
-    assert!(reason.contains("means to reach member n3, this is member n2"), "{reason}");
+    assert!(reason.starts_with("node id mismatch: "), "{reason}");
+    assert!(reason.contains("trying to reach node n3, but this is node n2"), "{reason}");
 }
 
 /// While snapshots fill their connection, a call still gets its answer quickly.
@@ -216,7 +216,7 @@ async fn a_removed_member_is_neither_heard_nor_dialed() {
     assert!(members[0].transport.statistics().is_empty());
     members[1].suspects(1).await;
     let reason = members[1].refusal().await;
-    assert!(reason.starts_with("unknown member: "), "{reason}");
+    assert!(reason.starts_with("unknown peer: "), "{reason}");
     members[0].transport.set_peers(vec![(NodeId(2), vec![addresses[1].to_string()])]);
     members[1].connected(1).await;
     members[1].send(1, vec![call(1, 1)]);
@@ -259,7 +259,7 @@ async fn a_member_that_tells_where_it_is_reached_is_heard_and_answered_before_it
         Received::Refused { removed: true, reason, .. } => Some(reason),
         _ => None,
     });
-    assert!(reason.await.starts_with("unknown member: "));
+    assert!(reason.await.starts_with("unknown peer: "));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -280,7 +280,7 @@ async fn whoever_is_no_member_may_ask_who_they_are() {
     let (one, first) = listener();
     let member = Member::start(identity(1, 1), one, &[], Options::default());
     let early = kontiki_transport::ask(&first.to_string(), None, LIMIT).await.unwrap_err().to_string();
-    assert!(early.contains("just starting"), "{early}");
+    assert!(early.contains("still starting"), "{early}");
     member.transport.answer_with(Arc::new(|| bytes::Bytes::from_static(b"these")));
     assert_eq!(kontiki_transport::ask(&first.to_string(), None, LIMIT).await.unwrap(), &b"these"[..]);
 }
@@ -321,7 +321,7 @@ async fn peers_are_dialed_from_the_address_that_was_chosen() {
     member.transport.dial_from(Some("127.0.0.9".parse().unwrap()));
     member.transport.set_peers(vec![(NodeId(2), vec![second.to_string()])]);
     let reason = member.refusal().await;
-    assert!(reason.starts_with("unknown member: the peer at 127.0.0.9:"), "{reason}");
+    assert!(reason.starts_with("unknown peer: the peer at 127.0.0.9:"), "{reason}");
 }
 
 #[tokio::test]

@@ -196,7 +196,7 @@ async fn another_version_of_the_protocol_is_named() {
     let mut answer = Vec::new();
     timeout(LIMIT, stream.read_to_end(&mut answer)).await.unwrap().unwrap();
     let text = String::from_utf8_lossy(&answer[ANSWER_BYTES..]);
-    assert!(text.starts_with("peer protocol version 9 is not spoken by this release"), "{text}");
+    assert!(text.starts_with("unsupported peer protocol version 9:"), "{text}");
     drop(member);
 }
 

@@ -64,11 +64,11 @@ fn attributes(reader: &mut Reader) -> Result<Vec<(NodeId, Attributes)>, FrameErr
     let count = count(reader, "attributes", 10)?;
     let mut all = Vec::with_capacity(count);
     for _ in 0..count {
-        let member = NodeId(reader.fixed("member with attributes")?);
+        let member = NodeId(reader.fixed("node with attributes")?);
         let offset = reader.offset();
         let flags = reader.flags("attribute flags", INCARNATION | PROMOTE)?;
         let known = flags & INCARNATION != 0;
-        let incarnation = if known { Some(Incarnation(reader.fixed("member's incarnation")?)) } else { None };
+        let incarnation = if known { Some(Incarnation(reader.fixed("node incarnation")?)) } else { None };
         let priority = reader.byte("priority")?;
         let attributes = Attributes { incarnation, priority, promote: flags & PROMOTE != 0 };
         if attributes == Attributes::default() {

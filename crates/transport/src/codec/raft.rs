@@ -213,7 +213,7 @@ fn exclusion(reader: &mut Reader) -> Result<Exclusion, FrameError> {
     Ok(if flags & STRANGER == 0 {
         Exclusion::Removed { at }
     } else {
-        Exclusion::Stranger { at, member: Incarnation(reader.fixed("member's incarnation")?) }
+        Exclusion::Stranger { at, member: Incarnation(reader.fixed("node incarnation")?) }
     })
 }
 

@@ -43,7 +43,7 @@ pub(super) fn held(reader: &mut Reader) -> Result<Held, FrameError> {
     }
     let mut held = Held { asked, compacted, commit, last, ..Held::default() };
     held.runs = runs(reader, &held)?;
-    let flags = reader.flags("damage flags", GAP | STATELESS)?;
+    let flags = reader.flags("corruption flags", GAP | STATELESS)?;
     held.stateless = flags & STATELESS != 0;
     if flags & GAP != 0 {
         let offset = reader.offset();

@@ -309,7 +309,7 @@ fn what_a_member_claims_to_hold_must_fit_together() {
     assert_eq!(held(&[14, 1, 1, 8, 0, 0]), invalid("run first", 16, 8));
     assert_eq!(held(&[14, 2, 2, 8, 2, 9, 0, 0]), invalid("run first", 18, 9));
     assert_eq!(held(&[14, 2, 2, 8, 3, 15, 0, 0]), invalid("run first", 18, 15));
-    assert_eq!(held(&[14, 1, 2, 8, 4, 0]), invalid("damage flags", 18, 4));
+    assert_eq!(held(&[14, 1, 2, 8, 4, 0]), invalid("corruption flags", 18, 4));
     assert!(held(&[14, 1, 2, 8, 1, 8, 14, 0]).is_ok());
     assert_eq!(held(&[14, 1, 2, 8, 1, 7, 8, 0]), invalid("gap", 19, 7));
     assert_eq!(held(&[14, 1, 2, 8, 1, 9, 8, 0]), invalid("gap", 19, 9));

@@ -214,7 +214,7 @@ async fn a_removed_peer_is_neither_heard_nor_reported() {
     ends(dialer).await;
     assert!(!rig.peer.deliver(Class::Consensus, number, vec![Received::Frame { from: PEER, frame: call(1) }]));
     let refusal = rig.accept(Class::Consensus, 7, 1).unwrap_err();
-    assert_eq!(refusal, "unknown member: the peer at a Unix socket was removed");
+    assert_eq!(refusal, "unknown peer: the peer at a Unix socket has been removed from the cluster");
     assert!(rig.peer.dialed(Class::Consensus, stream().0, 7).is_none());
     rig.peer.dial_refused();
     rig.peer.dialed_ended(Class::Consensus, 7, true);
