@@ -104,21 +104,24 @@ fn calls(notes: &mut Notes) -> Table {
         let gateway: Vec<&str> = words.collect();
         let verdict = notes.or("call", path, || match served.get(path) {
             Some(paths) if *paths == gateway.as_slice() => Verdict::yes(),
-            Some(paths) => Verdict::differs(format!("its gateway paths are {paths:?}, those of etcd {gateway:?}")),
-            None => Verdict::no("not in this version"),
+            Some(paths) => {
+                Verdict::differs(format!("served at the gateway paths {paths:?}, whereas etcd uses {gateway:?}"))
+            }
+            None => Verdict::no("not implemented"),
         });
         let also = gateway.iter().map(|path| format!(", POST {path}")).collect::<String>();
         rows.push((format!("{path}{also}"), verdict));
     }
-    let introduction = "gRPC calls, with the paths at which the JSON gateway serves them.";
-    Table { title: "Calls", introduction, rows }
+    let introduction = "The gRPC methods of the etcd API, with the paths at which the JSON gateway serves them.";
+    Table { title: "gRPC methods", introduction, rows }
 }
 
 fn endpoints(notes: &mut Notes) -> Table {
     let rows = lines(ENDPOINTS).map(|path| (path.to_owned(), notes.or("endpoint", path, Verdict::yes))).collect();
     Table {
-        title: "Paths",
-        introduction: "HTTP paths of the client port and, from `/raft` on, of the port for other members.",
+        title: "HTTP endpoints",
+        introduction: "The HTTP endpoints of etcd's client port, followed by those of its peer port (starting at \
+                       `/raft`).",
         rows,
     }
 }
@@ -130,34 +133,37 @@ fn flags_table(notes: &mut Notes) -> Table {
         let verdict = notes.or("flag", name, || match flags::find(name).map(|flag| flag.effect) {
             Some(Effect::Used) => Verdict::yes(),
             Some(Effect::Differs(how)) => Verdict::differs(how),
-            Some(Effect::Idle(why)) => Verdict::differs(format!("accepted, has no effect: {why}")),
-            Some(Effect::Refused(why)) => Verdict::no(format!("refused: {why}")),
+            Some(Effect::Idle(why)) => Verdict::differs(format!("accepted but has no effect: {why}")),
+            Some(Effect::Refused(why)) => Verdict::no(format!("rejected: {why}")),
             Some(Effect::Own) => unreachable!("--{name} stands in the list of etcd's flags"),
             None => Verdict::no("unknown"),
         });
         rows.push((format!("--{name}"), verdict));
     }
-    let introduction = "Flags of etcd 3.5 to 3.7. Each can also be set by an `ETCD_…` variable or in the file of \
-                        `--config-file` (YAML or JSON). `kontiki server --help` explains the flags that have an \
-                        effect, and `--check-config` shows the resulting settings.";
+    let introduction = "The server flags of etcd 3.5 to 3.7. Each flag can also be set with an `ETCD_…` environment \
+                        variable or in a YAML or JSON configuration file (`--config-file`). For the meaning and \
+                        default of each flag, see the [configuration reference](../reference/configuration.md). To \
+                        validate a configuration without starting a member, run `kontiki server --check-config`.";
     Table { title: "Flags", introduction, rows }
 }
 
 fn own_flags() -> Table {
     let own = flags::all().filter(|flag| flag.effect == Effect::Own);
-    let rows = own.map(|flag| (format!("--{}", flag.name), Verdict { word: "own", remark: flag.help.to_owned() }));
-    let introduction = "All but `--console` are off by default. etcd does not start with them.";
-    Table { title: "Flags that only Kontiki has", introduction, rows: rows.collect() }
+    let rows =
+        own.map(|flag| (format!("--{}", flag.name), Verdict { word: "Kontiki only", remark: flag.help.to_owned() }));
+    let introduction = "etcd does not recognize these flags and fails to start if it is given one, so remove them if \
+                        you move back to etcd.";
+    Table { title: "Kontiki-only flags", introduction, rows: rows.collect() }
 }
 
 fn gates() -> Table {
     let verdict = |name: &str| match flags::FEATURE_GATES.iter().find(|gate| gate.name == name) {
         Some(gate) if gate.differs.is_empty() => Verdict::yes(),
-        Some(gate) => Verdict::differs(format!("accepted, has no effect: {}", gate.differs)),
+        Some(gate) => Verdict::differs(format!("accepted but has no effect: {}", gate.differs)),
         None => Verdict::no("unknown"),
     };
     let rows = lines(GATES).map(|name| (name.to_owned(), verdict(name))).collect();
-    Table { title: "Feature gates", introduction: "Features that `--feature-gates` can turn on or off.", rows }
+    Table { title: "Feature gates", introduction: "The feature gates that `--feature-gates` accepts.", rows }
 }
 
 fn commands(notes: &mut Notes) -> Table {
@@ -166,12 +172,14 @@ fn commands(notes: &mut Notes) -> Table {
     for name in lines(COMMANDS) {
         let verdict = notes.or("command", name, || {
             let bare = name.split_once(' ').map_or("", |(_, rest)| rest);
-            if ours.contains(bare) { Verdict::yes() } else { Verdict::no("not in this version") }
+            if ours.contains(bare) { Verdict::yes() } else { Verdict::no("not implemented") }
         });
         rows.push((name.to_owned(), verdict));
     }
-    let introduction = "Commands of etcd's programs. `kontiki ctl` has those of etcdctl and etcdutl, and so has a link \
-                        to `kontiki` with one of these names. etcdctl itself works with Kontiki as well.";
+    let introduction = "The commands of `etcd`, `etcdctl` and `etcdutl`. `kontiki ctl` implements the commands of \
+                        `etcdctl` and `etcdutl`, and the `kontiki` binary behaves like either tool when it is invoked \
+                        through a link with that name. The original `etcdctl` also works with Kontiki. See the \
+                        [command reference](../reference/commands.md) for usage.";
     Table { title: "Commands", introduction, rows }
 }
 
@@ -200,22 +208,24 @@ fn metrics(notes: &mut Notes) -> Table {
         let verdict = match kontiki_server::metric_families().find(|family| family.name == name) {
             Some(family) if family.note.is_empty() => Verdict::yes(),
             Some(family) => Verdict::differs(family.note),
-            None if name.starts_with("go_") => Verdict::no("there is no Go runtime here"),
-            None => notes.or("metric", name, || Verdict::no("not in this version")),
+            None if name.starts_with("go_") => Verdict::no("Kontiki has no Go runtime"),
+            None => notes.or("metric", name, || Verdict::no("not implemented")),
         };
         rows.push((name.to_owned(), verdict));
     }
-    let introduction =
-        "Metrics at `/metrics` with etcd's names. `dashboards/` has a Grafana dashboard and alert rules that use them.";
+    let introduction = "The metrics that etcd exports at `/metrics`. Kontiki exports them under the same names, and \
+                        `dashboards/` contains a Grafana dashboard and alerting rules that use them. See the [metrics \
+                        reference](../reference/metrics.md) for the meaning of each metric.";
     Table { title: "Metrics", introduction, rows }
 }
 
 fn own_metrics() -> Table {
     let of_etcd: BTreeSet<&str> = lines(METRICS).collect();
     let own = kontiki_server::metric_families().filter(|family| !of_etcd.contains(family.name));
-    let rows =
-        own.map(|family| (family.name.to_owned(), Verdict { word: "own", remark: family.help.to_owned() })).collect();
-    Table { title: "Metrics that only Kontiki has", introduction: "Metrics that etcd does not have.", rows }
+    let rows = own
+        .map(|family| (family.name.to_owned(), Verdict { word: "Kontiki only", remark: family.help.to_owned() }))
+        .collect();
+    Table { title: "Kontiki-only metrics", introduction: "Kontiki exports these metrics in addition to etcd's.", rows }
 }
 
 /// The page.
@@ -225,21 +235,27 @@ fn page() -> String {
     let unused: Vec<_> = notes.rows.keys().filter(|key| !notes.used.contains(*key)).collect();
     assert!(unused.is_empty(), "notes of rows that do not exist: {unused:?}");
     let mut out = String::from(
-        "# Compatibility of the etcd store with etcd\n\n\
-         Every call, path, flag, command and metric of etcd 3.7, and those of 3.5 and 3.6 that Kontiki still accepts. \
-         **yes** means that Kontiki does the same, **differs** that there is a difference, and **no** that Kontiki \
-         does not have it. The last column explains the difference.\n\n\
-         `cargo xtask compatibility` writes this page from the tables in the code, so do not edit it by hand.\n\n\
-         | | yes | differs | no |\n|---|---|---|---|\n",
+        "# etcd compatibility\n\n\
+         This page lists every gRPC method, HTTP endpoint, flag, command and metric of etcd 3.7, along with those of \
+         etcd 3.5 and 3.6 that Kontiki still accepts. Check it before you [migrate from etcd](move-from-etcd.md).\n\n\
+         - **yes**: Kontiki behaves like etcd.\n\
+         - **differs**: Kontiki supports the item, with the difference described in the notes.\n\
+         - **no**: Kontiki does not support the item.\n\n\
+         This page is generated from the code by `cargo xtask compatibility`. Do not edit it by hand.\n\n\
+         | Category | yes | differs | no |\n|---|---|---|---|\n",
     );
     for table in &tables {
         let count = |word| table.rows.iter().filter(|(_, verdict)| verdict.word == word).count();
-        if table.rows.iter().all(|(_, verdict)| verdict.word != "own") {
+        if table.rows.iter().all(|(_, verdict)| verdict.word != "Kontiki only") {
             let _ = writeln!(out, "| {} | {} | {} | {} |", table.title, count("yes"), count("differs"), count("no"));
         }
     }
     for table in &tables {
-        let _ = write!(out, "\n## {}\n\n{}\n\n| | | |\n|---|---|---|\n", table.title, table.introduction);
+        let _ = write!(
+            out,
+            "\n## {}\n\n{}\n\n| Name | Supported | Notes |\n|---|---|---|\n",
+            table.title, table.introduction
+        );
         for (name, verdict) in &table.rows {
             let remark = verdict.remark.replace('|', "\\|");
             let _ = writeln!(out, "| `{name}` | {} | {remark} |", verdict.word);
