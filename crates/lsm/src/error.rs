@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The disk has no space. The tree is unchanged, and the step may be repeated.
-    #[error("the disk has no space for {}", .path.display())]
+    #[error("not enough disk space to write {}", .path.display())]
     Full {
         /// The file that could not be written.
         path: PathBuf,
     },
     /// Data that was durable cannot be read. The tree is unchanged.
-    #[error("{} is damaged: {what}", .path.display())]
+    #[error("{} is corrupt: {what}", .path.display())]
     Damaged {
         /// The file.
         path: PathBuf,
@@ -21,7 +21,10 @@ pub enum Error {
         what: String,
     },
     /// The manifest is whole, but of another release.
-    #[error("{} has format {found}, which this release cannot read: start the release that wrote it", .path.display())]
+    #[error(
+        "{} has format version {found}, which this release cannot read: run the release that wrote it",
+        .path.display()
+    )]
     Format {
         /// The manifest.
         path: PathBuf,

@@ -204,7 +204,7 @@ impl Table {
     pub fn block(&self, handle: Handle, mode: Mode, slot: Slot<'_>) -> Result<Block, Error> {
         let kind = if slot.depth < usize::from(self.info.height) { Kind::Index } else { Kind::Rows };
         let what = match self.content(handle, kind, mode).map(Block::new) {
-            Ok(block) if !self.fits(&block, slot) => "a block has other keys than the index says".to_owned(),
+            Ok(block) if !self.fits(&block, slot) => "the keys in a block do not match the index".to_owned(),
             Ok(block) => {
                 if mode == Mode::Verify {
                     self.damage().remove(&handle.offset); // the disk or its cable has recovered
@@ -297,12 +297,13 @@ impl Table {
         let file = self.file.file.as_ref().ok_or_else(|| io::Error::other("the file is missing"))?;
         let position = self.info.offset + handle.offset;
         if handle.len > LARGE_BLOCK_BYTES && position + shift + u64::from(handle.len) > file.len()? {
-            return Err(io::Error::other("a block reaches beyond the end of the file"));
+            return Err(io::Error::other("a block extends past the end of the file"));
         }
         let attempt = || {
             let mut stored = vec![0; handle.len as usize];
             file.read_exact_at(&mut stored, position + shift)?;
-            block::unseal(stored, self.file.seed(position)).ok_or_else(|| io::Error::other("a block fails its check"))
+            block::unseal(stored, self.file.seed(position))
+                .ok_or_else(|| io::Error::other("a block fails its checksum"))
         };
         // One wrong read is not yet damage.
         let content = attempt().or_else(|_| attempt())?;

@@ -141,8 +141,11 @@ fn an_index_that_leads_astray_is_corrupt() {
     let far = Handle { offset: u64::MAX, len: 9 };
     assert_corrupt(&with_index(&|_, second| [b"\x02ashort".to_vec(), index_row(b'c', second)]), "malformed");
     assert_corrupt(&with_index(&|_, second| [index_row(b'a', far), index_row(b'c', second)]), "malformed");
-    assert_corrupt(&with_index(&|first, _| [index_row(b'a', first), index_row(b'c', first)]), "other keys");
-    assert_corrupt(&with_index(&|_, second| [index_row(b'b', second), index_row(b'c', second)]), "other keys");
+    assert_corrupt(&with_index(&|first, _| [index_row(b'a', first), index_row(b'c', first)]), "do not match the index");
+    assert_corrupt(
+        &with_index(&|_, second| [index_row(b'b', second), index_row(b'c', second)]),
+        "do not match the index",
+    );
 }
 
 #[test]
@@ -164,7 +167,7 @@ fn lengths_beyond_the_file_cost_neither_memory_nor_time() {
         table(manifest).filter = filter(0, u32::MAX, 1);
     };
     let mut tree = forged.open(0, huge).unwrap();
-    assert_corrupt(&tree, "beyond the end of the file");
+    assert_corrupt(&tree, "past the end of the file");
     tree.scrub(u64::MAX);
 }
 

@@ -140,5 +140,5 @@ pub(crate) fn decode_key(encoded: &[u8]) -> Result<Bytes, Fault> {
 }
 
 pub(crate) fn damaged(what: &str, row_key: &[u8]) -> Fault {
-    Fault(format!("the {what} in row \"{}\" is damaged", row_key.escape_ascii()))
+    Fault(format!("the {what} in row \"{}\" is corrupt", row_key.escape_ascii()))
 }

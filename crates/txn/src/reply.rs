@@ -182,18 +182,18 @@ pub enum KeyError {
         other_commit: Timestamp,
         reason: ConflictReason,
     },
-    #[error("key {key:?} exists already")]
+    #[error("key {key:?} already exists")]
     Exists { key: Bytes },
-    #[error("waiting for key {:?} of transaction {} would be a deadlock", .wait.key, .wait.holder)]
+    #[error("waiting for key {:?}, which is locked by transaction {}, would cause a deadlock", .wait.key, .wait.holder)]
     Deadlock {
         /// The wait that was refused.
         wait: Wait,
         /// The waits that lead from its holder back to its waiter.
         chain: Vec<Wait>,
     },
-    #[error("transaction {start} cannot commit key {key:?} at {commit}, only at {min_commit} or later")]
+    #[error("transaction {start} cannot commit key {key:?} at {commit}: the minimum commit timestamp is {min_commit}")]
     CommitTooEarly { key: Bytes, start: Timestamp, commit: Timestamp, min_commit: Timestamp },
-    #[error("primary key {primary:?} has no trace of transaction {start}")]
+    #[error("primary key {primary:?} has no lock or commit record for transaction {start}")]
     NotFound { primary: Bytes, start: Timestamp },
     #[error("transaction {start} has no lock on key {key:?}, so it cannot commit")]
     LockNotFound { key: Bytes, start: Timestamp },
@@ -201,11 +201,11 @@ pub enum KeyError {
     PessimisticLockLost { key: Bytes, start: Timestamp },
     #[error("transaction {start} has already committed key {key:?} at {commit}")]
     Committed { key: Bytes, start: Timestamp, commit: Timestamp },
-    #[error("transaction {start} asserts that the existence of key {key:?} is {exists}, which is wrong")]
+    #[error("assertion failed: transaction {start} expected exists={exists} for key {key:?}")]
     Assertion { key: Bytes, start: Timestamp, exists: bool, other_start: Timestamp, other_commit: Timestamp },
     #[error("key {:?} is not the primary key of transaction {}", .0.key, .0.start)]
     NotPrimary(LockInfo),
-    #[error("timestamp {at} is before the safe point {safe_point} of garbage collection: begin a new transaction")]
+    #[error("timestamp {at} is older than the garbage collection safe point {safe_point}: begin a new transaction")]
     TooOld { at: Timestamp, safe_point: Timestamp },
     #[error("{0}")]
     Invalid(String),

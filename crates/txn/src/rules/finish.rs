@@ -29,7 +29,9 @@ pub(super) fn commit(
 
 fn check_order(start: Timestamp, commit: Timestamp) -> Result<(), Stop> {
     if commit <= start {
-        let reason = format!("transaction {start} cannot commit at {commit}, which is not after its start");
+        let reason = format!(
+            "transaction {start} cannot commit at {commit}: the commit timestamp must be later than the start timestamp"
+        );
         return Err(KeyError::Invalid(reason).into());
     }
     Ok(())

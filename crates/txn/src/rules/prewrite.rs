@@ -37,7 +37,7 @@ pub(super) fn prewrite(
         return Err(KeyError::TooOld { at: start, safe_point: bounds.safe_point }.into());
     }
     if start == Timestamp::MAX {
-        return Err(KeyError::Invalid("a transaction at the highest timestamp can only read".into()).into());
+        return Err(KeyError::Invalid("a transaction that starts at the maximum timestamp is read-only".into()).into());
     }
     // Of two mutations of one key, the later one counts.
     let mutations: BTreeMap<&Bytes, &Mutation> = request.mutations.iter().map(|each| (&each.key, each)).collect();
