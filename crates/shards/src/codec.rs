@@ -19,7 +19,11 @@ pub fn encode(value: &impl Serialize) -> Bytes {
 pub fn decode<T: DeserializeOwned>(bytes: &[u8], what: &str) -> Result<T, Fault> {
     match postcard::take_from_bytes(bytes) {
         Ok((value, [])) => Ok(value),
-        Ok(_) => Err(Fault(format!("{what} has bytes after its end, so a newer version may have written it"))),
-        Err(error) => Err(Fault(format!("{what} cannot be read, so a newer version may have written it: {error}"))),
+        Ok(_) => Err(Fault(format!(
+            "cannot decode {what}, which may have been written by a newer version: unexpected trailing bytes"
+        ))),
+        Err(error) => {
+            Err(Fault(format!("cannot decode {what}, which may have been written by a newer version: {error}")))
+        }
     }
 }

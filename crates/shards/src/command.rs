@@ -140,11 +140,11 @@ impl Command {
     /// Reads an entry without the engine's tag.
     pub fn decode(entry: &[u8]) -> Result<(Head, Command), Fault> {
         let unknown =
-            || Fault("an entry of the log has another format, so a newer version may have written it".to_owned());
+            || Fault("a log entry has an unknown format and may have been written by a newer version".to_owned());
         let (store, token, mut rest) = proposer(entry).ok_or_else(unknown)?;
         let mut number = || rest.try_get_u64_le().map_err(|_| unknown());
         let head = Head { store, token, term: number()?, version: number()? };
-        Ok((head, decode(rest, "an entry of the log")?))
+        Ok((head, decode(rest, "a log entry")?))
     }
 }
 

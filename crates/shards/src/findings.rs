@@ -44,10 +44,10 @@ pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], restoring: bool) -> Vec
         let mut silent = cluster.placement.descriptor.voters.clone();
         silent.retain(|store| !is_up(cluster, *store));
         found.push(Finding::problem(
-            "Placement has no majority, so there are no timestamps and no range can move.",
+            "The placement service has lost quorum, so it cannot issue timestamps or move ranges.",
             format!(
-                "Start the stores {}. If they run, store {}, which reports all this, is cut off from them. If their disks are \
-                 lost, run `kontiki ranges recover`.",
+                "Start the stores that are down ({}). If they are running, they are partitioned from store {}, which \
+                 produced this report. If their disks are lost, run `kontiki ranges recover`.",
                 list(&silent),
                 cluster.store
             ),
@@ -57,7 +57,7 @@ pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], restoring: bool) -> Vec
     if let Some(first) = stuck.first() {
         let (number, id) = (count(stuck.len() as u64, "range"), first.descriptor.id);
         found.push(Finding::problem(
-            format!("Most replicas are down for {number}, such as range {id}. Their keys cannot be read or written."),
+            format!("Quorum is lost for {number}, including range {id}. The affected keys cannot be read or written."),
             "Start the stores that are down. If their disks are lost, run `kontiki ranges recover`.",
         ));
     }
@@ -70,7 +70,7 @@ pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], restoring: bool) -> Vec
     found.extend(replication(cluster).filter(|_| can_change));
     if !cluster.balancing {
         found.push(Finding::note(
-            "Balancing is off: ranges do not split, merge or move by themselves.",
+            "Balancing is off: ranges are not split, merged or moved automatically.",
             "Turn it on with `kontiki ranges balance on`.",
         ));
     }
@@ -81,13 +81,13 @@ pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], restoring: bool) -> Vec
 pub(crate) fn closed(closure: Closure) -> Finding {
     match closure {
         Closure::Founding => Finding::problem(
-            "The cluster is new, and serves no keys until they have their replicas.",
-            "Wait a moment, and check that all stores of --join run. If one is gone for good, add another, or lower the \
-             number with `kontiki ranges replicas`.",
+            "The cluster is still bootstrapping and will not serve keys until its initial replicas exist.",
+            "Wait a moment, and check that every store listed in --join is running. If a store is permanently lost, \
+             add another store or lower the replication factor with `kontiki ranges replicas`.",
         ),
         _ => Finding::problem(
-            "A restore has not finished, so keys are missing, and clients are refused.",
-            "If it is not running any more, repeat the same command.",
+            "A restore has not finished. The data is incomplete, so client requests are rejected.",
+            "If the restore was interrupted, run the same restore command again.",
         ),
     }
 }
@@ -112,11 +112,12 @@ pub fn with_marks(cluster: &ClusterStatus, ranges: &[RangeInfo], marks: &[Settin
         let (number, id) = (count(plain.len() as u64, "range"), first.descriptor.id);
         let finding = Finding::problem(
             format!(
-                "A raw key of API version 1 is the first bound of {number}, such as range {id}. The cluster also has \
-                 transactions or keyspaces, and TiKV's clients for these fail at such a bound."
+                "An API version 1 raw key is the start boundary of {number}, including range {id}. The cluster also \
+                 has transactions or keyspaces, and the TiKV clients that use them cannot decode such a boundary."
             ),
             format!(
-                "Remove each such bound, as with `kontiki ranges merge {id}`, or give the raw keys a cluster of their own."
+                "Remove each of these boundaries, for example with `kontiki ranges merge {id}`, or move the raw keys \
+                 to a separate cluster."
             ),
         );
         found.insert(found.partition_point(|finding| finding.is_problem), finding);
@@ -130,8 +131,8 @@ pub fn with_marks(cluster: &ClusterStatus, ranges: &[RangeInfo], marks: &[Settin
 #[must_use]
 pub fn no_ranges() -> Finding {
     Finding::problem(
-        "The store that was asked cannot list the ranges, and what it knows about the cluster may be old.",
-        "Start the stores that are down, check the network between them, or ask another store.",
+        "The store that was queried cannot list the ranges, so this report may be out of date.",
+        "Start the stores that are down, check the network between the stores, or query another store.",
     )
 }
 
@@ -139,8 +140,8 @@ pub fn no_ranges() -> Finding {
 #[must_use]
 pub fn unconfirmed() -> Finding {
     Finding::problem(
-        "Placement does not answer, so what the store that was asked knows about the cluster may be old.",
-        "Start the stores that are down, check the network between them, or ask another store.",
+        "The placement service is not responding, so this report may be out of date.",
+        "Start the stores that are down, check the network between the stores, or query another store.",
     )
 }
 
@@ -149,25 +150,28 @@ fn silence(store: &StoreStatus, can_change: bool) -> Option<Finding> {
     let id = store.info.id;
     (store.info.state != StoreState::Removed && !store.is_up).then(|| Finding {
         is_problem: store.replicas > 0,
-        what: format!("Store {id} is down: it has not reported for {}.", duration(store.silent_ms)),
+        what: format!("Store {id} is down: it has not sent a heartbeat for {}.", duration(store.silent_ms)),
         advice: if can_change {
             format!(
-                "Start it again. If its disk is lost, start it empty with --join and --replace {id}. If it is \
-                 gone for good, add another store, run `kontiki ranges drain {id}` and then `remove {id}`."
+                "Restart the store. If its disk is lost, start it with an empty data directory, --join and --replace \
+                 {id}. If the machine is permanently lost, add another store, then run `kontiki ranges drain {id}` and \
+                 `kontiki ranges remove {id}`."
             )
         } else {
-            "Start it again. If it runs, placement cannot take its reports: see the problems above.".to_owned()
+            "Restart the store. If it is already running, the placement service cannot receive its heartbeats: see the \
+             problems above."
+                .to_owned()
         },
     })
 }
 
 pub(crate) fn fill(store: &StoreStatus) -> Option<Finding> {
     let quota = store.load.quota.filter(|_| store.info.state != StoreState::Removed)?;
-    let advice = "Raise its --quota-bytes, add a store, or delete data. What transactions have deleted or replaced keeps its \
-                  space until `kontiki ranges gc`.";
+    let advice = "Raise the store's --quota-bytes, add a store, or delete data. Data deleted or overwritten by \
+        transactions takes up space until garbage collection (`kontiki ranges gc`).";
     let id = store.info.id;
     if store.load.bytes > quota {
-        return Some(Finding::problem(format!("Store {id} is over its quota, so its ranges refuse writes."), advice));
+        return Some(Finding::problem(format!("Store {id} is over its quota, so its ranges reject writes."), advice));
     }
     (store.load.bytes > quota / 10 * 9)
         .then(|| Finding::note(format!("Store {id} has used more than 90% of its quota."), advice))
@@ -178,8 +182,10 @@ fn draining(store: &StoreStatus) -> Option<Finding> {
     (store.info.state == StoreState::Draining).then(|| match store.replicas {
         0 => Finding::note(format!("Store {id} is drained."), format!("Run `kontiki ranges remove {id}`.")),
         left => Finding::note(
-            format!("Store {id} is draining, and still has {}.", count(left, "replica")),
-            format!("Wait with `kontiki ranges drain {id}`, or stop it with `kontiki ranges undrain {id}`."),
+            format!("Store {id} is draining and has {} left.", count(left, "replica")),
+            format!(
+                "Run `kontiki ranges drain {id}` to wait for the drain, or `kontiki ranges undrain {id}` to cancel it."
+            ),
         ),
     })
 }
@@ -190,15 +196,19 @@ fn replication(cluster: &ClusterStatus) -> Option<Finding> {
     if serving < cluster.replicas {
         return Some(Finding::note(
             format!("Each range should have {wanted}, but the cluster has only {}.", count(serving, "serving store")),
-            "Add a store with `kontiki store --join`, or lower the number with `kontiki ranges replicas`.",
+            "Add a store with `kontiki store --join`, or lower the replication factor with `kontiki ranges replicas`.",
         ));
     }
     // A store that is down has a finding of its own, and this only follows from it.
     let is_any_down = cluster.stores.iter().any(|store| store.replicas > 0 && !store.is_up);
     (cluster.under_replicated > 0 && !is_any_down).then(|| {
         Finding::problem(
-            format!("There are fewer than {wanted} on stores that are up for {}.", count(cluster.under_replicated, "range")),
-            "Wait: missing replicas are added, and those of a store that stays down are replaced if there is another store.",
+            format!(
+                "The cluster has {} with fewer than {wanted} on live stores.",
+                count(cluster.under_replicated, "range")
+            ),
+            "Wait while the missing replicas are added. Replicas on a store that stays down are replaced automatically \
+             if another store is available.",
         )
     })
 }
@@ -306,8 +316,14 @@ mod tests {
         cluster.stores[1].is_up = false;
         assert_eq!(range_state(&cluster, &range), "no majority");
         let found = of(&cluster, &[range], true);
-        let expected =
-            ["Placement has no", "Most replicas", "A restore", "Store 2 is down", "Store 3 is", "Store 1 has"];
+        let expected = [
+            "The placement service has lost",
+            "Quorum is lost",
+            "A restore",
+            "Store 2 is down",
+            "Store 3 is",
+            "Store 1 has",
+        ];
         assert_eq!(found.len(), expected.len(), "{found:?}");
         assert!(found.iter().zip(expected).all(|(finding, start)| finding.what.starts_with(start)), "{found:?}");
         assert_eq!(found.iter().filter(|finding| finding.is_problem).count(), 5);

@@ -56,8 +56,8 @@ impl Standing {
         if let Some((address, cluster)) = members.next() {
             return match members.find(|(_, other)| *other != cluster) {
                 Some((elsewhere, other)) => NextStep::Refuse(format!(
-                    "--join names stores of two clusters: {address} belongs to cluster {cluster}, and {elsewhere} to \
-                     cluster {other}. Name only those of one"
+                    "--join lists stores from two different clusters: {address} belongs to cluster {cluster}, and \
+                     {elsewhere} to cluster {other}. List only stores from one cluster"
                 )),
                 None => NextStep::Join(cluster),
             };
@@ -68,14 +68,15 @@ impl Standing {
     fn check_founding(&self, answers: &[(String, Result<Standing, String>)]) -> Result<(), String> {
         let expected = |whom: &str, cluster: u64| {
             format!(
-                "{whom} is expected by cluster {cluster}, of which no store in --join answers: start them, or name one that \
-                 runs. To give that cluster up, stop all its stores and empty the data directories"
+                "{whom} is expected by cluster {cluster}, but no store of that cluster in --join is responding: start \
+                 those stores, or list one that is running. To abandon that cluster, stop all its stores and empty \
+                 their data directories"
             )
         };
         let (own, own_list) = match self {
             Standing::Empty { token, list } => (token, list),
             Standing::Expected(cluster) | Standing::Member(cluster) => return Err(expected("this store", *cluster)),
-            Standing::Starting => return Err("no store of --join belongs to a cluster yet".to_owned()),
+            Standing::Starting => return Err("no store listed in --join belongs to a cluster yet".to_owned()),
         };
         let mut tokens = Vec::new();
         for (address, answer) in answers {
@@ -83,8 +84,8 @@ impl Standing {
                 Ok(Standing::Empty { token, list }) if list == own_list => tokens.push(token),
                 Ok(Standing::Empty { list, .. }) => {
                     return Err(format!(
-                        "{address} is empty, too, and has another --join ({}): give all stores the same list, with all of \
-                         them in it",
+                        "{address} is also empty, but has a different --join ({}): give every store the same list, and \
+                         include all the stores in it",
                         list.join(",").escape_debug()
                     ));
                 }
@@ -96,9 +97,13 @@ impl Standing {
         }
         // One name may lead to any of several stores, and each of them could then take itself for the first.
         if tokens.len() < 2 || tokens.iter().collect::<BTreeSet<_>>().len() < tokens.len() {
-            return Err("a new cluster needs a --join that names two or more stores, each once".to_owned());
+            return Err("to bootstrap a new cluster, --join must list two or more stores, each exactly once".to_owned());
         }
-        if tokens[0] == own { Ok(()) } else { Err(format!("all are empty, and {} founds the cluster", answers[0].0)) }
+        if tokens[0] == own {
+            Ok(())
+        } else {
+            Err(format!("all listed stores are empty; waiting for {} to bootstrap the cluster", answers[0].0))
+        }
     }
 }
 
@@ -122,14 +127,14 @@ mod tests {
         let with = |own, third| step(own, [Some(a.clone()), Some(b.clone()), third]);
         assert_eq!(with(&a, Some(c.clone())), NextStep::Found);
         for (own, third, words) in [
-            (&b, Some(c.clone()), "a founds"),
-            (&empty(4, "abc"), Some(c.clone()), "a founds"),
+            (&b, Some(c.clone()), "waiting for a to bootstrap"),
+            (&empty(4, "abc"), Some(c.clone()), "waiting for a to bootstrap"),
             (&Standing::Expected(7), Some(c.clone()), "this store is expected by cluster 7"),
             (&a, None, "c is silent"),
             (&a, Some(Standing::Starting), "c is starting"),
             (&a, Some(Standing::Expected(7)), "c is expected by cluster 7"),
-            (&a, Some(empty(3, "bc")), "another --join (b,c)"),
-            (&a, Some(b.clone()), "each once"),
+            (&a, Some(empty(3, "bc")), "a different --join (b,c)"),
+            (&a, Some(b.clone()), "each exactly once"),
         ] {
             let next = with(own, third);
             assert!(matches!(&next, NextStep::Wait(reason) if reason.contains(words)), "{next:?}");

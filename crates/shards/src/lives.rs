@@ -21,10 +21,11 @@ const LIVES_MAX: usize = 256;
 const LIVES_SKIPPED: u64 = 1 << 32;
 
 /// Why an older copy does not run, and what to do.
-pub const OUTDATED: &str = "this data directory is a copy, or was put back from an older time: other stores have seen this \
-    store do things that the directory does not contain. It could make the cluster lose acknowledged writes. Start the store \
-    on its newest directory. If that is lost, run `kontiki ranges drain` for it, and start a new store with an empty \
-    directory and --join. Only if most stores have nothing but older copies, start them once with --accept-older-data";
+pub const OUTDATED: &str = "this data directory is a stale copy or was rolled back: other stores have seen a later \
+    state of this store. Using it could make the cluster lose acknowledged writes. Start the store with its most \
+    recent data directory. If that directory is lost, run `kontiki ranges drain` for this store, and start a new store \
+    with an empty data directory and --join. Only if a majority of the stores have nothing but stale copies, start \
+    them once with --accept-older-data";
 
 /// A moment in the history of a data directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,7 +67,8 @@ impl Lives {
     /// `accepted_at` is the time of day in milliseconds, if the directory is to be used although it may be old.
     pub fn begin(storage: &Storage, nonce: u64, accepted_at: Option<u64>) -> Result<Lives, Fault> {
         let saved = storage.view().get(&meta::lives())?;
-        let mut row: Row = saved.map(|row| decode(&row, "the lives of the store")).transpose()?.unwrap_or_default();
+        let mut row: Row =
+            saved.map(|row| decode(&row, "the store's incarnation records")).transpose()?.unwrap_or_default();
         let mut life = row.own.last().map_or(0, |last| last.life) + 1;
         if let Some(millis) = accepted_at {
             // The same copy may be put back twice, and must then get ahead of its first return.

@@ -28,7 +28,7 @@ impl RawValue {
         match (row.first(), expiry(row)) {
             (Some(&LASTING), _) => Ok(RawValue { value: row.slice(1..), expires: None }),
             (_, Some(second)) => Ok(RawValue { value: row.slice(9..), expires: Some(second) }),
-            (_, None) => Err(Fault("a raw value has an unknown form".to_owned())),
+            (_, None) => Err(Fault("a raw value has an invalid encoding".to_owned())),
         }
     }
 

@@ -128,17 +128,18 @@ impl Record {
     }
 
     pub fn decode(shape: &[u8], applied: &[u8]) -> Result<Record, Fault> {
-        let (bounds, configuration, layout): ShapeRow = decode(shape, "the record of a replica")?;
-        let (term, index, usage): AppliedRow = decode(applied, "the position of a replica")?;
+        let (bounds, configuration, layout): ShapeRow = decode(shape, "a replica's metadata")?;
+        let (term, index, usage): AppliedRow = decode(applied, "a replica's applied log position")?;
         let configuration = decode_configuration(&configuration);
-        let configuration = configuration.ok_or_else(|| Fault("the members of a replica cannot be read".to_owned()))?;
+        let configuration =
+            configuration.ok_or_else(|| Fault("cannot decode a replica's Raft configuration".to_owned()))?;
         let applied = LogPosition { term: Term(term), index: Index(index) };
         Ok(Record { bounds, usage, applied, configuration: Arc::new(configuration), layout: Arc::new(layout) })
     }
 
     /// Where the rows of the replica with this row of [`Kind::Shape`] are.
     pub fn pieces(shape: &[u8]) -> Result<Vec<Piece>, Fault> {
-        let (bounds, _, layout): ShapeRow = decode(shape, "the record of a replica")?;
+        let (bounds, _, layout): ShapeRow = decode(shape, "a replica's metadata")?;
         Ok(layout.all_pieces(&bounds.span))
     }
 

@@ -28,7 +28,10 @@ pub fn touch(range: &Descriptor) -> Operation {
 pub async fn merge(client: &Client, range: &Descriptor) -> Result<(), Error> {
     let id = range.id;
     if range.span.start.is_empty() {
-        return Err(Error::Invalid(format!("range {id} is the first one: merge the range after it instead")));
+        return Err(Error::Invalid(format!(
+            "range {id} is the first range, so there is no preceding range to merge it into: merge the next range \
+             instead"
+        )));
     }
     // If the range has been merged meanwhile, the one that has its keys now must stay.
     let operation = |now: &Descriptor| if now.id == id { Operation::Merge } else { touch(now) };

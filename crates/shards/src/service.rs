@@ -20,6 +20,6 @@ pub trait Service: Send + Sync + 'static {
         request: ExtendedRequest,
     ) -> BoxFuture<'_, Result<ExtendedResponse, Error>> {
         drop((store, request));
-        Box::pin(std::future::ready(Err(Error::Invalid("this service does not pass on extended requests".to_owned()))))
+        Box::pin(std::future::ready(Err(Error::Invalid("this service does not forward extended requests".to_owned()))))
     }
 }

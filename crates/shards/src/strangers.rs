@@ -68,6 +68,8 @@ impl Strangers {
         let seen = lock(&self.seen);
         let cause = seen.iter().rev().find(|(.., refuses)| *refuses).map(|(cause, ..)| cause);
         let cause = cause.map(|cause| format!(" {} {}", cause.what(), cause.advice())).unwrap_or_default();
-        Some(format!("this store refuses clients, because they may take it for a store of another cluster.{cause}"))
+        Some(format!(
+            "this store is rejecting clients, because they could mistake it for a store of another cluster.{cause}"
+        ))
     }
 }

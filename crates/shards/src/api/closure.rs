@@ -12,12 +12,13 @@ pub const FOUNDING_MARK: &[u8] = b"/kontiki/founding";
 pub enum Closure {
     /// Only the first store has data. If it lost its disk now, the stores would found another cluster.
     #[error(
-        "the cluster is new, and serves keys when they have their replicas: check that all stores of --join run. If one is \
-         gone for good, add another, or lower the number with `kontiki ranges replicas`"
+        "the cluster is still bootstrapping and will not serve keys until its initial replicas exist: check that every \
+         store listed in --join is running. If a store is permanently lost, add another store or lower the replication \
+         factor with `kontiki ranges replicas`"
     )]
     Founding,
     /// Reads would miss keys, and the restore would overwrite what is written.
-    #[error("a restore has not finished: if it is not running any more, repeat the same command")]
+    #[error("a restore has not finished: if it was interrupted, run the same restore command again")]
     Restore,
 }
 

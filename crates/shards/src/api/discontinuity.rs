@@ -65,7 +65,7 @@ impl Discontinuity {
         let at = Timestamp(str::from_utf8(key.strip_prefix(PREFIX.as_bytes())?).ok()?.parse().ok()?);
         // A cause that only a later release knows must still stop all feeds.
         let unknown = Discontinuity { at, span: Span::default(), cause: DiscontinuityCause::Destruction };
-        Some(decode(value, "a discontinuity").unwrap_or(unknown))
+        Some(decode(value, "a change feed discontinuity record").unwrap_or(unknown))
     }
 
     /// One record that affects every feed that either of the two affects.
@@ -81,9 +81,11 @@ impl Discontinuity {
 impl fmt::Display for Discontinuity {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let event = match self.cause {
-            DiscontinuityCause::ForcedRecovery => "the cluster was recovered from a lost quorum",
-            DiscontinuityCause::Destruction => "DeleteRange removed a span of keys together with its history",
-            DiscontinuityCause::UnfinishedDestruction => "DeleteRange began to remove a span of keys with its history",
+            DiscontinuityCause::ForcedRecovery => "the cluster went through a forced recovery from quorum loss",
+            DiscontinuityCause::Destruction => "DeleteRange removed a span of keys and its MVCC history",
+            DiscontinuityCause::UnfinishedDestruction => {
+                "DeleteRange started removing a span of keys and its MVCC history"
+            }
         };
         write!(formatter, "{event} at timestamp {}", self.at)
     }

@@ -11,10 +11,10 @@ use crate::api::range::{Descriptor, RangeId};
 #[allow(missing_docs, reason = "the messages explain the fields")]
 pub enum Error {
     /// Ask the leader, or another replica if none is known.
-    #[error("this store does not lead range {range}")]
+    #[error("this store is not the leader of range {range}")]
     NotLeader { range: RangeId, leader: Option<StoreId> },
     /// The range was split or merged. These ranges have its keys now, as far as this store knows.
-    #[error("the bounds of the range have changed")]
+    #[error("the boundaries of the range have changed because of a split or merge")]
     EpochNotMatch { current: Vec<Descriptor> },
     /// Ask placement for the range.
     #[error("this store has no replica of range {range}")]
@@ -26,22 +26,22 @@ pub enum Error {
     #[error("the request is for store {asked}, but this is store {actual}")]
     StoreNotMatch { asked: StoreId, actual: StoreId },
     /// The request has to be divided.
-    #[error("the request has {bytes} bytes, and the limit is {limit}: send less at a time")]
+    #[error("the request is {bytes} bytes, which exceeds the limit of {limit} bytes: split it into smaller requests")]
     TooLarge { bytes: u64, limit: u64 },
     /// A store of the range is over its quota, or its disk is full. Reads and deletions still work.
     #[error(
-        "store {store} is full: add a store, give it more disk or a higher --quota-bytes, or delete data. What \
-         transactions delete keeps its space until `kontiki ranges gc`"
+        "store {store} is full: add a store, enlarge its disk, raise its --quota-bytes, or delete data. Data deleted \
+         by transactions takes up space until garbage collection (`kontiki ranges gc`)"
     )]
     Full { store: StoreId },
     /// Try again after a pause.
-    #[error("the store has too many requests waiting: try again later")]
+    #[error("the store is overloaded with pending requests: try again later")]
     Busy,
     /// No quorum has answered in time, the store cannot be reached, or it is stopping. Try again, perhaps at another store.
     #[error("{0}")]
     Unavailable(String),
     /// A write may or may not take effect.
-    #[error("it is not known whether the write has taken effect: {0}")]
+    #[error("the write may or may not have been applied: {0}")]
     Unknown(String),
     /// The request is wrong, and will fail again.
     #[error("{0}")]

@@ -57,7 +57,9 @@ impl Labels {
     pub fn check(value: &str) -> Result<(), String> {
         let is_allowed = |letter: char| letter.is_alphanumeric() || "-_./:".contains(letter);
         if !(1..=LABEL_BYTES_MAX).contains(&value.len()) || !value.chars().all(is_allowed) {
-            return Err(format!("a label has 1 to {LABEL_BYTES_MAX} letters, digits or - _ . / :"));
+            return Err(format!(
+                "a label must be 1 to {LABEL_BYTES_MAX} bytes long and contain only letters, digits and - _ . / :"
+            ));
         }
         Ok(())
     }

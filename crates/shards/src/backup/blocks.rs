@@ -87,17 +87,17 @@ impl BlockWriter {
 /// Why a file cannot be used. The text follows the name of the file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FileError {
-    #[error("is damaged: {0}")]
+    #[error("is corrupt: {0}")]
     Corrupt(String),
     #[error("is incomplete")]
     Incomplete,
     #[error("cannot be read: {0}")]
     Unreadable(String),
-    #[error("has a later format: use a newer kontiki")]
+    #[error("was written in a newer format: use a newer version of kontiki")]
     LaterFormat,
-    #[error("is not the manifest of a backup")]
+    #[error("is not a backup manifest")]
     NotManifest,
-    #[error("is another file than the one that the backup has written")]
+    #[error("is not the file that the backup originally wrote")]
     Replaced,
 }
 
@@ -117,7 +117,7 @@ impl<'r> BlockReader<'r> {
         reader.fill(&mut header)?;
         reader.checksum = crc32c::crc32c(&header);
         if !header.starts_with(MAGIC) || reader.number()? != reader.checksum {
-            return Err(damaged("it does not begin like a file of a backup"));
+            return Err(damaged("invalid file header"));
         }
         if !header.ends_with(&FORMAT.to_be_bytes()) {
             return Err(FileError::LaterFormat);
@@ -129,7 +129,7 @@ impl<'r> BlockReader<'r> {
     pub fn block(&mut self) -> Result<Option<Block>, FileError> {
         let (length, stored) = (self.number()? as usize, self.number()?);
         if length > BLOCK_BYTES_MAX {
-            return Err(damaged("a length is impossible"));
+            return Err(damaged("invalid block length"));
         }
         // No checksum has confirmed the length yet, so the buffer grows only as bytes arrive.
         let mut packed = Vec::new();
@@ -139,16 +139,16 @@ impl<'r> BlockReader<'r> {
         }
         self.checksum = crc32c::crc32c_append(self.checksum, &packed);
         if stored != self.checksum {
-            return Err(damaged("a checksum is wrong"));
+            return Err(damaged("checksum mismatch"));
         }
         let fits = packed.first_chunk().is_some_and(|size| u32::from_le_bytes(*size) as usize <= BLOCK_BYTES_MAX);
         let bytes = fits.then(|| kontiki_lsm::decompress(&packed)).flatten();
-        match codec::decode(&bytes.ok_or_else(|| damaged("a block cannot be unpacked"))?, "a block")
+        match codec::decode(&bytes.ok_or_else(|| damaged("cannot decompress a block"))?, "a block")
             .map_err(|fault| damaged(&fault.0))?
         {
             // Only the end of an encrypted file shows that it was not cut.
             Block::End if self.input.read(&mut [0]).map_err(unreadable)? == 0 => Ok(None),
-            Block::End => Err(damaged("more bytes follow its end")),
+            Block::End => Err(damaged("unexpected data after the end marker")),
             block => Ok(Some(block)),
         }
     }
@@ -212,6 +212,6 @@ mod tests {
         packed[3] ^= 0x08; // adds 128 MiB
         let mut writer = BlockWriter::default();
         writer.add_packed(&packed);
-        assert_eq!(first_block(&writer.bytes).unwrap_err(), damaged("a block cannot be unpacked"));
+        assert_eq!(first_block(&writer.bytes).unwrap_err(), damaged("cannot decompress a block"));
     }
 }

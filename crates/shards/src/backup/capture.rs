@@ -64,15 +64,18 @@ impl Head {
 #[derive(Debug, thiserror::Error)]
 pub enum CaptureError {
     /// With the key at which that range begins, and what has gone wrong at single stores.
-    #[error("the ranges cannot be read at one moment, because one has no steady leader. {}", .1.join(" "))]
+    #[error(
+        "cannot take a consistent snapshot of the ranges, because one range has no stable leader. {}",
+        .1.join(" ")
+    )]
     Unsteady(Bytes, Vec<String>),
-    #[error("no backup was made, because {0}")]
+    #[error("cannot take a backup: {0}")]
     Closed(Closure),
-    #[error("a transaction that began before the backup has not finished its commit: see `kontiki ranges locks`")]
+    #[error("a transaction that started before the backup is still committing: see `kontiki ranges locks`")]
     Unresolved,
-    #[error("garbage was collected beyond the beginning of the backup: keep old versions for longer")]
+    #[error("garbage collection advanced past the start of the backup: keep old versions for longer")]
     Collected,
-    #[error("no backup was made, because meanwhile {0}")]
+    #[error("the backup was aborted because {0}")]
     Discontinued(Discontinuity),
     #[error(transparent)]
     Failed(#[from] TxnError),
@@ -253,7 +256,7 @@ async fn page(
                 client.pause(PAUSE_MIN).await;
             }
             Err(error) => {
-                return Err(Error::Unavailable(format!("store {store} does not send range {range} ({error})")));
+                return Err(Error::Unavailable(format!("cannot read range {range} from store {store} ({error})")));
             }
         }
     }
@@ -284,7 +287,7 @@ impl Round<'_> {
                     self.trouble.push(format!("Store {store}: {error}."));
                     self.refusal = matches!(error, Error::Invalid(_)).then_some(error);
                 }
-                None => self.trouble.push(format!("Store {store} has not answered in time.")),
+                None => self.trouble.push(format!("Store {store} did not respond in time.")),
             }
         }
         self.stores.extend(responses.iter().map(|(store, _)| *store));

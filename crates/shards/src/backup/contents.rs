@@ -151,7 +151,7 @@ impl Contents {
     /// The raw keys of API version 2 that are alive in this second, with their values and the seconds that they have left.
     pub fn raw_values(&self, now: u64) -> impl Iterator<Item = Result<(Bytes, Bytes, Option<u64>), Fault>> {
         self.raw_rows().filter(|row| row.column == Column::Encoded).filter_map(move |row| {
-            let key = key::decode(&row.key).ok_or_else(|| Fault("a raw key has an unknown form".to_owned()));
+            let key = key::decode(&row.key).ok_or_else(|| Fault("a raw key has an invalid encoding".to_owned()));
             let live =
                 key.and_then(|(key, _)| Ok(RawValue::live(Some(row.value), now)?.map(|live| (key.into(), live))));
             Some(live.transpose()?.map(|(key, live)| (key, live.value, live.expires.map(|second| second - now))))

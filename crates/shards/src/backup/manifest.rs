@@ -147,7 +147,7 @@ impl Order {
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Order, Fault> {
-        codec::decode(bytes, "the order for a backup")
+        codec::decode(bytes, "the backup request")
     }
 }
 
@@ -157,6 +157,6 @@ impl Outcome {
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Outcome, Fault> {
-        codec::decode(bytes, "the response about a backup")
+        codec::decode(bytes, "the backup response")
     }
 }

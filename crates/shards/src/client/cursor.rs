@@ -31,7 +31,10 @@ impl Prefix {
     pub fn add(self, key: &[u8]) -> Result<Bytes, Error> {
         match self.join(key) {
             key if key.len() <= KEY_BYTES_MAX => Ok(key),
-            key => Err(Error::Invalid(format!("the key has {} bytes, and the limit is {KEY_BYTES_MAX}", key.len()))),
+            key => Err(Error::Invalid(format!(
+                "the key is {} bytes, which exceeds the limit of {KEY_BYTES_MAX} bytes",
+                key.len()
+            ))),
         }
     }
 

@@ -15,7 +15,7 @@ pub enum TxnError {
     #[error(transparent)]
     Store(#[from] Error),
     /// The commit may have happened, or may still happen. It applies to all keys or to none.
-    #[error("it is not known whether the transaction has committed: {0}")]
+    #[error("the transaction may or may not have committed: {0}")]
     Undetermined(String),
 }
 
@@ -50,7 +50,9 @@ impl From<KeyError> for TxnError {
 
 /// The error for a response that does not belong to its request.
 pub(crate) fn unexpected() -> Error {
-    Error::Invalid("the response of the store does not fit the request: check that both have the same version".into())
+    Error::Invalid(
+        "unexpected response from the store: check that the client and the store run the same version".into(),
+    )
 }
 
 pub(super) fn reply_of(response: Response) -> Result<Reply, Error> {

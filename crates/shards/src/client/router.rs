@@ -91,7 +91,7 @@ impl Client {
     /// If the number is not below 2^24.
     pub fn with_keyspace(self, id: u32) -> Result<Client, Error> {
         if id >> 24 != 0 {
-            return Err(Error::Invalid(format!("there is no keyspace {id}: the numbers end at 16777215")));
+            return Err(Error::Invalid(format!("invalid keyspace ID {id}: the maximum is 16777215")));
         }
         Ok(Client { keyspace: Some(id), ..self })
     }
@@ -264,7 +264,9 @@ impl Client {
         let request = Request::Placement(Placement::Locate(Bytes::copy_from_slice(key)));
         let Response::Ranges(ranges) = self.call(request).await? else { return Err(unexpected()) };
         let info = ranges.into_iter().find(|info| info.descriptor.span.contains(key));
-        let info = info.ok_or_else(|| Error::Unavailable("placement knows no range for the key yet".into()))?;
+        let info = info.ok_or_else(|| {
+            Error::Unavailable("the placement service does not know the range for this key yet".into())
+        })?;
         let route = Route { range: Arc::new(info.descriptor), leader: info.leader };
         self.cache().insert(route.clone());
         Ok(route)
@@ -318,7 +320,8 @@ impl Client {
         match last {
             Error::Busy | Error::Unknown(_) => last,
             _ => Error::Unavailable(format!(
-                "range {} has not responded within {:?}: check that most of its stores are running (last error: {last})",
+                "range {} did not respond within {:?}: check that a majority of its stores are running (last error: \
+                 {last})",
                 range.id, self.timeout
             )),
         }

@@ -71,7 +71,9 @@ impl Client {
         let now = self.timestamp().await?;
         let start = options.at.unwrap_or(now);
         if start > now {
-            return Err(Error::Invalid(format!("timestamp {start} is in the future: the present one is {now}")).into());
+            return Err(
+                Error::Invalid(format!("timestamp {start} is in the future: the current timestamp is {now}")).into()
+            );
         }
         Ok(Transaction {
             life: Life { client: self.clone(), start, began },
@@ -249,7 +251,10 @@ impl Transaction {
     /// Makes a key part of the commit.
     async fn entry(&mut self, key: Bytes, with_value: bool) -> Result<&mut Entry, TxnError> {
         if let Some(at) = self.options.at {
-            return Err(Error::Invalid(format!("a transaction that reads at {at} cannot write or lock keys")).into());
+            return Err(Error::Invalid(format!(
+                "a transaction that reads at the fixed timestamp {at} is read-only and cannot write or lock keys"
+            ))
+            .into());
         }
         let mut entry = Entry { value: None, written: false, locked_at: None };
         if self.entries.contains_key(&key) {

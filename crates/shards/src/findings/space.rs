@@ -11,12 +11,12 @@ pub(super) fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], policy: &Policy)
         let (quota, name) = (policy.keyspaces.get(&keyspace.id)?.quota_bytes?, &keyspace.name);
         let (bytes, advice) = (
             Keyspace::bytes(keyspace.id, ranges),
-            "Raise it with `kontiki ranges keyspace set NAME --quota`, or delete data. What transactions delete stays as old versions: \
- the same command with a short --keep removes these sooner.",
+            "Raise the quota with `kontiki ranges keyspace set NAME --quota`, or delete data. Data deleted by \
+             transactions remains as old versions; to remove them sooner, run the same command with a shorter --keep.",
         );
         // This is what a quota is for, so the cluster is healthy.
         let what = if bytes > quota {
-            "is over its quota, and refuses new data"
+            "is over its quota and rejects new data"
         } else {
             "has used more than 90% of its quota"
         };
@@ -32,28 +32,34 @@ fn disagreement(cluster: &ClusterStatus, policy: &Policy) -> Option<Finding> {
     let (deciding, others): (Vec<StoreId>, Vec<StoreId>) = ids.partition(|store| keep(store) == counts);
     others.first()?;
     let what = match counts {
-        Some(keep) => format!("old versions are kept for {}, as these say", duration(keep.as_millis() as u64)),
-        None => "old versions are not collected, because these have none".to_owned(),
+        Some(keep) => {
+            format!("old versions are kept for {}, the value set on these stores", duration(keep.as_millis() as u64))
+        }
+        None => "old versions are not garbage-collected, because it is not set on these stores".to_owned(),
     };
     Some(Finding::note(
-        format!("The stores differ in --gc-keep, so {what}: {}.", list(&deciding)),
-        "Give all stores the same.",
+        format!("The stores have different values for --gc-keep, so {what}: {}.", list(&deciding)),
+        "Set the same --gc-keep on all stores.",
     ))
 }
 
 /// The finding for a cluster with so many bytes in all, and so many of old versions.
 pub(crate) fn old_versions(cluster: &ClusterStatus, policy: &Policy, (all, old): (u64, u64)) -> Option<Finding> {
     let advice = match policy.keep(cluster.stores.iter().map(|store| &store.info)) {
-        None => "Restart all stores with --gc-keep 24h, or collect them once with `kontiki ranges gc --keep 24h`."
+        None => "Restart all stores with --gc-keep 24h, or run garbage collection once with `kontiki ranges gc --keep \
+            24h`."
             .to_owned(),
         Some(keep) => format!(
-            "They are kept for {}, and longer if a keyspace or a service asks for that: see `kontiki ranges keyspace list`. If \
-             space is short, lower --gc-keep.",
+            "Old versions are kept for {}, or longer if a keyspace or a service safe point requires it: see `kontiki \
+             ranges keyspace list`. If disk space is low, reduce --gc-keep.",
             duration(keep.as_millis() as u64)
         ),
     };
     let what = || {
-        format!("Old versions of transactional keys take about {}% of the data.", old.saturating_mul(100) / all.max(1))
+        format!(
+            "Old versions of transactional keys make up about {}% of the data.",
+            old.saturating_mul(100) / all.max(1)
+        )
     };
     (old > OLD_BYTES_MIN && old > all / 2).then(|| Finding::note(what(), advice))
 }

@@ -12,7 +12,7 @@ pub(super) fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], policy: &Policy)
     let zones: BTreeSet<&str> = serving().filter_map(|store| zone(store.info.id)).collect();
     let mut found = Vec::new();
     if let Some(unknown) = policy.leader_zones.iter().find(|wanted| !zones.contains(&wanted[..])) {
-        let what = format!("Leaders should be in zone {unknown:?}, but no store that serves is there.");
+        let what = format!("Zone {unknown:?} is preferred for leaders, but has no serving store.");
         found.push(Finding::note(what, "Choose other zones with `kontiki ranges zones --prefer`."));
     }
     if zones.is_empty() {
@@ -22,12 +22,12 @@ pub(super) fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], policy: &Policy)
     if let Some((one, other)) =
         zones.iter().find_map(|zone| spellings.insert(zone.to_lowercase(), zone).zip(Some(zone)))
     {
-        let what = format!("{one:?} and {other:?} count as two zones.");
-        found.push(Finding::note(what, "If they are one, restart the stores with the same --zone."));
+        let what = format!("{one:?} and {other:?} differ only in case, but are treated as two zones.");
+        found.push(Finding::note(what, "If they are the same zone, restart the stores with the same --zone."));
     }
     let without: Vec<StoreId> = serving().map(|store| store.info.id).filter(|store| zone(*store).is_none()).collect();
     if !without.is_empty() {
-        let what = format!("These stores have no zone, and count as being in one: {}.", list(&without));
+        let what = format!("These stores have no zone label and are treated as one zone: {}.", list(&without));
         found.push(Finding::note(what, "Restart them with --zone."));
     }
     let survival = Survival::of(cluster, ranges, policy).into_iter().find(|survival| survival.level == Level::Zone);
@@ -38,17 +38,17 @@ pub(super) fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], policy: &Policy)
     };
     let advice = if zones.len() < 3 {
         format!(
-            "The stores are in {}. Only three or more let the cluster survive any one.",
+            "The stores span {}. Surviving a zone outage requires at least three.",
             count(zones.len() as u64, "zone")
         )
     } else if cluster.replicas < 3 {
-        "Give the ranges more replicas with `kontiki ranges replicas 3`.".to_owned()
+        "Raise the replication factor with `kontiki ranges replicas 3`.".to_owned()
     } else if !cluster.balancing {
-        "Let replicas move with `kontiki ranges balance on`.".to_owned()
+        "Allow replicas to move with `kontiki ranges balance on`.".to_owned()
     } else {
-        "Wait: replicas move to the other zones, if the stores there have room.".to_owned()
+        "Wait while replicas move to the other zones. The stores in those zones need enough free space.".to_owned()
     };
-    found.push(Finding::note(format!("The loss of zone {vital} would stop the cluster, or some of its keys."), advice));
+    found.push(Finding::note(format!("Losing zone {vital} would make some or all keys unavailable."), advice));
     found
 }
 
@@ -60,10 +60,14 @@ pub fn survival(levels: &[Survival]) -> String {
     let more = if largest.vital.len() > NAMED { " or others" } else { "" };
     let vital = largest.vital.iter().take(NAMED).map(String::as_str).collect::<Vec<_>>().join(" or ") + more;
     match levels.iter().find(|survival| survival.vital.is_empty()).map(|survival| survival.level) {
-        Some(level) if level == largest.level => format!("It survives the loss of any one {}.", level.name()),
+        Some(level) if level == largest.level => format!("The cluster survives the loss of any one {}.", level.name()),
         Some(level) => {
-            format!("It survives the loss of any one {}, but not of {} {vital}.", level.name(), largest.level.name())
+            format!(
+                "The cluster survives the loss of any one {}, but not of {} {vital}.",
+                level.name(),
+                largest.level.name()
+            )
         }
-        None => format!("It does not survive the loss of {} {vital}.", largest.level.name()),
+        None => format!("The cluster does not survive the loss of {} {vital}.", largest.level.name()),
     }
 }

@@ -58,7 +58,8 @@ impl Applying<'_, '_> {
         leader: &mut Option<Box<Leader>>,
     ) -> Result<Applied, Fault> {
         let (id, mut state) = (replica.id, replica.state());
-        let record = state.record.take().ok_or_else(|| Fault("an empty replica has received entries".to_owned()))?;
+        let record =
+            state.record.take().ok_or_else(|| Fault("an uninitialized replica received log entries".to_owned()))?;
         let (term_before, writer) = (record.applied.term, shared.storage.writer());
         let mut applying = Applying {
             shared,

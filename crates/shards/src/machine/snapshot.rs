@@ -89,7 +89,7 @@ impl SnapshotSource for Source {
     fn next_rows(&mut self, bytes_max: usize) -> Result<Option<Bytes>, MachineError> {
         // Without its end, the receiver gives the snapshot up. The store decides by itself what becomes of a damaged replica.
         let next = self.next(bytes_max).unwrap_or_else(|fault| {
-            tracing::debug!(range = self.id.0, error = %self.shared.fail(fault), "a snapshot cannot be read");
+            tracing::debug!(range = self.id.0, error = %self.shared.fail(fault), "cannot read a snapshot");
             self.rows = None;
             None
         });
@@ -144,7 +144,7 @@ impl Staging {
     pub fn take(&self, bytes: &[u8]) -> Result<bool, Fault> {
         let mut progress = lock(&self.progress);
         let checked = bytes.split_first_chunk().filter(|(sum, rest)| u32::from_le_bytes(**sum) == crc32c::crc32c(rest));
-        let part = checked.and_then(|(_, rest)| decode::<(u64, Part)>(rest, "a part of a snapshot").ok());
+        let part = checked.and_then(|(_, rest)| decode::<(u64, Part)>(rest, "a snapshot chunk").ok());
         let Some((_, part)) = part.filter(|(number, _)| *number == progress.parts) else { return Ok(false) };
         progress.parts += 1;
         match part {

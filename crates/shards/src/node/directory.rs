@@ -38,7 +38,7 @@ impl Directory {
         }
         let (log, tables) = (path.join("log"), path.join(TABLES));
         for Tightened { path, .. } in make_private(&[path, &log, &tables].map(|dir| Place { dir, with_files: true }))? {
-            tracing::warn!(path = %path.display(), "others could read this; their permission was removed");
+            tracing::warn!(path = %path.display(), "this path was readable by other users; removed their permissions");
         }
         RealDisk.create_dir_all(path).map_err(io("create", path))?;
         let lock = take_over(&RealDisk, path).map_err(|error| match error.kind() {
@@ -69,7 +69,8 @@ impl Directory {
     /// Watches whether the files of a store that has data stay in their places.
     pub fn watch(&self) -> Result<DirectoryWatch, NodeError> {
         let needed = DATA.into_iter().chain([IDENTITY, TABLES]).map(|name| self.path.join(name)).collect();
-        let problem = "the files of this store were deleted or moved while it runs: `kontiki ranges` says what to do";
+        let problem =
+            "the store's files were deleted or moved while it was running: run `kontiki ranges` for the next steps";
         self.lock.watch(needed, problem).map_err(io("start a thread for", &self.path))
     }
 
@@ -103,16 +104,16 @@ fn refuse_content(path: &Path, names: &[String]) -> Result<(), NodeError> {
     let has = |wanted: &str| names.iter().any(|name| name == wanted);
     let Some(first) = names.iter().find(|name| !["LOCK", NEW_IDENTITY].contains(&name.as_str())) else { return Ok(()) };
     let problem = if has("member") || has("wal") {
-        "has the data of `kontiki server` or of etcd, which a store cannot read: start `kontiki server` on it, or \
-         choose another directory"
+        "contains data from `kontiki server` or etcd, which a sharded store cannot read: use it with `kontiki server`, \
+         or choose another directory"
             .to_owned()
     } else if DATA.into_iter().any(has) && !has("identity") {
         format!(
-            "has data, but the file {IDENTITY}, which says whose it is, is missing: put that file back. If it is \
-             lost, so is this store: {REPLACE}"
+            "contains data, but the file {IDENTITY}, which identifies the store, is missing: put that file back. If \
+             the file is lost, the store must be replaced: {REPLACE}"
         )
     } else {
-        format!("is not empty (it has {first:?}), and belongs to no store: choose an empty or a new directory")
+        format!("is not empty (it contains {first:?}) and does not belong to a store: choose an empty or new directory")
     };
     Err(NodeError::Directory(format!("data directory {} {problem}", path.display())))
 }
@@ -125,11 +126,12 @@ pub fn read_identity(dir: &Path) -> Result<Option<Identity>, NodeError> {
         _ => Identity::decode(&fs::read(&path).map_err(io("read", &path))?),
     };
     decoded.map(Some).map_err(|problem| match problem {
-        Unreadable::Damaged => {
-            NodeError::Damaged { dir: dir.to_owned(), reason: format!("the file {IDENTITY} fails its check") }
-        }
+        Unreadable::Damaged => NodeError::Damaged {
+            dir: dir.to_owned(),
+            reason: format!("the file {IDENTITY} is invalid or fails its checksum"),
+        },
         Unreadable::Version(version) => NodeError::Directory(format!(
-            "{} has version {version}, which a later release of Kontiki has written: start that release",
+            "{} has format version {version} and was written by a later release of Kontiki: run that release",
             path.display()
         )),
     })

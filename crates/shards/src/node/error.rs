@@ -8,8 +8,8 @@ use kontiki_world::{Unsafe, remedy};
 use crate::api::StoreId;
 
 /// What to do about a store whose data is lost.
-pub(super) const REPLACE: &str = "run `kontiki ranges drain` for it, and start a new store with an empty data directory \
-                                  and --join. Do not put back an older copy of the directory";
+pub(super) const REPLACE: &str = "run `kontiki ranges drain` for this store, and start a new store with an empty data \
+    directory and --join. Do not restore an older copy of the directory";
 
 /// Why a store does not start, or why it stops by itself. The text says what is wrong, where, and what to do.
 #[derive(Debug, thiserror::Error)]
@@ -51,9 +51,9 @@ pub enum NodeError {
     AddressTaken(String),
     /// An operator has removed the store.
     #[error(
-        "store {store} was removed from its cluster, and cannot return. Move {} away, and keep it if the cluster was recovered \
-         without this store: it may have writes that the cluster lacks. With an empty directory and --join, \
-         this machine joins as a new store",
+        "store {store} was removed from its cluster and cannot rejoin. Move {} out of the way. Keep that directory if \
+         the cluster went through a forced recovery without this store, because it may contain writes that the cluster \
+         lost. To add this machine as a new store, start it with an empty data directory and --join",
         .dir.display()
     )]
     Removed {
@@ -66,7 +66,7 @@ pub enum NodeError {
     #[error("{0}")]
     Storage(String),
     /// The identity is damaged, or files that it names are missing.
-    #[error("the data in {} is damaged: {reason}. To replace this store, {REPLACE}", .dir.display())]
+    #[error("the data in {} is corrupt: {reason}. To replace the store, {REPLACE}", .dir.display())]
     Damaged {
         /// The data directory.
         dir: PathBuf,
@@ -75,8 +75,7 @@ pub enum NodeError {
     },
     /// The store cannot go on, for example because its disk has reported an error.
     #[error(
-        "the store in {} cannot go on: {reason}. Start it again when the cause is removed. If its disk is broken, \
-         {REPLACE}",
+        "the store in {} failed: {reason}. Fix the cause and restart the store. If its disk has failed, {REPLACE}",
         .dir.display()
     )]
     Failed {

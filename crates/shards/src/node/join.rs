@@ -48,7 +48,7 @@ fn refused(reason: String) -> Setback {
 }
 
 fn unexpected() -> Setback {
-    refused("its response is not that of a store of this release".to_owned())
+    refused("unexpected response: check that --join lists stores that run a compatible release".to_owned())
 }
 
 impl From<Error> for Setback {
@@ -69,14 +69,12 @@ impl Applicant<'_> {
         };
         let cluster = status.cluster;
         if let Some(claim) = self.claim.as_ref().filter(|claim| claim.cluster != cluster) {
-            return Err(refused(format!("--join names cluster {cluster}, and {}", claim.explain())));
+            return Err(refused(format!("--join points to cluster {cluster}, but {}", claim.explain())));
         }
         // The same token gets the same ID, so a crash after the request leaves no store behind that never runs.
         let token = begun.as_ref().filter(|begun| begun.cluster == cluster).map_or_else(entropy, |begun| begun.token);
         if let Some(old) = self.replaces.filter(|old| !status.stores.iter().any(|store| store.info.id == *old)) {
-            return Err(refused(format!(
-                "--replace {old}: there is no such store; `kontiki ranges stores` lists them"
-            )));
+            return Err(refused(format!("--replace {old}: there is no such store; see `kontiki ranges stores`")));
         }
         let stores = status.stores.into_iter().map(|store| store.info);
         let others: Vec<StoreInfo> =
@@ -87,7 +85,7 @@ impl Applicant<'_> {
         if let Some(old) = others.iter().find(|other| Some(other.id) == self.replaces) {
             if self.reach(cluster, old).await.is_ok() {
                 return Err(refused(format!(
-                    "--replace {}: that store runs at {}; stop it first",
+                    "--replace {}: that store is still running at {}; stop it first",
                     old.id, old.peer_url
                 )));
             }
@@ -121,20 +119,20 @@ impl Applicant<'_> {
         ] {
             if is_secure(theirs) && !is_secure(own) {
                 return Err(format!(
-                    "store {store} uses TLS for {whom} ({theirs}), and this store does not: give --{prefix}cert-file, \
+                    "store {store} uses TLS for {whom} ({theirs}), but this store does not: set --{prefix}cert-file, \
                      --{prefix}key-file and --{prefix}trusted-ca-file"
                 ));
             }
             if is_secure(own) && !is_secure(theirs) {
                 return Err(format!(
-                    "this store uses TLS for {whom}, and store {store} does not ({theirs}): give --{prefix}cert-file \
-                     and --{prefix}key-file to all stores, or to none"
+                    "this store uses TLS for {whom}, but store {store} does not ({theirs}): set --{prefix}cert-file \
+                     and --{prefix}key-file on all stores or on none"
                 ));
             }
             if is_loopback(own) && !is_loopback(theirs) {
                 return Err(format!(
-                    "store {store} is at {theirs}, but this store would tell {whom} to use {own}, which works only on \
-                     this machine: set --{prefix}listen or --{prefix}advertise to an address that other machines reach"
+                    "store {store} is at {theirs}, but this store would advertise the loopback address {own} to \
+                     {whom}: set --{prefix}listen or --{prefix}advertise to an address that other machines can reach"
                 ));
             }
         }
@@ -153,7 +151,9 @@ impl Applicant<'_> {
             };
             if self.reach(cluster, other).await.is_ok() {
                 let store = other.id;
-                return Err(refused(format!("store {store} runs at {url}: give each store its own {flag}")));
+                return Err(refused(format!(
+                    "store {store} is already running at {url}: give each store its own {flag}"
+                )));
             }
         }
         Ok(())
@@ -178,22 +178,22 @@ impl Applicant<'_> {
         let StoreInfo { id, peer_url, .. } = other;
         let problem = match Dialer::new(self.connector, None).ask_in_detail(peer_url, greeting::TIMEOUT).await {
             Ok(answer) if greeting::read(&answer, cluster, *id).is_some() => return Ok(()),
-            Ok(_) => "another store or program answers there".to_owned(),
+            Ok(_) => "a different store or program is listening there".to_owned(),
             Err(error) if is_about_certificates(&error) => {
                 return Err(refused(format!(
-                    "no TLS connection to store {id} at {peer_url}: {error}. Check --peer-cert-file and \
-                     --peer-trusted-ca-file on both stores"
+                    "cannot establish a TLS connection to store {id} at {peer_url}: {error}. Check --peer-cert-file \
+                     and --peer-trusted-ca-file on both stores"
                 )));
             }
             Err(error) => error.to_string(),
         };
         if is_loopback(peer_url) && !is_loopback(self.peer_url) {
             return Err(refused(format!(
-                "store {id} tells other stores to use {peer_url}, which works only on its own machine: start it again \
-                 with --peer-listen or --peer-advertise set to an address that this machine reaches"
+                "store {id} advertises the loopback address {peer_url} to other stores: restart it with --peer-listen \
+                 or --peer-advertise set to an address that this machine can reach"
             )));
         }
-        Err(Setback::Wait(format!("store {id} cannot be reached at {peer_url}: {problem}")))
+        Err(Setback::Wait(format!("cannot reach store {id} at {peer_url}: {problem}")))
     }
 }
 
@@ -203,7 +203,7 @@ pub async fn remove_when_drained(store: Store, old: StoreId) {
     let is_draining = |known: &StoreInfo| known.id == old && known.state == StoreState::Draining;
     while old != store.id() && store.stores().borrow().iter().any(is_draining) {
         if store.call(Request::Steer(Steer::Remove(old))).await.is_ok() {
-            return tracing::info!(store = old.0, "removed the store that this one replaces");
+            return tracing::info!(store = old.0, "removed the replaced store from the cluster");
         }
         tokio::time::sleep(REMOVE_AGAIN).await;
     }
@@ -257,8 +257,8 @@ mod tests {
         for (own, theirs, words) in [
             (near, far, "--peer-advertise"),
             (["http://localhost:1", far[1]], far, "--advertise"),
-            (far, [far[0], "https://a:2"], "give --peer-cert-file"),
-            (["https://a:1", far[1]], far, "--key-file to all stores"),
+            (far, [far[0], "https://a:2"], "set --peer-cert-file"),
+            (["https://a:1", far[1]], far, "--key-file on all stores"),
         ] {
             let error = check(own, theirs).unwrap_err();
             assert!(error.contains(words), "{error}");

@@ -117,7 +117,7 @@ impl LocalCluster {
         let listener = bind(&dir)?;
         let client_url = format!("http://{}", listener.local_addr().map_err(io("open a port for", &dir))?);
         let node = self.start_node(&dir, &client_url).await?;
-        self.patiently("a new store is not ready", node.until_ready()).await?;
+        self.patiently("a new store did not become ready", node.until_ready()).await?;
         let store = node.store().id();
         self.service.insert(node.store().clone());
         self.stores.insert(store, LocalStore { dir, listener, client_url, node: Some(node) });
@@ -131,7 +131,7 @@ impl LocalCluster {
         options.listen_before_founding = Duration::ZERO; // the system has just chosen the port
         options.log = kontiki_log::Options { segment_bytes: 1 << 20, reserve: false, ..options.log };
         options.join = (!self.stores.is_empty()).then(|| self.service());
-        let mut node = self.patiently("a store does not start", Node::start(options)).await??;
+        let mut node = self.patiently("a store did not start", Node::start(options)).await??;
         node.spawn(node.store().tend(Client::new(self.service(), Arc::new(RealClock::default()))));
         Ok(node)
     }
@@ -204,7 +204,7 @@ impl LocalCluster {
                 tokio::time::sleep(LOOK_AGAIN).await;
             }
         };
-        self.patiently("the ranges do not get their replicas", waiting).await
+        self.patiently("the ranges were not fully replicated", waiting).await
     }
 
     async fn is_replicated(&self) -> bool {

@@ -45,13 +45,14 @@ pub async fn identify(
 }
 
 fn open_reception(options: &NodeOptions, directory: &Directory) -> Result<Reception, NodeError> {
-    Reception::open(&options.peer_listener, options.peer_tls.as_ref()).map_err(io("open the port of", directory.path()))
+    Reception::open(&options.peer_listener, options.peer_tls.as_ref())
+        .map_err(io("open the peer port for", directory.path()))
 }
 
 fn founder(because: &str) -> Identity {
     // Some clients keep the ID in a signed number, and all take zero for none.
     let cluster = (entropy() >> 1).max(1);
-    tracing::info!(cluster, "founding a new cluster, because {because}");
+    tracing::info!(cluster, "bootstrapping a new cluster, because {because}");
     Identity { cluster, store: Some(StoreId(1)), token: entropy(), founder: true, ..Identity::default() }
 }
 
@@ -78,11 +79,11 @@ impl Newcomer<'_> {
             }
             match &self.begun {
                 _ if !has_listened => tokio::time::sleep(PAUSE.0).await,
-                None => return Ok(founder("the directory is empty and there is no --join")),
+                None => return Ok(founder("the data directory is empty and --join is not set")),
                 Some(begun) => {
                     return Err(NodeError::Directory(format!(
-                        "the store in {} had begun to join cluster {}, or was called by it: start it with --join again. To \
-                         found a new cluster instead, delete the directory",
+                        "the store in {} had started joining cluster {}, or was contacted by that cluster: start it \
+                         with --join again. To bootstrap a new cluster instead, delete the directory",
                         self.directory.path().display(),
                         begun.cluster
                     )));
@@ -102,8 +103,8 @@ impl Newcomer<'_> {
             if reminded.is_none_or(|at| at.elapsed() >= REMINDER) {
                 tracing::warn!(
                     reason,
-                    "waiting for the cluster to join. A new cluster is founded when all stores of --join run, are empty and \
-                     have the same list, or by a store without --join"
+                    "waiting for the cluster to become available. To bootstrap a new cluster, start every store listed \
+                     in --join with an empty data directory and the same list, or start one store without --join"
                 );
                 reminded = Some(Instant::now());
             }
@@ -135,7 +136,7 @@ impl Newcomer<'_> {
             match own.next_step(&futures_util::future::join_all(asking).await) {
                 // A cluster may have called meanwhile.
                 NextStep::Found if self.reception.claim().is_none() && options.replaces.is_none() => {
-                    return Ok(founder("all stores of --join are empty, and this is the first of them"));
+                    return Ok(founder("all stores listed in --join are empty, and this store is the first of them"));
                 }
                 NextStep::Found | NextStep::Join(_) => {}
                 NextStep::Wait(why) => reason = Some(why),

@@ -63,15 +63,16 @@ impl Peers {
     pub fn connect(port: PeerPort, identity: Identity, store: Store, inbox: &Arc<Inbox<Machine>>) -> io::Result<Peers> {
         if port.tls.is_none() && identity.peers.values().any(|url| is_secure(url)) {
             tracing::error!(
-                "other stores of this cluster use TLS, and this one has no certificates: give it --peer-cert-file, \
-                 --peer-key-file and --peer-trusted-ca-file. To turn TLS off, first restart all stores with --allow-plaintext"
+                "other stores in this cluster use TLS, but this store has no peer certificate: set --peer-cert-file, \
+                 --peer-key-file and --peer-trusted-ca-file. To turn TLS off, first restart all stores with \
+                 --allow-plaintext"
             );
         }
         let requires_tls = port.tls.as_ref().is_some_and(|tls| tls.connector.usage() == TlsUsage::Required);
         if requires_tls && identity.peers.values().any(|url| !is_secure(url)) {
             tracing::warn!(
-                "other stores did not require TLS when this one last heard of them. If they have no certificates yet, start \
-                 this store with --allow-plaintext until they do"
+                "other stores did not require TLS when this store last heard from them. If they have no certificates \
+                 yet, run this store with --allow-plaintext until they do"
             );
         }
         let expelled = Arc::new(Notify::new());

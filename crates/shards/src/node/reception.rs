@@ -35,10 +35,11 @@ impl Claim {
     pub fn explain(&self) -> String {
         let Claim { cluster, store, address } = self;
         format!(
-            "the data directory is empty, but this is the address of store {store} of cluster {cluster}, which calls it from \
-             {address}. If the data of that store still exists, mount it or correct --data-dir. If it is lost, start this \
-             store with a --join to that cluster and --replace {store}. To begin a new cluster here, \
-             stop the stores of that one or choose other addresses, and empty the data directory"
+            "the data directory is empty, although this address belongs to store {store} of cluster {cluster}, and \
+             that cluster is contacting it from {address}. If that store's data still exists, mount it or correct \
+             --data-dir. If the data is lost, start this store with --join pointing to that cluster and --replace \
+             {store}. To bootstrap a new cluster here, stop the stores of the old cluster or choose different \
+             addresses, and empty the data directory"
         )
     }
 }
@@ -59,8 +60,10 @@ impl Screening for Latest {
 
     fn refuse(&self, stranger: Stranger) -> String {
         let claim = Claim::of(&stranger);
-        let reason =
-            format!("store {} is not here any more: the store at its address has an empty directory", claim.store);
+        let reason = format!(
+            "store {} is no longer at this address: the store running here has an empty data directory",
+            claim.store
+        );
         *lock(&self.0) = Some((claim, Instant::now()));
         reason
     }

@@ -105,7 +105,8 @@ impl Node {
         refuse_twin(&store, &peer_url, peer_tls.as_ref(), &dir).await?;
 
         let port = PeerPort { listener: peer_listener, url: peer_url, tls: peer_tls };
-        let peers = Peers::connect(port, identity, store.clone(), &inbox).map_err(io("open the port of", &dir))?;
+        let peers =
+            Peers::connect(port, identity, store.clone(), &inbox).map_err(io("open the peer port for", &dir))?;
         store.watch_connections(&peers.transport);
         let (transport, sender) = (Arc::clone(&peers.transport), Arc::clone(&peers.transport));
         let ending = watch::channel(None).0;
@@ -116,7 +117,7 @@ impl Node {
             if busy.is_busy() { sender.queue_batched(to, &frames) } else { sender.send_batched(to, &frames) }
         };
         let threads = Runtime::start_with(engine, inbox, send, clock, Arc::default(), failed);
-        let threads = threads.map_err(io("start the threads of", &dir))?;
+        let threads = threads.map_err(io("start the store's threads for", &dir))?;
         let mut tasks: JoinSet<()> = tasks.into_iter().collect();
         if let Some(old) = replaces {
             tasks.spawn(join::remove_when_drained(store.clone(), old));
@@ -189,7 +190,7 @@ impl Node {
         transport.shutdown();
         // Waiting for threads blocks.
         if let Err(error) = tokio::task::spawn_blocking(move || drop(threads)).await {
-            tracing::error!(%error, "a thread of the store has panicked");
+            tracing::error!(%error, "a store thread panicked");
         }
         // The identity may still be being written.
         while Arc::strong_count(&self.directory) > 1 {
@@ -223,8 +224,9 @@ async fn refuse_twin(store: &Store, url: &str, tls: Option<&PeerTls>, dir: &Path
     let Some(former) = recorded.filter(|former| former != url) else { return Ok(()) };
     match ask(&former, tls.map(|tls| &*tls.connector), greeting::TIMEOUT).await {
         Ok(answer) if greeting::read(&answer, cluster, id).is_some() => Err(NodeError::AddressTaken(format!(
-            "{} is a copy of the data directory of store {id} of cluster {cluster}, which runs at {former}. To move that \
-             store, stop it first, and copy its directory then. To add a store, start one with an empty directory and --join",
+            "{} is a copy of the data directory of store {id} of cluster {cluster}, which is still running at \
+             {former}. To move that store, stop it before you copy its data directory. To add a store, start it with \
+             an empty data directory and --join",
             dir.display()
         ))),
         Ok(_) | Err(_) => Ok(()),
@@ -252,8 +254,9 @@ fn warn_of_long_pause(dir: &Path) {
     if days > 0 {
         tracing::warn!(
             days,
-            "by this machine's clock, the store has not run for days. If the clock is wrong, correct it and start the store \
-             again. A store that is alone hides expired values at once, and deletes them an hour after its start"
+            "according to this machine's clock, the store has been down for at least a day. If the clock is wrong, \
+             correct it and restart the store. In a single-store cluster, expired values are hidden immediately and \
+             deleted one hour after startup"
         );
     }
 }
@@ -267,7 +270,8 @@ async fn on_thread<T: Send + 'static>(
     let (sender, outcome) = oneshot::channel();
     let thread = std::thread::Builder::new().name("kontiki-open".to_owned());
     thread.spawn(move || drop(sender.send(work()))).map_err(io("start a thread for", dir))?;
-    let panicked = |_| NodeError::Failed { dir: dir.to_owned(), reason: "a panic while it was opened".to_owned() };
+    let panicked =
+        |_| NodeError::Failed { dir: dir.to_owned(), reason: "a panic occurred while opening the store".to_owned() };
     outcome.await.map_err(panicked)?
 }
 

@@ -23,14 +23,16 @@ use crate::raw_value::RawValue;
 use crate::record::Record;
 use crate::settings::Settings;
 use crate::storage::meta::{self, Kind};
-use crate::storage::{RangeRows, Storage};
+use crate::storage::{RangeRows, Storage, foreign_log};
 
-const NOTHING: &str = "nothing: a crash leaves files like this, and the next start repairs them";
-const START: &str = "start the store: it repairs this from its other copy, or no longer needs it. Watch the disk, because it has changed data";
-const FETCH: &str = "start the store while the others run: it fetches what it lacks from them. If it has the only replica, restore a \
-                     backup (kontiki ranges backups restore). Watch the disk";
-const REPLACE: &str = "do not start this store. Start one with an empty directory, --join and --replace, which gets the ranges from the \
-                       others. If they are no majority, run `kontiki ranges recover`";
+const NOTHING: &str = "no action is needed: this is normal after a crash, and the store repairs it at the next start";
+const START: &str = "start the store: it either repairs this data from a second copy or no longer needs it. Monitor \
+    the disk, because it has corrupted data";
+const FETCH: &str = "start the store while the other stores are running, so that it can fetch the missing data from \
+    them. If it holds the only replica, restore a backup (kontiki ranges backups restore). Monitor the disk";
+const REPLACE: &str = "do not start this store. Start a replacement with an empty data directory, --join and \
+    --replace; it fetches the ranges from the other stores. If the other stores do not form a quorum, run `kontiki \
+    ranges recover`";
 
 /// How bad a finding is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,9 +92,13 @@ impl StoppedStore {
         let lock = DirectoryLock::observe(dir).map_err(|error| match error.kind() {
             ErrorKind::WouldBlock => {
                 let holder = DirectoryLock::holder(dir).map(|pid| format!(" by process {pid}")).unwrap_or_default();
-                format!("{} is in use{holder}: stop that store first, because its files change. A store that runs checks its files by itself, and `kontiki ranges` shows what it has found", dir.display())
+                format!(
+                    "{} is in use{holder}: stop that store first, because its files are still changing. A running \
+                     store checks its own files automatically, and `kontiki ranges` shows the results",
+                    dir.display()
+                )
             }
-            _ => io("look at the lock of", dir)(error).to_string(),
+            _ => io("check the lock on", dir)(error).to_string(),
         })?;
         Ok(StoppedStore { dir: dir.to_owned(), disk: Arc::new(ReadOnlyDisk), _lock: lock })
     }
@@ -129,7 +135,7 @@ impl StoppedStore {
         }));
         let own = report.identity.map(|(cluster_id, store)| kontiki_log::Identity { cluster_id, member_id: store.0 });
         if let Some((found, own)) = log.identity.zip(own).filter(|(found, own)| found != own) {
-            return fatal(report, format!("the log belongs to {found}, but the directory to {own}"));
+            return fatal(report, format!("the log {}", foreign_log(found, own)));
         }
         report.log = Some(log);
         let storage = match self.storage(&identity)? {
@@ -152,7 +158,8 @@ impl StoppedStore {
     fn storage(&self, identity: &Identity) -> Result<Result<Storage, String>, String> {
         if !identity.has_tables {
             return Err(format!(
-                "{} has the rows of an earlier release, or none: start the store once with this release",
+                "{} contains no tables, or uses the format of an earlier release: start the store once with this \
+                 release",
                 self.dir.display()
             ));
         }
@@ -215,7 +222,7 @@ fn check_state(storage: &Storage, report: &mut Report, progress: &mut dyn FnMut(
         let (rows, advice) = if ranges.is_empty() {
             (String::new(), START)
         } else {
-            (format!(", with rows of range {}", ranges.join(", ")), FETCH)
+            (format!(", affecting range {}", ranges.join(", ")), FETCH)
         };
         let what = format!("{}: {} at byte {}{rows}", block.path.display(), block.what, block.offset);
         report.findings.push((Severity::Repairable, what, advice));
@@ -223,7 +230,7 @@ fn check_state(storage: &Storage, report: &mut Report, progress: &mut dyn FnMut(
     if damage.is_empty() && storage.saved().findings() > 0 {
         report.findings.push((
             Severity::Repairable,
-            "a block in `tables/` is damaged, but no row is lost".to_owned(),
+            "a block in `tables/` is corrupt, but no data was lost".to_owned(),
             START,
         ));
     }
@@ -234,7 +241,7 @@ fn check_state(storage: &Storage, report: &mut Report, progress: &mut dyn FnMut(
         {
             report.findings.push((
                 Severity::Fatal,
-                format!("the log of range {id} is missing, although the state has the range"),
+                format!("the log of range {id} is missing, although the store has data for that range"),
                 REPLACE,
             ));
         }

@@ -105,7 +105,7 @@ async fn a_store_with_the_address_of_a_running_one_is_refused() {
     let mut rival = options(&dir.path().join("new"), Some(cluster.service()));
     rival.client_url = cluster.client_url(StoreId(1)).to_owned();
     let error = Node::start(rival).await.unwrap_err().to_string();
-    assert!(error.contains("store 1 runs at") && error.contains("--advertise"), "{error}");
+    assert!(error.contains("store 1 is already running at") && error.contains("--advertise"), "{error}");
     assert_eq!(cluster.store(StoreId(1)).stores().borrow().len(), 1);
 }
 

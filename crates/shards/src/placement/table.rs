@@ -90,7 +90,7 @@ fn invalid<T>(text: String) -> Result<T, Error> {
 impl Table {
     /// Reads the table from its rows.
     pub fn load(rows: &[Row]) -> Result<Table, Fault> {
-        const WHAT: &str = "a row of placement";
+        const WHAT: &str = "a placement service record";
         let mut table = Table::default();
         for Row { key, value, .. } in rows {
             match key.first() {
@@ -99,7 +99,11 @@ impl Table {
                 Some(&KEYSPACE) => table.keyspaces.extend([decode::<(u32, String)>(value, WHAT)?]),
                 Some(&STORE) => table.stores.extend([decode(value, WHAT).map(|store: StoreInfo| (store.id, store))?]),
                 Some(&SETTING) => drop(table.settings.insert(key.slice(1..), decode(value, WHAT)?)),
-                _ => return Err(Fault(format!("{WHAT} is unknown, so a newer version may have written it"))),
+                _ => {
+                    return Err(Fault(format!(
+                        "{WHAT} has an unknown type and may have been written by a newer version"
+                    )));
+                }
             }
         }
         table.changed = table.ranges.all().map(|range| range.descriptor.id).collect();
@@ -236,7 +240,7 @@ impl Table {
     /// A store that belongs to the cluster.
     pub fn store(&self, id: StoreId) -> Result<&StoreInfo, Error> {
         match self.stores.get(&id) {
-            None => invalid(format!("there is no store {id}: `kontiki ranges stores` lists them")),
+            None => invalid(format!("there is no store {id}: see `kontiki ranges stores`")),
             Some(store) if store.state == StoreState::Removed => invalid(format!("store {id} was removed")),
             Some(store) => Ok(store),
         }
@@ -257,8 +261,8 @@ impl Table {
         };
         if let Some(StoreInfo { id, client_url, peer_url, .. }) = self.stores.values().find(shares_address) {
             return invalid(format!(
-                "store {id} has the addresses {client_url} and {peer_url}: choose other ones, or if it has lost its data, \
-                 add --replace {id}, or run `kontiki ranges drain {id}` first"
+                "store {id} already uses the addresses {client_url} and {peer_url}: choose different addresses. If \
+                 that store has lost its data, add --replace {id}, or run `kontiki ranges drain {id}` first"
             ));
         }
         if new.id.0 == 0 {
@@ -266,7 +270,9 @@ impl Table {
         }
         let id = new.id;
         if self.stores.contains_key(&id) {
-            return invalid(format!("the ID {id} has been given to another store: join without asking for one"));
+            return invalid(format!(
+                "store ID {id} is already assigned to another store: join without requesting an ID"
+            ));
         }
         self.set_store(new, rows);
         Ok(id)
@@ -280,7 +286,7 @@ impl Table {
         if state != StoreState::Serving
             && !self.stores.values().any(|other| other.id != id && other.state == StoreState::Serving)
         {
-            return invalid(format!("store {id} is the last one that serves: add another store first"));
+            return invalid(format!("store {id} is the last serving store: add another store first"));
         }
         if state == StoreState::Removed {
             let needs = |range: &&crate::api::RangeInfo| {
@@ -306,7 +312,7 @@ impl Table {
         }
         let id = self.after_last_keyspace();
         if id > KEYSPACE_MAX {
-            return invalid("all numbers of keyspaces are used".to_owned());
+            return invalid("cannot create the keyspace: all keyspace IDs are in use".to_owned());
         }
         self.add_keyspace(id, name, rows);
         Ok(id.into())
@@ -323,7 +329,8 @@ impl Table {
         let clashes = |new: &&Keyspace| known.iter().any(|known| (known.id == new.id) != (known.name == new.name));
         if let Some(Keyspace { id, name }) = keyspaces.iter().find(clashes) {
             return invalid(format!(
-                "keyspace {name:?} has the number {id} in the backup, but not here: use a new cluster"
+                "keyspace {name:?} has ID {id} in the backup, which conflicts with the keyspaces of this cluster: \
+                 restore into a new cluster"
             ));
         }
         for Keyspace { id, name } in keyspaces.into_iter().filter(|new| !known.contains(new)) {
@@ -339,7 +346,8 @@ impl Table {
         let bytes: usize = others.map(|setting| setting.key.len() + setting.value.len() + 64).sum();
         if bytes + key.len() + value.len() > SETTINGS_BYTES_MAX {
             return invalid(format!(
-                "placement keeps at most {SETTINGS_BYTES_MAX} bytes for etcd's API: use TiKV's API for data"
+                "the placement service stores at most {SETTINGS_BYTES_MAX} bytes through the etcd API: use the TiKV \
+                 API for application data"
             ));
         }
         self.globals.revision += 1;

@@ -24,7 +24,10 @@ const BACKUPS_MAX: usize = 16;
 const PAGE_BYTES: usize = 1 << 20;
 
 fn unknown() -> Error {
-    Error::Unavailable("the store does not have this backup: it has restarted, or a step took too long".to_owned())
+    Error::Unavailable(
+        "the store no longer holds the snapshot for this backup: the store restarted, or a backup step timed out"
+            .to_owned(),
+    )
 }
 
 impl Core {
@@ -124,7 +127,7 @@ impl Core {
         for row @ Row { key, .. } in rows {
             context.check_key(&key.slice(..key.len().min(crate::api::KEY_BYTES_MAX)), key)?;
             if !is_readable(row) {
-                return Err(Error::Invalid(format!("the row {key:?} of the backup has an unknown form")));
+                return Err(Error::Invalid(format!("row {key:?} in the backup has an invalid encoding")));
             }
         }
         let changes = rows.iter().map(|row| (row.column, row.key.clone(), Some(row.value.clone())));

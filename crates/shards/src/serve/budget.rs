@@ -16,7 +16,9 @@ const KEYS_MAX: usize = 1 << 18;
 /// Refuses a request with too many keys.
 pub fn check_count(keys: usize) -> Result<(), Error> {
     if keys > KEYS_MAX {
-        return Err(Error::Invalid(format!("the request has {keys} keys, and the limit is {KEYS_MAX}: ask for less")));
+        return Err(Error::Invalid(format!(
+            "the request has {keys} keys, which exceeds the limit of {KEYS_MAX}: split it into smaller requests"
+        )));
     }
     Ok(())
 }
@@ -26,7 +28,7 @@ pub fn check_apart(spans: &[Span]) -> Result<(), Error> {
     let mut spans: Vec<&Span> = spans.iter().filter(|span| !span.is_empty()).collect();
     spans.sort_unstable_by_key(|span| &span.start);
     if spans.windows(2).any(|pair| pair[0].ends_after(&pair[1].start)) {
-        return Err(Error::Invalid("the spans of a checksum overlap: name each key once".to_owned()));
+        return Err(Error::Invalid("the spans in the checksum request overlap: include each key only once".to_owned()));
     }
     Ok(())
 }
@@ -57,7 +59,7 @@ impl<R> Budgeted<R> {
         if self.spent.get() <= RESPONSE_BYTES_MAX {
             return Ok(());
         }
-        Err(Fault(format!("the request reads more than {RESPONSE_BYTES_MAX} bytes: ask for less at a time")))
+        Err(Fault(format!("the request reads more than {RESPONSE_BYTES_MAX} bytes: split it into smaller requests")))
     }
 
     /// The error of a request that has read these rows.

@@ -60,8 +60,8 @@ impl Core {
         for (page, (_, span, position)) in pages.iter_mut().zip(&request.parts) {
             if let Some(event) = policy.discontinuity_after(position.resolved, span) {
                 *page = Err(Error::Invalid(format!(
-                    "the feed cannot continue from timestamp {}, because {event}. Read the keys again at a later timestamp, and \
-                     follow the changes from there",
+                    "the change feed cannot continue from timestamp {}, because {event}. Read the keys again at a \
+                     later timestamp, and start a new change feed from that timestamp",
                     position.resolved
                 )));
             } else if let Err(error) = &refreshed {
@@ -78,7 +78,10 @@ impl Core {
         budget: &mut usize,
     ) -> Result<Page, Error> {
         if !context.span.covers(span) {
-            return Err(Error::Invalid(format!("the span of a feed is not within range {}", context.replica.id)));
+            return Err(Error::Invalid(format!(
+                "the span of the change feed is not within range {}",
+                context.replica.id
+            )));
         }
         if !context.replica.state().commits.follow(self.now()) {
             *budget = budget.saturating_sub(CENSUS_BYTES).max(1);

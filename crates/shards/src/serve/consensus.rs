@@ -122,7 +122,7 @@ impl Core {
         let mut waiting = Waiting(replica, Some(token));
         self.post(Event::Propose { group: GroupId(replica.id.0), payload });
         let Some(Ok(result)) = before(&*self.clock, context.deadline, receiver).await else {
-            return Err(Error::Unknown(format!("no quorum of range {} has answered in time", replica.id)));
+            return Err(Error::Unknown(format!("timed out waiting for a quorum of range {}", replica.id)));
         };
         waiting.1 = None;
         result
@@ -161,7 +161,7 @@ impl Core {
                 if state.awaits_fit(self.id()) { Err(unfinished_recovery(replica)) } else { Ok(()) }
             }
             Some(Err(_)) => Err(Error::NotLeader { range: replica.id, leader: None }),
-            None => Err(Error::Unavailable(format!("no quorum of range {} has answered in time", replica.id))),
+            None => Err(Error::Unavailable(format!("timed out waiting for a quorum of range {}", replica.id))),
         }
     }
 
@@ -190,8 +190,8 @@ impl Core {
         let context = self.wait_for(&self.placement.changed, deadline, look).await.flatten();
         context.filter(|_| self.now() < deadline).ok_or_else(|| {
             Error::Unavailable(format!(
-                "store {} does not reach a quorum of placement: start the stores that are down. If their disks are lost, \
-                 run `kontiki ranges recover`",
+                "store {} cannot reach a quorum of the placement service: start the stores that are down. If their \
+                 disks are lost, run `kontiki ranges recover`",
                 self.id()
             ))
         })
@@ -207,7 +207,7 @@ impl Core {
         let is_complete = || (!self.is_taking_over.load(Relaxed)).then_some(());
         let late = || {
             Error::Unavailable(
-                "the recovery of placement has not finished: run `kontiki ranges recover` again".to_owned(),
+                "the recovery of the placement service has not finished: run `kontiki ranges recover` again".to_owned(),
             )
         };
         self.wait_for(&self.table_changed, deadline, is_complete).await.ok_or_else(late)

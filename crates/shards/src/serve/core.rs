@@ -205,7 +205,7 @@ impl Core {
         self.save_then(move || {
             let _ = sender.send(());
         });
-        let late = || Error::Unknown(format!("store {} has not written a checkpoint in time", self.id()));
+        let late = || Error::Unknown(format!("timed out waiting for store {} to write a checkpoint", self.id()));
         before(&*self.clock, self.deadline(), saved).await.and_then(Result::ok).ok_or_else(late)
     }
 

@@ -165,6 +165,6 @@ async fn delete(client: &Client, keys: &[Bytes]) -> Result<(), TxnError> {
 fn store_error(error: TxnError) -> Error {
     match error {
         TxnError::Store(corruption @ Error::Storage(_)) => corruption,
-        error => Error::Unknown(format!("the span is not completely deleted, so try again: {error}")),
+        error => Error::Unknown(format!("the span may be only partly deleted, so retry the request: {error}")),
     }
 }

@@ -79,7 +79,7 @@ impl Core {
             ExtendedRequest::Backup(bytes) => match self.backup_handler.get() {
                 Some(handler) => handler(bytes).await.map(ExtendedResponse::Bytes),
                 None => Err(Error::Invalid(format!(
-                    "store {} has no place for backups: give all stores --backup-to",
+                    "store {} has no backup destination: set --backup-to on all stores",
                     self.id()
                 ))),
             },

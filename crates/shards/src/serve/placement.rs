@@ -69,7 +69,9 @@ impl Core {
     /// Takes new timestamps, and returns the last one.
     pub async fn timestamps(&self, count: u32, deadline: Duration) -> Result<Timestamp, Error> {
         if !(1..=TIMESTAMPS_MAX).contains(&count) {
-            return Err(Error::Invalid(format!("{count} timestamps were asked for: ask for 1 to {TIMESTAMPS_MAX}")));
+            return Err(Error::Invalid(format!(
+                "cannot issue {count} timestamps in one request: the count must be between 1 and {TIMESTAMPS_MAX}"
+            )));
         }
         loop {
             let context = self.placement_context(deadline).await?;
@@ -136,9 +138,11 @@ impl Core {
     ) -> Result<Response, Error> {
         self.try_to_refresh(deadline).await?;
         let found = self.wait_for(&self.table_changed, deadline, || find(&self.table())).await;
-        found
-            .map(Response::Ranges)
-            .ok_or_else(|| Error::Unavailable("the range of a key has not reported yet".to_owned()))
+        found.map(Response::Ranges).ok_or_else(|| {
+            Error::Unavailable(
+                "the range that contains the key has not reported to the placement service yet".to_owned(),
+            )
+        })
     }
 
     /// A copy of all ranges in the table. It is not of one moment.

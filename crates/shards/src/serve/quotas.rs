@@ -28,8 +28,9 @@ impl Core {
     pub(super) fn check_keyspace(&self, span: &Span) -> Result<(), Error> {
         let Some((bytes, quota)) = self.quota_of(span).filter(|(bytes, quota)| bytes > quota) else { return Ok(()) };
         Err(Error::Invalid(format!(
-            "the keyspace is full: it has {bytes} bytes, and its quota is {quota}. Delete data, or have the quota raised with \
-             `kontiki ranges keyspace set`. What transactions delete keeps its space for the time that --keep sets there"
+            "the keyspace is full: it holds {bytes} bytes, and its quota is {quota} bytes. Delete data, or ask an \
+             administrator to raise the quota with `kontiki ranges keyspace set`. Data deleted by transactions takes \
+             up space for the retention period set by that command's --keep flag"
         )))
     }
 }

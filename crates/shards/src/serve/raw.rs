@@ -58,7 +58,7 @@ impl Reader {
         let key = match self.space {
             Space::Plain => key,
             Space::Encoded => {
-                key::decode(&key).ok_or_else(|| Fault("a raw key has an unknown form".to_owned()))?.0.into()
+                key::decode(&key).ok_or_else(|| Fault("a raw key has an invalid encoding".to_owned()))?.0.into()
             }
         };
         Ok(Some((key, live.value)))

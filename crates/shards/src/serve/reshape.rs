@@ -112,7 +112,9 @@ impl Core {
     /// Splits a range, and returns all its parts.
     pub async fn split(&self, context: &RequestContext, keys: Vec<Bytes>) -> Result<Vec<RangeInfo>, Error> {
         if keys.len() > PARTS_MAX || keys.iter().any(|key| key.len() > 2 * KEY_BYTES_MAX) {
-            return Err(Error::Invalid(format!("a split takes at most {PARTS_MAX} keys of {KEY_BYTES_MAX} bytes")));
+            return Err(Error::Invalid(format!(
+                "a split accepts at most {PARTS_MAX} keys of up to {KEY_BYTES_MAX} bytes each"
+            )));
         }
         if let Some(key) = keys.iter().find(|key| !context.span.contains(key)) {
             context.check_key(&key.slice(..key.len().min(KEY_BYTES_MAX)), key)?;
@@ -152,25 +154,31 @@ impl Core {
     pub async fn merge(&self, context: &RequestContext, bytes_max: u64) -> Result<Response, Error> {
         let id = context.replica.id;
         if context.span.start.is_empty() {
-            return Err(Error::Invalid(format!("range {id} is the first one: merge the next range into it instead")));
+            return Err(Error::Invalid(format!(
+                "range {id} is the first range, so there is no preceding range to merge it into: merge the next range \
+                 instead"
+            )));
         }
         // The merged range would take the later safe point, also for the keyspace that keeps its versions longer.
         if self.policy().is_bound(&context.span.start) {
             return Err(Error::Invalid(format!(
-                "range {id} begins at the bound of a keyspace that has limits, rights, a hold or a safe point"
+                "cannot merge range {id}: it starts at the boundary of a keyspace that has its own limits, \
+                 permissions, service safe point or GC safe point"
             )));
         }
         let leader = self.table().ranges.before(&context.span.start).and_then(|before| before.leader);
         if !leader.is_some_and(|leader| self.is_up(leader)) {
-            return Err(Error::Unavailable(format!("the range before range {id} has no leader now: try again later")));
+            return Err(Error::Unavailable(format!(
+                "the range before range {id} currently has no leader: try again later"
+            )));
         }
         let usage = self.rows(context, |record| record.usage)?.1;
         if usage.is_guess || usage.bytes_max() > bytes_max / 2 {
             let bytes = self.measure(context).await?.bytes;
             if bytes > bytes_max {
                 return Err(Error::Invalid(format!(
-                    "range {id} has {bytes} bytes, and only ranges of up to {bytes_max} can be merged: split it, and merge \
-                     the parts one after the other"
+                    "range {id} holds {bytes} bytes, but only ranges of up to {bytes_max} bytes can be merged: split \
+                     it, and merge the parts one at a time"
                 )));
             }
         }

@@ -56,7 +56,10 @@ impl RequestContext {
     /// Refuses a key of another range. `bound` is the key in the form of bounds.
     pub fn check_key(&self, key: &Bytes, bound: &[u8]) -> Result<(), Error> {
         if key.len() > KEY_BYTES_MAX {
-            return Err(Error::Invalid(format!("a key has {} bytes, and the limit is {KEY_BYTES_MAX}", key.len())));
+            return Err(Error::Invalid(format!(
+                "a key is {} bytes, which exceeds the limit of {KEY_BYTES_MAX} bytes",
+                key.len()
+            )));
         }
         if self.span.contains(bound) {
             return Ok(());

@@ -23,7 +23,10 @@ impl Core {
                 if let Some(url) =
                     [&client_url, &peer_url].into_iter().find(|url| !(1..=URL_BYTES_MAX).contains(&url.len()))
                 {
-                    return invalid(format!("an address of the new store has {} bytes: give it a URL", url.len()));
+                    return invalid(format!(
+                        "the new store advertises an invalid address of {} bytes: expected a URL",
+                        url.len()
+                    ));
                 }
                 Update::Join(StoreInfo {
                     id: id.unwrap_or_default(),
@@ -46,12 +49,13 @@ impl Core {
             Steer::Balance(on) => Update::Balance(on),
             Steer::Replicas(count @ 1..=REPLICAS_MAX) => Update::Replicas(count),
             Steer::Replicas(count) => {
-                return invalid(format!("a range can have 1 to {REPLICAS_MAX} replicas, not {count}"));
+                return invalid(format!("the number of replicas must be between 1 and {REPLICAS_MAX}, not {count}"));
             }
             Steer::CreateKeyspace(name) => {
                 if !(1..=NAME_BYTES_MAX).contains(&name.len()) || name.chars().any(char::is_control) {
                     return invalid(format!(
-                        "the name of a keyspace has 1 to {NAME_BYTES_MAX} bytes, and no control characters"
+                        "a keyspace name must be 1 to {NAME_BYTES_MAX} bytes long and must not contain control \
+                         characters"
                     ));
                 }
                 return self.create_keyspace(name, deadline).await;
@@ -97,7 +101,10 @@ impl Core {
         let until = if is_drained { deadline - deadline.saturating_sub(self.now()) / 2 } else { Duration::ZERO };
         match self.wait_for(&self.placement.changed, until, look).await {
             Some(()) => Ok(()),
-            None => invalid(format!("store {store} still votes in placement and is not drained: drain it, and wait")),
+            None => invalid(format!(
+                "store {store} is not drained and is still a voter in the placement service: drain it and wait for the \
+                 drain to finish"
+            )),
         }
     }
 
@@ -112,7 +119,7 @@ impl Core {
             self.refresh_table(deadline).await?;
             let range = self.table().ranges.get(id).cloned();
             let Some(range) = range else {
-                return invalid(format!("there is no range {id}: `kontiki ranges` lists them"));
+                return invalid(format!("there is no range {id}: see `kontiki ranges list`"));
             };
             let plans = vec![(id, range.descriptor.epoch.members, make(&range)?)];
             if self.update(Update::Plans(plans), deadline).await? == Response::Number(1) {
@@ -125,9 +132,9 @@ impl Core {
         let state = self.table().store(store)?.state;
         match state {
             StoreState::Serving if self.is_up(store) => Ok(()),
-            StoreState::Serving => invalid(format!("store {store} is down: start it, or choose another one")),
+            StoreState::Serving => invalid(format!("store {store} is down: start it, or choose another store")),
             StoreState::Draining | StoreState::Removed => {
-                invalid(format!("store {store} is being drained: choose another one"))
+                invalid(format!("store {store} is being drained: choose another store"))
             }
         }
     }
@@ -139,12 +146,14 @@ impl Core {
             return invalid(format!("store {from} has no replica of range {id}"));
         }
         if present.contains(&to) {
-            return invalid(format!("store {to} has a replica of range {id} already"));
+            return invalid(format!("store {to} already has a replica of range {id}"));
         }
         let mut voters: Vec<StoreId> = present.iter().map(|store| if *store == from { to } else { *store }).collect();
         voters.sort_unstable();
         if range.plan.voters.as_ref().is_some_and(|planned| *planned != voters) {
-            return invalid(format!("a replica of range {id} is moving already: try again when it has arrived"));
+            return invalid(format!(
+                "a replica of range {id} is already being moved: try again when that move has finished"
+            ));
         }
         Ok(Plan { voters: Some(voters), leader: None })
     }
@@ -156,7 +165,7 @@ impl Core {
         }
         if !range.plan.voters.as_ref().unwrap_or(&range.descriptor.voters).contains(&store) {
             return invalid(format!(
-                "store {store} has no replica of range {}: move one there first",
+                "store {store} has no replica of range {}: move a replica there first",
                 range.descriptor.id
             ));
         }

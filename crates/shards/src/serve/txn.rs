@@ -319,5 +319,5 @@ impl Core {
 }
 
 fn stuck(context: &RequestContext) -> Error {
-    Error::Unavailable(format!("an earlier write to range {} has not ended in time", context.replica.id))
+    Error::Unavailable(format!("timed out waiting for an earlier write to range {}", context.replica.id))
 }

@@ -70,10 +70,10 @@ pub fn convert(
     let of_storage = |error: redb::StorageError| of_redb(error.into());
     let totals: Totals = match rows.get(&meta::totals()[..]).map_err(of_storage)?.as_ref().map(|row| row.value()) {
         None => return Ok(()),
-        Some([FORMAT, totals @ ..]) => decode(totals, "its first row").map_err(|fault| unusable(&fault, None))?,
+        Some([FORMAT, totals @ ..]) => decode(totals, "the header row").map_err(|fault| unusable(&fault, None))?,
         Some(other) => {
-            let found = format!("it has format {}", other.first().unwrap_or(&0));
-            return Err(unusable(&found, Some("use the version that wrote it")));
+            let found = format!("unsupported format version {}", other.first().unwrap_or(&0));
+            return Err(unusable(&found, Some("run the release that wrote it")));
         }
     };
     tree.remove_orphans();
@@ -85,7 +85,10 @@ pub fn convert(
         discarded.push(Piece { start: meta::rest(key.value()).to_vec(), end: end.value().to_vec() });
     }
     discarded.extend([garbage, Kind::Totals.all()]);
-    tracing::info!(bytes = totals.row_bytes, "converting the state file; afterwards earlier releases cannot read it");
+    tracing::info!(
+        bytes = totals.row_bytes,
+        "converting the state file to the current format; earlier releases will not be able to read it"
+    );
     let (mut flush, step, mut done) = (tree.flush(&discarded), (totals.row_bytes / STEPS).max(STEP_BYTES_MIN), 0);
     for row in rows.iter().map_err(of_storage)? {
         let (key, value) = row.map_err(of_storage)?;
@@ -99,7 +102,7 @@ pub fn convert(
     // redb writes to its file when it is closed, which must be over before the name is given away.
     drop((rows, database));
     flush.commit(note(totals.next_area)).map_err(Unusable::of)?;
-    tracing::info!(bytes = tree.version().totals().disk_bytes, "the state file is converted");
+    tracing::info!(bytes = tree.version().totals().disk_bytes, "finished converting the state file");
     Ok(())
 }
 
@@ -108,8 +111,9 @@ fn check_space(disk: &dyn Disk, path: &Path, row_bytes: u64, rows: u64) -> Resul
     let needed = row_bytes + row_bytes / 32 + 8 * rows + SPARE_BYTES;
     let Some(space) = disk.space(path).filter(|space| space.available < needed) else { return Ok(()) };
     let reason = format!(
-        "{} has the format of an earlier release. Converting it needs {} MiB of free space for a while, and the disk has {} \
-         MiB. No data was changed: make space and start again, or go on with the earlier release",
+        "{} uses the format of an earlier release. Converting it temporarily needs {} MiB of free space, but the disk \
+         has only {} MiB. No data was changed: free up space and restart the store, or keep running the earlier \
+         release",
         path.display(),
         needed.div_ceil(1 << 20),
         space.available >> 20

@@ -59,8 +59,8 @@ impl Storage {
             tracing::error!(
                 file = %first.display(),
                 others = others.len(),
-                "files of `tables/` were deleted. They are still open, and their rows are being written again: keep the store \
-                 running, and delete nothing in its directory"
+                "files in `tables/` were deleted. The store still has them open and is rewriting their data: keep the \
+                 store running, and do not delete anything in its data directory"
             );
             self.has_work.notify_one();
         }

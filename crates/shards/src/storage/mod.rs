@@ -36,6 +36,7 @@ pub use self::layout::{Area, Layout, Piece, row_key};
 use self::memtable::Memtable;
 use self::room::Room;
 pub use self::rows::RangeRows;
+pub(crate) use self::unusable::foreign_log;
 pub use self::unusable::{REPLACE, Unusable};
 use self::view::Spent;
 pub use self::view::View;
@@ -139,9 +140,9 @@ impl Storage {
         let unknown = |what: String| Unusable { reason: format!("{}: {what}", path.display()), damaged: false };
         let next_area = match &tree.note()[..] {
             [] => None,
-            [FORMAT, rest @ ..] => Some(decode(rest, "the number of areas").map_err(|Fault(what)| unknown(what))?),
+            [FORMAT, rest @ ..] => Some(decode(rest, "the storage area counter").map_err(|Fault(what)| unknown(what))?),
             [other, ..] => {
-                return Err(unknown(format!("its rows have format {other}: start the release that wrote them")));
+                return Err(unknown(format!("unsupported row format {other}: run the release that wrote this data")));
             }
         };
         let storage = Storage {
@@ -190,7 +191,8 @@ impl Storage {
     /// An area without rows.
     pub fn new_area(&self) -> Result<Area, Fault> {
         let area = self.next_area.fetch_update(SeqCst, SeqCst, |area| area.checked_add(1));
-        area.map(Area).map_err(|_| Fault("the state file has used all its areas: replace this store".to_owned()))
+        area.map(Area)
+            .map_err(|_| Fault("the state file has run out of storage area IDs: replace this store".to_owned()))
     }
 
     /// The generation of the changes that are made now.
@@ -263,7 +265,7 @@ impl Storage {
             return Unusable { reason: format!("{place}{reason}"), damaged: false };
         }
         Unusable {
-            reason: format!("{reason}. If files of `tables/` were moved, put them back; otherwise {REPLACE}"),
+            reason: format!("{reason}. If files were moved out of `tables/`, put them back; otherwise {REPLACE}"),
             damaged: true,
         }
     }

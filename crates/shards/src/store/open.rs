@@ -52,7 +52,7 @@ impl Store {
         let Setup { cluster, store, founder, disk, dir, log, clock, entropy, settings } = setup;
         let identity = Identity { cluster_id: cluster, member_id: store.id.0 };
         let opened = Log::open(Arc::clone(&disk), &dir.join("log"), identity, log);
-        let (log, recovered) = opened.map_err(|error| Unusable { reason: error.to_string(), damaged: false })?;
+        let (log, recovered) = opened.map_err(Unusable::of_log)?;
         for finding in log.findings() {
             match finding {
                 Finding::Cut { .. } => tracing::info!(%finding, "opening the log"), // no damage: a crash may leave this
@@ -61,7 +61,10 @@ impl Store {
         }
         let (storage, is_new) = Storage::open(&disk, &dir, &settings, entropy.draw())?;
         if is_new && !recovered.is_empty() {
-            return Err(lost(&format!("{} is missing or empty, although there is a log", dir.join("state").display())));
+            return Err(lost(&format!(
+                "{} is missing or empty, although the Raft log exists",
+                dir.join("state").display()
+            )));
         }
         let lives = Lives::begin(&storage, entropy.draw(), accepts_older.then(|| clock.time_of_day_ms()))
             .map_err(|fault| storage.unusable(fault))?;
@@ -91,7 +94,8 @@ impl Store {
 }
 
 fn lost(what: &str) -> Unusable {
-    let advice = "put it back, or drain and remove this store, and start a new one with an empty directory and --join";
+    let advice = "put the missing data back, or drain and remove this store and start a new store with an empty data \
+        directory and --join";
     Unusable { reason: format!("{what}: {advice}"), damaged: true }
 }
 
@@ -149,7 +153,9 @@ fn add_replicas(
         match recovered.remove(&new.group) {
             None if record.is_none_or(|record| record.applied == FIRST_STATE) => engine.orders().create(new),
             None => {
-                return Err(lost(&format!("the log of range {id} is missing, although the state file has the range")));
+                return Err(lost(&format!(
+                    "the log of range {id} is missing, although the state file contains that range"
+                )));
             }
             log => {
                 let kontiki_engine::NewGroup { group, configuration, incarnation, seed, machine } = new;

@@ -42,7 +42,7 @@ fn rows(view: &View, kind: Kind) -> Result<BTreeMap<u64, Bytes>, Fault> {
 pub(super) fn forced_ranges(view: &View) -> Result<Vec<(RangeId, Forced)>, Fault> {
     let mut forced = Vec::new();
     for (range, row) in rows(view, Kind::Forced)? {
-        forced.push((RangeId(range), decode(&row, "the record of a forced range")?));
+        forced.push((RangeId(range), decode(&row, "a range's forced recovery record")?));
     }
     Ok(forced)
 }
@@ -61,7 +61,7 @@ pub fn recover(
     }
     let mut staged = Vec::new();
     for (area, row) in rows(&view, Kind::Staged)? {
-        let whole = (!row.is_empty()).then(|| decode::<Staged>(&row, "the record of a snapshot")).transpose()?;
+        let whole = (!row.is_empty()).then(|| decode::<Staged>(&row, "a snapshot record")).transpose()?;
         staged.push((Area(area as u32), whole));
     }
     shared.is_taking_over.store(view.get(&meta::takeover())?.is_some(), Relaxed);
@@ -82,7 +82,7 @@ pub fn recover(
         } else if record.is_none() && incarnation.is_none() && was_born && !is_staged {
             orphans.insert(id);
         } else {
-            let incarnation = incarnation.map(|row| decode(row, "an incarnation")).transpose()?;
+            let incarnation = incarnation.map(|row| decode(row, "a replica's incarnation")).transpose()?;
             register(shared, id, incarnation.map_or(FIRST_INCARNATION, Incarnation), record);
         }
     }

@@ -27,7 +27,7 @@ use crate::store::recovery::{entries_after, forced_ranges};
 use crate::upkeep::takeover;
 
 fn has_changed(range: RangeId) -> Error {
-    Error::Invalid(format!("range {range} has changed meanwhile: try again"))
+    Error::Invalid(format!("range {range} changed during the recovery: try again"))
 }
 
 fn survivor(id: RangeId, record: &Record, last: LogPosition, members: &Configuration) -> Survivor {
@@ -125,7 +125,7 @@ impl Store {
     /// If the store cannot do it now. Make a new plan then.
     pub async fn rescue(&self, step: Step) -> Result<(), Error> {
         let core = &*self.0;
-        tracing::warn!(?step, "an operator recovers from a lost majority");
+        tracing::warn!(?step, "applying a step of a forced recovery from quorum loss, as requested by an operator");
         let bounds = |span, next, version| Bounds {
             span,
             epoch: Epoch { version, members: FIRST_STATE.index.0 },
@@ -250,7 +250,7 @@ impl Store {
     async fn salvage(&self, id: RangeId, bounds: Bounds, source: RangeId) -> Result<(), Error> {
         let source = self.read_source(source).await?;
         if !source.record.bounds.span.covers(&bounds.span) {
-            return Err(Error::Invalid("the replica to salvage has changed meanwhile: try again".to_owned()));
+            return Err(Error::Invalid("the replica being salvaged changed during the recovery: try again".to_owned()));
         }
         let replica = self.register(id)?;
         // From here on nothing may wait, because a caller that gave up would leave the range registered and never started.
@@ -284,7 +284,7 @@ impl Store {
         let replica = Arc::new(Replica::new(id, FIRST_INCARNATION, None, self.0.now()));
         let mut registry = self.0.registry();
         if registry.replicas.contains_key(&id) || registry.removed.contains(&id) {
-            return Err(Error::Invalid(format!("store {} has range {id} already", self.id())));
+            return Err(Error::Invalid(format!("store {} already has range {id}", self.id())));
         }
         registry.replicas.insert(id, Arc::clone(&replica));
         Ok(replica)

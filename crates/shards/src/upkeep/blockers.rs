@@ -38,7 +38,11 @@ pub async fn run(core: &Core, client: &Client, stuck: &PendingRanges) {
         lock(&core.blockers).retain(|_, blocker| now < blocker.last_seen + FORGOTTEN_AFTER);
         for context in stuck.take().into_iter().filter_map(|id| core.own_context(&core.replica(id)?)) {
             if let Err(error) = unblock(core, client, &context).await {
-                tracing::debug!(range = context.replica.id.0, %error, "locks that hold a feed back could not be resolved");
+                tracing::debug!(
+                    range = context.replica.id.0,
+                    %error,
+                    "cannot resolve the locks that are blocking a change feed"
+                );
             }
             // The locks may be the same, but more is known about them.
             context.replica.state().resolved_by_locks = None;

@@ -23,7 +23,7 @@ pub async fn run(core: &Core, client: &Client) {
         core.pause(core.settings.report_interval * if has_failed { REPORTS_AFTER_FAILURE } else { 1 }).await;
         let result = step(core, client).await;
         if let Some(error) = result.as_ref().err().filter(|_| !has_failed) {
-            tracing::warn!(%error, "old versions cannot be collected now");
+            tracing::warn!(%error, "garbage collection of old versions failed; retrying");
         }
         has_failed = result.is_err();
     }

@@ -71,7 +71,7 @@ fn log_change(core: &Core, was_full: &mut bool) {
     match (std::mem::replace(was_full, warning.is_some()), warning) {
         (false, Some(warning)) => tracing::error!(advice = warning.advice(), "{}", warning.what()),
         (true, None) if !core.storage.is_full() => {
-            tracing::info!("the disk has space again, and the store takes all writes");
+            tracing::info!("the disk has free space again, and the store is accepting all writes");
         }
         (_, None) | (true, Some(_)) => {}
     }

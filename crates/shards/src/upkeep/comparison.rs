@@ -77,7 +77,7 @@ fn log_changes(core: &Core, logged: &mut Vec<Warning>) {
         tracing::warn!(advice = new.advice(), "{}", new.what());
     }
     if warnings.is_empty() && !logged.is_empty() {
-        tracing::info!("the clocks of the stores agree again");
+        tracing::info!("the stores' clocks are in sync again");
     }
     *logged = warnings;
 }

@@ -42,7 +42,7 @@ pub async fn propose(core: Arc<Core>) {
         if let Some(context) = core.own_context(next)
             && let Err(error) = core.propose(&context, &Command::Expire { keys: Vec::new(), now: 0 }, None).await
         {
-            tracing::debug!(range = last.0, %error, "the replicas could not be compared");
+            tracing::debug!(range = last.0, %error, "cannot run the consistency check of the replicas");
         }
     }
 }
@@ -80,7 +80,7 @@ async fn compare_one(core: &Core, replica: &Replica) -> Option<()> {
             index,
             ?mismatch,
             ?digests,
-            "the rows of this replica differ from others"
+            "consistency check failed: this replica's data differs from other replicas"
         );
         core.found_damage.notify_one();
     }

@@ -50,7 +50,7 @@ async fn publish_profile(core: &Core) {
         Some(_) | None => Update::PutSetting(key, profile.value()),
     };
     if let Err(error) = core.update(update, core.now() + core.settings.election_timeout()).await {
-        tracing::debug!(%error, "placement has not recorded the labels of this store");
+        tracing::debug!(%error, "cannot record this store's labels in the placement service");
     }
 }
 

@@ -51,10 +51,15 @@ pub async fn run(core: Arc<Core>) {
     loop {
         let damage = core.storage.damage();
         for block in damage.iter().filter(|block| logged.insert((block.path.clone(), block.offset))) {
-            tracing::error!(file = %block.path.display(), offset = block.offset, what = block.what, "rows are damaged");
+            tracing::error!(
+                file = %block.path.display(),
+                offset = block.offset,
+                what = block.what,
+                "found a corrupt data block"
+            );
         }
         if let Some(block) = damage.iter().find(|block| block.span.overlaps(&meta::all())) {
-            core.end(format!("both copies of the store's own rows in {} are damaged: {REPLACE}", block.path.display()));
+            core.end(format!("both copies of the store's metadata in {} are corrupt: {REPLACE}", block.path.display()));
         }
         repair(&core, &damage).await;
         match unused(&core.storage.view(), damage) {
@@ -62,7 +67,7 @@ pub async fn run(core: Arc<Core>) {
                 core.in_background(move |shared| shared.storage.abandon(&unused)).await;
             }
             Ok(_) => {}
-            Err(fault) => tracing::debug!(%fault, "the replicas cannot be listed"),
+            Err(fault) => tracing::debug!(%fault, "cannot list the replicas"),
         }
         // Readers can ring as fast as they fail.
         core.pause(core.settings.engine.tick).await;

@@ -83,7 +83,7 @@ pub async fn run(core: Arc<Core>) {
         if !plans.is_empty()
             && let Err(error) = core.update(Update::Plans(plans), core.now() + core.settings.election_timeout()).await
         {
-            tracing::debug!(%error, "placement has not taken its plans");
+            tracing::debug!(%error, "cannot record the scheduling decisions in the placement service");
         }
     }
 }

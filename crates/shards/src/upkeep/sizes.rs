@@ -155,9 +155,9 @@ async fn meet(core: &Core, replica: Arc<Replica>, need: Need, until: Duration) {
                         tracing::warn!(
                             range = replica.id.0,
                             bytes = found.bytes,
-                            "a range cannot be split: it has raw keys of API version 1 that begin with the same eight \
-                             bytes, and a bound between them would stop the cluster's other clients. Give these keys a \
-                             keyspace or a cluster of their own"
+                            "cannot split the range: its API version 1 raw keys share their first eight bytes, and a \
+                             boundary between them would break the cluster's other clients. Move these keys to a \
+                             keyspace or to a separate cluster"
                         );
                     }
                 }
@@ -169,6 +169,6 @@ async fn meet(core: &Core, replica: Arc<Replica>, need: Need, until: Duration) {
     }
     .await;
     if let Err(error) = met {
-        tracing::debug!(range = replica.id.0, %error, "a range could not be measured, split or merged");
+        tracing::debug!(range = replica.id.0, %error, "cannot measure, split or merge the range");
     }
 }

@@ -37,7 +37,7 @@ pub async fn run(core: Arc<Core>) {
         if !core.is_taking_over.load(Relaxed) {
             core.takeover_begun.notified().await;
         } else if let Err(error) = complete(&core).await {
-            tracing::debug!(%error, "the recovery of placement is not complete");
+            tracing::debug!(%error, "the recovery of the placement service is not complete yet");
         }
     }
 }
@@ -46,9 +46,12 @@ pub async fn run(core: Arc<Core>) {
 async fn complete(core: &Core) -> Result<(), Error> {
     let deadline = core.deadline();
     core.refresh_table(deadline).await?;
-    let time = core.time().ok_or_else(|| Error::Unavailable("the clocks have not been compared yet".to_owned()))?;
+    let time =
+        core.time().ok_or_else(|| Error::Unavailable("the stores' clocks have not been compared yet".to_owned()))?;
     let row = core.storage.view().get(&meta::takeover()).map_err(|fault| core.fail(fault))?;
-    let (noted, noted_id) = row.and_then(|row| decode::<(Timestamp, u64)>(&row, "a takeover").ok()).unwrap_or_default();
+    let (noted, noted_id) = row
+        .and_then(|row| decode::<(Timestamp, u64)>(&row, "the placement service's recovery record").ok())
+        .unwrap_or_default();
     let (globals, next_keyspace) = {
         let table = core.table();
         (table.globals, table.next_keyspace())

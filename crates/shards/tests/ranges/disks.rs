@@ -133,7 +133,7 @@ async fn a_store_that_is_alone_remembers_its_damage_until_the_keys_are_deleted()
     let mut cluster = filled(1).await;
     damage_while_stopped(&mut cluster, StoreId(1), 29).await;
     let error = cluster.raw.get(key(29)).await.unwrap_err();
-    assert!(matches!(&error, Error::Storage(text) if text.contains(".table is damaged")), "{error}");
+    assert!(matches!(&error, Error::Storage(text) if text.contains(".table is corrupt")), "{error}");
     until("it is reported", async || is_damaged(&cluster, StoreId(1))).await;
     assert_eq!(cluster.raw.get(key(40)).await.unwrap(), Some(value(40)));
     cluster.raw.delete_span(Span::new(key(20), key(40))).await.unwrap();

@@ -45,11 +45,11 @@ async fn settings_and_keyspaces_are_kept_and_wrong_orders_are_explained() {
     );
 
     for (order, words) in [
-        (Request::Steer(Steer::Drain(StoreId(1))), "last one"),
+        (Request::Steer(Steer::Drain(StoreId(1))), "last serving store"),
         (Request::Steer(Steer::Drain(StoreId(7))), "no store 7"),
-        (Request::Steer(Steer::Replicas(0)), "1 to 9"),
+        (Request::Steer(Steer::Replicas(0)), "between 1 and 9"),
         (Request::Steer(Steer::CreateKeyspace(String::new())), "1 to 255"),
-        (Request::Placement(Placement::Timestamps(0)), "ask for 1 to"),
+        (Request::Placement(Placement::Timestamps(0)), "the count must be between 1 and"),
         (Request::Placement(Placement::RaiseSafePoint(Timestamp::MAX)), "in the future"),
     ] {
         let refusal = cluster.client.call(order).await;

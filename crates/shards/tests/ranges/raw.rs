@@ -70,7 +70,7 @@ async fn requests_that_would_fill_the_memory_or_meet_strange_rows_fail_alone() {
     let cluster = Cluster::start(1, settings()).await;
     cluster.raw.put("large", vec![0; 1 << 20]).await.unwrap();
     let again_and_again = cluster.at(b"", plain(Raw::Get(vec!["large".into(); 300]))).await;
-    assert!(matches!(again_and_again, Err(Error::Invalid(text)) if text.contains("ask for less")));
+    assert!(matches!(again_and_again, Err(Error::Invalid(text)) if text.contains("smaller requests")));
     let twice = cluster.at(b"", plain(Raw::Checksum(vec![Span::new("b", ""), Span::new("a", "c")]))).await;
     assert!(matches!(twice, Err(Error::Invalid(text)) if text.contains("overlap")));
     let many =
@@ -94,7 +94,7 @@ async fn requests_that_would_fill_the_memory_or_meet_strange_rows_fail_alone() {
         row(Column::Plain, &[], &[7]),
     ] {
         let refused = cluster.at(b"", Operation::Ingest(vec![strange])).await;
-        assert!(matches!(refused, Err(Error::Invalid(text)) if text.contains("unknown form")));
+        assert!(matches!(refused, Err(Error::Invalid(text)) if text.contains("invalid encoding")));
     }
     cluster.at(b"", Operation::Ingest(vec![row(Column::Data, &stamp, b"value")])).await.unwrap();
     // Writes that were worked out before the rows were destroyed have the old version, and do not count.

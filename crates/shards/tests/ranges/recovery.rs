@@ -70,7 +70,7 @@ async fn a_forced_range_waits_for_the_rest_of_its_recovery_even_after_a_restart(
     assert_eq!(survey(&store).await.forced, []);
     until("the range has the replica", async || cluster.ranges().await[0].descriptor.has(other)).await;
     for late in [order, fit.clone()] {
-        assert!(store.rescue(late).await.unwrap_err().to_string().contains("has changed"));
+        assert!(store.rescue(late).await.unwrap_err().to_string().contains("changed during the"));
     }
 }
 

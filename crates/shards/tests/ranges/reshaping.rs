@@ -91,7 +91,9 @@ async fn ranges_that_no_checkpoint_has_yet_are_there_after_a_restart() {
     cluster.stores.restart(StoreId(1)).await.unwrap();
     cluster.assert_has(0..40).await;
     until("the merge is done", async || cluster.ranges().await.len() == 3).await;
-    assert!(matches!(cluster.at(b"", Operation::Merge).await, Err(Error::Invalid(text)) if text.contains("first one")));
+    assert!(
+        matches!(cluster.at(b"", Operation::Merge).await, Err(Error::Invalid(text)) if text.contains("is the first range"))
+    );
 }
 
 #[tokio::test]
