@@ -102,7 +102,7 @@ async fn read_body(mut body: Body) -> Result<Bytes, StatusCode> {
 /// The response to a request whose body is too long, has broken off, or takes too long.
 fn bad_body(status: StatusCode) -> Response<Bytes> {
     let text =
-        format!("the body of a request must have at most {BODY_BYTES_MAX} bytes, and arrive in {READ_TIMEOUT:?}\n");
+        format!("the request body must be at most {BODY_BYTES_MAX} bytes and must arrive within {READ_TIMEOUT:?}\n");
     let mut response = Response::new(text.into());
     *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));

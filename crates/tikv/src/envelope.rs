@@ -51,7 +51,7 @@ pub(crate) fn unpack_request(bytes: &[u8]) -> Result<(Addressee, Request), Error
         return Err(Error::Invalid("the request has an unknown format: use the same release as the store".into()));
     };
     let (cluster, store, request) = postcard::from_bytes(content).map_err(|error| {
-        Error::Invalid(format!("the store cannot read the request ({error}): use the same release as the store"))
+        Error::Invalid(format!("the store cannot decode the request ({error}): use the same release as the store"))
     })?;
     Ok((Addressee { cluster, store }, request))
 }
@@ -64,7 +64,7 @@ pub(crate) fn pack_response(result: &Result<Response, Error>) -> Frame {
 
 pub(crate) fn unpack_response(bytes: &[u8]) -> Result<Response, Error> {
     postcard::from_bytes(bytes).unwrap_or_else(|error| {
-        Err(Error::Unknown(format!("the response cannot be read ({error}): use the same release as the store")))
+        Err(Error::Unknown(format!("cannot decode the response ({error}): use the same release as the store")))
     })
 }
 
@@ -156,5 +156,5 @@ pub(crate) fn pack_extension(response: &ExtendedResponse) -> Response {
 
 pub(crate) fn unpack_extension(response: &Response) -> Result<ExtendedResponse, Error> {
     let read = pair(response, EXTENSION).and_then(|bytes| postcard::from_bytes(bytes).ok());
-    read.ok_or_else(|| Error::Invalid("the response cannot be read: use the same release as the store".into()))
+    read.ok_or_else(|| Error::Invalid("cannot decode the response: use the same release as the store".into()))
 }

@@ -71,7 +71,7 @@ impl Session<'_> {
             Operation::Write(Write::CheckStatus(check)) => {
                 let Response::Timestamp(now) = self.store.call(Request::Placement(Placement::Timestamps(1))).await?
                 else {
-                    return Err(Error::Unavailable("placement has given no timestamp".to_owned()));
+                    return Err(Error::Unavailable("the placement service did not return a timestamp".to_owned()));
                 };
                 let reader = if check.reader == Timestamp::MAX { check.reader } else { check.reader.min(now) };
                 let check = CheckStatus {
@@ -101,7 +101,7 @@ impl Session<'_> {
         let (mut own, others): (Vec<_>, Vec<_>) = locks.into_iter().partition(is_own);
         self.client.resolve(&others, false).await.map_err(|error| match error {
             TxnError::Store(error @ (Error::Busy | Error::Unknown(_))) => error,
-            error => Error::Unavailable(format!("a lock cannot be resolved now: {error}")),
+            error => Error::Unavailable(format!("cannot resolve a lock at the moment: {error}")),
         })?;
         own.retain(|lock| lock.kind == Kind::Pessimistic || matches!(operation, Operation::ResolveAll(_)));
         let keys: Vec<Bytes> = own.into_iter().map(|lock| lock.key).collect();

@@ -139,14 +139,14 @@ impl<'s> Session<'s> {
         }
         // The names of other keyspaces are none of the caller's business.
         let keys = |scope| match scope {
-            Scope::Keyspace(number) => format!("the keyspace with the number {number}"),
-            Scope::All | Scope::Unnamed => "keys outside its keyspaces, such as those of API version 1".to_owned(),
+            Scope::Keyspace(number) => format!("the keyspace with ID {number}"),
+            Scope::All | Scope::Unnamed => "keys outside its keyspaces, such as API version 1 keys".to_owned(),
         };
         Err(self.denied(&match right {
             Right::Read(scope) => format!("read {}", keys(scope)),
             Right::Write(scope) => format!("write {}", keys(scope)),
             Right::Monitor => "monitor the cluster".to_owned(),
-            _ => "steer the cluster".to_owned(),
+            _ => "administer the cluster".to_owned(),
         }))
     }
 
@@ -179,10 +179,11 @@ impl<'s> Session<'s> {
         Denied(match self.name {
             Some(name) => {
                 format!(
-                    "permission denied: the certificate {name:?} may not {what}. `kontiki ranges access grant` gives rights"
+                    "permission denied: the certificate {name:?} may not {what}. An administrator can grant \
+                     permissions with `kontiki ranges access grant`"
                 )
             }
-            None => "permission denied: this cluster needs a client certificate with a common name".to_owned(),
+            None => "permission denied: this cluster requires a client certificate with a common name".to_owned(),
         })
     }
 }

@@ -51,7 +51,7 @@ impl Session<'_> {
         };
         match result.map(|response| self.visible(response)) {
             Ok(Response::Ranges(ranges)) if is_lookup && ranges.is_empty() => {
-                Err(self.denied("look at the ranges of other keyspaces"))
+                Err(self.denied("view the ranges of other keyspaces"))
             }
             Err(Error::EpochNotMatch { mut current }) => {
                 current.retain(|range| self.sees(&range.span));

@@ -39,7 +39,9 @@ impl Session<'_> {
         }
         let mut settings = match self.store.call(Request::Placement(Placement::Settings(Policy::span()))).await {
             Ok(Response::Settings(_, settings)) => settings,
-            Ok(_) => return Ok(Err(Error::Unavailable("placement has not listed the rights".to_owned()))),
+            Ok(_) => {
+                return Ok(Err(Error::Unavailable("the placement service did not return the permissions".to_owned())));
+            }
             Err(error) => return Ok(Err(error)),
         };
         let was_open = Policy::read(&settings).rights.is_empty();
@@ -61,18 +63,19 @@ impl Session<'_> {
             present.filter(|id| policy.stores.get(id).is_none_or(|it| it.name.is_none())).collect();
         if was_open && !unnamed.is_empty() {
             return Err(format!(
-                "rights cannot be enforced by these stores: {}. Each must run this release with --cert-file and --trusted-ca-file, \
-                 without --allow-plaintext, and its certificate must have a common name",
+                "access control cannot be enforced by these stores: {}. Each store must run this release with \
+                 --cert-file and --trusted-ca-file and without --allow-plaintext, and its certificate must have a \
+                 common name",
                 list(&unnamed)
             ));
         }
         let Some(name) = self.name else {
-            return Err("rights can be changed only with a certificate that has a common name".to_owned());
+            return Err("changing permissions requires a client certificate with a common name".to_owned());
         };
         if is_store(self, policy, name) || policy.rights.get(name).is_some_and(|rights| rights.allow(Right::Steer)) {
             return Ok(());
         }
-        let advice = if was_open { "first grant it --steer" } else { "let somebody else do that" };
-        Err(format!("your certificate {name:?} could not steer the cluster afterwards: {advice}"))
+        let advice = if was_open { "grant it --steer first" } else { "ask another administrator to make this change" };
+        Err(format!("after this change, your certificate {name:?} could not administer the cluster: {advice}"))
     }
 }

@@ -85,7 +85,8 @@ pub(super) async fn serve(
                 }
                 // The Java client cannot use a store again whose stream has failed. The resolved timestamp shows the pause.
                 Err(TxnError::Store(Error::Unavailable(_) | Error::Unknown(_) | Error::Busy)) => {}
-                Err(error) => return Err(Status::failed_precondition(format!("the feed cannot go on: {error}"))),
+                Err(error) => return Err(Status::failed_precondition(format!("the change feed cannot continue: \
+                    {error}"))),
             },
         }
     }
@@ -112,12 +113,12 @@ impl Stream {
         }
         if request.kv_api() == cdcpb::KvApi::RawKv {
             return Err(Status::unimplemented(
-                "raw keys have no versions here, so only transactional keys have a change feed",
+                "raw keys are not versioned in Kontiki, so change feeds are available only for transactional keys",
             ));
         }
         if self.registrations.len() >= REGISTRATIONS_MAX {
             return Err(Status::resource_exhausted(format!(
-                "a stream can follow {REGISTRATIONS_MAX} regions: open another one"
+                "a stream can follow at most {REGISTRATIONS_MAX} regions: open another stream"
             )));
         }
         let (after, span) = (Timestamp(request.checkpoint_ts), span_of(server, &request).await?);
@@ -167,14 +168,14 @@ async fn span_of(server: &Server, request: &ChangeDataRequest) -> Result<Span, S
     let asked = if asked.is_encoded() { asked } else { asked.encoded() };
     let found = server.client.call(Request::Placement(Placement::Range(RangeId(request.region_id)))).await;
     let Response::Ranges(found) = found.map_err(|error| Status::unavailable(error.to_string()))? else {
-        return Err(Status::internal("the store has given the wrong kind of response"));
+        return Err(Status::internal("unexpected response from the store"));
     };
     let region = found.into_iter().next().map(|range| range.descriptor).map_or(Span::default(), |range| {
         let is_same = range.epoch.version == request.region_epoch.unwrap_or_default().version;
         if is_same { range.span } else { Span::new(range.span.start, "") }
     });
     let outside =
-        || Status::invalid_argument(format!("region {} has none of the keys that are asked for", request.region_id));
+        || Status::invalid_argument(format!("region {} contains none of the requested keys", request.region_id));
     asked.intersect(&region).ok_or_else(outside)
 }
 

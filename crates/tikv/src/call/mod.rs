@@ -82,9 +82,9 @@ async fn single(
     // Most requests have arrived together with their headers, and need no timer.
     let Message { bytes, charge: _charge } = match only.as_mut().now_or_never() {
         Some(message) => message?,
-        None => tokio::time::timeout(REQUEST_TIMEOUT, only)
-            .await
-            .map_err(|_| Status::deadline_exceeded(format!("the request has not arrived in {REQUEST_TIMEOUT:?}")))??,
+        None => tokio::time::timeout(REQUEST_TIMEOUT, only).await.map_err(|_| {
+            Status::deadline_exceeded(format!("the request was not received within {REQUEST_TIMEOUT:?}"))
+        })??,
     };
     services::answer(server, share, caller, method, bytes).await?.finish()
 }

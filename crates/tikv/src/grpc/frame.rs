@@ -33,7 +33,8 @@ impl Frame {
     pub(crate) fn charged(mut self, budget: &Budget, room: Room) -> Result<Frame, Status> {
         if self.message().len() > Unsent::FREE_BYTES {
             // The request has been carried out, and it may have been a write.
-            let dropped = |_| Status::unknown("the response was dropped, because too many large ones wait to be read");
+            let dropped =
+                |_| Status::unknown("the response was dropped because too many large responses are waiting to be read");
             let mut charge = budget.charge();
             charge.add(self.0.len()).map_err(dropped)?;
             self.1.push((charge, room));
@@ -59,7 +60,9 @@ impl Frame {
     /// The bytes for the stream.
     pub(crate) fn finish(mut self) -> Result<Bytes, Status> {
         let length = self.message().len();
-        let too_long = |_| Status::out_of_range(format!("the response has {length} bytes: ask for less at a time"));
+        let too_long = |_| {
+            Status::out_of_range(format!("the response is too large ({length} bytes): request less data at a time"))
+        };
         self.0[..PREFIX].copy_from_slice(&prefix(length).map_err(too_long)?);
         Ok(if self.1.is_empty() { self.0.into() } else { Bytes::from_owner(self) })
     }

@@ -30,7 +30,7 @@ pub(crate) fn incoming(
     budget: &Budget,
 ) -> Result<MessageReader, Status> {
     let gzip = is_gzip(headers)
-        .map_err(|name| Status::unimplemented(format!("the compression {name:?} is not supported: use gzip")))?;
+        .map_err(|name| Status::unimplemented(format!("compression {name:?} is not supported: use gzip")))?;
     Ok(MessageReader::new(stream, Reading { bytes_max, gzip, budget: Some(budget.clone()), explain }))
 }
 
@@ -44,11 +44,13 @@ pub(crate) async fn only(incoming: &mut MessageReader) -> Result<Message, Status
 
 fn explain(error: ReadError) -> Status {
     let too_large = |bytes: &str, limit| {
-        Status::out_of_range(format!("the message has {bytes} bytes, and the limit is {limit}: send less at a time"))
+        Status::out_of_range(format!(
+            "the message has {bytes} bytes, and the limit is {limit}: split it into smaller requests"
+        ))
     };
     match error {
-        ReadError::Broken(error) => Status::cancelled(format!("the stream has broken off: {error}")),
-        ReadError::Incomplete => Status::invalid_argument("the stream ends in the middle of a message"),
+        ReadError::Broken(error) => Status::cancelled(format!("the stream was interrupted: {error}")),
+        ReadError::Incomplete => Status::invalid_argument("the stream ended in the middle of a message"),
         ReadError::Flag(_) => {
             Status::invalid_argument("the message is marked as compressed, but grpc-encoding is not gzip")
         }

@@ -27,7 +27,7 @@ fn check_others_are_up(status: &ClusterStatus, store: StoreId) -> Result<(), Fin
     let Some(down) = down.first().map(|down| down.info.id).filter(|_| (up.len() as u64) < status.replicas) else {
         return Ok(());
     };
-    let advice = format!("Start store {down} first. If it is gone for good, drain that one instead.");
+    let advice = format!("Start store {down} first. If store {down} is permanently lost, drain it instead.");
     Err(Finding::problem(format!("store {store} cannot be drained while store {down} is down"), advice))
 }
 
@@ -48,7 +48,7 @@ pub async fn check_majorities(
     let mut ranges = ranges.iter().map(|range| &range.descriptor);
     Ok(ranges.find(|range| range.voters.contains(&store) && !has_majority(status, range)).map_or(Ok(()), |stuck| {
         Err(Finding::problem(
-            format!("store {store} cannot be drained: it is down, and range {} has no majority without it", stuck.id),
+            format!("store {store} cannot be drained: it is down, and range {} has no quorum without it", stuck.id),
             "Start the stores that are down. If their disks are lost, run `kontiki ranges recover`.",
         ))
     }))
@@ -66,12 +66,12 @@ pub fn check_room(status: &ClusterStatus, store: StoreId) -> Result<(), Finding>
     let (wanted, left) = (count(status.replicas, "replica"), count(others, "serving store"));
     let lower = if others > 0 { format!(", or run `kontiki ranges replicas {others}`") } else { String::new() };
     let later = if is_up(status, store) {
-        " A store that has been down for some seconds can be drained without that."
+        " This is not required for a store that has been down for several seconds."
     } else {
         ""
     };
     Err(Finding::problem(
-        format!("store {store} cannot be drained: each range needs {wanted}, and {left} would be left"),
+        format!("store {store} cannot be drained: each range needs {wanted}, and only {left} would remain"),
         format!("First add a store with `kontiki store --join`{lower}.{later}"),
     ))
 }

@@ -37,7 +37,7 @@ impl Form {
     pub fn of_keyspace(keyspaces: &[Keyspace], name: &str, transactional: bool) -> Result<Form, String> {
         let keyspace = keyspaces.iter().find(|keyspace| keyspace.name == name).ok_or_else(|| {
             format!(
-                "there is no keyspace {}, or you have no right to it: see `kontiki ranges keyspace list`",
+                "there is no keyspace {}, or you do not have permission to use it: see `kontiki ranges keyspace list`",
                 quote(name.as_bytes())
             )
         })?;
@@ -60,7 +60,7 @@ impl Form {
         match self.prefix.len() + typed.len() {
             0 => Err("the key is empty".to_owned()),
             1..=KEY_BYTES_MAX => Ok([&self.prefix, typed].concat().into()),
-            bytes => Err(format!("the key has {bytes} bytes, and the limit is {KEY_BYTES_MAX}")),
+            bytes => Err(format!("the key is {bytes} bytes, which exceeds the limit of {KEY_BYTES_MAX} bytes")),
         }
     }
 
@@ -171,7 +171,7 @@ pub fn from_hex(text: &[u8]) -> Result<Vec<u8>, String> {
     let bytes: Option<Vec<u8>> = pairs.iter().map(|[high, low]| Some(digit(*high)? << 4 | digit(*low)?)).collect();
     bytes
         .filter(|_| rest.is_empty())
-        .ok_or_else(|| format!("{} is not hexadecimal: write two digits for each byte, such as 6b00ff", quote(text)))
+        .ok_or_else(|| format!("{} is not hexadecimal: use two digits per byte, for example 6b00ff", quote(text)))
 }
 
 #[cfg(test)]

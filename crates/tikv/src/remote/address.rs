@@ -19,17 +19,19 @@ pub(super) struct Address {
 impl Address {
     /// Reads one address. `tls` counts if the text has neither `http://` nor `https://`.
     pub(super) fn parse(text: &str, tls: bool) -> Result<Address, Error> {
-        let wrong = |what: &str| Error::Invalid(format!("the endpoint {text:?} {what}: write it like 127.0.0.1:2379"));
+        let wrong = |what: &str| {
+            Error::Invalid(format!("the endpoint {text:?} {what}: expected an address such as 127.0.0.1:2379"))
+        };
         let (tls, rest) = match text.trim().split_once("://") {
             None => (tls, text.trim()),
             Some(("tikv", rest)) => (tls, rest),
             Some(("http", rest)) => (false, rest),
             Some(("https", rest)) => (true, rest),
-            Some(_) => return Err(wrong("begins with something other than tikv://, http:// or https://")),
+            Some(_) => return Err(wrong("has a scheme other than tikv://, http:// or https://")),
         };
         let authority = rest.trim_end_matches('/').parse::<Authority>().ok();
         let authority = authority.filter(|it| !it.host().is_empty() && !it.as_str().contains('@'));
-        let authority = authority.ok_or_else(|| wrong("is not a host and a port"))?;
+        let authority = authority.ok_or_else(|| wrong("is not in the form HOST:PORT"))?;
         let port = match authority.port_u16() {
             Some(port @ 1..) => port,
             None if authority.as_str() == authority.host() => DEFAULT_PORT,

@@ -52,10 +52,11 @@ impl Connection {
                 }
             };
             let secure = connector.connect(address.socket().0, plain, OPEN_TIMEOUT).await;
-            let hint = "if it asks for a certificate, give one that it trusts with --cert and --key";
+            let hint = "if it requires a client certificate, pass one that it trusts with --cert and --key";
             handshake(Box::new(secure.map_err(|error| error.to_string())?), hint).await
         };
-        let sender = timeout(OPEN_TIMEOUT, opened).await.map_err(|_| format!("no response in {OPEN_TIMEOUT:?}"))??;
+        let sender =
+            timeout(OPEN_TIMEOUT, opened).await.map_err(|_| format!("no response within {OPEN_TIMEOUT:?}"))??;
         Ok(Connection { sender, uri })
     }
 
@@ -104,8 +105,9 @@ trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 async fn handshake(stream: Box<dyn Stream>, hint: &str) -> Result<SendRequest<Bytes>, String> {
-    let hint = format!("{hint}. A store that has too many connections does the same, and says so in its log");
-    let failed = |error: h2::Error| format!("it does not respond in HTTP/2 ({error}); {hint}");
+    let hint =
+        format!("{hint}. A store that has too many connections behaves the same way, and reports that in its log");
+    let failed = |error: h2::Error| format!("the server did not respond with HTTP/2 ({error}); {hint}");
     let mut builder = Builder::new();
     builder.initial_window_size(STREAM_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
     let (sender, mut connection) = builder.handshake(stream).await.map_err(failed)?;
@@ -114,7 +116,8 @@ async fn handshake(stream: Box<dyn Stream>, hint: &str) -> Result<SendRequest<By
     // can safely ask another one.
     tokio::select! {
         biased;
-        ended = &mut connection => return Err(ended.map_or_else(failed, |()| format!("it closes the connection; {hint}"))),
+        ended = &mut connection => return Err(ended.map_or_else(failed, |()| format!("the server closed the \
+            connection; {hint}"))),
         pong = pings.ping(Ping::opaque()) => pong.map_err(failed)?,
     };
     tokio::spawn(async move {
@@ -137,7 +140,7 @@ async fn watch(mut pings: PingPong) -> Option<Infallible> {
 async fn receive(response: ResponseFuture) -> Result<Result<Response, Error>, Lost> {
     let (head, body) = response.await.map_err(lost)?.into_parts();
     if head.status != StatusCode::OK {
-        return Err(Lost::Perhaps(format!("the response has the HTTP status {}", head.status)));
+        return Err(Lost::Perhaps(format!("unexpected HTTP status {}", head.status)));
     }
     let broken = |status: Status| Lost::Perhaps(status.message().to_owned());
     let mut incoming = grpc::incoming(&head.headers, body, usize::MAX, &Budget::new(usize::MAX)).map_err(broken)?;
@@ -154,7 +157,7 @@ fn lost(error: h2::Error) -> Lost {
     let too_late = error.is_go_away() && error.reason() == Some(Reason::NO_ERROR);
     let refused = error.is_reset() && error.reason() == Some(Reason::REFUSED_STREAM);
     if error.is_remote() && (too_late || refused) {
-        Lost::Before("it takes no new requests".to_owned())
+        Lost::Before("the server is not accepting new requests".to_owned())
     } else {
         Lost::Perhaps(error.to_string())
     }
@@ -166,13 +169,13 @@ fn refusal(headers: &HeaderMap) -> Result<Result<Response, Error>, Lost> {
     let text = percent_encoding::percent_decode(text).decode_utf8_lossy().replace(char::is_control, " ");
     match headers.get("grpc-status").map(|code| Code::from_bytes(code.as_bytes())) {
         Some(Code::Unimplemented) => Ok(Err(Error::Invalid(
-            "the endpoint is not a sharded store of Kontiki: name one that was started with `kontiki store`. For \
-             the etcd store, use `kontiki ctl`"
+            "the endpoint is not a Kontiki sharded store: use the address of a process started with `kontiki store`. \
+             For the etcd store, use `kontiki ctl`"
                 .to_owned(),
         ))),
         Some(Code::ResourceExhausted) => Ok(Err(Error::Busy)),
         Some(Code::InvalidArgument | Code::OutOfRange) => Ok(Err(Error::Invalid(text))),
         // A proxy may report anything else after the store has received the request.
-        Some(_) | None => Err(Lost::Perhaps(format!("the call has ended without a response: {text}"))),
+        Some(_) | None => Err(Lost::Perhaps(format!("the request ended without a response: {text}"))),
     }
 }

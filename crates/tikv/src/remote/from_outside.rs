@@ -48,7 +48,9 @@ impl Remote {
         let texts = endpoints.iter().flat_map(|endpoint| endpoint.split(','));
         let order = texts.map(|text| Address::parse(text, tls.is_some())).collect::<Result<Vec<_>, _>>()?;
         if order.is_empty() {
-            return Err(Error::Invalid("there is no endpoint: name a store, like 127.0.0.1:2379".into()));
+            return Err(Error::Invalid(
+                "no endpoint was given: specify the address of a store, such as 127.0.0.1:2379".into(),
+            ));
         }
         Ok(Remote { pool: Pool::new(tls), known: Mutex::new(Known { order, ..Known::default() }) })
     }
@@ -81,7 +83,7 @@ impl Remote {
             }
             response => envelope::unpack_checkup(&response?),
         };
-        checkup.ok_or_else(|| Error::Unavailable(format!("store {} is not at its address", store.id)))
+        checkup.ok_or_else(|| Error::Unavailable(format!("store {} was not found at its advertised address", store.id)))
     }
 
     async fn introduction_at(&self, address: Address, joiner: Option<(u64, &str)>) -> Result<Introduction, Error> {
@@ -99,7 +101,9 @@ impl Remote {
             }
             Err(error) => return Err(error),
         };
-        introduction.ok_or_else(|| Error::Unknown(format!("the response of {address} is not that of this release")))
+        introduction.ok_or_else(|| {
+            Error::Unknown(format!("unexpected response from {address}, which may be running a different release"))
+        })
     }
 
     /// What a store has, for a [rescue](kontiki_shards::rescue).
@@ -109,7 +113,9 @@ impl Remote {
     pub async fn survey(&self, store: StoreId) -> Result<Survey, Error> {
         let survey = envelope::unpack_survey(&self.call_for_rescue(store, None).await?);
         // The store has answered, so this error must not look as if it were lost.
-        survey.ok_or_else(|| Error::Invalid("its response is that of another release".to_owned()))
+        survey.ok_or_else(|| {
+            Error::Invalid("unexpected response; the store may be running a different release".to_owned())
+        })
     }
 
     /// Has a store carry out a step of a rescue. **This can lose acknowledged writes.**

@@ -71,7 +71,7 @@ impl Pool {
         let result = match self.connection(address).await {
             Ok(connection) => timeout(limit, connection.call(frame))
                 .await
-                .unwrap_or_else(|_| Err(Lost::Perhaps(format!("nothing has come in {limit:?}")))),
+                .unwrap_or_else(|_| Err(Lost::Perhaps(format!("timed out after {limit:?}")))),
             Err(reason) => Err(Lost::Before(reason)),
         };
         result.map_err(|lost| match lost {

@@ -31,7 +31,9 @@ pub(crate) fn target(store: &Store, host: &HeaderValue) -> Result<Option<Target>
         Some(known) if known.id != store.id() => Ok(Address::parse(&known.client_url, false).ok().map(Target)),
         Some(_) => Ok(None),
         None if host.is_empty() => Ok(None),
-        None => Err(Status::unavailable(format!("cannot forward to {host:?}: no store of this cluster is there"))),
+        None => {
+            Err(Status::unavailable(format!("cannot forward to {host:?}: no store in this cluster has that address")))
+        }
     }
 }
 

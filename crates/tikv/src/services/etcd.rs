@@ -14,7 +14,7 @@ pub(super) async fn range(server: &Session<'_>, request: rpc::RangeRequest) -> R
     let filters =
         [request.min_mod_revision, request.max_mod_revision, request.min_create_revision, request.max_create_revision];
     if request.revision > 0 || filters != [0; 4] || request.sort_target != i32::from(SortTarget::Key) {
-        return Err(unsupported("older revisions, filters, or another order than that of the keys"));
+        return Err(unsupported("older revisions, filters, or sorting by anything but the key"));
     }
     let (revision, mut found) = settings(server, Placement::Settings(span(&request.key, &request.range_end)?)).await?;
     let count = found.len();
@@ -96,5 +96,7 @@ fn header(server: &Session<'_>, revision: u64) -> Option<ResponseHeader> {
 }
 
 fn unsupported(what: &str) -> Status {
-    Status::unimplemented(format!("the sharded store keeps only a few settings through etcd's API, without {what}"))
+    Status::unimplemented(format!(
+        "the sharded store implements etcd's API only for a few client settings, and does not support {what}"
+    ))
 }

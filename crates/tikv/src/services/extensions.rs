@@ -48,7 +48,7 @@ pub(super) fn amend(operation: &mut Operation, request: Bytes) -> Result<Option<
         _ => false,
     };
     if is_in_files {
-        return Err(Error::Invalid("transactions in files are not supported: do not set `is_txn_file`".into()));
+        return Err(Error::Invalid("file-based transactions are not supported: do not set `is_txn_file`".into()));
     }
     Ok(before)
 }
@@ -57,7 +57,7 @@ pub(super) fn amend(operation: &mut Operation, request: Bytes) -> Result<Option<
 pub(super) fn check(method: Method, request: &Bytes) -> Result<(), Status> {
     let has_namespace = match method {
         Method::AllocID if decode::<pdpb::AllocIdExtension>(request.clone())?.count > 1 => {
-            return Err(Status::invalid_argument("AllocID hands out one ID at a time: leave out the count"));
+            return Err(Status::invalid_argument("AllocID allocates one ID at a time: omit the count"));
         }
         Method::LoadKeyspace => decode::<keyspacepb::LoadKeyspaceExtension>(request.clone())?.namespace.is_some(),
         Method::GetAllKeyspaces => {
@@ -66,7 +66,7 @@ pub(super) fn check(method: Method, request: &Bytes) -> Result<(), Status> {
         _ => false,
     };
     if has_namespace {
-        return Err(Status::invalid_argument("namespaces of API version 3 are not supported: use version 1 or 2"));
+        return Err(Status::invalid_argument("API version 3 namespaces are not supported: use API version 1 or 2"));
     }
     Ok(())
 }

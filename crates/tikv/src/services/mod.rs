@@ -211,9 +211,9 @@ fn health(server: &Server, request: &HealthCheckRequest) -> Result<HealthCheckRe
 /// The error for a method that is not served.
 pub(crate) fn unsupported(what: &str) -> Status {
     let help = if what.starts_with("/etcdserverpb.") || what.starts_with("/v3") {
-        "of etcd's API it has only Range, Put and DeleteRange, for the settings of TiKV's clients"
+        "it implements only Range, Put and DeleteRange from etcd's API, for the settings of TiKV clients"
     } else if what.contains("SafePoint") || what.contains("GC") {
-        "UpdateGCSafePoint and AdvanceGCSafePoint raise its safe points, and SetGCBarrier holds them back"
+        "use UpdateGCSafePoint or AdvanceGCSafePoint to advance the safe point, and SetGCBarrier to hold it back"
     } else {
         "it serves raw keys and transactions, but not the coprocessor, pipelined transactions or TiKV's own tools"
     };

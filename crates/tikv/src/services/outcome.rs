@@ -35,15 +35,15 @@ pub(super) fn status(error: Error) -> Status {
 /// The store has answered with a response that does not belong to the request. That would be a bug of ours, but it
 /// should not end the process.
 pub(super) fn mismatch() -> Error {
-    Error::Unknown("the store has given the wrong kind of response".into())
+    Error::Unknown("unexpected response from the store".into())
 }
 
 /// Refuses a split by one client that would stop the others.
 pub(super) fn check_bounds(server: &Session<'_>, bounds: &[Bytes]) -> Result<(), Error> {
     // A split drops what follows an encoded key.
     if bounds.iter().any(|bound| !bound.is_empty() && key::decode(bound).is_none()) && server.store.has_encoded_keys() {
-        let text = "the cluster has transactions or keyspaces, whose clients cannot read a bound that is a raw key of API \
-                    version 1: split at encoded keys";
+        let text = "cannot split at an API version 1 raw key: the cluster has transactions or keyspaces, whose clients \
+            cannot decode such a boundary. Split at encoded keys instead";
         return Err(Error::Invalid(text.into()));
     }
     Ok(())

@@ -61,12 +61,22 @@ impl Calls {
         let called: Vec<_> =
             called.map(|(names, counters)| ([("service", names.0), ("method", names.1)], counters)).collect();
         let bounds = BUCKETS.map(|bound| bound.as_secs_f64());
-        text.family(TIME, "histogram", "Time of the calls of clients. Each request in a stream counts as one.");
+        text.family(
+            TIME,
+            "histogram",
+            "Latency of client requests handled by this store, in seconds, by gRPC service (label service) and method \
+             (label method). Each request in a stream is counted separately.",
+        );
         for (labels, counters) in &called {
             let counts = counters.buckets.each_ref().map(|count| count.load(Relaxed));
             text.histogram(TIME, labels, &bounds, &counts, counters.micros.load(Relaxed) as f64 / 1e6);
         }
-        text.family(FAILED, "counter", "Calls that have ended with an error of gRPC or of a range.");
+        text.family(
+            FAILED,
+            "counter",
+            "Number of client requests that failed with a gRPC error or a region error, by gRPC service (label \
+             service) and method (label method). Transaction conflicts are not counted.",
+        );
         for (labels, counters) in &called {
             text.sample(FAILED, labels, counters.failed.load(Relaxed));
         }

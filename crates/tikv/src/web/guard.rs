@@ -21,18 +21,18 @@ pub(super) fn admit<T: DeserializeOwned>(request: &Request<Bytes>, stores: &[Sto
     let host = value(header::HOST.as_str()).unwrap_or_default();
     if !is_ours(host, stores) {
         let text =
-            "changes need an IP address, localhost or the name that a store advertises in the address of the page";
+            "to make changes, open the console at an IP address, localhost or a host name that a store advertises";
         return Err(Refusal::new(StatusCode::FORBIDDEN, text));
     }
     let is_same = |origin: &str| origin.split_once("://").is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(host));
     if !value("origin").is_none_or(is_same) || value("sec-fetch-site").is_some_and(|site| site != "same-origin") {
-        return Err(Refusal::new(StatusCode::FORBIDDEN, "a page of another origin cannot change the cluster"));
+        return Err(Refusal::new(StatusCode::FORBIDDEN, "cross-origin requests cannot change the cluster"));
     }
     let kind = value(header::CONTENT_TYPE.as_str()).and_then(|kind| kind.split(';').next()).unwrap_or_default();
     if !kind.trim().eq_ignore_ascii_case("application/json") {
         return Err(Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "the content type must be application/json"));
     }
-    serde_json::from_slice(request.body()).map_err(|error| Refusal::invalid(format!("the body is wrong: {error}")))
+    serde_json::from_slice(request.body()).map_err(|error| Refusal::invalid(format!("invalid request body: {error}")))
 }
 
 fn is_ours(host: &str, stores: &[StoreInfo]) -> bool {

@@ -56,7 +56,8 @@ async fn route(server: &Server, request: &Request<Bytes>) -> Result<Response<Byt
         if server.console {
             return console::respond(server, request).await;
         }
-        let why = if server.console { "this program was built without it" } else { "it is turned off" };
+        let why =
+            if server.console { "this binary was built without the console" } else { "it is disabled by --no-console" };
         return Err(Refusal::new(StatusCode::NOT_FOUND, format!("this store has no console: {why}")));
     }
     if path == "/pd/api/v2/keyspaces" {
@@ -102,13 +103,15 @@ pub(crate) fn while_waiting(path: &str, reason: &str) -> Response<Bytes> {
 async fn health(server: &Server) -> Response<Bytes> {
     let asked = server.store.call(StoreRequest::Placement(Placement::Timestamps(1)));
     let reason = match tokio::time::timeout(HEALTH_TIMEOUT, asked).await {
-        Ok(Ok(_)) if !server.store.is_recorded() => "placement has not recorded this store's addresses yet".to_owned(),
+        Ok(Ok(_)) if !server.store.is_recorded() => {
+            "the placement service has not recorded this store's addresses yet".to_owned()
+        }
         Ok(Ok(_)) => match server.store.closure() {
             Some(closure) => closure.to_string(),
             None => return responses::json(StatusCode::OK, &json!({ "health": "true", "reason": "" })),
         },
         Ok(Err(error)) => error.to_string(),
-        Err(_) => "placement has no leader that this store can reach".to_owned(),
+        Err(_) => "this store cannot reach the leader of the placement service".to_owned(),
     };
     responses::json(StatusCode::SERVICE_UNAVAILABLE, &json!({ "health": "false", "reason": reason }))
 }

@@ -105,7 +105,7 @@ fn leader(cluster: &ClusterStatus) -> Result<Value, Refusal> {
     let leader = present(cluster).find(|store| Some(store.info.id) == cluster.placement.leader && store.is_up);
     leader
         .map(member)
-        .ok_or_else(|| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "no leader: placement has no majority"))
+        .ok_or_else(|| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "no leader: the placement service has no quorum"))
 }
 
 fn replication(server: &Server, cluster: &ClusterStatus) -> Value {

@@ -27,7 +27,7 @@ impl Refusal {
     }
 
     pub(super) fn unexpected() -> Refusal {
-        Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, "the store has given a response of the wrong kind")
+        Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, "unexpected response from the store")
     }
 
     pub(super) fn into_response(self) -> Response<Bytes> {
@@ -53,7 +53,7 @@ pub(super) fn expect(request: &Request<Bytes>, method: Method) -> Result<(), Ref
     if request.method() == method || method == Method::GET && request.method() == Method::HEAD {
         return Ok(());
     }
-    let text = format!("this path takes only {method}");
+    let text = format!("this path accepts only {method} requests");
     Err(Refusal { status: StatusCode::METHOD_NOT_ALLOWED, text, allowed: Some(method) })
 }
 

@@ -161,5 +161,5 @@ async fn a_store_forwards_calls_to_another_store_and_nowhere_else() {
     let other = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let elsewhere = second.forwarding(&other.local_addr().unwrap().to_string());
     let refused = elsewhere.call::<RawGetResponse>("/tikvpb.Tikv/RawGet", get(&context, "k")).await.unwrap_err();
-    assert!(refused.message().contains("no store of this cluster"), "{refused}");
+    assert!(refused.message().contains("no store in this cluster"), "{refused}");
 }

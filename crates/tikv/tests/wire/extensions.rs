@@ -83,8 +83,8 @@ async fn what_is_not_supported_is_refused() {
     let woken = PessimisticLockRequest { wake_up_mode: 9, ..lock(wire, "b", start_version, 0).await };
     let context = context.map(|context| Context { isolation_level: 9, ..context });
     for (error, words) in [
-        (wire.kv::<CommitResponse>("KvCommit", Both(commit, file)).await.error, "in files"),
-        (wire.kv::<ResolveLockResponse>("KvResolveLock", resolve).await.error, "in files"),
+        (wire.kv::<CommitResponse>("KvCommit", Both(commit, file)).await.error, "file-based"),
+        (wire.kv::<ResolveLockResponse>("KvResolveLock", resolve).await.error, "file-based"),
         (wire.kv::<PessimisticLockResponse>("KvPessimisticLock", forced).await.errors.pop(), "`force`"),
         (wire.kv::<PessimisticLockResponse>("KvPessimisticLock", woken).await.errors.pop(), "mode 9"),
         (wire.kv::<GetResponse>("KvGet", GetRequest { context, ..Default::default() }).await.error, "level 9"),

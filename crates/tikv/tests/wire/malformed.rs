@@ -73,11 +73,11 @@ async fn each_mistake_gets_its_own_error_and_the_connection_goes_on() {
         (RAW_PUT, "identity", vec![0, 255, 255, 255, 255], Code::OutOfRange, "4294967295 bytes"),
         (RAW_PUT, "identity", frame(1, &gzip(&good)), Code::InvalidArgument, "not gzip"),
         (RAW_PUT, "gzip", frame(1, &good), Code::InvalidArgument, "not valid gzip"),
-        (RAW_PUT, "gzip", frame(1, &bomb), Code::OutOfRange, "send less"),
+        (RAW_PUT, "gzip", frame(1, &bomb), Code::OutOfRange, "smaller requests"),
         (RAW_PUT, "snappy", frame(1, &good), Code::Unimplemented, "use gzip"),
         ("/tikvpb.Tikv/Coprocessor", "identity", frame(0, &[]), Code::Unimplemented, "/tikvpb.Tikv/Coprocessor"),
         ("/tikvpb.Tikv/BatchCommands", "identity", frame(0, b"\xff"), Code::InvalidArgument, "malformed"),
-        ("/tikvpb.Tikv/BatchCommands", "identity", vec![0, 32, 0, 0, 0], Code::OutOfRange, "send less"),
+        ("/tikvpb.Tikv/BatchCommands", "identity", vec![0, 32, 0, 0, 0], Code::OutOfRange, "smaller requests"),
         ("/pdpb.PD/Tso", "identity", frame(0, b"\x10\xff\xff\xff\xff\x0f"), Code::InvalidArgument, "131072"),
         ("/pdpb.PD/Tso", "identity", Vec::new(), Code::Ok, ""),
     ] {

@@ -86,7 +86,7 @@ async fn a_batch_has_one_time_to_live_or_one_for_each_key() {
     let Served { wire, .. } = &Served::start(1).await;
     put_letters(wire, "ab", vec![1000]).await;
     put_letters(wire, "cd", vec![0, 2000]).await;
-    assert!(put_letters(wire, "efg", vec![1, 2]).await.error.contains("2 times to live for 3 pairs"));
+    assert!(put_letters(wire, "efg", vec![1, 2]).await.error.contains("2 TTLs for 3 key-value pairs"));
     for (key, thousands) in [("b", Some(1)), ("c", Some(0)), ("d", Some(2)), ("e", None)] {
         let request = RawGetKeyTtlRequest { context: wire.context("").await, key: key.into(), cf: String::new() };
         let response: RawGetKeyTtlResponse = wire.kv("RawGetKeyTTL", request).await;
@@ -105,7 +105,7 @@ async fn the_versions_of_the_api_have_separate_keys() {
         assert_eq!(wire.kv::<RawGetResponse>("RawGet", get(&with(version), "r\0\0\0key")).await.value, value);
     }
     for key in ["x\0\0\0key", "r\0", ""] {
-        assert!(wire.kv::<RawPutResponse>("RawPut", put(&with(2), key, "")).await.error.contains("begin with `r`"));
+        assert!(wire.kv::<RawPutResponse>("RawPut", put(&with(2), key, "")).await.error.contains("start with `r`"));
     }
     assert!(wire.kv::<RawGetResponse>("RawGet", get(&with(3), "key")).await.error.contains("API version 3"));
 }
@@ -124,7 +124,7 @@ async fn a_span_without_an_end_stays_in_its_keyspace() {
     };
     assert_eq!(shown(&scan("r\0\0\x01", "", false).await.kvs), r"r\x00\x00\x01b=");
     assert_eq!(shown(&scan("s", "r\0\0\x01", true).await.kvs), r"r\x00\x00\x01b=");
-    assert!(scan("", "", false).await.region_error.unwrap().message.contains("begin with `r`"));
+    assert!(scan("", "", false).await.region_error.unwrap().message.contains("start with `r`"));
 
     let request =
         RawDeleteRangeRequest { context: context.clone(), start_key: "r\0\0\x01".into(), ..Default::default() };

@@ -86,7 +86,7 @@ async fn a_request_goes_elsewhere_only_if_it_has_certainly_not_arrived() {
     // A lookup that gets lost is not the request itself.
     assert!(matches!(who(&remote(&[&broken(|_, _| false)]), Some(FIRST)).await, Err(Error::Unavailable(_))));
     let foreign = who(&remote(&[&broken(|_, respond| answer(respond, "12"))]), None).await;
-    assert!(matches!(foreign, Err(Error::Invalid(text)) if text.contains("not a sharded store")));
+    assert!(matches!(foreign, Err(Error::Invalid(text)) if text.contains("not a Kontiki sharded store")));
 }
 
 #[tokio::test]

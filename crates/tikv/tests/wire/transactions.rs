@@ -275,6 +275,6 @@ async fn a_client_for_raw_keys_cannot_make_a_bound_that_stops_transactions() {
     let (context, split_key) = (wire.context("").await, "greeting".into());
     let request = SplitRegionRequest { context, split_key, is_raw_kv: true, ..Default::default() };
     let refusal = wire.kv::<SplitRegionResponse>("SplitRegion", request).await.region_error.unwrap();
-    assert!(refusal.message.contains("raw key of API version 1"), "{refusal:?}");
+    assert!(refusal.message.contains("API version 1 raw key"), "{refusal:?}");
     assert_eq!(wire.split(&["greeting"], false).await.len(), 2);
 }

@@ -16,7 +16,8 @@ pub(super) fn check_prefix<'k>(
     let Some(key) = keys.into_iter().find(|key| key.len() < 4 || key[0] != letter) else { return Ok(()) };
     let (key, letter) = (key.slice(..key.len().min(32)), char::from(letter));
     Err(Error::Invalid(format!(
-        "in API version 2 this request needs keys that begin with `{letter}` and a keyspace, but one begins with {key:?}"
+        "with API version 2, the keys in this request must start with `{letter}` and a keyspace ID, but one key starts \
+         with {key:?}"
     )))
 }
 

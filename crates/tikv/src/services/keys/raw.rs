@@ -87,7 +87,7 @@ impl RangeCall for pb::RawBatchPutRequest {
         if ttls.len() > 1 && ttls.len() != pairs.len() {
             let (pairs, ttls) = (pairs.len(), ttls.len());
             return Err(Error::Invalid(format!(
-                "there are {ttls} times to live for {pairs} pairs: give one, or one each"
+                "the request has {ttls} TTLs for {pairs} key-value pairs: send a single TTL, or one per pair"
             )));
         }
         let ttl = |index| ttls.get(index).or(ttls.first()).copied().unwrap_or(self.ttl);

@@ -50,7 +50,8 @@ fn guard(mutations: &mut [Mutation], request: &pb::PrewriteRequest) -> Result<()
     }
     for constraint in &request.for_update_ts_constraints {
         let index = constraint.index as usize;
-        let missing = || Error::Invalid(format!("a constraint is for mutation {index}, but there are only {count}"));
+        let missing =
+            || Error::Invalid(format!("a constraint refers to mutation {index}, but the request has only {count}"));
         mutations.get_mut(index).ok_or_else(missing)?.locked_at = Some(Timestamp(constraint.expected_for_update_ts));
     }
     Ok(())
@@ -61,7 +62,9 @@ impl RangeCall for pb::PrewriteRequest {
 
     fn operation(&mut self, context: &Context) -> Result<Operation, Error> {
         if !self.txn_file_chunks.is_empty() {
-            return Err(Error::Invalid("transactions in files are not supported: send the mutations".into()));
+            return Err(Error::Invalid(
+                "file-based transactions are not supported: send the mutations in the request".into(),
+            ));
         }
         check_prefix(context, b'x', self.mutations.iter().map(|mutation| &mutation.key))?;
         let mut mutations = take(&mut self.mutations).into_iter().map(mutation).collect::<Result<Vec<_>, _>>()?;

@@ -14,7 +14,8 @@ pub(super) fn ours(server: &Server) -> Option<ResponseHeader> {
 pub(super) fn checked(server: &Server, header: Option<RequestHeader>) -> Result<Option<ResponseHeader>, Status> {
     match (header.unwrap_or_default().cluster_id, server.store.cluster()) {
         (asked, cluster) if asked != 0 && asked != cluster => Err(Status::failed_precondition(format!(
-            "mismatch cluster id, need {cluster} but got {asked}: the client has connected to another cluster before"
+            "mismatch cluster id, need {cluster} but got {asked}: the client was previously connected to a different \
+             cluster"
         ))),
         _ => Ok(ours(server)),
     }

@@ -35,7 +35,10 @@ pub(crate) async fn members(
             return Ok(pdpb::GetMembersResponse { header, members, etcd_leader: leader.clone(), leader });
         }
         if Instant::now() >= until {
-            let text = format!("no leader: store {} reaches no leader of placement; ask another store", cluster.store);
+            let text = format!(
+                "no leader: store {} cannot reach the leader of the placement service; try another store",
+                cluster.store
+            );
             return Err(Status::unavailable(text));
         }
         sleep(LOOK_AGAIN).await;

@@ -76,7 +76,7 @@ async fn extend(server: &Session<'_>, found: &mut Vec<RangeInfo>, mut span: Span
 
 fn check_items(count: usize) -> Result<(), Status> {
     if count > ITEMS_MAX {
-        return Err(Status::invalid_argument(format!("the request has {count} items: send {ITEMS_MAX} at most")));
+        return Err(Status::invalid_argument(format!("the request has {count} items: send at most {ITEMS_MAX}")));
     }
     Ok(())
 }
@@ -131,7 +131,7 @@ pub(crate) async fn scan_many(
 ) -> Result<pdpb::BatchScanRegionsResponse, Status> {
     let (header, mut found) = (checked(server, request.header)?, Vec::new());
     if !request.ranges.is_sorted_by_key(|range| &range.start_key) {
-        return Err(Status::invalid_argument("the spans must be in the order of their keys"));
+        return Err(Status::invalid_argument("the key ranges must be sorted by start key"));
     }
     for range in request.ranges {
         extend(server, &mut found, Span::new(range.start_key, range.end_key), request.limit).await?;

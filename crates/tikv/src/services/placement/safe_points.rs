@@ -42,7 +42,10 @@ pub(crate) async fn advance(
 async fn advance_in(server: &Session<'_>, scope: Scope, wanted: Timestamp) -> Result<Timestamp, Status> {
     let SafePoints { now, collected, .. } = server.store.safe_points_in(scope).await.map_err(status)?;
     if wanted > now {
-        let text = format!("the safe point {wanted} is in the future, where no transaction could begin: now is {now}");
+        let text = format!(
+            "the safe point {wanted} is in the future and would block all new transactions: the current timestamp is \
+             {now}"
+        );
         return Err(Status::invalid_argument(text));
     }
     if wanted <= collected {
@@ -51,7 +54,7 @@ async fn advance_in(server: &Session<'_>, scope: Scope, wanted: Timestamp) -> Re
     // A client resolves only the locks of its own keyspace, which may not be all that are in the way. With many ranges this may
     // take longer than the client waits, so it has its own task.
     let (store, client) = (server.store.clone(), server.client.clone());
-    let failed = |error: &dyn std::fmt::Display| Status::unavailable(format!("cannot raise the safe point: {error}"));
+    let failed = |error: &dyn std::fmt::Display| Status::unavailable(format!("cannot advance the safe point: {error}"));
     let raised = tokio::spawn(async move { store.collect_garbage_in(scope, wanted, &client).await }).await;
     raised.map_err(|error| failed(&error))?.map_err(|error| failed(&error))
 }
@@ -104,7 +107,7 @@ pub(crate) async fn hold(
 /// The keyspace that a request names, if it is not for all.
 fn keyspace(scope: Option<KeyspaceScope>) -> Result<Option<u32>, Status> {
     if scope.as_ref().is_some_and(|scope| scope.keyspace_identity.is_some()) {
-        return Err(Status::invalid_argument("keyspaces of API version 3 are not supported: use a keyspace ID"));
+        return Err(Status::invalid_argument("API version 3 keyspaces are not supported: use a keyspace ID"));
     }
     Ok(scope.map(|scope| scope.keyspace_id).filter(|id| id >> 24 == 0))
 }
@@ -123,7 +126,7 @@ pub(crate) async fn announce(
         true => state(server, keyspace)
             .await?
             .blocker(target)
-            .map_or("a keyspace keeps its versions longer".to_owned(), describe),
+            .map_or("a keyspace has a longer retention period".to_owned(), describe),
         false => String::new(),
     };
     Ok(pdpb::AdvanceTxnSafePointResponse {
@@ -171,12 +174,13 @@ pub(crate) async fn set_barrier(
     let header = checked(server, header)?;
     let keyspace = keyspace(keyspace_scope)?;
     if ttl_seconds <= 0 || barrier_id.as_bytes() == Hold::COLLECTOR {
-        return Err(Status::invalid_argument("a barrier needs a positive time to live, and another ID than gc_worker"));
+        return Err(Status::invalid_argument("a GC barrier requires a positive TTL and an ID other than gc_worker"));
     }
     let lowest =
         set_hold(server, keyspace, barrier_id.clone().into(), barrier_ts, ttl_seconds).await?.lowest().safe_point;
     if lowest.0 > barrier_ts {
-        let text = format!("the barrier at {barrier_ts} is too late: garbage may be collected up to {lowest} already");
+        let text =
+            format!("the GC barrier at {barrier_ts} is too late: garbage collection may already have reached {lowest}");
         return Err(Status::failed_precondition(text));
     }
     Ok(pdpb::SetGcBarrierResponse {
@@ -198,7 +202,8 @@ pub(crate) async fn delete_barrier(
     let after = named(state(server, keyspace).await?);
     if !before.is_empty() && after.len() == before.len() {
         return Err(Status::failed_precondition(format!(
-            "the barrier {:?} was set for other keys, so it stays: delete it with the keyspace and the rights with which it was set",
+            "the GC barrier {:?} was not deleted, because it was set for other keys: delete it using the same keyspace \
+             and permissions that were used to set it",
             request.barrier_id
         )));
     }

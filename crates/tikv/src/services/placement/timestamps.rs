@@ -20,7 +20,7 @@ pub(crate) fn timestamps_wanted(server: &Session<'_>, bytes: Bytes) -> Result<u3
     checked(server, header)?;
     if !(1..=COUNT_MAX).contains(&count) {
         return Err(Status::invalid_argument(format!(
-            "ask for 1 to {COUNT_MAX} timestamps at a time, not for {count}"
+            "cannot issue {count} timestamps in one request: the count must be between 1 and {COUNT_MAX}"
         )));
     }
     Ok(count)
