@@ -14,57 +14,61 @@ pub enum BackupError {
     Destination(#[from] DestinationError),
     #[error("{path} {problem}")]
     File { path: String, problem: FileError },
-    #[error("{path} is not what was written")]
+    #[error("{path} does not match what was written")]
     Altered { path: String },
-    #[error("{path} is missing, which backup {backup} needs")]
+    #[error("{path} is missing, but backup {backup} depends on it")]
     MissingLayer { path: String, backup: Timestamp },
-    #[error("the backup has a row that cannot be read: {0}")]
+    #[error("cannot read a row in the backup: {0}")]
     Row(Fault),
-    #[error("the changes from {} to {} are missing", show(.after.physical()), show(.until.physical()))]
+    #[error("the change log from {} to {} is missing", show(.after.physical()), show(.until.physical()))]
     MissingChanges { after: Timestamp, until: Timestamp },
-    #[error("those after {} were saved and are gone, so another backup follows", show(.0.physical()))]
+    #[error(
+        "the change log files after {} have disappeared from the backup destination, so a new backup will be taken",
+        show(.0.physical())
+    )]
     ChangesGone(Timestamp),
-    #[error("some were collected as garbage before, so another backup follows")]
+    #[error("garbage collection removed some changes before they were saved, so a new backup will be taken")]
     ChangesCollected,
-    #[error("all earlier ones are gone from the place. Check that it is mounted")]
+    #[error("all earlier backups have disappeared from the backup destination. Check that it is mounted")]
     BackupsGone,
     #[error(
-        "the destination has files up to {}, which the cluster's timestamps have not reached. Check the clocks",
+        "the backup destination has files dated up to {}, which is ahead of the cluster's timestamps. Check the clocks",
         show(.0.physical())
     )]
     FilesFromTheFuture(Timestamp),
     #[error(
-        "{path} is not there, although a store has written it. All stores need the same place: a folder must be one that they share, \
-         as with NFS"
+        "{path} was written by a store, but is missing from the backup destination. All stores must use the same \
+         destination: a directory must be shared, for example over NFS"
     )]
     LayerNotShared { path: String },
     #[error(
-        "store {other} does not see in {destination} what store {writer} writes to its backup destination. All stores need the same \
-         one: a directory must be shared, for example through NFS"
+        "store {other} cannot see in {destination} the files that store {writer} writes to its backup destination. All \
+         stores must use the same destination: a directory must be shared, for example over NFS"
     )]
     NotShared { writer: StoreId, other: StoreId, destination: String },
     #[error(
-        "the stores {0} and {1} have different keys in --backup-age-key-file, or only one has it: give all the same"
+        "stores {0} and {1} have different keys in --backup-age-key-file, or only one of them sets it: use the same \
+         keys on all stores"
     )]
     DifferentKeys(StoreId, StoreId),
-    #[error("the stores have different keys in --backup-age-key-file, or only some have one")]
+    #[error("the stores have different keys in --backup-age-key-file, or only some of them set it")]
     OtherRecipients,
-    #[error("{file} is saved, but old backups cannot be removed: {cause}")]
+    #[error("{file} was saved, but old backups cannot be removed: {cause}")]
     NotExpired { file: String, cause: Box<BackupError> },
     /// A store has failed to carry out an order, and has said why.
     #[error("store {store}: {problem}")]
     AtStore { store: StoreId, problem: String },
-    #[error("store {store} does not go on with the backup: {cause}")]
+    #[error("store {store} cannot continue the backup: {cause}")]
     StoreLost { store: StoreId, cause: Error },
-    #[error("a store has given a response of the wrong kind: use the same version of kontiki as the stores")]
+    #[error("unexpected response from a store: use the same version of kontiki as the stores")]
     UnexpectedResponse,
     #[error(transparent)]
     Capture(#[from] CaptureError),
     #[error(transparent)]
     Cluster(#[from] TxnError),
-    #[error("the cluster has begun a new timeline")]
+    #[error("the cluster has started a new backup timeline")]
     NewTimeline,
-    #[error("this store no longer leads placement")]
+    #[error("this store is no longer the leader of the placement service")]
     Deposed,
     #[error(transparent)]
     Interrupted(#[from] Interrupted),

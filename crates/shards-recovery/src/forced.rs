@@ -33,19 +33,19 @@ pub trait Stores {
 pub enum RecoveryError {
     #[error("there is no store {0}: see `kontiki ranges stores`")]
     NoSuchStore(StoreId),
-    #[error("store {store} refuses: {reason}")]
+    #[error("store {store} rejected the request: {reason}")]
     Refused { store: StoreId, reason: String },
-    #[error("store {0} answers, so it is not lost: leave it out")]
+    #[error("store {0} is responding, so it is not lost: remove it from the list of lost stores")]
     NotLost(StoreId),
-    #[error("store {store} does not answer: {cause}")]
+    #[error("store {store} is not responding: {cause}")]
     Silent { store: StoreId, cause: Error },
-    #[error("the disk of store {0} does not respond")]
+    #[error("the disk of store {0} is not responding")]
     DiskHangs(StoreId),
-    #[error("store {store} is a member of range {range}, but the store that was asked has not heard of it")]
+    #[error("store {store} holds a replica of range {range}, but is unknown to the store that was queried")]
     UnknownMember { store: StoreId, range: RangeId },
-    #[error("no surviving store that the asked one knows has a copy of placement")]
+    #[error("none of the surviving stores known to the queried store has a replica of the placement service")]
     NoPlacement,
-    #[error("the recovery makes no progress{}", .0.as_ref().map(|cause| format!(": {cause}")).unwrap_or_default())]
+    #[error("the recovery is not making progress{}", .0.as_ref().map(|cause| format!(": {cause}")).unwrap_or_default())]
     Stuck(Option<Error>),
     #[error(transparent)]
     Cluster(#[from] Error),
@@ -56,19 +56,23 @@ impl RecoveryError {
     pub fn advice(&self) -> Option<&'static str> {
         match self {
             RecoveryError::Refused { .. } => Some(
-                "With access control, use a certificate with the right `steer`. If the store runs an earlier release, upgrade it.",
+                "If access control is enabled, use a certificate with the `steer` permission. If the store runs an \
+                 earlier release, upgrade it.",
             ),
-            RecoveryError::Silent { .. } => {
-                Some("It may have the newest data, so start it. If it is lost too, name it as well.")
-            }
+            RecoveryError::Silent { .. } => Some(
+                "That store may have the most recent data, so start it. If it is also lost, add it to the list of lost \
+                 stores.",
+            ),
             RecoveryError::UnknownMember { .. } => Some(
-                "If it has survived, run this command with its address in --endpoints. If it is lost too, name it as well.",
+                "If that store survived, run this command with its address in --endpoints. If it is also lost, add it \
+                 to the list of lost stores.",
             ),
-            RecoveryError::NoPlacement => {
-                Some("Run this command with another survivor in --endpoints. If none has a copy, restore a backup.")
-            }
+            RecoveryError::NoPlacement => Some(
+                "Run this command with a different surviving store in --endpoints. If no store has a replica, restore \
+                 a backup.",
+            ),
             RecoveryError::Stuck(_) | RecoveryError::DiskHangs(_) => {
-                Some("Check the logs and the disks of the stores, and run the same command again.")
+                Some("Check the stores' logs and disks, then run the same command again.")
             }
             RecoveryError::NoSuchStore(_) | RecoveryError::NotLost(_) | RecoveryError::Cluster(_) => None,
         }
@@ -339,7 +343,7 @@ impl Recovery<'_> {
     pub async fn retire(&self) -> Result<Retirement, RecoveryError> {
         let steer = |order| self.client.call(Request::Steer(order));
         let Response::Cluster(status) = self.client.call(Request::Placement(Placement::Cluster)).await? else {
-            return Err(Error::Unknown("placement has given a response of the wrong kind".to_owned()).into());
+            return Err(Error::Unknown("unexpected response from the placement service".to_owned()).into());
         };
         let state_of =
             |id: StoreId| status.stores.iter().find(|store| store.info.id == id).map(|store| store.info.state);

@@ -91,5 +91,9 @@ fn digests(repository: &Repository, job: &Job) -> Digests {
 }
 
 fn warn_of(problem: &BackupError, job: &Job) {
-    tracing::warn!(%problem, range = job.range.id.0, "an earlier backup cannot be read, so this range is saved whole");
+    tracing::warn!(
+        %problem,
+        range = job.range.id.0,
+        "cannot read an earlier backup, so this range is backed up in full"
+    );
 }

@@ -60,7 +60,7 @@ pub fn make(repository: &Repository, client: &Client, plan: &Plan) -> Result<(Ba
             Err(problem @ (BackupError::StoreLost { .. } | BackupError::Capture(CaptureError::Discontinued(_))))
                 if attempts < ATTEMPTS =>
             {
-                tracing::warn!(%problem, "the backup begins again");
+                tracing::warn!(%problem, "restarting the backup");
                 attempts += 1;
             }
             outcome => return outcome,
@@ -128,7 +128,7 @@ pub(super) fn base(
             return Ok((newest.at, manifest));
         }
         Ok(_) => {}
-        Err(problem) => tracing::warn!(%problem, "the last backup cannot be read, so the next one saves everything"),
+        Err(problem) => tracing::warn!(%problem, "cannot read the previous backup, so this one will be a full backup"),
     }
     Ok(Default::default())
 }

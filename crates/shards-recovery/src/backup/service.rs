@@ -124,9 +124,9 @@ impl Service {
             return;
         }
         let what = match subject {
-            Subject::Backups => "The backup has failed",
-            Subject::Changes => "The changes cannot be saved",
-            Subject::Removal => "Old backups cannot be removed",
+            Subject::Backups => "The backup failed",
+            Subject::Changes => "Cannot save changes to the change log",
+            Subject::Removal => "Cannot remove expired backups",
             Subject::Sharing => "The backup destination is not shared",
         };
         let problem = problem.to_string();

@@ -97,8 +97,8 @@ impl Chosen {
     pub fn describe(&self) -> String {
         let at = show(self.at.physical());
         let backup = show(self.backup.at.physical());
-        let raw = if at == backup { String::new() } else { format!(" Raw keys are as they were at {backup}.") };
-        format!("cluster {} as it was at {at} (timestamp {}).{raw}", self.repository.cluster, self.at)
+        let raw = if at == backup { String::new() } else { format!(" Raw keys were restored as of {backup}.") };
+        format!("cluster {} as of {at} (timestamp {}).{raw}", self.repository.cluster, self.at)
     }
 
     /// Reads on a thread of its own, a little ahead of those who take the items.

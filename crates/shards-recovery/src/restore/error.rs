@@ -4,6 +4,7 @@ use bytes::Bytes;
 use kontiki_backups::Interrupted;
 use kontiki_backups::time::show;
 use kontiki_cli::output::gotext::size;
+use kontiki_cli::units;
 use kontiki_shards::backup::CaptureError;
 use kontiki_shards::{Error, TxnError};
 use kontiki_txn::Timestamp;
@@ -14,30 +15,30 @@ use crate::repository::Backup;
 
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    #[error("the cluster has no such backup, or none that is so old")]
+    #[error("the cluster has no such backup, or no backup that old")]
     NoSuchBackup { windows: Vec<Window> },
-    #[error("the latest state cannot be restored: the changes from {} to {} are missing", time(*.end), time(*.next))]
+    #[error("the latest state cannot be restored: the change log from {} to {} is missing", time(*.end), time(*.next))]
     Gap { end: Timestamp, next: Timestamp },
     #[error(
-        "the latest state cannot be restored: a forced recovery or a similar event began a new timeline at {}, which has no \
-         backup yet",
+        "the latest state cannot be restored: a forced recovery or a similar event started a new timeline at {}, and \
+         that timeline has no backup yet",
         time(*.start)
     )]
     TimelineWithoutBackup { end: Timestamp, start: Timestamp },
-    #[error("the changes up to {} are not saved: they end at {}", time(*.wanted), time(*.end))]
+    #[error("cannot restore to {}: the change log ends at {}", time(*.wanted), time(*.end))]
     NotSaved { wanted: Timestamp, end: Timestamp, windows: Vec<Window> },
     /// `earlier` is the backup before, and how near to the wanted moment its changes lead.
     #[error("{cause}")]
     UnusableBackup { cause: Box<BackupError>, earlier: Option<(Backup, Timestamp)> },
     #[error("{cause}")]
     UnusableSegment { cause: Box<BackupError>, backup: Timestamp, reached: Timestamp },
-    #[error("this is a backup of this very cluster")]
+    #[error("the backup was taken from the cluster that you are restoring into")]
     OwnBackup,
-    #[error("a restore needs an empty cluster, but {0}")]
+    #[error("a restore requires an empty cluster, but {0}")]
     NotEmpty(Occupant),
-    #[error("the restore of another backup has not finished ({})", .mark.escape_ascii())]
+    #[error("the restore of a different backup has not finished ({})", .mark.escape_ascii())]
     OtherRestore { mark: Bytes },
-    #[error("another restore has taken over, so this one did nothing")]
+    #[error("another restore has taken over, so this restore did nothing")]
     TakenOver,
     /// The cluster refuses clients.
     #[error("{0}")]
@@ -45,14 +46,15 @@ pub enum RestoreError {
     /// The same, because the backup cannot be read any further.
     #[error("{0}")]
     SourceFailed(Box<dyn std::error::Error + Send + Sync>),
-    #[error("the backup has no keyspace {wanted:?}, but {}", quoted(.known))]
+    #[error("the backup has no keyspace {wanted:?}; it contains {}", quoted(.known))]
     NoSuchKeyspace { wanted: String, known: Vec<String> },
-    #[error("the keyspace {0:?} has keys")]
+    #[error("keyspace {0:?} is not empty")]
     KeyspaceInUse(String),
     #[error(
-        "nothing was changed, because the keyspace would have about {} with its old versions, and its quota is {}",
+        "nothing was changed: the restored keyspace would hold about {} including old versions, which exceeds its \
+         quota of {}",
         size(*.needed),
-        size(*.quota)
+        units::shown(*.quota)
     )]
     OverQuota { needed: u64, quota: u64 },
     #[error("{cause}")]
@@ -68,11 +70,11 @@ pub enum RestoreError {
 /// What shows that a cluster is in use.
 #[derive(Debug, thiserror::Error)]
 pub enum Occupant {
-    #[error("this one has the keyspace {0:?}")]
+    #[error("this cluster already has keyspace {0:?}")]
     Keyspace(String),
-    #[error("the safe point of this one was raised beyond that of the backup")]
+    #[error("this cluster's safe point is already past the backup's safe point")]
     SafePoint,
-    #[error("this one has keys, or versions of deleted keys")]
+    #[error("this cluster contains keys, or old versions of deleted keys")]
     Rows,
 }
 
@@ -97,7 +99,10 @@ fn quoted(names: &[String]) -> String {
 }
 
 fn restorable(windows: &[Window]) -> String {
-    format!("It can be restored {}. `kontiki ranges backups list` shows the backups.", Window::describe_all(windows))
+    format!(
+        "The data can be restored {}. `kontiki ranges backups list` shows the backups.",
+        Window::describe_all(windows)
+    )
 }
 
 impl RestoreError {
@@ -109,53 +114,65 @@ impl RestoreError {
     pub fn advice(&self) -> Option<String> {
         let advice = match self {
             RestoreError::NoSuchBackup { windows } => restorable(windows),
-            RestoreError::Gap { end, .. } => format!("Put their files back, or restore what is there with --time {end}."),
+            RestoreError::Gap { end, .. } => {
+                format!("Put the missing change log files back, or restore up to the gap with --time {end}.")
+            }
             RestoreError::TimelineWithoutBackup { end, .. } => {
-                format!("If the cluster runs, wait for its next backup. Or restore the last state before, with --time {end}.")
+                format!(
+                    "If the cluster is running, wait for its next backup. Otherwise restore the last state of the \
+                     previous timeline with --time {end}."
+                )
             }
             RestoreError::NotSaved { windows, .. } => format!(
-                "{} If the time is recent, try again: changes take some seconds to get there, and up to a minute to show that there were none.",
+                "{} If the requested time is recent, try again: changes reach the change log within seconds, but an \
+                 idle period can take up to a minute to be recorded.",
                 restorable(windows)
             ),
             RestoreError::UnusableBackup { earlier: None, .. } => {
-                "Put back a good copy of the file. There is no earlier backup.".to_owned()
+                "Replace the file with a good copy. There is no earlier backup to fall back on.".to_owned()
             }
             RestoreError::UnusableBackup { earlier: Some((backup, at)), .. } => format!(
-                "Put back a good copy of the file. Or begin with the backup before: --backup {} --time {at} restores the \
-                 transactional keys of {}, and the raw keys of {}.",
+                "Replace the file with a good copy, or start from the previous backup: --backup {} --time {at} \
+                 restores transactional keys as of {} and raw keys as of {}.",
                 backup.at,
                 time(*at),
                 time(backup.at)
             ),
             RestoreError::UnusableSegment { backup, reached, .. } => format!(
-                "Put back a good copy of the file. Or restore what was saved up to {}, with --backup {backup} --time {reached} \
-                 instead.",
+                "Replace the file with a good copy, or restore only up to {} with --backup {backup} --time {reached}.",
                 time(*reached)
             ),
-            RestoreError::OwnBackup => "To fill a new cluster, choose the old one with --cluster. To restore into a cluster \
-                                        that is in use, give --keyspace."
-                .to_owned(),
+            RestoreError::OwnBackup => {
+                "To restore into a new cluster, select the old cluster's backups with --cluster. To restore one \
+                 keyspace into a cluster that is in use, pass --keyspace."
+                    .to_owned()
+            }
             RestoreError::NotEmpty(_) => {
-                "Start stores with new data directories, and restore before clients connect.".to_owned()
+                "Start the stores with empty data directories, and restore before clients connect.".to_owned()
             }
             RestoreError::OtherRestore { .. } => {
-                "Repeat that one, without a --time of your own, or start a new cluster.".to_owned()
+                "Run that restore again without specifying a different --time, or start a new cluster.".to_owned()
             }
             RestoreError::Unfinished(_) => {
-                "The restore has not finished. Clients are refused until you run the same command again.".to_owned()
+                "The restore has not finished. Client requests are rejected until you run the same command again."
+                    .to_owned()
             }
-            RestoreError::SourceFailed(_) => "The restore has not finished, and clients are refused. Put back a good copy of a \
-                                              damaged file, and run the same command again. For an earlier backup or time, \
-                                              start the stores with new data directories."
-                .to_owned(),
-            RestoreError::KeyspaceInUse(_) => "Restore beside it with --into NAME. Or stop its clients, and delete what it has \
-                                               now with --replace, as you must after a restore that was interrupted."
-                .to_owned(),
+            RestoreError::SourceFailed(_) => {
+                "The restore has not finished, and client requests are rejected. Replace any corrupt file with a good \
+                 copy, and run the same command again. To restore an earlier backup or time instead, start the stores \
+                 with empty data directories."
+                    .to_owned()
+            }
+            RestoreError::KeyspaceInUse(_) => {
+                "Restore into a different keyspace with --into NAME, or stop the keyspace's clients and overwrite its \
+                 contents with --replace. After an interrupted restore, --replace is required."
+                    .to_owned()
+            }
             RestoreError::OverQuota { .. } => {
-                "Lift it for the restore with `kontiki ranges keyspace set NAME --quota none`.".to_owned()
+                "Remove the quota for the restore with `kontiki ranges keyspace set NAME --quota none`.".to_owned()
             }
             RestoreError::KeyspaceIncomplete { keyspace, flags, .. } => {
-                format!("The keyspace {keyspace:?} is incomplete. Run the command again, with {flags}.")
+                format!("Keyspace {keyspace:?} is only partly restored. Run the command again with {flags}.")
             }
             RestoreError::TakenOver
             | RestoreError::NoSuchKeyspace { .. }

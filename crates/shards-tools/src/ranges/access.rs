@@ -13,7 +13,7 @@ use super::answer::Answer;
 use super::args::RightArgs;
 use super::cluster::{Cluster, failed};
 
-const OPEN: &str = "No rights are granted, so every client that reaches a store may do everything.";
+const OPEN: &str = "Access control is off: every client that can reach a store has full access.";
 
 async fn policy(cluster: &Cluster) -> Result<Policy, Failure> {
     cluster.check_may_monitor().await?;
@@ -64,7 +64,7 @@ pub async fn list(cluster: &Cluster) -> Result<Answer, Failure> {
     let text = match rows.is_empty() {
         true => OPEN.to_owned(),
         false => format!(
-            "{}The certificates of the stores may do everything: {}.",
+            "{}The stores' own certificates have full access: {}.",
             Table::new(&["name", "read", "write", "cluster"], rows).draw(),
             named.join(", ")
         ),
@@ -75,7 +75,7 @@ pub async fn list(cluster: &Cluster) -> Result<Answer, Failure> {
 /// The rights that the flags name. Steering comes first, so that a user can keep it while the cluster closes.
 fn named(cluster: &Cluster, args: &RightArgs) -> Result<Vec<Right>, Failure> {
     if args.name.is_empty() || args.name.to_ascii_uppercase().trim_start_matches('/').starts_with("CN=") {
-        return Err(Failure::arguments("give only the common name itself, such as shop for the subject CN=shop"));
+        return Err(Failure::arguments("specify only the common name, for example shop for the subject CN=shop"));
     }
     let scope = |name: &String| if name == "*" { Ok(Scope::All) } else { cluster.keyspace(name).map(Scope::Keyspace) };
     let flags = [(args.steer, Right::Steer), (args.monitor, Right::Monitor)].into_iter().filter(|(is_set, _)| *is_set);
@@ -91,8 +91,11 @@ fn refuse_store(cluster: &Cluster, policy: &Policy, name: &str) -> Result<(), Fa
     if !store_names(cluster, policy).contains(name) {
         return Ok(());
     }
-    let text = format!("{} is the name of a store, whose certificate may do everything", quote(name.as_bytes()));
-    Err(Failure::error(text).advising(Some("Give each client a certificate with a common name of its own.".to_owned())))
+    let text = format!(
+        "{} is the common name of a store, and a store's certificate always has full access",
+        quote(name.as_bytes())
+    );
+    Err(Failure::error(text).advising(Some("Give each client a certificate with its own common name.".to_owned())))
 }
 
 pub async fn grant(cluster: &Cluster, args: &RightArgs) -> Result<Answer, Failure> {
@@ -111,36 +114,42 @@ pub async fn grant(cluster: &Cluster, args: &RightArgs) -> Result<Answer, Failur
         cluster.client.decide(&Decision::Grant(name.clone(), *right)).await.map_err(failed)?;
     }
     reshape::split(&cluster.client, &bounds, |_| ()).await.map_err(failed)?;
-    let closed = if policy.rights.is_empty() { " From now on, clients without a right are refused." } else { "" };
-    Ok(Answer::new(format!("Granted to {}.{closed}", quote(name.as_bytes())), json!({ "name": name, "done": true })))
+    let closed = if policy.rights.is_empty() {
+        " Access control is now on: clients without permissions are rejected."
+    } else {
+        ""
+    };
+    Ok(Answer::new(
+        format!("Granted the permissions to {}.{closed}", quote(name.as_bytes())),
+        json!({ "name": name, "done": true }),
+    ))
 }
 
 pub async fn revoke(cluster: &Cluster, args: &RightArgs) -> Result<Answer, Failure> {
     let (policy, name, shown) = (policy(cluster).await?, &args.name, quote(args.name.as_bytes()));
-    let see = || Some("`kontiki ranges access list` shows the rights.".to_owned());
+    let see = || Some("`kontiki ranges access list` shows the permissions.".to_owned());
     let Some(granted) = policy.rights.get(name).map(|rights| rights.granted().collect::<Vec<_>>()) else {
         refuse_store(cluster, &policy, name)?;
-        return Err(Failure::error(format!("{shown} has no rights")).advising(see()));
+        return Err(Failure::error(format!("{shown} has no permissions")).advising(see()));
     };
     let mut rights = Some(named(cluster, args)?).filter(|named| !named.is_empty()).unwrap_or(granted.clone());
     let left: Vec<Right> = granted.iter().copied().filter(|right| !rights.contains(right)).collect();
     // Whoever revokes a right believes afterwards that it is gone.
     if rights.iter().any(|right| !granted.contains(right)) {
-        let text = format!("{shown} was not granted that right in this form, so nothing was revoked");
+        let text = format!("{shown} was not granted that exact permission, so nothing was revoked");
         return Err(Failure::error(text).advising(see()));
     }
     if policy.rights.len() == 1 && left.is_empty() {
-        let text = "these are the last rights, and without any every client may do everything";
-        return Err(
-            Failure::error(text).advising(Some("If you want that, run `kontiki ranges access off`.".to_owned()))
-        );
+        let text = "cannot revoke the last remaining permissions, because that would give every client full access";
+        return Err(Failure::error(text)
+            .advising(Some("To turn access control off, run `kontiki ranges access off`.".to_owned())));
     }
     rights.sort_by_key(|right| *right == Right::Steer);
     for right in &rights {
         cluster.client.decide(&Decision::Revoke(name.clone(), *right)).await.map_err(failed)?;
     }
-    let rest = if left.is_empty() { "" } else { " It has other rights still: see `kontiki ranges access list`." };
-    Ok(Answer::new(format!("Revoked from {shown}.{rest}"), json!({ "name": name, "done": true })))
+    let rest = if left.is_empty() { "" } else { " It still has other permissions: see `kontiki ranges access list`." };
+    Ok(Answer::new(format!("Revoked the permissions from {shown}.{rest}"), json!({ "name": name, "done": true })))
 }
 
 pub async fn turn_off(cluster: &Cluster) -> Result<Answer, Failure> {

@@ -15,7 +15,8 @@ use kontiki_cli::units::size;
 use kontiki_txn::Timestamp;
 
 const EXAMPLES: &str = "\
-Without a command, this shows what needs attention, the stores and the ranges. Its exit status is 1 if there is a problem.
+Without a subcommand, shows the cluster's health, its stores and its ranges (regions in TiKV), and exits with status 1
+if the cluster is not healthy.
 
 Examples:
   kontiki ranges --endpoints 10.0.0.1:2379
@@ -35,28 +36,29 @@ pub struct RangesArgs {
 }
 
 #[derive(Args, Debug)]
-#[command(next_help_heading = "Options of all commands")]
+#[command(next_help_heading = "Global options")]
 pub(super) struct Connection {
-    /// Addresses of stores, separated by commas. One is enough [default: 127.0.0.1:2379]
+    /// Client addresses of one or more stores, separated by commas [default: 127.0.0.1:2379]
     #[arg(long, global = true, env = "KONTIKI_ENDPOINTS", value_delimiter = ',')]
     pub endpoints: Vec<String>,
-    /// The settings file of a store. It gives the defaults for the address, the certificates and the place of backups
+    /// A store's configuration file, which supplies defaults for the endpoints, the certificates and the backup
+    /// destination
     #[arg(long, global = true, env = "KONTIKI_CONFIG_FILE", value_name = "FILE", value_parser = |path: &str| crate::store::read_file(path).map(Arc::new))]
     pub config_file: Option<Arc<Settings>>,
-    /// Use TLS, and trust the authorities in this file
+    /// Use TLS, and verify the stores against the certificate authorities (CAs) in this file
     #[arg(long, global = true, env = "KONTIKI_CACERT", value_name = "FILE")]
     pub cacert: Option<PathBuf>,
-    /// Use TLS with this client certificate
+    /// Use TLS, and authenticate with this client certificate (mutual TLS)
     #[arg(long, global = true, env = "KONTIKI_CERT", value_name = "FILE", requires = "key_file")]
     pub cert: Option<PathBuf>,
-    /// The private key of that certificate
+    /// Private key for --cert
     #[arg(long = "key", global = true, env = "KONTIKI_KEY", value_name = "FILE", requires = "cert")]
     pub key_file: Option<PathBuf>,
-    /// How long a request is tried again
-    #[arg(long, global = true, value_name = "TIME", default_value = "20s", value_parser = limit)]
+    /// How long to keep retrying a request before giving up, such as 20s or 2m
+    #[arg(long, global = true, value_name = "DURATION", default_value = "20s", value_parser = limit)]
     pub command_timeout: Duration,
-    /// The form of the output: simple or json
-    #[arg(short, long, global = true, value_name = "FORM", default_value = "simple", hide_possible_values = true)]
+    /// Output format: simple or json
+    #[arg(short, long, global = true, value_name = "FORMAT", default_value = "simple", hide_possible_values = true)]
     pub write_out: Form,
 }
 
@@ -64,143 +66,144 @@ pub(super) struct Connection {
 pub(super) enum Command {
     /// List the ranges
     List {
-        /// Only ranges with a replica on this store
+        /// List only the ranges that have a replica on the store with this ID
         #[arg(long)]
         store: Option<u64>,
     },
     /// List the stores
     Stores,
-    /// List the zones, say which losses the cluster survives, or choose where leaders are
+    /// List the zones and the outages that the cluster survives, or set the preferred zones for leaders
     Zones {
-        /// Keep the leaders in these zones, the best first, as long as they have a replica that works
+        /// Place each range's leader in the first of these zones that has a live replica of the range
         #[arg(long, value_name = "ZONE", value_delimiter = ',', num_args = 1.., value_parser = crate::store::label)]
         prefer: Vec<String>,
-        /// Spread the leaders over all zones again
+        /// Clear the preference, and spread leaders across all zones
         #[arg(long, conflicts_with = "prefer")]
         prefer_none: bool,
     },
-    /// Show the range of a key
+    /// Show the range that contains a key
     Locate {
-        /// The key
+        /// Key to look up
         key: OsString,
         #[command(flatten)]
         form: KeyFlags,
     },
-    /// Split ranges, so that one begins at each key
+    /// Split ranges so that a new range starts at each of the given keys
     Split {
-        /// The keys
+        /// Keys to split at
         #[arg(required = true, value_name = "KEY")]
         keys: Vec<OsString>,
         #[command(flatten)]
         form: KeyFlags,
     },
-    /// Merge a small range into the one before it
+    /// Merge a small range into the preceding range
     Merge {
-        /// The range that disappears
+        /// ID of the range to merge into the preceding range
         range: u64,
         #[command(flatten)]
         wait: Wait,
     },
     /// Move one replica of a range to another store
     Move {
-        /// The range
+        /// ID of the range
         range: u64,
-        /// The store that has the replica
+        /// ID of the store that currently holds the replica
         from: u64,
-        /// The store that gets it
+        /// ID of the store to move the replica to
         to: u64,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Make a store the leader of a range
+    /// Transfer the leadership of a range to another store
     Lead {
-        /// The range
+        /// ID of the range
         range: u64,
-        /// A store that has a replica of it
+        /// ID of the new leader, which must hold a replica of the range
         store: u64,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Move all replicas away from a store
+    /// Move all replicas off a store, so that it can be removed
     Drain {
-        /// The store
+        /// ID of the store
         store: u64,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Let a draining store serve again
+    /// Cancel a drain and return the store to service
     Undrain {
-        /// The store
+        /// ID of the store
         store: u64,
     },
-    /// Go on without stores that are lost for good, even if they were a majority. Says first what may be lost
+    /// Recover from quorum loss by continuing without permanently lost stores. Shows first which data may be lost
     Recover {
-        /// The stores that are lost. All others must run
+        /// IDs of the permanently lost stores. All other stores must be running
         #[arg(required = true, value_delimiter = ',')]
         stores: Vec<u64>,
-        /// Do it. Without this flag, nothing is changed
+        /// Perform the recovery and accept the data loss. Without this flag, the command only shows the plan
         #[arg(long)]
         accept_loss: bool,
     },
-    /// Remove a drained store for good
+    /// Permanently remove a drained store from the cluster
     Remove {
-        /// The store
+        /// ID of the store
         store: u64,
         #[command(flatten)]
         wait: Wait,
     },
-    /// Stop or continue the splits, merges and moves that happen by themselves
+    /// Turn automatic splitting, merging and rebalancing of ranges on or off
     Balance {
-        /// Lost replicas are replaced in either case
+        /// Whether to balance automatically. Lost replicas are replaced even when balancing is off
         switch: Switch,
     },
-    /// Set how many replicas each range has
+    /// Set the replication factor: the number of replicas of each range
     Replicas {
-        /// A range works while more than half of its replicas do
+        /// Number of replicas, from 1 to 9. A range stays available while a majority of its replicas are up
         #[arg(value_parser = value_parser!(u64).range(1..))]
         number: u64,
     },
-    /// List and create the keyspaces of API version 2, and set their limits
+    /// List and create keyspaces (API version 2), and set their quotas and retention periods
     #[command(subcommand)]
     Keyspace(KeyspaceCommand),
-    /// Say what the owners of client certificates may do. Until the first right is granted, everybody may do everything
+    /// Manage access control for client certificates. Every client has full access until the first permission is
+    /// granted
     #[command(subcommand)]
     Access(AccessCommand),
-    /// Print the value of a key. The exit status is 1 if there is none
+    /// Print the value of a key. Exits with status 1 if the key does not exist
     Get {
-        /// The key
+        /// Key to read
         key: OsString,
         #[command(flatten)]
         form: KeyFlags,
     },
     /// Set the value of a key
     Put {
-        /// The key
+        /// Key to write
         key: OsString,
-        /// The value
+        /// Value to store
         value: OsString,
-        /// The raw value expires after so many seconds
+        /// Time to live in seconds, after which the key expires. For raw keys only
         #[arg(long, value_name = "SECONDS", conflicts_with = "txn", value_parser = value_parser!(u64).range(1..))]
         ttl: Option<u64>,
         #[command(flatten)]
         form: KeyFlags,
     },
-    /// Remove the value of a key
+    /// Delete a key
     #[command(alias = "del")]
     Delete {
-        /// The key
+        /// Key to delete
         key: OsString,
         #[command(flatten)]
         form: KeyFlags,
     },
-    /// Print keys and values in order
+    /// Print keys and their values in key order
     Scan {
         #[command(flatten)]
         keys: SpanArgs,
         #[command(flatten)]
         form: KeyFlags,
     },
-    /// Print the changes of transactional keys as they commit, until it is stopped
+    /// Print changes to transactional keys as they are committed (a change feed, or CDC), until interrupted
     #[command(mut_arg("txn", |arg| arg.hide(true)), mut_arg("raw_v1", |arg| arg.hide(true)))]
     Watch {
         #[command(flatten)]
@@ -208,7 +211,7 @@ pub(super) enum Command {
         #[command(flatten)]
         form: KeyFlags,
     },
-    /// Show what transactions have locked, and who waits for them
+    /// List the locks held by transactions, and the transactions waiting for them
     #[command(mut_arg("txn", |arg| arg.hide(true)), mut_arg("raw_v1", |arg| arg.hide(true)))]
     Locks {
         #[command(flatten)]
@@ -216,43 +219,44 @@ pub(super) enum Command {
         #[command(flatten)]
         form: KeyFlags,
     },
-    /// End a stuck transaction, and remove its locks
+    /// Resolve a stuck transaction and remove its locks
     Unlock {
-        /// The transaction, as `locks` shows it
+        /// Start timestamp of the transaction, as shown by `kontiki ranges locks`
         #[arg(required_unless_present = "expired")]
         transaction: Option<u64>,
-        /// Do it even if the transaction is alive. Its client gets an error
+        /// Roll back the transaction even if it is still alive. Its client receives an error
         #[arg(long)]
         force: bool,
-        /// End all transactions that have expired
+        /// Resolve all transactions whose locks have expired
         #[arg(long, conflicts_with_all = ["transaction", "force"])]
         expired: bool,
     },
-    /// Let the stores remove old versions of transactional keys
+    /// Advance the garbage collection safe point, so that the stores remove old versions of transactional keys
     Gc {
-        /// Keep what reads of this much of the past need, such as 10m or 24h. Older transactions fail
-        #[arg(long, value_name = "TIME", value_parser = |text: &str| duration(text).or_else(|_| kontiki_backups::time::span_of(text)))]
+        /// How much history to keep, such as 10m or 24h. Transactions that started earlier than that will fail
+        #[arg(long, value_name = "DURATION", value_parser = |text: &str| duration(text).or_else(|_| kontiki_backups::time::span_of(text)))]
         keep: Duration,
-        /// Count back from the newest timestamp, even if the timestamps are ahead of the clocks of the stores
+        /// Count --keep back from the latest timestamp, even if the timestamps are ahead of the stores' clocks
         #[arg(long)]
         by_timestamps: bool,
     },
-    /// Make, list, verify and restore the backups in a folder or in S3, such as those of `kontiki store --backup-to`
+    /// Take, list, verify and restore backups in a directory or in S3, including those scheduled by `kontiki store
+    /// --backup-to`
     #[command(subcommand)]
     Backups(BackupsCommand),
-    /// Save the whole store as it is at one moment, in one file
+    /// Write a consistent backup of the whole cluster to a single file
     Backup {
-        /// The file; - is standard output. An earlier file is replaced only when the new one is complete
+        /// File to write, or - for standard output. An existing file is replaced only once the new backup is complete
         file: PathBuf,
     },
-    /// Fill an empty cluster from a backup. If it is interrupted, run it again
+    /// Restore a backup file into an empty cluster. If the restore is interrupted, run it again
     Restore {
-        /// The backup, also compressed with gzip or zstd; - is standard input
+        /// Backup file, optionally compressed with gzip or zstd, or - for standard input
         file: PathBuf,
     },
-    /// Check a backup file, and show what it has. This needs no cluster
+    /// Verify a backup file and summarize its contents. Does not need a running cluster
     Check {
-        /// The backup, also compressed with gzip or zstd; - is standard input
+        /// Backup file, optionally compressed with gzip or zstd, or - for standard input
         file: PathBuf,
     },
 }
@@ -261,17 +265,17 @@ pub(super) enum Command {
 pub(super) enum KeyspaceCommand {
     /// List the keyspaces
     List,
-    /// Create a keyspace, unless it exists
+    /// Create a keyspace if it does not already exist
     Create {
-        /// The name that clients use
+        /// Name of the keyspace, which clients use to select it
         name: String,
         #[command(flatten)]
         limits: LimitArgs,
     },
-    /// Change the limits of a keyspace
+    /// Change the quota or the retention period of a keyspace
     #[command(group(clap::ArgGroup::new("any").args(["keep", "quota"]).multiple(true).required(true)))]
     Set {
-        /// The keyspace
+        /// Name of the keyspace
         name: String,
         #[command(flatten)]
         limits: LimitArgs,
@@ -280,34 +284,37 @@ pub(super) enum KeyspaceCommand {
 
 #[derive(Subcommand, Debug)]
 pub(super) enum BackupsCommand {
-    /// Make and verify a backup. It saves only what has changed since the last one in the place
+    /// Take and verify a backup. It is incremental: it saves only what has changed since the last backup at the
+    /// destination
     Now {
-        /// A folder, or s3://BUCKET/PREFIX, to which this command writes [default: the stores write to their --backup-to]
-        #[arg(long, value_name = "PLACE")]
+        /// Backup destination that this command writes to: a directory or s3://BUCKET/PREFIX [default: the stores write
+        /// to their --backup-to]
+        #[arg(long, value_name = "DESTINATION")]
         to: Option<String>,
         #[command(flatten)]
         place: DestinationArgs,
-        /// Save everything again, and use nothing of earlier backups
+        /// Take a full backup that does not depend on earlier backups
         #[arg(long)]
         full: bool,
-        /// Afterwards remove all but so many of the backups that this command has made
+        /// After the backup, keep only the N most recent backups taken with this command, and remove its older ones
         #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
         keep: Option<u64>,
     },
-    /// List the backups, and the times that can be restored. This needs no cluster
+    /// List the backups and the periods available for point-in-time recovery. Does not need a running cluster
     List {
         #[command(flatten)]
         source: SourceArgs,
     },
-    /// Read the newest backup and the changes after it. The exit status is 1 if something is damaged or missing
+    /// Verify the most recent backup and the change log after it. Exits with status 1 if anything is corrupt or missing
     Verify {
         #[command(flatten)]
         source: SourceArgs,
-        /// Read all backups and changes
+        /// Verify all backups and the entire change log
         #[arg(long)]
         all: bool,
     },
-    /// Fill an empty cluster, or with --keyspace one keyspace of a cluster that is in use
+    /// Restore the latest state or a point in time into an empty cluster, or restore one keyspace into a cluster that
+    /// is in use
     Restore {
         #[command(flatten)]
         source: SourceArgs,
@@ -321,10 +328,10 @@ pub(super) enum BackupsCommand {
 /// Where backups are read.
 #[derive(Args, Debug)]
 pub(super) struct SourceArgs {
-    /// A folder, or s3://BUCKET/PREFIX [default: the backup-to of --config-file]
-    #[arg(long, value_name = "PLACE")]
+    /// Backup destination to read from: a directory or s3://BUCKET/PREFIX [default: backup-to in --config-file]
+    #[arg(long, value_name = "DESTINATION")]
     pub from: Option<String>,
-    /// The ID of the cluster, if several have backups there
+    /// ID of the cluster whose backups to use, if the destination contains backups of several clusters
     #[arg(long, value_name = "ID")]
     pub cluster: Option<u64>,
     #[command(flatten)]
@@ -334,55 +341,58 @@ pub(super) struct SourceArgs {
 /// What is restored. By default, the latest state.
 #[derive(Args, Debug)]
 pub(super) struct MomentArgs {
-    /// Transactional keys as they were at this time or timestamp, such as "10m ago" or 2026-03-01T14:05:00Z. Raw keys are those
-    /// of the last backup before it
-    #[arg(long, value_name = "MOMENT", value_parser = moment)]
+    /// Restore transactional keys as of this time or timestamp, such as "10m ago" or 2026-03-01T14:05:00Z
+    /// (point-in-time recovery). Raw keys are restored from the last backup before that time
+    #[arg(long, value_name = "TIME", value_parser = moment)]
     pub time: Option<Timestamp>,
-    /// Only the backup with this number. With --time, it is the one to begin with
-    #[arg(long, value_name = "NUMBER")]
+    /// Restore the backup with this ID, as shown by `kontiki ranges backups list`. With --time, replay the change log
+    /// starting from this backup
+    #[arg(long, value_name = "ID")]
     pub backup: Option<u64>,
 }
 
 #[derive(Args, Debug)]
 pub(super) struct RestoredKeyspace {
-    /// Restore only this keyspace. The cluster goes on serving the others
+    /// Restore only this keyspace. The cluster keeps serving the other keyspaces
     #[arg(long, value_name = "NAME")]
     pub keyspace: Option<String>,
-    /// Put its keys into this keyspace, which is created if necessary [default: the same name]
+    /// Restore into this keyspace, which is created if it does not exist [default: the same as --keyspace]
     #[arg(long, value_name = "NAME", requires = "keyspace")]
     pub into: Option<String>,
-    /// Delete what that keyspace has now. Stop its clients first. It needs --time or --backup
+    /// Overwrite the current contents of the target keyspace. Stop its clients first. Requires --time or --backup
     #[arg(long, requires = "keyspace")]
     pub replace: bool,
 }
 
 #[derive(Subcommand, Debug)]
 pub(super) enum AccessCommand {
-    /// List the rights
+    /// List the permissions
     List,
-    /// Give rights to the certificates with a common name
+    /// Grant permissions to the client certificates that have a given common name
     #[command(group(clap::ArgGroup::new("any").args(["read", "write", "monitor", "steer"]).multiple(true).required(true)))]
     Grant(RightArgs),
-    /// Take rights away: those that are named, or else all
+    /// Revoke the given permissions, or all permissions of the common name if none are given
     Revoke(RightArgs),
-    /// Remove all rights, so that every client may do everything again
+    /// Turn access control off: remove all permissions, so that every client has full access
     Off,
 }
 
 #[derive(Args, Debug)]
 pub(super) struct RightArgs {
-    /// The common name (CN) in the certificate
+    /// Common name (CN) of the client certificate
     pub name: String,
-    /// Read these keyspaces, and follow their changes. '*' means all keys, including those of API version 1
+    /// Permission to read these keyspaces and follow their change feeds. '*' means all keys, including API version 1
+    /// keys
     #[arg(long, value_name = "KEYSPACE", value_delimiter = ',')]
     pub read: Vec<String>,
-    /// Read and change these keyspaces, or with '*' all keys
+    /// Permission to read and write these keyspaces. '*' means all keys
     #[arg(long, value_name = "KEYSPACE", value_delimiter = ',')]
     pub write: Vec<String>,
-    /// See the metrics, the status and the console. They show the keys at which ranges begin, but no values
+    /// Permission to view the metrics, the cluster status and the console, which reveal the keys at range boundaries
+    /// but no values
     #[arg(long)]
     pub monitor: bool,
-    /// Do everything, including backups and the granting of rights
+    /// Permission to administer the cluster: full access, including taking backups and granting permissions
     #[arg(long)]
     pub steer: bool,
 }
@@ -390,10 +400,12 @@ pub(super) struct RightArgs {
 /// What is not given stays as it is.
 #[derive(Args, Debug)]
 pub(super) struct LimitArgs {
-    /// Remove its old versions after this time, such as 7d, and let nobody remove them before; `none` for the cluster's time
-    #[arg(long, value_name = "TIME", value_parser = |text: &str| or_none(text, crate::store::keep))]
+    /// Retention period for old versions in this keyspace, such as 7d. Versions are garbage-collected after this period
+    /// and never earlier; `none` uses the cluster's --gc-keep
+    #[arg(long, value_name = "DURATION", value_parser = |text: &str| or_none(text, crate::store::keep))]
     pub keep: Option<OrNone<Duration>>,
-    /// Refuse new data while it has more than this, such as 100GiB, without counting replicas; `none` for no limit
+    /// Reject new data while the keyspace is larger than this size, such as 100GiB, counting one replica of each range;
+    /// `none` removes the quota
     #[arg(long, value_name = "SIZE", value_parser = |text: &str| or_none(text, size::<{ 64 << 10 }, { 1 << 60 }>))]
     pub quota: Option<OrNone<u64>>,
 }
@@ -406,9 +418,7 @@ fn or_none<T>(text: &str, read: fn(&str) -> Result<T, String>) -> Result<OrNone<
     if text.trim().eq_ignore_ascii_case("none") {
         return Ok(OrNone(None));
     }
-    read(text)
-        .map(|value| OrNone(Some(value)))
-        .map_err(|problem| format!("{problem}. To remove the limit, write `none`"))
+    read(text).map(|value| OrNone(Some(value))).map_err(|problem| format!("{problem}. To remove the limit, use `none`"))
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -420,54 +430,56 @@ pub(super) enum Switch {
 /// Which keys are meant, and how they are written.
 #[derive(Args, Debug)]
 pub(super) struct KeyFlags {
-    /// Keys and values are hexadecimal
+    /// Read and print keys and values in hexadecimal
     #[arg(long)]
     pub hex: bool,
-    /// Keys of API version 2 in this keyspace, such as DEFAULT
+    /// Use API version 2 keys in this keyspace, such as DEFAULT
     #[arg(long, value_name = "NAME")]
     pub keyspace: Option<String>,
-    /// Keys of transactions, not raw keys
+    /// Use transactional keys instead of raw keys
     #[arg(long)]
     pub txn: bool,
-    /// Raw keys of API version 1, which are not encoded. This is the default of get, put, delete and scan. Split at such
-    /// keys only if the cluster has no other kind of client
+    /// Use API version 1 raw keys, which are not encoded. This is the default for get, put, delete and scan. Split at
+    /// such keys only if the cluster has no other kind of client
     #[arg(long, conflicts_with_all = ["keyspace", "txn"])]
     pub raw_v1: bool,
 }
 
 #[derive(Args, Debug)]
 pub(super) struct SpanArgs {
-    /// The first key. By default, the lowest one
+    /// Start key, inclusive. Defaults to the lowest key
     pub start: Option<OsString>,
-    /// The key after the last one. By default, there is no limit
+    /// End key, exclusive. Defaults to no upper bound
     pub end: Option<OsString>,
-    /// Only keys that begin with START
+    /// Treat START as a prefix, and include only the keys that start with it
     #[arg(long, requires = "start", conflicts_with = "end")]
     pub prefix: bool,
-    /// Show at most so many
+    /// Maximum number of results to show
     #[arg(long, value_name = "NUMBER", default_value_t = 100, value_parser = value_parser!(u32).range(1..=1_000_000))]
     pub limit: u32,
 }
 
 #[derive(Args, Debug)]
 pub(super) struct WatchArgs {
-    /// The first key. By default, the lowest one
+    /// Start key, inclusive. Defaults to the lowest key
     pub start: Option<OsString>,
-    /// The key after the last one. By default, there is no limit
+    /// End key, exclusive. Defaults to no upper bound
     pub end: Option<OsString>,
-    /// Only keys that begin with START
+    /// Treat START as a prefix, and include only the keys that start with it
     #[arg(long, requires = "start", conflicts_with = "end")]
     pub prefix: bool,
-    /// Begin after this timestamp, or at a time such as "10m ago" or 2026-03-01T14:05:00Z [default: now]
-    #[arg(long, value_name = "MOMENT", value_parser = moment)]
+    /// Print the changes committed after this timestamp or time, such as "10m ago" or 2026-03-01T14:05:00Z [default:
+    /// now]
+    #[arg(long, value_name = "TIME", value_parser = moment)]
     pub since: Option<Timestamp>,
-    /// End when all changes up to this timestamp or time are printed; `now` is allowed
-    #[arg(long, value_name = "MOMENT", value_parser = moment)]
+    /// Exit after printing all changes up to this timestamp or time, which may be `now`
+    #[arg(long, value_name = "TIME", value_parser = moment)]
     pub until: Option<Timestamp>,
-    /// Also print the value before each change
+    /// Also print the previous value of each changed key
     #[arg(long)]
     pub previous: bool,
-    /// Also print the resolved timestamps. All changes up to one are printed before it, so --since can go on there
+    /// Also print resolved timestamps. All changes up to a resolved timestamp are printed before it, so you can resume
+    /// from it with --since
     #[arg(long)]
     pub resolved: bool,
 }
@@ -484,15 +496,15 @@ pub(crate) fn moment(text: &str) -> Result<Timestamp, String> {
 /// How long a command waits for a change that takes time.
 #[derive(Args, Clone, Copy, Debug)]
 pub(super) struct Wait {
-    /// Stop waiting after this time. The change goes on
-    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = limit)]
+    /// How long to wait for the operation to finish, such as 30s or 10m. The operation continues in the background
+    /// after a timeout
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = limit)]
     pub timeout: Duration,
-    /// Do not wait for the end of the change
+    /// Return without waiting for the operation to finish
     #[arg(long, conflicts_with = "timeout")]
     pub no_wait: bool,
 }
 
 fn limit(text: &str) -> Result<Duration, String> {
-    duration(text)
-        .and_then(|time| if time.is_zero() { Err("the time must be more than 0".to_owned()) } else { Ok(time) })
+    duration(text).and_then(|time| if time.is_zero() { Err("must be greater than 0".to_owned()) } else { Ok(time) })
 }

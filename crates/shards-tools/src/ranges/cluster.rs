@@ -48,7 +48,7 @@ pub struct Cluster {
 /// Says so if a store or a member takes the connections of its peers at this endpoint.
 async fn peer_port(endpoint: &str, tls: Option<&Connector>) -> Option<String> {
     let address = endpoint.split_once("://").map_or(endpoint, |(_, address)| address);
-    let text = format!("{endpoint} is the port for other stores or members: give the one for clients, usually 2379");
+    let text = format!("{endpoint} is a peer port: use the client port, usually 2379");
     is_peer_port(address, tls, probe::TIMEOUT).await.then_some(text)
 }
 
@@ -65,7 +65,7 @@ impl Cluster {
             let remote = remote.map_err(|error| Failure::arguments(format!("--endpoints: {error}")))?;
             asking.push(async move {
                 let response = timeout(time_limit, remote.call(None, Request::Placement(Placement::Cluster))).await;
-                let late = || Err(Error::Unavailable(format!("{endpoint} has not answered in time")));
+                let late = || Err(Error::Unavailable(format!("{endpoint} did not respond in time")));
                 (response.unwrap_or_else(|_| late()), remote, endpoint)
             });
         }
@@ -79,10 +79,11 @@ impl Cluster {
                             && other.cluster != status.cluster
                         {
                             let text = format!(
-                                "the endpoints belong to two clusters: {endpoint} to cluster {}, and {elsewhere} to cluster {}",
+                                "the endpoints belong to two different clusters: {endpoint} to cluster {}, and \
+                                 {elsewhere} to cluster {}",
                                 status.cluster, other.cluster
                             );
-                            let advice = "Run `kontiki ranges` with each of them alone to see what has happened.";
+                            let advice = "Run `kontiki ranges` against each endpoint separately to see what happened.";
                             return Err(Failure::error(text).advising(Some(advice.to_owned())));
                         }
                     }
@@ -102,8 +103,8 @@ impl Cluster {
             .into_iter()
             .map(async |(endpoint, reason)| printable(&peer_port(endpoint, tls.as_deref()).await.unwrap_or(reason)));
         let reasons = join_all(explained).await;
-        let advice = "Give the address of a store with --endpoints or KONTIKI_ENDPOINTS. \
-                      `kontiki demo --sharded` starts a cluster to try.";
+        let advice = "Specify the address of a store with --endpoints or KONTIKI_ENDPOINTS. To start a local test \
+            cluster, run `kontiki demo --sharded`.";
         Err(Failure::connection(reasons.join("\n  ")).advising(Some(advice.to_owned())))
     }
 
@@ -200,8 +201,12 @@ impl Cluster {
         match error {
             CaptureError::Unsteady(key, trouble) => {
                 let key = keys::bound_name(&key, &self.status.keyspaces, "the lowest key");
-                let text = format!("the ranges cannot be read at one moment: the one at {key} has no steady leader");
-                let advice = "`kontiki ranges` shows the state of the cluster. Every range needs a majority. If many ranges move, turn balancing off.";
+                let text = format!(
+                    "cannot take a consistent snapshot of the ranges: the range that starts at {key} has no stable \
+                     leader"
+                );
+                let advice = "`kontiki ranges` shows the state of the cluster. Every range needs a quorum. If many \
+                    ranges are moving, run `kontiki ranges balance off` first.";
                 let lines: Vec<String> =
                     trouble.iter().map(|line| printable(line)).chain([advice.to_owned()]).collect();
                 Failure::error(text).advising(Some(lines.join("\n  ")))
@@ -306,7 +311,7 @@ impl KeyFlags {
 }
 
 pub fn unexpected() -> Failure {
-    Failure::error("the store has given a response of the wrong kind: use the same version of kontiki as the stores")
+    Failure::error("unexpected response from the store: use the same version of kontiki as the stores")
 }
 
 /// The error of a store, as the user sees it.

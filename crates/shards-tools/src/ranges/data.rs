@@ -88,7 +88,7 @@ pub async fn scan(cluster: &Cluster, args: &SpanArgs, flags: &KeyFlags) -> Resul
     let more = pairs.len() > args.limit as usize;
     pairs.truncate(args.limit as usize);
     if more {
-        eprintln!("There are more than {} keys: raise --limit, or begin at a later key.", args.limit);
+        eprintln!("There are more than {} keys: raise --limit, or start from a later key.", args.limit);
     }
     let pairs = pairs.iter().map(|(key, value)| (form.typed(key), value));
     let lines = pairs.clone().map(|(key, value)| format!("{}\t{}\n", shown(flags, key), shown(flags, value)));

@@ -3,6 +3,7 @@
 use kontiki_cli::Failure;
 use kontiki_cli::output::gotext::{duration, size};
 use kontiki_cli::output::table::Table;
+use kontiki_health::exact_size;
 use kontiki_shards::{Decision, Keyspace, Response, Scope, Span, Steer};
 use kontiki_tikv::operator::keys;
 use kontiki_txn::Timestamp;
@@ -30,7 +31,7 @@ pub async fn list(cluster: &Cluster) -> Answer {
         let safe_point = policy.safe_point(Scope::Keyspace(*id), status.safe_point);
         let shown = [
             bytes.map(size),
-            quota.map(size),
+            quota.map(exact_size),
             keep.map(duration),
             (safe_point > Timestamp::ZERO).then(|| time(safe_point)),
         ];
@@ -53,7 +54,7 @@ pub async fn create(cluster: &Cluster, name: &str, limits: &LimitArgs) -> Result
     if let Some(id) = cluster.keyspace(name).ok().filter(|_| limits.keep.is_some() || limits.quota.is_some()) {
         let own = cluster.client.policy().await.map_err(failed)?.keyspaces.get(&id).copied().unwrap_or_default();
         if limits.keep.is_some_and(|it| it.0 != own.keep) || limits.quota.is_some_and(|it| it.0 != own.quota_bytes) {
-            let text = format!("the keyspace {} exists already, with other limits", keys::quote(name.as_bytes()));
+            let text = format!("keyspace {} already exists with different limits", keys::quote(name.as_bytes()));
             return Err(
                 Failure::error(text).advising(Some("To change them, use `kontiki ranges keyspace set`.".to_owned()))
             );
@@ -63,15 +64,14 @@ pub async fn create(cluster: &Cluster, name: &str, limits: &LimitArgs) -> Result
         return Err(unexpected());
     };
     let limits = limit(cluster, u32::try_from(id).map_err(|_| unexpected())?, limits).await?;
-    let exists = if cluster.keyspace(name).is_ok() { "exists already, and " } else { "" };
-    let text = format!("The keyspace {} {exists}has the number {id}.{limits}", keys::quote(name.as_bytes()));
+    let exists = if cluster.keyspace(name).is_ok() { "already exists and " } else { "" };
+    let text = format!("Keyspace {} {exists}has ID {id}.{limits}", keys::quote(name.as_bytes()));
     Ok(Answer::new(text, json!({ "id": id, "name": name })))
 }
 
 pub async fn set(cluster: &Cluster, name: &str, limits: &LimitArgs) -> Result<Answer, Failure> {
     let id = cluster.keyspace(name)?;
-    let text =
-        format!("The keyspace {} is changed.{}", keys::quote(name.as_bytes()), limit(cluster, id, limits).await?);
+    let text = format!("Updated keyspace {}.{}", keys::quote(name.as_bytes()), limit(cluster, id, limits).await?);
     Ok(Answer::new(text, json!({ "id": id, "name": name })))
 }
 
@@ -82,12 +82,31 @@ async fn limit(cluster: &Cluster, id: u32, limits: &LimitArgs) -> Result<String,
         cluster.client.decide(&Decision::Keep(id, keep)).await.map_err(failed)?;
         text += &format!(
             " It keeps old versions {}.",
-            keep.map_or("as the cluster does".to_owned(), |it| format!("for {}", duration(it)))
+            keep.map_or("for the cluster's default period".to_owned(), |it| format!("for {}", duration(it)))
         );
     }
     if let Some(OrNone(quota)) = limits.quota {
         cluster.client.decide(&Decision::Quota(id, quota)).await.map_err(failed)?;
-        text += &quota.map_or(" It has no quota.".to_owned(), |quota| format!(" Its quota is {}.", size(quota)));
+        text += &quota_sentence(quota);
     }
     Ok(text)
+}
+
+fn quota_sentence(quota: Option<u64>) -> String {
+    match quota {
+        Some(quota) => format!(" Its quota is {}.", exact_size(quota)),
+        None => " It has no quota.".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quota_is_echoed_in_the_unit_in_which_it_was_entered() {
+        assert_eq!(quota_sentence(Some(100 << 30)), " Its quota is 100 GiB.");
+        assert_eq!(quota_sentence(Some(100_000_000_000)), " Its quota is 100 GB.");
+        assert_eq!(quota_sentence(None), " It has no quota.");
+    }
 }

@@ -37,15 +37,17 @@ pub async fn list(cluster: &Cluster, args: &SpanArgs, flags: &KeyFlags) -> Resul
         Table::new(&titles, report.locks.iter().map(|lock| row(lock, keyspaces)).collect()).draw()
     };
     if report.more {
-        let _ = writeln!(text, "There are more locks: raise --limit, or begin at a later key.");
+        let _ = writeln!(text, "There are more locks: raise --limit, or start from a later key.");
     }
     if !report.silent.is_empty() {
-        let _ = writeln!(text, "These stores have not said who waits: {}.", store_list(&report.silent));
+        let _ =
+            writeln!(text, "These stores did not report their waiting transactions: {}.", store_list(&report.silent));
     }
     if report.locks.iter().any(|lock| lock.left_ms.is_none()) {
         let _ = writeln!(
             text,
-            "The next client that meets an expired lock ends it. So does `kontiki ranges unlock --expired`."
+            "An expired lock is resolved by the next client that encounters it, or by `kontiki ranges unlock \
+             --expired`."
         );
     }
     Ok(Answer::new(text, json::locks(&report, keyspaces)))
@@ -82,7 +84,7 @@ async fn resolve(
     force: bool,
     is_wanted: impl Fn(&LockInfo) -> bool,
 ) -> Result<Vec<Resolved>, Failure> {
-    let progress = Progress::of_steps("Locks seen:");
+    let progress = Progress::of_steps("Locks scanned:");
     let (mut span, mut all) = (Span::default(), BTreeMap::new());
     loop {
         let page = locks::find(&cluster.client, span.clone(), PAGE).await.map_err(failed)?;
@@ -111,11 +113,13 @@ pub async fn unlock(cluster: &Cluster, start: u64, force: bool) -> Result<Answer
         return Err(Failure::error(format!("transaction {start} has no locks: see `kontiki ranges locks`")));
     };
     if resolved.is_alive {
-        let advice = if force { "Try again." } else { "Wait until it ends or expires, or end it with --force." };
-        return Err(Failure::error(format!("transaction {start} is alive")).advising(Some(advice.to_owned())));
+        let advice =
+            if force { "Try again." } else { "Wait until it finishes or expires, or roll it back with --force." };
+        return Err(Failure::error(format!("transaction {start} is still alive")).advising(Some(advice.to_owned())));
     }
     let commit = commit_of(cluster, &resolved.lock).await?;
-    let fate = commit.map_or("It has not committed.".to_owned(), |at| format!("It has committed at {at}."));
+    let fate =
+        commit.map_or("The transaction did not commit.".to_owned(), |at| format!("The transaction committed at {at}."));
     let text = format!("Removed {} of transaction {start}. {fate}", count(resolved.removed, "lock"));
     let commit = commit.map(|at| at.to_string());
     Ok(Answer::new(text, json!({ "transaction": start.to_string(), "locks": resolved.removed, "commit": commit })))
@@ -154,33 +158,35 @@ pub async fn collect_garbage(cluster: &Cluster, keep: Duration, by_timestamps: b
     let safe_point = cluster.client.collect_garbage(holds::allowed(&entries, wanted, now)).await.map_err(txn_failed)?;
     let at = format!("{} ({safe_point})", time(safe_point));
     let mut text = match safe_point.cmp(&wanted) {
-        Ordering::Greater => format!("The safe point is at {at} already, and cannot go back."),
-        Ordering::Equal => format!("The safe point is at {at}. The stores remove older versions in the background."),
+        Ordering::Greater => format!("The safe point is already at {at} and cannot move backwards."),
+        Ordering::Equal => {
+            format!("The safe point is at {at}. The stores will remove older versions in the background.")
+        }
         Ordering::Less if cluster.client.policy().await.map_err(failed)?.promised(Scope::All).is_some() => format!(
-            "The safe point of the whole cluster is only at {at}, because a keyspace or a service keeps versions longer. \
-             `kontiki ranges keyspace list` shows how far the others have come."
+            "The cluster-wide safe point advanced only to {at}, because a keyspace or a service keeps versions for \
+             longer. `kontiki ranges keyspace list` shows the safe point of each keyspace."
         ),
-        Ordering::Less => format!("The safe point is only at {at}, because a service still needs later versions."),
+        Ordering::Less => format!("The safe point advanced only to {at}, because a service is holding it back."),
     };
     for (scope, hold) in entries.iter().filter_map(Hold::read_scoped).filter(|(_, hold)| hold.blocks(wanted, now)) {
         let keyspace = cluster.status.keyspaces.iter().find(|keyspace| Scope::Keyspace(keyspace.id) == scope);
         let keys = match keyspace {
-            Some(keyspace) => format!(" in the keyspace {}", keys::quote(keyspace.name.as_bytes())),
+            Some(keyspace) => format!(" in keyspace {}", keys::quote(keyspace.name.as_bytes())),
             None if scope == Scope::All => String::new(),
-            None => format!(" in the keyspace {scope}"),
+            None => format!(" in keyspace {scope}"),
         };
         let (service, left) = (keys::quote(&hold.service), hold.seconds_left(now).unsigned_abs());
         let until = if hold.expires == i64::MAX {
-            "until it is removed".to_owned()
+            "until the hold is removed".to_owned()
         } else {
-            format!("for {} more, unless it renews that", duration(left.saturating_mul(1_000)))
+            format!("for another {}, unless it renews the hold", duration(left.saturating_mul(1_000)))
         };
-        text += &format!("\nThe service {service} holds {}{keys} {until}.", time(hold.safe_point));
+        text += &format!("\nService {service} holds the safe point at {}{keys} {until}.", time(hold.safe_point));
     }
     if let Some(clocks) = behind {
         text += &format!(
-            "\nThe timestamps are {} ahead of the clocks of the stores, so this counts back from the clocks. If they have \
-             been ahead for longer than --keep, use --by-timestamps.",
+            "\nThe cluster's timestamps are {} ahead of the stores' clocks, so --keep was counted back from the \
+             clocks. If the timestamps have been ahead for longer than --keep, use --by-timestamps.",
             duration(now.physical() - clocks)
         );
     }

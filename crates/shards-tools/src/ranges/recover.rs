@@ -15,8 +15,8 @@ use serde_json::json;
 use super::answer::Answer;
 use super::cluster::{Cluster, failed, printable};
 
-const CONSEQUENCES: &str = "Acknowledged writes may be lost, and a transaction may be kept in one range and lost in another. Clients may \
-                            have seen what is lost, so restart them.";
+const CONSEQUENCES: &str = "Acknowledged writes may be lost, and a transaction may survive in one range but be lost in \
+    another. Clients may have read the lost data, so restart them.";
 
 impl Stores for Cluster {
     fn survey(&self, store: StoreId) -> LocalBoxFuture<'_, Result<Survey, Error>> {
@@ -36,22 +36,27 @@ pub async fn run(cluster: &Cluster, lost: &BTreeSet<StoreId>, accepts_loss: bool
         losses.clear();
         if let Err(error) = recovery.carry_out(&mut losses).await {
             // A second run no longer sees what the first has given up.
-            losses.iter().for_each(|loss| eprintln!("may be done already: {}", describe(cluster, loss)));
+            losses.iter().for_each(|loss| eprintln!("may already have been applied: {}", describe(cluster, loss)));
             return Err(failure(error));
         }
     }
     let losses: Vec<String> = losses.iter().map(|loss| describe(cluster, loss)).collect();
     let named = list(&lost.iter().copied().collect::<Vec<_>>());
     let mut text = match losses.is_empty() {
-        true => format!("Nothing is lost without the stores {named}: placement and all ranges have their majority."),
-        false => format!("Without the stores {named}:\n  {}\n{CONSEQUENCES}", losses.join("\n  ")),
+        true => format!(
+            "No data is lost without these stores: {named}. The placement service and all ranges still have a quorum."
+        ),
+        false => format!(
+            "Recovering without these stores ({named}) has the following effects:\n  {}\n{CONSEQUENCES}",
+            losses.join("\n  ")
+        ),
     };
     if accepts_loss {
         let retired = recovery.retire().await.inspect_err(|_| eprintln!("{text}"));
         text += &next_steps(&retired.map_err(failure)?);
     } else {
-        text += "\nNothing was changed. If these stores can be started again, do that instead. Otherwise make sure that they \
-                 never run again, and repeat this command with --accept-loss.";
+        text += "\nNothing was changed. If these stores can be restarted, do that instead. Otherwise make sure that \
+            they never run again, and repeat this command with --accept-loss.";
     }
     Ok(Answer::new(text, json!({ "losses": losses, "done": accepts_loss })))
 }
@@ -69,29 +74,39 @@ fn describe(cluster: &Cluster, loss: &Loss) -> String {
     match loss {
         Loss::Decisions { store, last } => {
             format!(
-                "Placement goes on at store {store}. Keyspaces, settings and orders after its entry {last} are lost."
+                "The placement service continues from the replica on store {store}. Changes to keyspaces, settings and \
+                 other cluster metadata after log entry {last} are lost."
             )
         }
         Loss::LatestWrites { range, span, store, last } => {
-            format!("Range {range}, {}, goes on at store {store}. Writes after its entry {last} are lost.", keys(span))
+            format!(
+                "Range {range}, {}, continues from the replica on store {store}. Writes after log entry {last} are \
+                 lost.",
+                keys(span)
+            )
         }
         Loss::Outdated { source, span, store } => format!(
-            "The keys from {} are taken from an outdated replica of range {source} at store {store}. Later writes to them are lost.",
+            "The keys from {} are recovered from an outdated replica of range {source} on store {store}. Later writes \
+             to those keys are lost.",
             keys(span)
         ),
-        Loss::Keys(span) => format!("ALL KEYS from {} are lost: no replica is left.", keys(span)),
+        Loss::Keys(span) => format!("ALL KEYS from {} are lost: no replica survives.", keys(span)),
     }
 }
 
 fn next_steps(retirement: &Retirement) -> String {
-    retirement.undrained.iter().for_each(|store| eprintln!("Store {store} was draining, and serves again."));
+    retirement
+        .undrained
+        .iter()
+        .for_each(|store| eprintln!("Store {store} was draining and has been returned to service."));
     if retirement.draining.is_empty() {
-        return "\nThe cluster serves again, and these stores are removed. Make a backup now, and add new stores."
+        return "\nThe cluster is serving again, and the lost stores have been removed. Take a backup now, and add new \
+            stores."
             .to_owned();
     }
     format!(
-        "\nThe cluster serves again. Make a backup now, and add new stores. Then run `kontiki ranges remove` for the stores {}, \
-         which are draining.",
+        "\nThe cluster is serving again. Take a backup now, and add new stores. Then run `kontiki ranges remove` for \
+         each store that is still draining: {}.",
         list(&retirement.draining)
     )
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kontiki_cli::Failure;
 use kontiki_cli::output::gotext::size;
 use kontiki_cli::output::table::Table;
-use kontiki_health::{State, Verdict};
+use kontiki_health::{State, Verdict, exact_size};
 use kontiki_shards::health::Health;
 use kontiki_shards::{ClusterStatus, Level, Placement, Policy, RangeInfo, Span, StoreId, StoreState, StoreStatus};
 use kontiki_tikv::operator::findings::{self, Finding, count};
@@ -54,9 +54,9 @@ fn summary(status: &ClusterStatus, verdict: &Verdict) -> String {
     let members = status.stores.iter().filter(|store| is_member(store));
     let (up, all) = (members.clone().filter(|store| store.is_up).count(), members.count() as u64);
     let moving = if status.moving > 0 { format!(" ({} moving)", status.moving) } else { String::new() };
-    let placement = status.placement.leader.map_or("no store".to_owned(), |leader| format!("store {leader}"));
+    let placement = status.placement.leader.map_or("none".to_owned(), |leader| format!("store {leader}"));
     format!(
-        "Cluster {} is {}\n{up} of {} up, {}{moving}, {placement} leads placement.",
+        "Cluster {} is {}\n{up} of {} up, {}{moving}, placement leader: {placement}.",
         status.cluster,
         if verdict.state == State::Healthy { "healthy.".to_owned() } else { format!("not healthy. {verdict}") },
         count(all, "store"),
@@ -84,7 +84,7 @@ fn store_table<'a>(stores: impl Iterator<Item = &'a StoreStatus>, policy: &Polic
     let is_used = |level: &Level| policy.stores.values().any(|store| store.labels.get(*level).is_some());
     let levels: Vec<Level> = Level::ALL.into_iter().filter(is_used).collect();
     let row = |store: &StoreStatus| {
-        let quota = store.load.quota.map(|quota| format!(" of {}", size(quota))).unwrap_or_default();
+        let quota = store.load.quota.map(|quota| format!(" of {}", exact_size(quota))).unwrap_or_default();
         vec![
             store.info.id.to_string(),
             findings::store_state(store).to_owned(),
@@ -127,7 +127,7 @@ fn range_json(status: &ClusterStatus, ranges: &[RangeInfo]) -> Value {
 fn range_table(status: &ClusterStatus, ranges: &[RangeInfo]) -> String {
     let row = |range: &RangeInfo| {
         let descriptor = &range.descriptor;
-        let filling = descriptor.learners.iter().map(|learner| format!(", {learner} (filling)"));
+        let filling = descriptor.learners.iter().map(|learner| format!(", {learner} (learner)"));
         vec![
             descriptor.id.to_string(),
             cell(keys::bound_name(&descriptor.span.start, &status.keyspaces, "(start)")),
@@ -154,7 +154,7 @@ pub async fn locate(cluster: &Cluster, key: &OsStr, flags: &KeyFlags) -> Result<
     // Near a bound, the two kinds of keys without a keyspace can be in different ranges.
     if flags.keyspace.is_none() && !flags.txn && !flags.raw_v1 && !range.descriptor.span.contains(&key) {
         let other = find(Form::plain()).await?.descriptor.id;
-        let _ = writeln!(text, "As a raw key of API version 1 (--raw-v1), it is in range {other}.");
+        let _ = writeln!(text, "As an API version 1 raw key (--raw-v1), this key is in range {other}.");
     }
     Ok(Answer::new(text, json::range(&cluster.status, &range)))
 }

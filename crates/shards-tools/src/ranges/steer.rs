@@ -36,7 +36,10 @@ async fn until(
             return Ok(false);
         }
         if began.elapsed() >= wait.timeout {
-            let text = format!("{what} has not finished within {}, but goes on", gotext::duration(wait.timeout));
+            let text = format!(
+                "{what} did not finish within {}, but continues in the background",
+                gotext::duration(wait.timeout)
+            );
             return Err(Failure::error(text).advising(Some(obstacles(&cluster.current().await?))));
         }
         tokio::time::sleep(POLL).await;
@@ -54,7 +57,7 @@ async fn check_possible(
     let status = cluster.current().await?;
     let reason = match needed.filter(|store| !findings::is_up(&status, *store)) {
         Some(store) => format!("store {store} is down"),
-        None if !findings::has_majority(&status, range) => format!("range {} has no majority", range.id),
+        None if !findings::has_majority(&status, range) => format!("range {} has no quorum", range.id),
         None => return Ok(()),
     };
     Err(Failure::error(format!("{what} cannot finish, because {reason}")).advising(Some(obstacles(&status))))
@@ -65,7 +68,8 @@ fn obstacles(status: &ClusterStatus) -> String {
     let problems = findings::of(status, &[], false).into_iter().filter(|finding| finding.is_problem);
     let problems: Vec<String> = problems.map(|finding| format!("{} {}", finding.what, finding.advice)).collect();
     if problems.is_empty() {
-        return "No store is down or full. Follow it with `kontiki ranges`, or use a longer --timeout.".to_owned();
+        return "No store is down or full. Follow the progress with `kontiki ranges`, or use a longer --timeout."
+            .to_owned();
     }
     problems.join("\n  ")
 }
@@ -83,7 +87,9 @@ pub async fn split(cluster: &Cluster, words: &[OsString], flags: &KeyFlags) -> R
     let progress = Progress::of_steps("Splits left:");
     reshape::split(&cluster.client, &bounds, |left| progress.reach(left as u64)).await.map_err(failed)?;
 
-    let (Some(first), Some(last)) = (bounds.first(), bounds.last()) else { return Err(Failure::arguments("no key")) };
+    let (Some(first), Some(last)) = (bounds.first(), bounds.last()) else {
+        return Err(Failure::arguments("no key was given"));
+    };
     let began = Instant::now();
     loop {
         let mut ranges =
@@ -99,7 +105,7 @@ pub async fn split(cluster: &Cluster, words: &[OsString], flags: &KeyFlags) -> R
 pub async fn merge(cluster: &Cluster, id: RangeId, wait: Wait) -> Result<Answer, Failure> {
     let range = cluster.range(id).await?.descriptor;
     reshape::merge(&cluster.client, &range).await.map_err(failed)?;
-    let (progress, began) = (Progress::of_steps("Merging, seconds:"), Instant::now());
+    let (progress, began) = (Progress::of_steps("Merging, seconds elapsed:"), Instant::now());
     let mut owner = id;
     let is_done = until(cluster, wait, "the merge", async || {
         progress.reach(began.elapsed().as_secs());
@@ -112,7 +118,7 @@ pub async fn merge(cluster: &Cluster, id: RangeId, wait: Wait) -> Result<Answer,
     });
     let is_done = is_done.await?;
     let json = json!({ "range": id, "into": is_done.then_some(owner) });
-    let begun = format!("Range {id} is being merged into the one before it.");
+    let begun = format!("Range {id} is being merged into the preceding range.");
     Ok(outcome(is_done, format!("Range {id} is now part of range {owner}."), begun, json))
 }
 
@@ -124,10 +130,10 @@ async fn until_range(
     (what, needed): (&str, StoreId),
     is_done: impl Fn(&RangeInfo) -> bool,
 ) -> Result<bool, Failure> {
-    let (progress, began) = (Progress::of_steps("Waiting, seconds:"), Instant::now());
+    let (progress, began) = (Progress::of_steps("Waiting, seconds elapsed:"), Instant::now());
     until(cluster, wait, what, async || {
         progress.reach(began.elapsed().as_secs());
-        let merged = || Failure::error(format!("range {id} has been merged into another one meanwhile"));
+        let merged = || Failure::error(format!("range {id} was merged into another range in the meantime"));
         let range = cluster.find(Placement::Range(id)).await?.ok_or_else(merged)?;
         if !is_done(&range) {
             check_possible(cluster, what, &range.descriptor, Some(needed)).await?;
@@ -165,16 +171,17 @@ pub async fn lead(cluster: &Cluster, range: RangeId, store: StoreId, wait: Wait)
         };
         if voters.iter().any(is_better) {
             let text = format!(
-                "leaders go to zone {}, so store {store} would hand the range back at once",
-                policy.leader_zones.join(", or else to ")
+                "the preferred zone for leaders is {}, so store {store} would hand leadership back immediately",
+                policy.leader_zones.join(", then ")
             );
-            return Err(Failure::error(text)
-                .advising(Some("Change that with `kontiki ranges zones --prefer`, or `--prefer-none`.".to_owned())));
+            return Err(Failure::error(text).advising(Some(
+                "Change the preference with `kontiki ranges zones --prefer` or `--prefer-none`.".to_owned(),
+            )));
         }
     }
     cluster.steer(Steer::Lead(range, store)).await?;
     let is_done =
-        until_range(cluster, range, wait, ("the change of leader", store), |now| now.leader == Some(store)).await?;
+        until_range(cluster, range, wait, ("the leadership transfer", store), |now| now.leader == Some(store)).await?;
     let text = |verb: &str| format!("Store {store} {verb} range {range}.");
     Ok(outcome(is_done, text("leads"), text("is taking over"), json!({ "range": range, "leader": store })))
 }
@@ -185,13 +192,13 @@ pub async fn drain(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<Answ
     cluster.steer(Steer::Drain(store)).await?;
     if !has_room {
         let text = format!(
-            "Store {store} is down and is draining, but its replicas have nowhere to go yet. Start a store with an empty \
-             directory and --join, and then run `kontiki ranges remove {store}`."
+            "Store {store} is down and is draining, but no other store can take its replicas yet. Start a new store \
+             with an empty data directory and --join, then run `kontiki ranges remove {store}`."
         );
         return Ok(Answer::new(text, json!({ "store": store, "done": false })));
     }
     let is_done = until_drained(cluster, store, wait).await?;
-    let done = format!("Store {store} is drained. `kontiki ranges remove {store}` removes it for good.");
+    let done = format!("Store {store} is drained. To remove it permanently, run `kontiki ranges remove {store}`.");
     Ok(outcome(is_done, done, format!("Store {store} is draining."), json!({ "store": store })))
 }
 
@@ -212,7 +219,7 @@ async fn until_drained(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<
         let status = cluster.current().await?;
         let now = status.stores.iter().find(|now| now.info.id == store).ok_or_else(unexpected)?;
         if now.info.state == StoreState::Serving {
-            let stopped = || Failure::error(format!("somebody has stopped the drain of store {store}"));
+            let stopped = || Failure::error(format!("the drain of store {store} was cancelled"));
             return if has_begun { Err(stopped()) } else { Ok(false) };
         }
         has_begun = true;
@@ -230,7 +237,7 @@ async fn until_drained(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<
 pub async fn undrain(cluster: &Cluster, store: StoreId) -> Result<Answer, Failure> {
     let was_serving = cluster.store(store)?.info.state == StoreState::Serving;
     cluster.steer(Steer::Undrain(store)).await?;
-    let what = if was_serving { "was not being drained" } else { "serves again" };
+    let what = if was_serving { "was not being drained" } else { "is serving again" };
     Ok(Answer::new(format!("Store {store} {what}."), json!({ "store": store, "done": true })))
 }
 
@@ -241,7 +248,8 @@ pub async fn remove(cluster: &Cluster, store: StoreId, wait: Wait) -> Result<Ans
     }
     cluster.steer(Steer::Remove(store)).await?;
     let text = format!(
-        "Store {store} is removed. Stop its process if it still runs, and delete its data directory, unless a new store has taken its place."
+        "Store {store} has been removed. Unless a replacement store is running in its place, stop its process and \
+         delete its data directory."
     );
     Ok(Answer::new(text, json!({ "store": store, "done": true })))
 }
@@ -254,13 +262,13 @@ pub async fn balance(cluster: &Cluster, on: bool) -> Result<Answer, Failure> {
 
 pub async fn replicas(cluster: &Cluster, number: u64) -> Result<Answer, Failure> {
     cluster.steer(Steer::Replicas(number)).await?;
-    let mut text = format!("Each range gets {}.", count(number, "replica"));
+    let mut text = format!("Each range will have {}.", count(number, "replica"));
     let serving = cluster.status.stores.iter().filter(|store| store.info.state == StoreState::Serving).count() as u64;
     if serving < number {
-        text += &format!(" The cluster has only {} for them so far.", count(serving, "store"));
+        text += &format!(" The cluster currently has only {} to hold them.", count(serving, "store"));
     }
     if number < 3 {
-        text += " With fewer than 3, a range stops when one of its stores does.";
+        text += " With fewer than 3 replicas, a range becomes unavailable when any one of its stores fails.";
     }
     Ok(Answer::new(text, json!({ "replicas": number })))
 }

@@ -16,7 +16,7 @@ use super::data::{bytes_json, shown};
 
 pub async fn run(cluster: &Cluster, args: &WatchArgs, flags: &KeyFlags, output: Output) -> Result<Answer, Failure> {
     if flags.raw_v1 {
-        return Err(Failure::arguments("raw keys have no versions, so only transactional keys can be watched"));
+        return Err(Failure::arguments("raw keys are not versioned, so only transactional keys can be watched"));
     }
     let form = flags.keyspace.as_ref().map(|name| Form::of_keyspace(&cluster.status.keyspaces, name, true));
     let form = form.unwrap_or(Ok(Form::encoded())).map_err(Failure::arguments)?;
@@ -27,7 +27,11 @@ pub async fn run(cluster: &Cluster, args: &WatchArgs, flags: &KeyFlags, output: 
         return Err(Failure::arguments(format!("--until must be after --since, which is {}", time(since))));
     }
     if since.physical() > now.physical() + 1_000 {
-        return Err(Failure::arguments(format!("--since {} is in the future: it is {} now", time(since), time(now))));
+        return Err(Failure::arguments(format!(
+            "--since {} is in the future: the current time is {}",
+            time(since),
+            time(now)
+        )));
     }
     let mut feed = cluster.client.feed(&flags.span(&form, &keys)?, since);
     feed.stop_at(until);
@@ -75,17 +79,18 @@ fn ended(error: TxnError, resolved: Timestamp) -> Failure {
         TxnError::Key(refusal) if matches!(**refusal, KeyError::TooOld { .. }) => {
             let KeyError::TooOld { safe_point, .. } = **refusal else { unreachable!("it was just matched") };
             let text = format!(
-                "the changes after {} are not all there: garbage was collected up to {}",
+                "some changes after {} are no longer available: garbage collection has advanced to {}",
                 time(resolved),
                 time(safe_point)
             );
             let advice = format!(
-                "The earliest start is --since {safe_point}. To reach further back next time, raise --gc-keep, or the --keep of a keyspace that has one."
+                "The earliest possible start is --since {safe_point}. To keep more history in future, raise --gc-keep, \
+                 or the keyspace's --keep if it has one."
             );
             Failure::error(text).advising(Some(advice))
         }
         TxnError::Store(Error::Unavailable(_) | Error::Unknown(_) | Error::Busy) => {
-            txn_failed(error).advising(Some(format!("To go on without a gap, use --since {resolved}.")))
+            txn_failed(error).advising(Some(format!("To resume without a gap, use --since {resolved}.")))
         }
         _ => txn_failed(error),
     }

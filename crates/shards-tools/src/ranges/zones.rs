@@ -38,9 +38,9 @@ pub async fn list(cluster: &Cluster) -> Result<Answer, Failure> {
     let table = Table::new(&["zone", "IDs up", "IDs down", "replicas", "leaders"], rows).draw();
     let losses = match findings::survival(&survival) {
         _ if policy.stores.values().all(|store| store.labels.all().next().is_none()) => {
-            "No store has a label. Restart each with --zone.".to_owned()
+            "No store has a location label. Restart each store with --zone.".to_owned()
         }
-        sentence => sentence.replacen("It", "The cluster", 1),
+        sentence => sentence,
     };
     let json =
         json!({ "zones": Value::from(zones), "survival": json::survival(&survival), "prefer": policy.leader_zones });
@@ -50,7 +50,7 @@ pub async fn list(cluster: &Cluster) -> Result<Answer, Failure> {
 fn preference(zones: &[String]) -> String {
     match zones {
         [] => "Leaders are spread over all stores.".to_owned(),
-        _ => format!("Leaders go to zone {}.", zones.join(", or else to ")),
+        _ => format!("The preferred zone for leaders is {}.", zones.join(", then ")),
     }
 }
 
@@ -59,16 +59,17 @@ pub async fn prefer(cluster: &Cluster, wanted: &[String]) -> Result<Answer, Fail
     let known: Vec<&str> = by_zone(&cluster.status, &policy).into_keys().flatten().collect();
     if let Some(unknown) = wanted.iter().find(|zone| !known.contains(&&zone[..])) {
         let advice = match known.is_empty() {
-            true => "No store has a zone. Restart each with --zone.".to_owned(),
+            true => "No store has a zone. Restart each store with --zone.".to_owned(),
             false => format!("The zones are {}.", known.join(", ")),
         };
         return Err(Failure::error(format!("no store is in zone {unknown:?}")).advising(Some(advice)));
     }
     cluster.client.decide(&Decision::LeaderZones(wanted.to_vec())).await.map_err(failed)?;
-    let off = if cluster.status.balancing { "" } else { " They move only after `kontiki ranges balance on`." };
+    let off =
+        if cluster.status.balancing { "" } else { " Leaders will not move until you run `kontiki ranges balance on`." };
     let has_more_zones = !wanted.is_empty() && known.len() > cluster.status.replicas as usize;
     let partly = if has_more_zones {
-        " There are more zones than replicas, so this holds only for ranges that have one there."
+        " There are more zones than replicas, so this applies only to ranges that have a replica in a preferred zone."
     } else {
         ""
     };

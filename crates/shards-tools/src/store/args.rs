@@ -18,12 +18,12 @@ const TIB: u64 = 1 << 40;
 
 const EXAMPLES: &str = "\
 Examples:
-  Three stores with the same --join found a cluster as soon as all of them run. On the first machine:
+  Three stores with the same --join bootstrap a cluster once all of them are running. On the first machine:
     kontiki store --data-dir /var/lib/kontiki --listen 10.0.0.1:2379 --peer-listen 10.0.0.1:2380 \\
         --join 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379
-  Or one store founds the cluster alone:
+  Alternatively, bootstrap the cluster with a single store:
     kontiki store --data-dir /var/lib/kontiki --listen 10.0.0.1:2379 --peer-listen 10.0.0.1:2380
-  Every other store joins it, and gets its share of the ranges:
+  Each additional store joins that cluster and receives its share of the ranges:
     kontiki store --data-dir /var/lib/kontiki --listen 10.0.0.2:2379 --peer-listen 10.0.0.2:2380 --join 10.0.0.1:2379
 
 To try three stores on this machine, run `kontiki demo --sharded`.";
@@ -32,77 +32,81 @@ To try three stores on this machine, run `kontiki demo --sharded`.";
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub struct StoreArgs {
-    /// Read settings from this file, in YAML or JSON. Its keys are the names of the flags. Each flag is also a variable, such as
-    /// KONTIKI_STORE_DATA_DIR. A flag counts before its variable, and a variable before the file
+    /// Configuration file in YAML or JSON, whose keys are the flag names. Each flag can also be set with an environment
+    /// variable, such as KONTIKI_STORE_DATA_DIR. Flags override environment variables, which override the file
     #[arg(long, value_name = "FILE")]
     pub config_file: Option<String>,
 
-    /// Check the settings and the certificates, and end. The data directory, the ports and the place for backups are not touched
+    /// Validate the configuration and the certificates, then exit without touching the data directory, the ports or the
+    /// backup destination
     #[arg(long)]
     pub check_config: bool,
 
-    /// The directory for the data. It is created if it does not exist
+    /// Data directory, which is created if it does not exist
     #[arg(long, default_value = "default.store", value_name = "DIR")]
     pub data_dir: PathBuf,
-    /// The address at which this store accepts clients
+    /// Address to listen on for client requests
     #[arg(long, default_value = "127.0.0.1:2379", value_name = "HOST:PORT")]
     pub listen: String,
-    /// The address that clients are told to use for this store [default: --listen]
+    /// Client address that this store advertises to clients [default: --listen]
     #[arg(long, value_name = "HOST:PORT")]
     pub advertise: Option<String>,
-    /// The address at which this store accepts other stores
+    /// Address to listen on for peer traffic from other stores
     #[arg(long, default_value = "127.0.0.1:2380", value_name = "HOST:PORT")]
     pub peer_listen: String,
-    /// The address that other stores are told to use for this one [default: --peer-listen]
+    /// Peer address that this store advertises to other stores [default: --peer-listen]
     #[arg(long, value_name = "HOST:PORT")]
     pub peer_advertise: Option<String>,
-    /// Join the cluster of these stores: their addresses for clients, separated by commas. New stores that all have the
-    /// same list, with themselves in it, found a cluster together. Without this flag, a new store founds one alone. A
-    /// store with data stays in its cluster, and reports if the list names another one. It also finds the others through
-    /// this list if all addresses have changed
+    /// Client addresses of stores in the cluster to join, separated by commas. New stores that share the same list, and
+    /// are all in it, bootstrap a cluster together. Without this flag, a new store bootstraps a cluster on its own. A
+    /// store that already has data stays in its cluster: it uses the list only to report a different cluster, and to
+    /// find the other stores if all their addresses have changed
     #[arg(long, value_delimiter = ',', value_name = "HOST:PORT")]
     pub join: Vec<String>,
-    /// Take the place of a store that has lost its disk. This store gets a new ID, and the old one is drained and removed
+    /// Replace the store with this ID, which has lost its disk. This store gets a new ID, and the old store is drained
+    /// and removed. Requires --join
     #[arg(long, value_name = "ID")]
     pub replace: Option<u64>,
-    /// Run even if other stores know that the data directory is an older copy. Acknowledged writes may be lost: use it
-    /// for one start, and only if most stores have nothing but such copies
+    /// Start even if other stores know that the data directory is a stale copy. Acknowledged writes may be lost: use
+    /// this flag for one start only, and only if a majority of the stores have nothing but stale copies
     #[arg(long)]
     pub accept_older_data: bool,
-    /// Do not serve the console under /ui/
+    /// Disable the web console at /ui/
     #[arg(long)]
     pub no_console: bool,
-    /// Close further connections from an IP address that has so many at the port for clients. Other stores connect
-    /// there, too. All addresses together may have 16384
+    /// Maximum number of connections from one IP address to the client port, which other stores also use. The limit for
+    /// all addresses combined is 16384
     #[arg(long, default_value = "8192", value_name = "N")]
     pub max_connections_per_address: NonZeroUsize,
-    /// Refuse writes that take space while this store has more data than this, for example 100GiB [default: no limit]
+    /// Reject writes that need more space while this store holds more data than this size, such as 100GiB [default: no
+    /// limit]
     #[arg(long, value_name = "SIZE", value_parser = size::<{ 64 * KIB }, { 1024 * TIB }>)]
     pub quota_bytes: Option<u64>,
-    /// Remove old versions of transactional keys after this time, for example 24h. Older transactions fail. The longest time of
-    /// all stores counts, and only if all have one [default: keep them until somebody collects them]
+    /// How long to keep old versions of transactional keys before garbage-collecting them, such as 24h. Transactions
+    /// older than this fail. Takes effect only when set on all stores, and the longest value applies [default: keep old
+    /// versions until garbage collection is requested]
     #[arg(long, value_name = "DURATION", value_parser = keep)]
     pub gc_keep: Option<Duration>,
 
-    /// Memory for changes that are in the log, but not yet in the tables [default: 64MiB]
+    /// Memory for writes that are in the Raft log but not yet flushed to the tables, such as 128MiB [default: 64MiB]
     #[arg(long, value_name = "SIZE", value_parser = size::<{ 64 * KIB }, TIB>)]
     pub memory_bytes: Option<u64>,
-    /// Memory for the cache of the tables [default: 256MiB]
+    /// Memory for the block cache of the tables, such as 1GiB [default: 256MiB]
     #[arg(long, value_name = "SIZE", value_parser = size::<MIB, TIB>)]
     pub cache_bytes: Option<u64>,
-    /// Elect another leader of a range after this time without a word from it. Use the same value for all stores, at least
-    /// ten times as long as a message and its answer take [default: 1s]
+    /// How long a range's replicas wait without hearing from their leader before they start an election. Use the same
+    /// value on all stores, and at least ten times the network round-trip time [default: 1s]
     #[arg(long, value_name = "DURATION", value_parser = time::<100>)]
     pub election_timeout: Option<Duration>,
-    /// Give up a request that no majority has confirmed after this time [default: 10s]
+    /// How long a request waits for a quorum before it fails. Must be at least twice --election-timeout [default: 10s]
     #[arg(long, value_name = "DURATION", value_parser = time::<200>)]
     pub request_timeout: Option<Duration>,
-    #[command(flatten, next_help_heading = "Where this store is")]
+    #[command(flatten, next_help_heading = "Location")]
     pub place: PlaceArgs,
 
-    #[command(flatten, next_help_heading = "Ranges (use the same values for all stores)")]
+    #[command(flatten, next_help_heading = "Ranges (use the same values on all stores)")]
     pub ranges: RangeArgs,
-    #[command(flatten, next_help_heading = "Backups (use the same values for all stores)")]
+    #[command(flatten, next_help_heading = "Backups (use the same values on all stores)")]
     pub backups: BackupArgs,
 
     #[command(flatten, next_help_heading = "TLS")]
@@ -114,15 +118,16 @@ pub struct StoreArgs {
 /// The labels of a store.
 #[derive(Args, Debug)]
 pub struct PlaceArgs {
-    /// The zone of this store. The replicas of each range are spread over the zones, so that three zones survive the loss of one
+    /// Availability zone of this store. Each range's replicas are spread across zones, so a cluster in three zones
+    /// survives a zone outage
     #[arg(long, value_name = "NAME", value_parser = label)]
     zone: Option<String>,
 
-    /// Its rack. Replicas in one zone are spread over the racks
+    /// Rack of this store. Replicas in the same zone are spread across racks
     #[arg(long, value_name = "NAME", value_parser = label)]
     rack: Option<String>,
 
-    /// Its machine, if that runs several stores
+    /// Host of this store. Set it when one machine runs several stores, so that replicas are spread across machines
     #[arg(long, value_name = "NAME", value_parser = label)]
     host: Option<String>,
 }
@@ -131,7 +136,7 @@ pub struct PlaceArgs {
 pub fn keep(text: &str) -> Result<Duration, String> {
     let keep = kontiki_backups::time::span_of(text)?;
     if keep < Duration::from_secs(1) {
-        return Err("it must be at least 1s, and should be longer than any transaction".to_owned());
+        return Err("must be at least 1s, and should be longer than your longest transaction".to_owned());
     }
     Ok(keep)
 }
@@ -144,19 +149,20 @@ pub fn label(text: &str) -> Result<String, String> {
 /// When ranges split, merge and move.
 #[derive(Args, Clone, Copy, Debug, Default)]
 pub struct RangeArgs {
-    /// Split a range that has more data than this [default: 64MiB]
+    /// Split a range when it grows larger than this size [default: 64MiB]
     #[arg(long, value_name = "SIZE", value_parser = size::<KIB, { 16 * 1024 * MIB }>)]
     pub range_bytes: Option<u64>,
-    /// Split a range that gets more requests per second than this; 0 turns that off [default: 20000]
+    /// Split a range that receives more than N requests per second; 0 disables load-based splitting [default: 20000]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(..=1_000_000_000))]
     pub range_load: Option<u64>,
-    /// Merge a small, idle range into the one before it when its bounds have not changed for this long [default: 10m]
+    /// Merge a small, idle range into the preceding range once its boundaries have not changed for this long [default:
+    /// 10m]
     #[arg(long, value_name = "DURATION", value_parser = time::<100>)]
     pub merge_after: Option<Duration>,
-    /// Replace the replicas of a store that has been silent for this long [default: 5m]
+    /// Recreate a store's replicas on other stores once it has been unreachable for this long [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = time::<2000>)]
     pub dead_after: Option<Duration>,
-    /// Time between two reports of a store to placement. Tests make it shorter
+    /// Interval between a store's reports to the placement service. Intended for tests
     #[arg(long, hide = true, value_name = "DURATION", value_parser = time::<10>)]
     pub report_interval: Option<Duration>,
 }
@@ -164,19 +170,20 @@ pub struct RangeArgs {
 /// The same flags for logging as those of `kontiki server`.
 #[derive(Args, Debug)]
 pub struct LogArgs {
-    /// The least important lines to log: debug, info, warn or error
+    /// Minimum log level: debug, info, warn or error
     #[arg(long, default_value = "info", value_name = "LEVEL")]
     log_level: String,
-    /// The format of log lines: json or console
+    /// Log format: json or console
     #[arg(long, default_value = "json", value_name = "FORMAT")]
     log_format: String,
-    /// Where to log: stderr, stdout or paths of files, separated by commas
+    /// Where to write logs: stderr, stdout or file paths, separated by commas
     #[arg(long, default_value = "stderr", value_name = "OUTPUTS")]
     log_outputs: String,
-    /// Start a new log file when the file of --log-outputs is full
+    /// Rotate the log file given in --log-outputs when it reaches its maximum size
     #[arg(long)]
     enable_log_rotation: bool,
-    /// The size and number of log files, as for `kontiki server`
+    /// Log rotation settings, such as {"maxsize": 100, "maxbackups": 5}, with maxsize in megabytes, as for `kontiki
+    /// server`. Requires --enable-log-rotation
     #[arg(long, value_name = "JSON")]
     log_rotation_config_json: Option<String>,
 }
@@ -196,7 +203,7 @@ impl StoreArgs {
     pub fn settings(&self) -> Result<Settings, String> {
         // These are not left to clap, because the other flag may come from a variable or the file.
         if self.replace.is_some() && self.join.is_empty() {
-            return Err("--replace needs --join, with the address of a store that runs".to_owned());
+            return Err("--replace needs --join, with the address of a running store".to_owned());
         }
         if self.log.log_rotation_config_json.is_some() && !self.log.enable_log_rotation {
             return Err("--log-rotation-config-json needs --enable-log-rotation".to_owned());
@@ -226,7 +233,7 @@ impl StoreArgs {
         let wanted = self.memory_bytes.unwrap_or_default() + self.cache_bytes.unwrap_or_default();
         match kontiki_world::platform::current().machine().memory_bytes.filter(|bytes| wanted > *bytes) {
             Some(bytes) => Err(format!(
-                "--memory-bytes and --cache-bytes ask for {}, but this machine has {} of memory: choose less",
+                "--memory-bytes and --cache-bytes add up to {}, but this machine has only {} of memory: reduce them",
                 shown(wanted),
                 shown(bytes / MIB * MIB)
             )),

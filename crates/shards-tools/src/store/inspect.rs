@@ -19,7 +19,7 @@ const KEYSPACE_BYTES: usize = 4;
 fn refuse(flags: &[(&str, bool)]) -> Result<(), String> {
     let given = flags.iter().find(|(_, is_given)| *is_given);
     given.map_or(Ok(()), |(flag, _)| {
-        Err(format!("--{flag} is for the etcd store, and this is the directory of a sharded one"))
+        Err(format!("--{flag} is for the etcd store, but this is the data directory of a sharded store"))
     })
 }
 
@@ -35,7 +35,7 @@ pub fn check_dir(args: &CheckArgs) -> ExitCode {
     match checked {
         Ok(damaged) => ExitCode::from(if damaged == 0 { 0 } else { DAMAGED }),
         Err(problem) => {
-            eprintln!("kontiki: cannot check: {problem}");
+            eprintln!("kontiki: cannot check the data directory: {problem}");
             ExitCode::from(UNKNOWN)
         }
     }
@@ -67,8 +67,11 @@ fn shown(args: &CheckArgs, Report { identity, log, state, findings }: &Report, d
             .map(|log| format!("log: {} segments, {} batches, {} entries\n", log.segments, log.batches, log.entries)),
         state.map(|(ranges, rows, bytes)| format!("state: {}, {rows} rows, {bytes} bytes\n", count(ranges, "range"))),
     ];
-    let findings = findings.iter().map(|(severity, what, advice)| format!("{}: {what}; {advice}\n", word(severity)));
-    let verdict = if damaged == 0 { "whole".to_owned() } else { format!("damaged in {}", count(damaged, "place")) };
+    // The words in JSON are part of the released interface, so only the text says "corrupt".
+    let label = |severity: &Severity| if *severity == Severity::Repairable { "corrupt" } else { word(severity) };
+    let findings = findings.iter().map(|(severity, what, advice)| format!("{}: {what}; {advice}\n", label(severity)));
+    let verdict =
+        if damaged == 0 { "whole".to_owned() } else { format!("corrupt: {} found", count(damaged, "problem")) };
     figures.into_iter().flatten().chain(findings).chain([format!("{} is {verdict}\n", args.dir.display())]).collect()
 }
 
@@ -113,7 +116,7 @@ fn dump(args: &DumpArgs, each: &mut dyn FnMut(Line) -> bool) -> Result<(), Strin
             of_item(item, args.prefix.as_bytes()).is_none_or(&mut *each)
         })?;
     }
-    if is_found.get() { Ok(()) } else { Err("--group: this store has nothing of that range".to_owned()) }
+    if is_found.get() { Ok(()) } else { Err("--group: this store has no data for that range".to_owned()) }
 }
 
 /// A line in both forms: `kind name=value name=value`, and an object.

@@ -54,14 +54,16 @@ impl Contacts {
         let urls = given.iter().map(|text| address("join", text, tls.is_some(), "cert-file"));
         let mut urls = urls.collect::<Result<Vec<Url>, String>>()?;
         if let Some(url) = urls.iter().find(|url| url.port == 0 || url.is_every_address()) {
-            return Err(format!("--join {url}: no store can be reached there; give the --advertise of a store"));
+            return Err(format!(
+                "--join {url}: no store can be reached at that address; use a store's --advertise address"
+            ));
         }
         urls.retain(|url| !ports.peer.is_at(url));
         let (own, urls): (Vec<Url>, Vec<Url>) = urls.into_iter().partition(|url| ports.client.is_at(url));
         if urls.is_empty() {
             return Err(format!(
-                "--join {} names only this store itself: name a store that runs already, or leave --join out to found \
-                 a new cluster",
+                "--join {} lists only this store: list a store that is already running, or omit --join to bootstrap a \
+                 new cluster",
                 given.join(",")
             ));
         }
@@ -106,7 +108,7 @@ impl Contacts {
             Ok(Ok(introduction)) => Ok(introduction),
             Ok(Err(Error::Unavailable(reason) | Error::Unknown(reason))) => Err(reason),
             Ok(Err(error)) => Err(format!("{address}: {error}")),
-            Err(_) => Err(format!("{address} does not answer")),
+            Err(_) => Err(format!("{address} is not responding")),
         }
     }
 
@@ -164,7 +166,7 @@ impl Service for Contacts {
             let result = match (request, cluster) {
                 (Request::Placement(Placement::Cluster), _) => self.find_cluster().await,
                 (request, Some(cluster)) => cluster.call(store, request).await,
-                (_, None) => Err(Error::Unavailable("no store has answered yet".to_owned())),
+                (_, None) => Err(Error::Unavailable("no store has responded yet".to_owned())),
             };
             let reason = match result {
                 Err(Error::Unavailable(reason) | Error::Unknown(reason)) => reason,
@@ -190,18 +192,21 @@ impl Contacts {
                 refusal(url, tls).await?
             ),
             (Spoken::Tls, None) => {
-                "the store there uses TLS, and this one does not: give --cert-file, --key-file and --trusted-ca-file"
+                "the store at that address uses TLS, but this store does not: set --cert-file, --key-file and \
+                 --trusted-ca-file"
                     .to_owned()
             }
             (Spoken::Http2, Some(_)) => {
-                "this store uses TLS, and the one there does not: give --cert-file and --key-file to all stores, or to \
-                 none"
+                "this store uses TLS, but the store at that address does not: set --cert-file and --key-file on all \
+                 stores or on none"
                     .to_owned()
             }
-            (Spoken::Http1, _) => "a web server answers there, not a store: give the --advertise of a store".to_owned(),
+            (Spoken::Http1, _) => {
+                "that address is a web server, not a store: use a store's --advertise address".to_owned()
+            }
             (Spoken::Nothing, _) => {
                 ask(&plain, None, TIMEOUT).await.ok()?;
-                "this is the port for other stores: give the address for clients, usually with port 2379".to_owned()
+                "that is a peer port: use the store's client address, usually on port 2379".to_owned()
             }
         };
         Some(format!("--join {url}: {problem}"))

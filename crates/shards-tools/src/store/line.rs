@@ -32,14 +32,15 @@ impl StoreLine {
         let mut settings = Settings::gather(&command(), &self.0, PREFIX, &environment)?;
         // A store for a test must not take the settings of the one that its operator's terminal steers.
         if settings.text("config-file").is_empty() && environment.iter().any(|(key, _)| key == "KONTIKI_CONFIG_FILE") {
-            let warning =
-                "no settings file is read, because KONTIKI_CONFIG_FILE is only for other commands: give --config-file";
+            let warning = "no configuration file was read, because `kontiki store` ignores KONTIKI_CONFIG_FILE: pass \
+                --config-file";
             settings.warnings.push(warning.to_owned());
         }
         let is_key = |name: &str| name.strip_prefix("KONTIKI_").is_some_and(resembles_backup_key);
         if let Some((name, _)) = environment.iter().find(|(name, _)| is_key(name) && !name.starts_with(PREFIX)) {
             return Err(format!(
-                "variable {name} is not read, so backups would not be encrypted: name it {PREFIX}BACKUP_AGE_KEY_FILE"
+                "the environment variable {name} is ignored, so backups would not be encrypted: rename it to \
+                 {PREFIX}BACKUP_AGE_KEY_FILE"
             ));
         }
         Ok((parse(&settings)?, settings.warnings))

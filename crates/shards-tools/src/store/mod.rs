@@ -44,12 +44,12 @@ const JOIN_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often a store looks at the name in its certificate.
 const NAME_INTERVAL: Duration = Duration::from_secs(2);
 
-const CANNOT_ENFORCE: &str = "this cluster has rights for its clients, and this store cannot tell who they are. Start it with \
-    --trusted-ca-file, a --cert-file that has a common name, and without --allow-plaintext. To do without rights, first run \
-    `kontiki ranges access off`";
+const CANNOT_ENFORCE: &str = "this cluster has access control enabled, but this store cannot authenticate clients. \
+    Start it with --trusted-ca-file and a --cert-file that has a common name, and without --allow-plaintext. To \
+    disable access control instead, first run `kontiki ranges access off`";
 
-const AFTER_PANIC: &str = "All acknowledged writes are on disk: start the store again. If the error returns, replace \
-                           it by a new store with an empty data directory, and report this line";
+const AFTER_PANIC: &str = "All acknowledged writes are on disk: restart the store. If the error recurs, replace it \
+    with a new store that has an empty data directory, and report this line as a bug";
 
 /// Runs a store until a signal or a failure ends it.
 pub fn run(line: &StoreLine) -> ExitCode {
@@ -80,9 +80,9 @@ fn start(line: &StoreLine) -> Result<(), Problem> {
     if args.check_config {
         warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
         let verdict = if warnings.is_empty() {
-            "The settings are valid.\n"
+            "The configuration is valid.\n"
         } else {
-            "A store starts with these settings, but see the warnings.\n"
+            "A store can start with this configuration, but see the warnings.\n"
         };
         return Ok(check(args).map(|()| kontiki_cli::output::print(verdict.as_bytes()))??);
     }
@@ -130,9 +130,10 @@ async fn serve(args: &StoreArgs, schedule: Option<Schedule>) -> Result<(), Probl
     let waiting = options.join.is_some().then(|| options.waiting.subscribe());
     let node = tokio::select! {
         node = Node::start(options) => node?,
-        error = serve_waiting(&server, waiting) => return Err(format!("nobody can be served at {address}: {error}").into()),
+        error = serve_waiting(&server, waiting) => return Err(format!("cannot serve clients at {address}: \
+            {error}").into()),
         name = signals.next() => {
-            tracing::info!(signal = name, "stopping before the start was complete");
+            tracing::info!(signal = name, "stopping before startup completed");
             return Ok(());
         }
     };
@@ -209,7 +210,10 @@ fn prepare(args: &StoreArgs) -> Result<(NodeOptions, ServerOptions, Option<Arc<C
     let ports = Ports::open(args, secures_clients, secures_peers)?;
     let peer_tls = args.tls.for_peers(ports.peer.local.ip(), &ports.peer.url.host)?;
     if args.tls.allow_plaintext {
-        tracing::warn!("--allow-plaintext lets in everybody without a certificate: leave it out when all have one");
+        tracing::warn!(
+            "--allow-plaintext admits connections without a certificate: remove the flag once all stores and clients \
+             have certificates"
+        );
     }
     let (waiting, is_new) = (watch::Sender::default(), Node::is_new(&args.data_dir));
     let read = || {
@@ -227,14 +231,16 @@ fn prepare(args: &StoreArgs) -> Result<(NodeOptions, ServerOptions, Option<Arc<C
         (false, true) => Some(read()?),
         (false, false) => {
             tracing::info!(
-                "--join is ignored, because this store belongs to a cluster already; it is only checked, and searched for stores that have moved"
+                "--join is ignored, because this store already belongs to a cluster; the list is used only to detect a \
+                 different cluster and to find stores that have moved"
             );
             read().ok()
         }
     };
     if args.accept_older_data {
         tracing::warn!(
-            "--accept-older-data lets this store run on an older copy of its data: leave it out at the next start"
+            "--accept-older-data allows this store to run on a stale copy of its data: remove the flag before the next \
+             start"
         );
     }
     let mut options = NodeOptions::new(&args.data_dir, ports.client.url.to_string(), ports.peer.listener)?;
@@ -255,8 +261,9 @@ async fn announce(node: &Node, address: &str) {
     while tokio::time::timeout(READY_TIMEOUT, node.until_ready()).await.is_err() {
         tracing::warn!(
             store,
-            "not ready yet, because placement does not answer, or a new cluster lacks its replicas. Check that the other stores run, and that they reach \
-             this one at its --peer-advertise"
+            "not ready yet: the placement service is not responding, or a new cluster does not have its initial \
+             replicas yet. Check that the other stores are running and can reach this store at its --peer-advertise \
+             address"
         );
     }
     while node.store().refusal().is_some() {
@@ -293,11 +300,11 @@ async fn stop(stopping: impl Future<Output = ()>, signals: &mut Signals) {
     let mut stopping = std::pin::pin!(stopping);
     tokio::select! {
         () = &mut stopping => return tracing::info!("stopped"),
-        name = signals.next() => tracing::warn!(signal = name, "received a second signal: ending the process now"),
+        name = signals.next() => tracing::warn!(signal = name, "received a second signal: exiting immediately"),
         () = tokio::time::sleep(STOP_TIMEOUT) => tracing::warn!(
             after = ?STOP_TIMEOUT,
-            "this store cannot stop cleanly, perhaps because its disk does not respond: ending the process now. No \
-             acknowledged write is lost"
+            "this store cannot stop cleanly, possibly because its disk is not responding: exiting immediately. No \
+             acknowledged writes are lost"
         ),
     }
     std::process::exit(1); // everything acknowledged is on disk; the next start replays the log

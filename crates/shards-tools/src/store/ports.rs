@@ -43,7 +43,7 @@ impl Ports {
         let peer = PEER.read(&args.peer_listen, args.peer_advertise.as_deref(), peer_tls)?;
         let overlap = |a: &Url, b: &Url| a.host == b.host || a.is_every_address() || b.is_every_address();
         if client.0.port != 0 && client.0.port == peer.0.port && overlap(&client.0, &peer.0) {
-            return Err(format!("--listen and --peer-listen both have port {}: each needs its own", peer.0.port));
+            return Err(format!("--listen and --peer-listen both use port {}: each needs its own", peer.0.port));
         }
         if client.1.has_same_address(&peer.1) {
             return Err("--advertise and --peer-advertise are the same address: each needs its own".to_owned());
@@ -58,8 +58,8 @@ impl Ports {
         if !peer_tls && !ports.peer.local.ip().is_loopback() {
             tracing::warn!(
                 address = %ports.peer.local,
-                "there is no TLS between stores, so whoever reaches this address can change all data: use a private \
-                 network, or give --peer-cert-file"
+                "there is no TLS between stores, so anyone who can reach this address can modify all data: use a \
+                 private network, or set --peer-cert-file"
             );
         }
         Ok(ports)
@@ -74,8 +74,8 @@ impl Side {
         let Some(advertise) = advertise else {
             if local.is_every_address() {
                 return Err(format!(
-                    "--{} {listen} stands for all addresses of this machine, and {whom} need to be told one: add \
-                     --{flag} HOST:{}",
+                    "--{} {listen} listens on all interfaces, so the store needs a specific address to advertise to \
+                     {whom}: add --{flag} HOST:{}",
                     self.listen, local.port
                 ));
             }
@@ -83,11 +83,13 @@ impl Side {
         };
         let told = address(flag, advertise, tls, self.cert)?;
         if told.is_every_address() || told.port == 0 {
-            return Err(format!("--{flag} {advertise}: {whom} cannot connect to this; give a real host and port"));
+            return Err(format!(
+                "--{flag} {advertise}: {whom} cannot connect to this address; specify a real host and port"
+            ));
         }
         if is_loopback(&local) && !is_loopback(&told) {
             // This is right only behind a proxy on this machine.
-            tracing::warn!("--{flag} is {advertise}, but --{} {listen} accepts only this machine", self.listen);
+            tracing::warn!("--{flag} is {advertise}, but --{} {listen} accepts only local connections", self.listen);
         }
         Ok((local, told))
     }
@@ -110,15 +112,19 @@ pub fn address(flag: &str, text: &str, tls: bool, cert: &str) -> Result<Url, Str
     let (scheme, rest) = text.trim().split_once("://").unwrap_or(("", text.trim()));
     match (scheme.to_ascii_lowercase().as_str(), tls) {
         ("" | "tikv", _) | ("http", false) | ("https", true) => {}
-        ("http", true) => return Err(wrong(&format!("with --{cert} there is only TLS; write https:// or host:port"))),
-        ("https", false) => return Err(wrong(&format!("https needs --{cert} and its key, and no --allow-plaintext"))),
-        _ => return Err(wrong("write host:port")),
+        ("http", true) => return Err(wrong(&format!("--{cert} makes this port TLS-only; use https:// or host:port"))),
+        ("https", false) => {
+            return Err(wrong(&format!(
+                "https needs --{cert} and its key, and cannot be combined with --allow-plaintext"
+            )));
+        }
+        _ => return Err(wrong("expected host:port")),
     }
     let url = format!("{}://{rest}", if tls { "https" } else { "http" }).parse::<Url>();
     let url = url.map_err(|problem| wrong(&problem.replace("http://", "")))?;
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || ".-_:".contains(c);
     if url.host.len() > 253 || !url.host.chars().all(is_allowed) {
-        return Err(wrong("the host is neither a name nor an IP address"));
+        return Err(wrong("the host is not a valid host name or IP address"));
     }
     Ok(url)
 }
@@ -150,12 +156,12 @@ mod tests {
         assert_eq!(read("tikv://[::1]:1", true).as_deref(), Ok("https://[::1]:1"));
         for (text, tls, words) in [
             ("https://a:1", false, "needs --cert-file"),
-            ("http://a:1", true, "only TLS"),
-            ("unix://a", false, "write host:port"),
+            ("http://a:1", true, "TLS-only"),
+            ("unix://a", false, "expected host:port"),
             ("a", false, "the port is missing: host:port"),
             ("a:99999", false, "not a port"),
             (":1", false, "the host is missing"),
-            ("a,b\u{1b}:1", false, "a,b\\u{1b}:1: the host is neither"),
+            ("a,b\u{1b}:1", false, "a,b\\u{1b}:1: the host is not a valid"),
         ] {
             let error = read(text, tls).unwrap_err();
             assert!(error.contains(words), "{error}");

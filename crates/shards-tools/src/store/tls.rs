@@ -10,54 +10,57 @@ use kontiki_tls::{Acceptor, Connector, ConnectorFiles, Role, TlsError, TlsFiles,
 /// The flags for TLS.
 #[derive(Args, Debug)]
 pub struct TlsArgs {
-    /// The certificate that this store shows to clients. With it, clients must use TLS
+    /// Server certificate that this store presents to clients. When it is set, clients must use TLS
     #[arg(long, value_name = "FILE")]
     cert_file: Option<PathBuf>,
-    /// The private key of that certificate
+    /// Private key for --cert-file
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// Accept only clients with a certificate from one of these authorities
+    /// Require client certificates (mutual TLS) signed by one of the certificate authorities (CAs) in this file
     #[arg(long, value_name = "FILE")]
     trusted_ca_file: Option<PathBuf>,
     /// Refuse to start without --trusted-ca-file, so that clients always need a certificate
     #[arg(long)]
     client_cert_auth: bool,
-    /// Refuse clients whose certificates are in this revocation list
+    /// Certificate revocation list (CRL): reject clients whose certificates are listed in this file
     #[arg(long, value_name = "FILE")]
     client_crl_file: Option<PathBuf>,
-    /// The certificate that this store shows when it is a client of another one, as in --join [default: --cert-file]
+    /// Client certificate that this store presents when it connects to another store's client port, for example for
+    /// --join [default: --cert-file]
     #[arg(long, value_name = "FILE")]
     client_cert_file: Option<PathBuf>,
-    /// The private key of that certificate
+    /// Private key for --client-cert-file
     #[arg(long, value_name = "FILE")]
     client_key_file: Option<PathBuf>,
-    /// The authorities that have issued the --cert-file of the other stores [default: --trusted-ca-file, or else
-    /// --peer-trusted-ca-file, or else those of the system]
+    /// CA certificates for verifying the --cert-file of other stores [default: --trusted-ca-file, then
+    /// --peer-trusted-ca-file, then the system's CAs]
     #[arg(long, value_name = "FILE")]
     cacert: Option<PathBuf>,
-    /// The certificate that this store shows to other stores. With it, they must use TLS
+    /// Peer certificate that this store presents to other stores. When it is set, other stores must use TLS
     #[arg(long, value_name = "FILE")]
     peer_cert_file: Option<PathBuf>,
-    /// The private key of that certificate
+    /// Private key for --peer-cert-file
     #[arg(long, value_name = "FILE")]
     peer_key_file: Option<PathBuf>,
-    /// Accept only stores with a certificate from one of these authorities. Needed with --peer-cert-file
+    /// Accept only stores whose certificates are signed by one of the CAs in this file. Required with --peer-cert-file
     #[arg(long, value_name = "FILE")]
     peer_trusted_ca_file: Option<PathBuf>,
-    /// Require a certificate from other stores, which a store with --peer-cert-file always does
+    /// Require a certificate from other stores. This is always the case when --peer-cert-file is set
     #[arg(long)]
     peer_client_cert_auth: bool,
-    /// Refuse stores whose certificates are in this revocation list
+    /// Certificate revocation list (CRL): reject stores whose certificates are listed in this file
     #[arg(long, value_name = "FILE")]
     peer_crl_file: Option<PathBuf>,
     /// Accept only stores whose certificates have one of these common names, separated by commas
     #[arg(long, value_delimiter = ',', value_name = "NAME")]
     peer_cert_allowed_cn: Vec<String>,
-    /// Accept a store even if its certificate does not name the address that it connects from
+    /// Accept a store even if the subject alternative names (SANs) in its certificate do not match the address it
+    /// connects from
     #[arg(long)]
     peer_skip_client_san_verification: bool,
-    /// Also accept connections without TLS, so that the certificates protect nothing yet. To turn TLS on in a running
-    /// cluster, restart each store with certificates and this flag, give the clients theirs, and restart each without it
+    /// Also accept connections without TLS, which leaves the store unprotected. To enable TLS in a running cluster,
+    /// restart each store with certificates and this flag, give the clients their certificates, then restart each store
+    /// without the flag
     #[arg(long)]
     pub allow_plaintext: bool,
 }
@@ -118,7 +121,10 @@ impl TlsArgs {
         let own = kontiki_tls::common_name_in(self.peer_cert_file.as_ref()?)?;
         let allowed = &self.peer_cert_allowed_cn;
         (!allowed.is_empty() && !allowed.contains(&own)).then(|| {
-            format!("--peer-cert-allowed-cn lacks {own:?}, the name in --peer-cert-file: stores with the same settings refuse this one")
+            format!(
+                "--peer-cert-allowed-cn does not include {own:?}, the common name in --peer-cert-file: stores with the \
+                 same configuration will reject this store"
+            )
         })
     }
 
@@ -175,7 +181,7 @@ impl TlsArgs {
 /// Refuses any of `flags` without the `needed` one. Each is a name, and whether it was given.
 fn needs(flags: &[(&str, bool)], (needed, is_there): (&str, bool)) -> Result<(), String> {
     match flags.iter().find(|(_, is_given)| *is_given && !is_there) {
-        Some((flag, _)) => Err(format!("--{flag} needs --{needed}: give both, or neither")),
+        Some((flag, _)) => Err(format!("--{flag} needs --{needed}: set both or neither")),
         None => Ok(()),
     }
 }

@@ -38,8 +38,8 @@ impl Checked {
             Ok(Checked { path: path.to_owned(), head, totals, checksum, file })
         };
         with_plain_file(path, &std::env::temp_dir(), |plain| {
-            let advice =
-                "It is a snapshot of the etcd store: use `kontiki snapshot status` or `kontiki snapshot restore`.";
+            let advice = "The file is a snapshot of the etcd store: use `kontiki snapshot status` or `kontiki snapshot \
+                restore`.";
             read(plain).map_err(|fault| refusal(path, &fault).advising(is_snapshot(plain).then(|| advice.to_owned())))
         })
     }
@@ -69,7 +69,7 @@ pub fn check(path: &Path) -> Result<Answer, Failure> {
 pub(super) fn describe(sentence: &str, path: &Path, head: &Head, totals: Totals) -> Answer {
     let ranges = head.bounds.len() as u64 + 1;
     let text = format!(
-        "{sentence}\nIt has cluster {} at {}: {} ({}) in {}, and {}.",
+        "{sentence}\nIt contains cluster {} as of {}: {} ({}) in {}, and {}.",
         head.cluster,
         time(head.timestamp),
         count(totals.rows, "row"),

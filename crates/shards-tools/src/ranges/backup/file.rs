@@ -50,11 +50,11 @@ pub enum Fault {
     Io(#[from] io::Error),
     #[error("is not a backup of a sharded store")]
     Foreign,
-    #[error("has format {0}, and this program reads format {FORMAT}: use a newer kontiki")]
+    #[error("has format version {0}, but this binary reads version {FORMAT}: use a newer version of kontiki")]
     Format(u32),
-    #[error("is incomplete: it ends in the part that begins at byte {0}")]
+    #[error("is incomplete: it is truncated in the section that starts at byte {0}")]
     Truncated(u64),
-    #[error("is damaged in the part that begins at byte {0}: {1}")]
+    #[error("is corrupt in the section that starts at byte {0}: {1}")]
     Damaged(u64, &'static str),
 }
 
@@ -102,7 +102,7 @@ impl<W: Write> Writer<W> {
 
     fn frame(&mut self, kind: u8, content: &[u8]) -> io::Result<()> {
         if content.len() > FRAME_BYTES_MAX {
-            return Err(io::Error::other("a store has sent more rows at once than the format allows"));
+            return Err(io::Error::other("a store sent more rows at once than the backup format allows"));
         }
         let start = [&[kind][..], &(content.len() as u32).to_be_bytes()].concat();
         self.checksum = crc32c::crc32c_append(crc32c::crc32c_append(self.checksum, &start), content);
@@ -154,7 +154,7 @@ impl<R: Read> Reader<R> {
         let mut fields = &header[MAGIC.len()..];
         let (format, checksum) = (fields.get_u32(), fields.get_u32());
         if checksum != crc32c::crc32c(&header[..HEADER_BYTES - 4]) {
-            return Err(Fault::Damaged(0, "its checksum is wrong"));
+            return Err(Fault::Damaged(0, "checksum mismatch"));
         }
         if format != FORMAT {
             return Err(Fault::Format(format));
@@ -192,7 +192,11 @@ impl<R: Read> Reader<R> {
         let (kind, mut content) = self.frame.clone();
         if kind == END && numbers(&content) == Some([self.totals.rows, self.totals.bytes]) {
             let has_more = self.input.by_ref().take(1).read_to_end(&mut Vec::new())? > 0;
-            return if has_more { Err(Fault::Damaged(self.position, "more bytes follow the end")) } else { Ok(None) };
+            return if has_more {
+                Err(Fault::Damaged(self.position, "unexpected data after the end marker"))
+            } else {
+                Ok(None)
+            };
         }
         if kind != ROWS {
             return Err(self.senseless());
@@ -224,7 +228,7 @@ impl<R: Read> Reader<R> {
     }
 
     fn senseless(&self) -> Fault {
-        Fault::Damaged(self.position, "its content makes no sense")
+        Fault::Damaged(self.position, "invalid content")
     }
 
     fn advance(&mut self) -> Result<(), Fault> {
@@ -237,14 +241,14 @@ impl<R: Read> Reader<R> {
         self.fill(&mut start)?;
         let length = (&start[1..]).get_u32() as usize;
         if length > FRAME_BYTES_MAX {
-            return Err(Fault::Damaged(self.position, "its length is impossible"));
+            return Err(Fault::Damaged(self.position, "invalid length"));
         }
         let (mut content, mut stored) = (vec![0; length], [0; 4]);
         self.fill(&mut content)?;
         self.fill(&mut stored)?;
         self.checksum = crc32c::crc32c_append(crc32c::crc32c_append(self.checksum, &start), &content);
         if self.checksum != u32::from_be_bytes(stored) {
-            return Err(Fault::Damaged(self.position, "its checksum is wrong"));
+            return Err(Fault::Damaged(self.position, "checksum mismatch"));
         }
         self.frame = (start[0], content.into());
         Ok(())

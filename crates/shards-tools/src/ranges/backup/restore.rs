@@ -16,7 +16,7 @@ use crate::ranges::cluster::{Cluster, printable};
 enum SourceError {
     #[error("{0} {1}")]
     Unreadable(String, Fault),
-    #[error("{0} has changed during the restore")]
+    #[error("{0} was modified during the restore")]
     Changed(String),
 }
 
@@ -44,13 +44,17 @@ pub async fn restore(cluster: &Cluster, backup: Checked) -> Result<Answer, Failu
 pub fn remark_on(permissions: &Permissions) -> String {
     match permissions {
         Permissions::None => String::new(),
-        Permissions::Restored { added: None } => " Its rights are in force.".to_owned(),
+        Permissions::Restored { added: None } => " The backup's permissions are in effect.".to_owned(),
         Permissions::Restored { added: Some(name) } => {
-            format!(" Its rights are in force. Your certificate {} may steer it, too.", keys::quote(name.as_bytes()))
+            format!(
+                " The backup's permissions are in effect. Your certificate {} was also given permission to administer \
+                 the cluster.",
+                keys::quote(name.as_bytes())
+            )
         }
         Permissions::Refused(reason) => {
             format!(
-                "\nWARNING: Its rights were NOT restored, so every client may do everything: {}.",
+                "\nWARNING: The backup's permissions were NOT restored, so every client has full access: {}.",
                 printable(reason)
             )
         }

@@ -35,17 +35,21 @@ pub async fn save(cluster: &Cluster, path: &Path) -> Result<Answer, Failure> {
     let part = temporary(path, directory).map_err(failed)?;
     if is_snapshot(path) || is_live_data(path) {
         let text = format!(
-            "{} is a snapshot of `kontiki server`, or part of a data directory. It was not replaced",
+            "{} is a snapshot of `kontiki server` or part of a data directory, so it was not replaced",
             name(path)
         );
-        return Err(Failure::error(text).advising(Some("Choose another name.".to_owned())));
+        return Err(Failure::error(text).advising(Some("Choose another file name.".to_owned())));
     }
 
     let (head, totals) = write(cluster, part.as_file(), failed, interrupted).await?;
     let other = cluster_with_rows(path).filter(|other| *other != head.cluster);
     if totals.rows == 0 && other.is_some() {
-        let text = format!("this cluster is empty, and {} is a backup of another one. It was not replaced", name(path));
-        let advice = "To fill this cluster from it, use `restore`. Otherwise choose another name.";
+        let text = format!(
+            "this cluster is empty and {} is a backup of another cluster, so the file was not replaced",
+            name(path)
+        );
+        let advice =
+            "To restore the file into this cluster, use `kontiki ranges restore`. Otherwise choose another file name.";
         return Err(Failure::error(text).advising(Some(advice.to_owned())));
     }
 
@@ -53,7 +57,7 @@ pub async fn save(cluster: &Cluster, path: &Path) -> Result<Answer, Failure> {
     let mut headline = format!("Saved {}.", name(path));
     if ["now", "list", "verify", "restore"].iter().any(|word| path.as_os_str() == *word) {
         headline += &format!(
-            " That is a file. For the regular backups, the command is `kontiki ranges backups {}`.",
+            " Note that this wrote a file with that name. For scheduled backups, use `kontiki ranges backups {}`.",
             name(path)
         );
     }
@@ -61,7 +65,8 @@ pub async fn save(cluster: &Cluster, path: &Path) -> Result<Answer, Failure> {
     if let Some(other) = other {
         let kept = PathBuf::from(OsString::from_iter([path.as_os_str(), format!(".cluster-{other}").as_ref()]));
         std::fs::rename(path, &kept).map_err(failed)?;
-        headline += &format!(" The earlier file was a backup of another cluster, and is kept as {}.", name(&kept));
+        headline +=
+            &format!(" The previous file was a backup of another cluster and has been kept as {}.", name(&kept));
     }
     part.persist(path).map_err(|error| failed(error.error))?;
     File::open(directory).and_then(|directory| directory.sync_all()).map_err(failed)?;
@@ -135,7 +140,9 @@ async fn begin(cluster: &Cluster) -> Result<(Captured, Head), Failure> {
             }
         }
     }
-    Err(Failure::error("the safe point of garbage collection changes all the time: try again later"))
+    Err(Failure::error(
+        "cannot start the backup, because the garbage collection safe point keeps changing: try again later",
+    ))
 }
 
 async fn safe_point(cluster: &Cluster) -> Result<Timestamp, Failure> {

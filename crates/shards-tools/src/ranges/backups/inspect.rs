@@ -38,12 +38,15 @@ pub async fn list(all: Vec<Catalog>) -> Result<Answer, Failure> {
         let cluster = found.repository.cluster;
         let folder = found.repository.destination.show(&found.repository.directory());
         let bytes = added.values().sum();
-        let _ = write!(text, "Cluster {cluster} in {}, with {} of rows:\n{table}", printable(&folder), size(bytes));
+        let _ = write!(text, "Cluster {cluster} in {}, with {} of data:\n{table}", printable(&folder), size(bytes));
         for start in &found.log.timelines {
             let start = show(start.physical());
-            let _ = writeln!(text, "A new timeline began at {start}. Later states may lack writes from before it.");
+            let _ = writeln!(
+                text,
+                "A new timeline started at {start}. Restoring to a later time may omit writes made before then."
+            );
         }
-        let _ = writeln!(text, "It can be restored {}.\n", Window::describe_all(&found.windows()));
+        let _ = writeln!(text, "The data can be restored {}.\n", Window::describe_all(&found.windows()));
         let moment = |at: Timestamp| json!({ "timestamp": at.to_string(), "time": show(at.physical()) });
         let backup = |it: &Backup| json!({ "backup": it.at.to_string(), "time": show(it.at.physical()), "bytes": added_by(it), "scheduled": it.is_scheduled });
         clusters.push(json!({
@@ -73,15 +76,17 @@ pub async fn verify(all: Vec<Catalog>, reads_all: bool) -> Result<Answer, Failur
         let _ = writeln!(text, "Cluster {cluster}: {} read, {verdict}.", count(files, "file"));
         if problems.is_empty() {
             // No file shows that later ones are gone, but whoever reads the time can see it.
-            let _ = writeln!(text, "It can be restored {times}.");
+            let _ = writeln!(text, "The data can be restored {times}.");
         }
         is_intact &= problems.is_empty();
         clusters.push(json!({ "cluster": cluster.to_string(), "files": files, "problems": problems }));
     }
-    let advice = "The lines above say why. If a key is missing, give it. If a file is damaged or gone, run `kontiki ranges backups now --full`, \
- because later backups share the files of earlier ones. That protects the times after it: the problem is shown with --all \
- until the backups before it expire. If the cluster is lost, `kontiki ranges backups restore` says what can still be restored.";
-    let failure =
-        (!is_intact).then(|| Failure::error("not everything can be restored").advising(Some(advice.to_owned())));
+    let advice = "The problems are listed above. If an encryption key is missing, pass it with --age-key-file. If a \
+        file is corrupt or missing, run `kontiki ranges backups now --full`, because incremental backups depend on the \
+        files of earlier backups. The full backup protects the data from then on; --all keeps reporting the problem \
+        until the older backups expire. If the cluster is lost, `kontiki ranges backups restore` reports what can \
+        still be restored.";
+    let failure = (!is_intact)
+        .then(|| Failure::error("verification failed: some data cannot be restored").advising(Some(advice.to_owned())));
     Ok(Answer::new(text, json!({ "intact": is_intact, "clusters": clusters })).failing(failure))
 }

@@ -18,7 +18,7 @@ pub async fn run(command: &Command, connection: &Connection) -> Result<Answer, F
         Command::Now { to, place, full, keep } => {
             if to.is_none() && place.options(&|_| String::new()) != Default::default() {
                 return Err(Failure::arguments(
-                    "without --to, the stores use their own settings for S3 and for encryption",
+                    "the S3 and encryption flags require --to: without it, the stores use their own settings",
                 ));
             }
             let to = to.as_deref().map(|to| (to, place.options(&|key| connection.setting(key))));
@@ -29,7 +29,8 @@ pub async fn run(command: &Command, connection: &Connection) -> Result<Answer, F
         Command::Restore { source, moment, keyspace } => {
             if keyspace.replace && moment.time.is_none() && moment.backup.is_none() {
                 let advice =
-                    "The latest state is what the keyspace has now, also if an earlier restore has emptied it."
+                    "Without them, the latest state would be restored. That is what the keyspace contains now, even if \
+                     an earlier restore emptied it."
                         .to_owned();
                 return Err(Failure::arguments("--replace needs --time or --backup").advising(Some(advice)));
             }

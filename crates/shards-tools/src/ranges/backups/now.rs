@@ -53,7 +53,7 @@ pub async fn run(
         let now = Order::Now { number: host.entropy.draw(), is_full, keep };
         let outcome =
             orders::give(&host, &cluster.client, cluster.status.store, &now, &|done| progress.reach(done)).await;
-        let advice = "With --to, this command writes the backup itself.".to_owned();
+        let advice = "To have this command write the backup instead of the stores, pass --to.".to_owned();
         let Outcome::Made(made) = outcome.map_err(|problem| restore_failed(problem).advising(Some(advice)))? else {
             return Err(unexpected());
         };
@@ -61,7 +61,7 @@ pub async fn run(
     };
     let Summary { backup, file, ranges, written, removed } = made;
     let mut text = format!(
-        "Saved and verified backup {backup}, of {} at {}. It has added {}: {}",
+        "Saved and verified backup {backup} of {} as of {}. It added {}: {}",
         count(ranges, "range"),
         time(backup),
         size(written),

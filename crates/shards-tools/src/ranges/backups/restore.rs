@@ -34,9 +34,12 @@ pub async fn keyspace(
     let restore = KeyspaceRestore::prepare(&target, chosen, name, into, args.replace).await;
     let restore = restore.map_err(|error| cluster.not_restored(error))?;
     let shown = quote(into.as_bytes());
-    eprintln!("Filling the keyspace {shown}. If this is interrupted, repeat it with {}.", restore.flags());
+    eprintln!(
+        "Restoring into keyspace {shown}. If this is interrupted, run the command again with {}.",
+        restore.flags()
+    );
     restore.run().await.map_err(|error| cluster.not_restored(error))?;
-    let text = format!("The keyspace {shown} now has {} of {}", quote(name.as_bytes()), chosen.describe());
+    let text = format!("Keyspace {shown} now contains keyspace {} of {}", quote(name.as_bytes()), chosen.describe());
     let json =
         json!({ "keyspace": into, "id": restore.into.id, "timestamp": chosen.at.to_string(), "time": time(chosen.at) });
     Ok(Answer::new(text, json))

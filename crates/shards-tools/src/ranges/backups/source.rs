@@ -14,7 +14,9 @@ use crate::ranges::cluster::{printable, restore_failed};
 pub async fn survey(args: &SourceArgs, connection: &Connection) -> Result<Vec<Catalog>, Failure> {
     let whole = args.from.clone().unwrap_or_else(|| connection.setting("backup-to"));
     if whole.is_empty() {
-        return Err(Failure::arguments("give the place with --from, or a --config-file that has backup-to"));
+        return Err(Failure::arguments(
+            "specify the backup destination with --from, or pass a --config-file that sets backup-to",
+        ));
     }
     // People also name the folder of a cluster, or one in it.
     let own = ["/backups", "/layers", "/changes"]
@@ -29,7 +31,7 @@ pub async fn survey(args: &SourceArgs, connection: &Connection) -> Result<Vec<Ca
         let advice = folder
             .is_file()
             .then(|| "For a single file, use `kontiki ranges check` or `kontiki ranges restore`.".to_owned());
-        return Err(Failure::error(format!("--from: there is no folder {}", folder.display())).advising(advice));
+        return Err(Failure::error(format!("--from: there is no directory {}", folder.display())).advising(advice));
     }
     let wanted = [args.cluster, named];
     let host = Host::real();
@@ -44,7 +46,8 @@ pub async fn survey(args: &SourceArgs, connection: &Connection) -> Result<Vec<Ca
     found.sort_by_key(|found| found.backups.last().copied());
     if found.is_empty() {
         let whose = args.cluster.map_or("a sharded store".to_owned(), |id| format!("cluster {id}"));
-        let advice = "If the stores should have made one, `kontiki ranges` says why they have not. For the etcd store, use `kontiki backup`.";
+        let advice = "If you expected a scheduled backup, `kontiki ranges` shows why the stores have not taken one. \
+            For the etcd store, use `kontiki backup`.";
         return Err(
             Failure::error(format!("{} has no backup of {whose}", printable(&whole))).advising(Some(advice.to_owned()))
         );
@@ -61,7 +64,9 @@ pub async fn choose(args: &SourceArgs, moment: Moment, connection: &Connection) 
             let windows = Window::describe_all(&catalog.windows());
             let _ = write!(choices, "\n  --cluster {}: {windows}", catalog.repository.cluster);
         }
-        return Err(Failure::error(format!("several clusters have backups there, so choose one:{choices}")));
+        return Err(Failure::error(format!(
+            "the destination contains backups of several clusters, so choose one:{choices}"
+        )));
     }
     let catalog = found.remove(0);
     let host = catalog.repository.host.clone();
