@@ -23,10 +23,10 @@ const INCARNATION: u64 = 1 << 9;
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum PayloadError {
     /// This version does not know the kind.
-    #[error("entry of the unknown kind {0}; a newer version may have written it")]
+    #[error("unknown entry type {0}; the entry may have been written by a newer release")]
     UnknownKind(u8),
     /// The configuration has the wrong length, or its parts contradict each other.
-    #[error("configuration entry of {0} bytes is malformed")]
+    #[error("malformed configuration entry ({0} bytes)")]
     MalformedConfiguration(usize),
 }
 

@@ -17,9 +17,9 @@ pub enum EngineError {
     Machine(#[from] MachineError),
     /// This replica has lost data that no other member has. This stops the group, but not the engine.
     #[error(
-        "group {group}: {what} is lost here and no member has it: {said}; the group stays stopped until a member has \
-         a copy: start one that is not running. If there is none, keep these directories, and restore the cluster from a \
-         backup; other groups continue"
+        "group {group}: {what} is lost on this node, and no peer has a copy ({said}). This group is stopped until a \
+         copy becomes available; any other groups keep running. If a node is down, start it. If no node has a copy, \
+         keep the data directories and restore the cluster from a backup"
     )]
     LostEverywhere {
         /// The group.
@@ -35,10 +35,10 @@ pub enum EngineError {
     },
     /// There is a checkpoint, but the group's log is missing.
     #[error(
-        "group {group}: there is a state (checkpoint at entry {checkpoint}), but no log of this group: the log was \
-         moved or emptied, or it is another one (--wal-dir); put it back, or restore this member's data directory \
-         from a backup; if neither is possible, remove this member from the cluster, and add it again with an empty \
-         data directory"
+        "group {group}: found a checkpoint at entry {checkpoint}, but no write-ahead log for this group. The log was \
+         moved or deleted, or the wrong log directory is configured. Move the log back or correct its path. If the \
+         log is permanently lost, remove this node from the cluster and add a replacement with an empty data \
+         directory, or restore the cluster from a backup"
     )]
     LogLost {
         /// The group.
@@ -47,7 +47,7 @@ pub enum EngineError {
         checkpoint: u64,
     },
     /// A committed entry cannot be decoded.
-    #[error("entry {index} of group {group} in the log cannot be read: {source}")]
+    #[error("cannot decode log entry {index} of group {group}: {source}")]
     Payload {
         /// The group.
         group: u64,

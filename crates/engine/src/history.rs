@@ -52,13 +52,16 @@ impl fmt::Display for Divergence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Divergence::Founding => f.write_str(
-                "the cluster was founded twice, as happens when most members start on empty disks, when a member that \
-                 ran alone is added, or when a restore is repeated on some members only",
+                "the cluster was bootstrapped twice, which can happen when a majority of the nodes start with empty \
+                 data directories, when a node that ran standalone is added, or when a restore is repeated on only \
+                 some of the nodes",
             ),
-            Divergence::Restore => f.write_str("the members were restored from different states, or only some were"),
+            Divergence::Restore => {
+                f.write_str("the nodes were restored from different states, or only some of the nodes were restored")
+            }
             Divergence::Fork(at) => write!(
                 f,
-                "their logs differ at entry {at}, as happens when data directories are put back from an older time"
+                "their logs differ at entry {at}, which can happen when data directories are replaced with older copies"
             ),
         }
     }

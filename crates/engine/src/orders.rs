@@ -33,13 +33,13 @@ pub struct NewGroup<S> {
 #[non_exhaustive]
 pub enum NotCreated {
     /// The engine has this group already.
-    #[error("this member has the group already")]
+    #[error("the group already exists on this node")]
     Exists,
     /// The replica has forgotten its votes and entries, so it must not take part again.
-    #[error("the group was removed from this member, and cannot return to it: choose another number")]
+    #[error("the group was removed from this node and cannot be created on it again: choose a different group ID")]
     Removed,
     /// The number is 2^64 − 1.
-    #[error("the highest number is reserved: choose another one")]
+    #[error("the highest group ID is reserved: choose a different group ID")]
     Reserved,
 }
 

@@ -101,7 +101,7 @@ fn damage_on_all_copies_stops_that_group_and_no_other() {
         assert!(cluster.engine(id).unwrap().is_mending(GROUP));
         let [said] = &cluster.ledger(id, GROUP).stopped[..] else { panic!("one reason at {id}") };
         assert!(said.starts_with("group 1: entry 7 of term"), "{said}");
-        assert!(said.contains("has lost 7 to 9"), "{said}");
+        assert!(said.contains("has lost entries 7 to 9"), "{said}");
     }
     let before = cluster.applied_commands(GroupId(2)).len();
     for _ in 0..10 {
@@ -121,7 +121,10 @@ fn a_single_member_that_lost_an_entry_stops_at_once() {
     cluster.start(ONE);
     cluster.run(SECOND / 10);
     let [said] = &cluster.ledger(ONE, GROUP).stopped[..] else { panic!("one reason") };
-    assert!(said.contains("entry 4 of term 1 is lost here and no member has it: there is no other member"), "{said}");
+    assert!(
+        said.contains("entry 4 of term 1 is lost on this node, and no peer has a copy (there are no other replicas)"),
+        "{said}"
+    );
     cluster.run(SECOND);
     write(&mut cluster, 10, 2);
     assert_eq!(cluster.applied_commands(GroupId(2)).len(), 20, "the other group goes on");

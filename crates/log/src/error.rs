@@ -23,12 +23,12 @@ pub enum LogError {
         source: io::Error,
     },
     /// An earlier write failed, and returned its own error.
-    #[error("log: an earlier write failed and nothing was written since; restart the process")]
+    #[error("log: no further writes are possible because an earlier write failed; restart the process")]
     Failed,
     /// The requested entries were compacted.
     #[error(
-        "log: entry {first} of {group} was requested, but entries up to {compacted} are compacted; \
-         send a snapshot"
+        "log: cannot read entry {first} of {group} because entries up to {compacted} have been compacted; send a \
+         snapshot instead"
     )]
     Compacted {
         /// The group.
@@ -40,8 +40,8 @@ pub enum LogError {
     },
     /// Data that was durable has changed, and the log cannot know what it was.
     #[error(
-        "log: {} is damaged at byte {offset}: {damage}; the lost data is unknown, so this member must not continue: \
-         remove it from the cluster, and add it again with an empty data directory",
+        "log: {} is corrupt at byte {offset}: {damage}. The lost data cannot be identified, so this node cannot \
+         safely continue. Remove the node from the cluster, then add a replacement with an empty data directory",
         .file.display()
     )]
     Damaged {
@@ -54,8 +54,8 @@ pub enum LogError {
     },
     /// Entries that were durable are lost: the log still knows their index and term, but not their payloads.
     #[error(
-        "log: {group} lost entries {first} to {last}: {} at byte {offset}: {damage}; they can be fetched from other \
-         members",
+        "log: {group} lost entries {first} to {last}: {} is corrupt at byte {offset}: {damage}; the entries can be \
+         fetched from other replicas",
         .file.display()
     )]
     Lost {
@@ -74,7 +74,7 @@ pub enum LogError {
     },
     /// The log belongs to another member or cluster.
     #[error(
-        "log: {} belongs to {found}, but this is {expected}; start this member with its own directory",
+        "log: {} belongs to {found}, but this is {expected}; start this node with its own log directory",
         .file.display()
     )]
     Foreign {
@@ -101,8 +101,8 @@ pub enum LogError {
     },
     /// A later release wrote the log.
     #[error(
-        "log: {} has format {found}, and this release reads up to {supported}; use the release that wrote it, or a \
-         later one",
+        "log: {} was written by a newer release in format {found}, but this release only supports up to format \
+         {supported}; use the release that wrote the log, or a later one",
         .file.display()
     )]
     NewerFormat {
@@ -126,10 +126,10 @@ impl LogError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Damage {
     /// The file does not begin like a segment.
-    #[error("this is not the beginning of a segment")]
+    #[error("the file does not start with a segment header")]
     NotASegment,
     /// The header's checksum does not match.
-    #[error("the header's checksum is {found:08x}, expected {expected:08x}")]
+    #[error("header checksum mismatch: computed {found:08x}, expected {expected:08x}")]
     HeaderChecksum {
         /// The stored checksum.
         expected: u32,
@@ -137,10 +137,10 @@ pub enum Damage {
         found: u32,
     },
     /// The header names a format that never existed.
-    #[error("the header has format {0}, which never existed")]
+    #[error("the header specifies unknown format {0}")]
     UnknownFormat(u32),
     /// The header's checksum is correct, but its numbers are impossible.
-    #[error("the header has impossible numbers: segment {number}, first batch {first_sequence}, {length} bytes")]
+    #[error("the header contains invalid values: segment {number}, first batch {first_sequence}, {length} bytes")]
     Impossible {
         /// Number of the segment.
         number: u64,
@@ -150,7 +150,7 @@ pub enum Damage {
         length: u64,
     },
     /// The file's name and its header name different segments.
-    #[error("the header belongs to segment {found}, but the name to segment {expected}")]
+    #[error("the header belongs to segment {found}, but the file is named for segment {expected}")]
     Renamed {
         /// The number in the name.
         expected: u64,
@@ -158,7 +158,7 @@ pub enum Damage {
         found: u64,
     },
     /// The file is shorter than it was when it was created.
-    #[error("the file has {found} bytes, expected {expected}")]
+    #[error("the file is truncated: found {found} bytes, expected {expected}")]
     Shortened {
         /// Length according to the header.
         expected: u64,
@@ -169,15 +169,15 @@ pub enum Damage {
     #[error("segment {0} is missing")]
     MissingSegment(u64),
     /// The header is valid, but differs from the header of the segment's other file.
-    #[error("the header is an old one from an earlier use of the file")]
+    #[error("the header is stale, left over from an earlier use of the file")]
     OtherHeader,
     /// The header belongs to another member or cluster.
     #[error("the header belongs to {0}")]
     ForeignHeader(Identity),
     /// Both copies of a durable batch's header are damaged, so its contents are unknown.
     #[error(
-        "batch {sequence} and its row in the ledger are invalid ({reason}), although the batch was durable: \
-         {proof}"
+        "batch {sequence} and its row in the ledger file are both invalid ({reason}), although the batch had been \
+         synced to disk ({proof})"
     )]
     Identity {
         /// The batch that should be here.
@@ -196,16 +196,16 @@ pub enum Damage {
         reason: BatchProblem,
     },
     /// A row of a ledger is damaged.
-    #[error("a row is invalid ({reason})")]
+    #[error("a ledger row is invalid ({reason})")]
     Row {
         /// What is wrong with it.
         reason: BatchProblem,
     },
     /// Rows of a ledger are missing.
-    #[error("rows of durable batches are missing")]
+    #[error("the ledger rows of some synced batches are missing")]
     MissingRows,
     /// The segment does not continue the one before it.
-    #[error("the segment begins with batch {found}, expected {expected} or a later one")]
+    #[error("the segment starts with batch {found}, expected batch {expected} or later")]
     WrongSequence {
         /// The lowest possible number, as every segment holds at least one batch.
         expected: u64,
@@ -213,7 +213,7 @@ pub enum Damage {
         found: u64,
     },
     /// The payloads' checksum does not match.
-    #[error("the checksum of payloads in batch {sequence} is {found:08x}, expected {expected:08x}")]
+    #[error("payload checksum mismatch in batch {sequence}: computed {found:08x}, expected {expected:08x}")]
     Payloads {
         /// The batch.
         sequence: u64,
@@ -223,19 +223,19 @@ pub enum Damage {
         found: u32,
     },
     /// The damage was found earlier.
-    #[error("batch {sequence} is already known to be damaged")]
+    #[error("batch {sequence} is already known to be corrupt")]
     Known {
         /// The batch.
         sequence: u64,
     },
     /// The operating system reported an error.
-    #[error("it cannot be read: {0}")]
+    #[error("the data cannot be read: {0}")]
     Unreadable(String),
     /// The file is missing.
     #[error("the file is missing")]
     MissingFile,
     /// The batch on disk is not the one that was written there.
-    #[error("batch {sequence} cannot be read back: {reason}")]
+    #[error("batch {sequence} differs from what was written: {reason}")]
     ReadBack {
         /// The batch.
         sequence: u64,
@@ -243,7 +243,7 @@ pub enum Damage {
         reason: BatchProblem,
     },
     /// A batch has a valid checksum but impossible contents.
-    #[error("batch {sequence} has a valid checksum but impossible contents: {reason}")]
+    #[error("batch {sequence} has a valid checksum but invalid contents: {reason}")]
     Nonsense {
         /// The batch.
         sequence: u64,
@@ -266,13 +266,13 @@ pub enum Damage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchProblem {
     /// No batch begins here.
-    #[error("no batch begins here")]
+    #[error("no batch header at this offset")]
     NoMagic,
     /// Its length is impossible.
-    #[error("its length is {0}")]
+    #[error("invalid batch length {0}")]
     Length(u64),
     /// Its checksum does not match.
-    #[error("its checksum is {found:08x}, expected {expected:08x}")]
+    #[error("checksum mismatch: computed {found:08x}, expected {expected:08x}")]
     Checksum {
         /// The stored checksum.
         expected: u32,
@@ -280,13 +280,13 @@ pub enum BatchProblem {
         found: u32,
     },
     /// It is a batch with another number.
-    #[error("it is batch {0}")]
+    #[error("found batch {0} instead")]
     Sequence(u64),
     /// It was written here earlier, before the expected batch.
-    #[error("it is older than its row in the ledger")]
+    #[error("the batch is older than its ledger row")]
     Stale,
     /// Its header is valid, but its payloads are not.
-    #[error("its payloads are damaged or incomplete")]
+    #[error("the payloads are corrupt or incomplete")]
     Payloads,
 }
 
@@ -294,13 +294,13 @@ pub enum BatchProblem {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Proof {
     /// The ledger has a row for it.
-    #[error("the ledger has a row for it")]
+    #[error("the ledger has a row for this batch")]
     Ledger,
     /// It is the first batch of a segment, and a segment gets its name only when that is durable.
     #[error("it is the first batch of its segment")]
     First,
     /// A later batch follows it in the segment.
-    #[error("batch {sequence} follows it at byte {offset}")]
+    #[error("it is followed by batch {sequence} at byte {offset}")]
     Later {
         /// The later batch.
         sequence: u64,
@@ -311,7 +311,7 @@ pub enum Proof {
     #[error("the ledger has a row for batch {0}")]
     LaterRow(u64),
     /// There is a later segment.
-    #[error("the next segment begins with batch {0}")]
+    #[error("the next segment starts with batch {0}")]
     Segment(u64),
 }
 
@@ -319,7 +319,9 @@ pub enum Proof {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Misfit {
     /// The new entries would leave a gap in the log.
-    #[error("entries from {first} on cannot follow a log that is compacted up to {compacted} and ends at {last}")]
+    #[error(
+        "cannot append entries starting at {first} to a log that is compacted up to {compacted} and ends at {last}"
+    )]
     Append {
         /// Index of the first new entry.
         first: Index,
@@ -329,7 +331,9 @@ pub enum Misfit {
         last: Index,
     },
     /// The log does not contain the position to compact.
-    #[error("cannot compact up to {position}: the log ends at {last}, and its term there is {found:?}")]
+    #[error(
+        "cannot compact up to {position}: the log ends at {last}, and its term at the requested index is {found:?}"
+    )]
     Compact {
         /// The position.
         position: LogPosition,
@@ -339,7 +343,7 @@ pub enum Misfit {
         found: Option<Term>,
     },
     /// An entry is not the one that was lost.
-    #[error("entry {index} of term {term} cannot replace a lost one: the log's term there is {found:?}")]
+    #[error("entry {index} of term {term} cannot replace a lost entry: the log's term at that index is {found:?}")]
     Mend {
         /// The entry's index.
         index: Index,

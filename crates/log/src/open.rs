@@ -184,7 +184,10 @@ impl Log {
                 Record::Head(group, head) => {
                     let found = self.group(*group).head();
                     if found != *head {
-                        return Err(format!("it names {head:?} as the state of {group}, but that is {found:?}"));
+                        return Err(format!(
+                            "the batch records the state of {group} as {head:?}, but replaying the log gives \
+                             {found:?}"
+                        ));
                     }
                 }
             }

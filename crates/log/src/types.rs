@@ -69,7 +69,7 @@ pub struct Identity {
 
 impl fmt::Display for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "member {:x} of cluster {:x}", self.member_id, self.cluster_id)
+        write!(f, "node {:x} of cluster {:x}", self.member_id, self.cluster_id)
     }
 }
 

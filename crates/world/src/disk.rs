@@ -20,19 +20,21 @@ pub fn is_full(error: &io::Error) -> bool {
 pub fn remedy(error: &io::Error) -> &'static str {
     #[cfg(unix)]
     if matches!(rustix::io::Errno::from_io_error(error), Some(rustix::io::Errno::MFILE | rustix::io::Errno::NFILE)) {
-        return "raise the limit of open files (ulimit -n, LimitNOFILE= of systemd), then start again";
+        return "raise the open file limit (ulimit -n, or LimitNOFILE= in the systemd unit), then restart";
     }
     match error.kind() {
         io::ErrorKind::StorageFull => {
-            "free some space on this disk, but delete nothing in the data directory; then start again"
+            "free up space on this disk without deleting anything in the data directory, then restart"
         }
-        io::ErrorKind::QuotaExceeded => "raise the quota or free some space, then start again",
+        io::ErrorKind::QuotaExceeded => "raise the disk quota or free up space, then restart",
         io::ErrorKind::FileTooLarge => {
-            "raise the limit on the length of files (ulimit -f, LimitFSIZE= of systemd), then start again"
+            "raise the file size limit (ulimit -f, or LimitFSIZE= in the systemd unit), then restart"
         }
-        io::ErrorKind::PermissionDenied => "give the user of this process the permission to do that, then start again",
+        io::ErrorKind::PermissionDenied => {
+            "grant the required permission to the user that runs this process, then restart"
+        }
         io::ErrorKind::ReadOnlyFilesystem => {
-            "this file system is read-only: mount it for writing, or look for the cause in the kernel log"
+            "the file system is read-only: remount it read-write, or check the kernel log for the cause"
         }
         _ => "check disk and permissions, then restart",
     }

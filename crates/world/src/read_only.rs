@@ -13,7 +13,7 @@ use crate::real::{RealDisk, RealFile, open_to_read};
 pub struct ReadOnlyDisk;
 
 fn refused() -> io::Error {
-    io::Error::new(io::ErrorKind::ReadOnlyFilesystem, "files can only be read here")
+    io::Error::new(io::ErrorKind::ReadOnlyFilesystem, "the directory was opened read-only")
 }
 
 impl Disk for ReadOnlyDisk {

@@ -176,7 +176,7 @@ impl<S: StateMachine> Engine<S> {
             self.record_first_state(group, replica.machine.leads_first_term());
         } else {
             let job = replica.machine.begin_checkpoint(FIRST_STATE, &replica.origin.configuration, &|_| None);
-            let reason = "the state machine of a new group returns no checkpoint";
+            let reason = "cannot create the group because its state machine returned no initial checkpoint";
             let job = job.ok_or_else(|| MachineError { group: group.0, reason: reason.to_owned(), damaged: false })?;
             replica.applied = FIRST_STATE;
             self.lifecycle.jobs.push((group, job));

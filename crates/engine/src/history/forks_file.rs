@@ -36,8 +36,8 @@ impl ForksFile {
         };
         let forks = String::from_utf8_lossy(&bytes).lines().map(fork).collect::<Option<Forks>>().ok_or_else(|| {
             io::Error::other(format!(
-                "{} is damaged. It records that this member has another history than its leader: save the data directory, \
-                 and then delete the file",
+                "{} is corrupt. This file records that this node's log has diverged from its leader's (split brain). \
+                 Make a copy of the data directory, then delete the file and restart",
                 path.display()
             ))
         })?;

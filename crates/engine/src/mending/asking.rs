@@ -276,16 +276,16 @@ impl Asking {
             let _ = match &peer.held {
                 Some(held) if peer.unanswered <= UNANSWERED_MAX => match held.gap {
                     _ if held.compacted.index >= first && held.stateless => write!(said, "has lost its state"),
-                    _ if held.compacted.index >= first => write!(said, "has it only in its state"),
-                    Some((from, to)) if from <= first => write!(said, "has lost {from} to {to}"),
-                    _ if held.last < first => write!(said, "ends at {}", held.last),
+                    _ if held.compacted.index >= first => write!(said, "has already compacted entry {first}"),
+                    Some((from, to)) if from <= first => write!(said, "has lost entries {from} to {to}"),
+                    _ if held.last < first => write!(said, "has entries only up to {}", held.last),
                     _ if held.stateless => write!(said, "has lost its state"),
-                    _ => write!(said, "has another entry there"),
+                    _ => write!(said, "has a different entry at index {first}"),
                 },
-                _ => write!(said, "is silent"),
+                _ => write!(said, "is not responding"),
             };
         }
-        if said.is_empty() { "there is no other member".to_owned() } else { said }
+        if said.is_empty() { "there are no other replicas".to_owned() } else { said }
     }
 }
 
@@ -524,25 +524,25 @@ mod tests {
         let without_state = |held: Held| Held { stateless: true, ..held };
         let answers = [
             (compacted(5, true), "has lost its state"),
-            (compacted(5, false), "has it only in its state"),
-            (held(9, Some((5, 7))), "has lost 5 to 7"),
-            (held(9, Some((6, 7))), "has another entry there"),
-            (held(4, None), "ends at 4"),
+            (compacted(5, false), "has already compacted entry 5"),
+            (held(9, Some((5, 7))), "has lost entries 5 to 7"),
+            (held(9, Some((6, 7))), "has a different entry at index 5"),
+            (held(4, None), "has entries only up to 4"),
             (without_state(held(5, None)), "has lost its state"),
-            (held(5, None), "has another entry there"),
-            (compacted(4, false), "has another entry there"),
+            (held(5, None), "has a different entry at index 5"),
+            (compacted(4, false), "has a different entry at index 5"),
         ];
         for (id, (held, _)) in (2..).map(NodeId).zip(&answers) {
             asked.answered(id, held.clone(), false, None, None);
         }
-        let texts = answers.iter().map(|(_, text)| *text).chain(["is silent"]);
+        let texts = answers.iter().map(|(_, text)| *text).chain(["is not responding"]);
         let expected: Vec<String> = (2..).zip(texts).map(|(id, text)| format!("n{id} {text}")).collect();
         assert_eq!(asked.said(Index(5)), expected.join(", "));
         for round in 1..=UNANSWERED_MAX + 1 {
             asked.requests(RETRY * (round + 1), RETRY, 1 << 20, ENTRY);
-            let silent = asked.said(Index(5)).matches("is silent").count();
+            let silent = asked.said(Index(5)).matches("is not responding").count();
             assert_eq!(silent, if round > UNANSWERED_MAX { 9 } else { 1 }, "after {round} more requests");
         }
-        assert_eq!(Asking::default().said(Index(5)), "there is no other member");
+        assert_eq!(Asking::default().said(Index(5)), "there are no other replicas");
     }
 }

@@ -210,7 +210,7 @@ fn a_loss_everywhere_is_reported_once_and_then_asked_for_rarely() {
     assert!((2..=3).contains(&asked(&rig, 2).len()), "every five seconds, and when it becomes the source");
     let [report] = &rig.ledger(3).stopped[..] else { panic!("{:?}", rig.ledger(3).stopped) };
     assert!(report.contains(&format!("entry {index} of term {term}")), "{report}");
-    assert!(report.contains(&format!("n2 has lost {index} to {index}")), "{report}");
+    assert!(report.contains(&format!("n2 has lost entries {index} to {index}")), "{report}");
 }
 
 #[test]

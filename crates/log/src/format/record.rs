@@ -126,15 +126,19 @@ pub(crate) fn directory(header: &BatchHeader, head: &[u8]) -> Result<Vec<Record>
     let mut records = Vec::new();
     for _ in 0..header.records {
         let at = reader.at;
-        records.push(reader.record().ok_or_else(|| format!("no record at byte {at} of the batch"))?);
+        records.push(reader.record().ok_or_else(|| format!("no valid record at byte {at} of the batch"))?);
     }
     if reader.at != reader.bytes.len() {
-        return Err(format!("the directory ends at byte {}, but its records at {}", reader.bytes.len(), reader.at));
+        return Err(format!(
+            "the batch's record directory ends at byte {}, but its records end at byte {}",
+            reader.bytes.len(),
+            reader.at
+        ));
     }
     let padding = (header.length as usize).checked_sub(reader.body);
     match padding {
         Some(padding) if padding < ALIGNMENT => Ok(records),
-        _ => Err(format!("the batch has {} bytes, but its records {}", header.length, reader.body)),
+        _ => Err(format!("the batch is {} bytes long, but its records end at byte {}", header.length, reader.body)),
     }
 }
 
@@ -277,13 +281,13 @@ impl Body {
                     reader.at = payload.end;
                     each(Entry { index, term: self.term, payload: body.slice(payload) });
                 }
-                _ => return Err(format!("entry {index} of {} does not fit its record", self.group)),
+                _ => return Err(format!("entry {index} of {} extends past the end of its record", self.group)),
             }
         }
         if reader.at == body.len() {
             Ok(())
         } else {
-            Err(format!("the entries of {} do not fill their record", self.group))
+            Err(format!("unexpected bytes after the last entry in a record of {}", self.group))
         }
     }
 }

@@ -167,7 +167,7 @@ impl Log {
 
     /// A ledger from a start that a crash interrupted: it has its space, but not its name.
     fn left_ledger(&self, fresh: &Path, header: SegmentHeader, bytes: u64) -> Result<Option<Arc<dyn File>>, LogError> {
-        if !self.disk.exists(fresh).map_err(io("look for", fresh))? {
+        if !self.disk.exists(fresh).map_err(io("check for", fresh))? {
             return Ok(None);
         }
         let file = self.disk.open(fresh, OpenMode::Existing).map_err(io("open", fresh))?;
@@ -244,8 +244,8 @@ impl Log {
     fn fits(&self, names: &SegmentNames) -> Result<bool, LogError> {
         for (path, bytes) in [(&names.log, self.options.segment_bytes), (&names.ledger, self.standard_ledger_bytes())] {
             let file = self.disk.open(path, OpenMode::Existing).map_err(io("open", path))?;
-            let shared = self.disk.names(path).map_err(io("look at", path))? > 1;
-            if shared || file.len().map_err(io("measure", path))? != bytes {
+            let shared = self.disk.names(path).map_err(io("get the metadata of", path))? > 1;
+            if shared || file.len().map_err(io("get the size of", path))? != bytes {
                 return Ok(false);
             }
         }

@@ -116,7 +116,7 @@ fn open(
     let mut opened = Vec::new();
     for (part, path, there) in [(Part::Log, &names.log, there[0]), (Part::Ledger, &names.ledger, there[1])] {
         let file = if there { Some(disk.open(path, OpenMode::Existing).map_err(io("open", path))?) } else { None };
-        let len = file.as_ref().map_or(Ok(0), |file| file.len()).map_err(io("measure", path))?;
+        let len = file.as_ref().map_or(Ok(0), |file| file.len()).map_err(io("get the size of", path))?;
         let header = read_header(file.as_deref(), path, len, part, number, identity);
         opened.push((FoundFile { file, len, damage: None }, header));
     }

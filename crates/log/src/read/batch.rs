@@ -66,7 +66,7 @@ impl Pieces<'_> {
         if next == span.last.next() {
             return Ok(true);
         }
-        let reason = format!("some of the entries of {} from {} to {} are missing", self.group, span.first, span.last);
+        let reason = format!("some entries of {} between {} and {} are missing", self.group, span.first, span.last);
         Err(self.lost(Gap { first: next, last: span.last }, Damage::Nonsense { sequence, reason }))
     }
 

@@ -38,7 +38,7 @@ pub(crate) struct SegmentFiles {
 
 /// Removes a file if it exists.
 pub(crate) fn remove_if_exists(disk: &dyn Disk, path: &Path) -> Result<(), LogError> {
-    if disk.exists(path).map_err(io("look for", path))? {
+    if disk.exists(path).map_err(io("check for", path))? {
         disk.remove(path).map_err(io("remove", path))?;
     }
     Ok(())

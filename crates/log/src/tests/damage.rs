@@ -93,7 +93,7 @@ fn somebody_elses_log_is_refused_by_name() {
         let error = Log::open(disk.clone(), &dir(), other, small()).unwrap_err();
         assert!(matches!(error, LogError::Foreign { .. }));
         let text = error.to_string();
-        assert!(text.contains("belongs to member a1 of cluster c1, but this is "), "{text}");
+        assert!(text.contains("belongs to node a1 of cluster c1, but this is "), "{text}");
         assert!(text.contains(&other.to_string()), "{text}");
     }
     for (format, newer) in [(3, true), (1, false)] {
@@ -106,7 +106,7 @@ fn somebody_elses_log_is_refused_by_name() {
         file(&disk, &ledger_path(1)).write_all_at(&[format], 8).unwrap();
         let text = open(&disk, small()).unwrap_err().to_string();
         let told = if newer {
-            "has format 3, and this release reads up to 2"
+            "in format 3, but this release only supports up to format 2"
         } else {
             "was written by an earlier release in format 1"
         };

@@ -55,7 +55,7 @@ fn reading_back_tells_what_is_lost_and_gives_what_is_before_it() {
     assert_eq!(log.gaps(G1), [gap(4, 6)]);
     assert_eq!(read(&log, 1, 12).unwrap(), expected()[..3]);
     let text = read(&log, 5, 12).unwrap_err().to_string();
-    assert!(text.contains("g1 lost entries 5 to 6: ") && text.contains("fetched from other members"), "{text}");
+    assert!(text.contains("g1 lost entries 5 to 6: ") && text.contains("fetched from other replicas"), "{text}");
 }
 
 #[test]

@@ -215,5 +215,8 @@ fn after_a_failed_write_the_log_changes_no_more() {
     log.mend(G1, Ticket(1), entries(2, 2, 1, 10)).unwrap();
     assert_eq!((log.recovered(G1), log.recovered(G2)), (before, None));
     let error = log.entries(G1, Index(1), Index(2), 100).unwrap_err();
-    assert_eq!(error.to_string(), "log: an earlier write failed and nothing was written since; restart the process");
+    assert_eq!(
+        error.to_string(),
+        "log: no further writes are possible because an earlier write failed; restart the process"
+    );
 }
