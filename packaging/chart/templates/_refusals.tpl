@@ -1,4 +1,4 @@
-{{/* Refuses values that cannot work, or that would break the cluster. */}}
+{{/* Rejects values that cannot work or that would break the cluster. */}}
 {{- define "kontiki.refusals" -}}
 {{- $name := include "kontiki.name" . }}
 {{- $replicas := int .Values.replicas }}
@@ -8,17 +8,17 @@
   {{- fail "image.repository is not set. Build the image with `packaging/build image`, push it to your registry, and set image.repository to its name." }}
 {{- end }}
 {{- if not (regexMatch "^[a-z][-a-z0-9]{0,51}$" $name) }}
-  {{- fail (printf "%s cannot be the name of a StatefulSet and a service. Choose a release name that begins with a letter, has no dots, and has at most 44 characters." $name) }}
+  {{- fail (printf "%s is not a valid name for a StatefulSet and a Service. Choose a release name that starts with a letter, contains no dots, and is at most 44 characters long." $name) }}
 {{- end }}
 {{- if and .Values.backup.to .Values.backup.claimName }}
-  {{- fail "backup.to and backup.claimName are both set. Backups go to one place: remove one of them." }}
+  {{- fail "backup.to and backup.claimName are both set, but there can be only one backup destination. Remove one of them." }}
 {{- end }}
 {{- if and .Values.restore.enabled (not (or .Values.backup.to .Values.backup.claimName)) }}
-  {{- fail "restore.enabled needs the place of the backups: set backup.to or backup.claimName." }}
+  {{- fail "restore.enabled requires a backup destination to restore from. Set backup.to or backup.claimName." }}
 {{- end }}
 {{- range $label := list "app.kubernetes.io/name" "app.kubernetes.io/instance" }}
   {{- if hasKey ($.Values.podLabels | default dict) $label }}
-    {{- fail (printf "podLabels must not contain %s, because the services find the members by this label." $label) }}
+    {{- fail (printf "podLabels must not contain %s, because the Services use this label to select the member pods." $label) }}
   {{- end }}
 {{- end }}
 
@@ -30,33 +30,33 @@
 {{- end }}
 {{- range $flags }}
   {{- if eq . "force-new-cluster" }}
-    {{- fail "force-new-cluster would turn every member into a cluster of its own. Remove it; to restore a backup, see `restore` in values.yaml." }}
+    {{- fail "force-new-cluster would turn every member into a separate single-member cluster. Remove this setting. To restore a backup, see `restore` in values.yaml." }}
   {{- end }}
   {{- if regexMatch "^(name|config-file|(data|wal)-dir|initial-cluster(-state)?|(listen|advertise|initial-advertise)-.*urls|discovery.*|(peer-)?(cert-file|key-file|trusted-ca-file|client-cert-auth|auto-tls)|backup-(to|interval|retention))$" . }}
-    {{- fail (printf "%s cannot be set in `settings` or `env`, because the chart decides about names, addresses, directories, TLS and backups. Use the values in values.yaml." .) }}
+    {{- fail (printf "%s cannot be set in `settings` or `env`, because the chart manages names, addresses, directories, TLS and backups. Use the corresponding values in values.yaml instead." .) }}
   {{- end }}
 {{- end }}
 
-{{- /* Empty at the installation, and if Helm does not talk to a cluster. */}}
+{{- /* Empty during installation, and when Helm is not connected to a cluster. */}}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $peerUrl := include "kontiki.peerUrl" . }}
 {{- $formerUrl := dig "metadata" "annotations" "kontiki/peer-url" $peerUrl $running }}
 {{- $former := dig "metadata" "annotations" "kontiki/members" $replicas $running | int }}
 {{- if and $running .Values.restore.enabled }}
-  {{- fail "A backup can be restored only into a new installation. If this one has been restored, upgrade with --set restore.enabled=false." }}
+  {{- fail "A backup can be restored only into a new installation. If this release has already been restored, upgrade with --set restore.enabled=false." }}
 {{- end }}
 {{- if ne $formerUrl $peerUrl }}
-  {{- fail (printf "The members know each other as %s, and would lose contact as %s. Keep tls.peer and clusterDomain as they were, or restore a backup into a new release." $formerUrl $peerUrl) }}
+  {{- fail (printf "This upgrade would change the peer URLs from %s to %s, and the members could no longer reach each other. Keep the previous values of tls.peer and clusterDomain, or restore a backup into a new release." $formerUrl $peerUrl) }}
 {{- end }}
 {{- if or (gt $replicas (add1 $former)) (lt $replicas (sub $former 1)) }}
-  {{- fail (printf "replicas cannot change from %d to %d at once. Add or remove one member at a time." $former $replicas) }}
+  {{- fail (printf "replicas cannot change from %d to %d in a single upgrade. Add or remove one member at a time." $former $replicas) }}
 {{- end }}
 {{- if and (gt $replicas $former) (not (and $confirmed (eq .Values.initialClusterState "existing"))) }}
   {{- $pod := printf "%s-%d" $name $former }}
-  {{- fail (printf "The cluster must know a new member before it starts. Run `kontiki ctl member add %s --peer-urls %s`, then upgrade with --set replicas=%d,confirmReplicas=%d,initialClusterState=existing." $pod (replace "POD" $pod $peerUrl) $replicas $replicas) }}
+  {{- fail (printf "A new member must be added to the cluster before its pod starts. Run `kontiki ctl member add %s --peer-urls %s`, then upgrade with --set replicas=%d,confirmReplicas=%d,initialClusterState=existing." $pod (replace "POD" $pod $peerUrl) $replicas $replicas) }}
 {{- end }}
 {{- if and (lt $replicas $former) (not $confirmed) }}
-  {{- fail (printf "The cluster would count %s-%d as a failed member. Remove it with `kontiki ctl member remove ID`, then upgrade with --set replicas=%d,confirmReplicas=%d." $name $replicas $replicas $replicas) }}
+  {{- fail (printf "%s-%d must be removed from the cluster before you scale down, or it will count as a failed member. Run `kontiki ctl member remove ID`, then upgrade with --set replicas=%d,confirmReplicas=%d." $name $replicas $replicas $replicas) }}
 {{- end }}
 {{- $replaces := ne (dig "metadata" "annotations" "kontiki/pod-values" "" $running) (include "kontiki.podValues" .) }}
 {{- if and $running $replaces (ge $former 3) (ne (int .Values.confirmRevision) (int .Release.Revision)) }}
@@ -71,14 +71,14 @@
       {{- $down = append $down $pod }}
     {{- end }}
   {{- end }}
-  {{- /* Kubernetes begins with the last pod, so it does no harm if that one is down. Without a quorum, nothing can be lost. */}}
+  {{- /* Kubernetes restarts the last pod first, so it is safe if that pod is down. If quorum is already lost, the upgrade is allowed. */}}
   {{- $spare := div (sub $former 1) 2 }}
   {{- $earlier := without $down (printf "%s-%d" $name (sub $former 1)) }}
   {{- if and (eq (len $earlier) $spare) (eq (len $down) $spare) }}
-    {{- fail (printf "This upgrade stops one member after another, and the cluster would lose its quorum, because %s is not ready. Repair that first. If this upgrade is the repair, add --set confirmRevision=%d, and then delete that pod." (join " and " $earlier) (int .Release.Revision)) }}
+    {{- fail (printf "This upgrade restarts the members one at a time, and the cluster would lose quorum because %s is not ready. Fix that first. If this upgrade is the fix, add --set confirmRevision=%d, then delete each pod that is not ready." (join " and " $earlier) (int .Release.Revision)) }}
   {{- end }}
 {{- end }}
 {{- if and (eq (mod $replicas 2) 0) (not $confirmed) }}
-  {{- fail (printf "%d members survive no more failures than %d. Choose an odd number of replicas, or set confirmReplicas=%d." $replicas (sub $replicas 1) $replicas) }}
+  {{- fail (printf "A cluster of %d members tolerates no more failures than a cluster of %d. Choose an odd number of replicas, or set confirmReplicas=%d." $replicas (sub $replicas 1) $replicas) }}
 {{- end }}
 {{- end }}
