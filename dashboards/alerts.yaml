@@ -3,12 +3,13 @@
 # The rules work whatever the name of the scrape job is, since they look for metrics that only Kontiki and etcd have. If some jobs
 # must not raise alerts, replace `job!=""` everywhere:  sed -i 's/job!=""/job=~"store|etcd"/' alerts.yaml
 #
-# The alerts whose names begin with etcd are those that operators of etcd know.
+# Alerts whose names begin with etcd have the same names as etcd's standard alerts. The `runbook` annotation is the path of the
+# page in Kontiki's manual that says what to do.
 groups:
   - name: etcd
     rules:
-      # Every scraped program has the metric `up`. This is the one of members: their jobs had a member's metrics during the last
-      # week, or are named after a member.
+      # Every scrape target has the metric `up`. This rule selects the members: jobs that exposed a member's metrics during the last
+      # week, or whose name contains etcd or kontiki.
       - record: kontiki:up
         expr: |
           up{job!=""} and on (job) last_over_time(etcd_server_has_leader{job!=""}[7d])
@@ -20,9 +21,11 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Prometheus receives no metrics from any member."
-          description: "Most of the other alerts cannot fire in this state. Check that the members are running, that the scrape job lists their addresses, and that it has the certificates or the port that /metrics needs."
-      # These two are the verdict of `kontiki ctl status`. A member that is cut off takes the cluster for down, so all must agree on that.
+          summary: "Prometheus is not receiving metrics from any member."
+          description: "Most other alerts cannot fire in this state. Check that the members are running, that the scrape job lists their addresses, and that the job uses the port and certificates that /metrics requires."
+          runbook: "docs/etcd/monitoring.md"
+      # These two alerts follow the health status of `kontiki ctl status`. A partitioned member reports the cluster as down, so all
+      # members must agree before the first alert fires.
       - alert: kontikiClusterDown
         expr: |
           min by (job) (kontiki_cluster_state{job!="", state="down"}) == 1
@@ -31,8 +34,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Writes fail."
-          description: "Job {{ $labels.job }}: every member that can be scraped says so. The first line of `kontiki ctl status` says what to do."
+          summary: "The cluster is not accepting writes."
+          description: "Job {{ $labels.job }}: every member that can be scraped reports that the cluster is down. Run `kontiki ctl status`; its first line says what to do."
+          runbook: "docs/etcd/runbooks/quorum-lost.md"
       - alert: kontikiClusterDegraded
         expr: |
           max by (job) (kontiki_cluster_state{job!="", state="degraded"}) == 1
@@ -41,8 +45,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Writes work, but the cluster needs an operator."
-          description: "Job {{ $labels.job }}: the first line of `kontiki ctl status` says what to do."
+          summary: "The cluster is accepting writes but needs attention."
+          description: "Job {{ $labels.job }}: run `kontiki ctl status`; its first line says what to do."
+          runbook: "docs/etcd/runbooks.md"
       - alert: etcdMembersDown
         expr: |
           sum without (instance, pod) (kontiki:up{job!=""} == bool 0) > 0
@@ -52,8 +57,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A member is down, or other members cannot reach it."
-          description: "Job {{ $labels.job }}: members down, or failed messages in a second: {{ $value | humanize }}."
+          summary: "A member is down or unreachable from its peers."
+          description: "Job {{ $labels.job }}: the number of members that are down, or the rate of failed peer messages per second, is {{ $value | humanize }}."
+          runbook: "docs/etcd/runbooks/member-down.md"
       - alert: etcdInsufficientMembers
         expr: |
           sum without (instance, pod) (kontiki:up{job!=""} == bool 1)
@@ -62,8 +68,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Too few members are running for a majority: nothing can be written."
-          description: "Job {{ $labels.job }}: members running: {{ $value }}."
+          summary: "Too few members are running to form a quorum, so all writes fail."
+          description: "Job {{ $labels.job }}: the number of running members is {{ $value }}."
+          runbook: "docs/etcd/runbooks/quorum-lost.md"
       - alert: etcdNoLeader
         expr: |
           etcd_server_has_leader{job!=""} == 0
@@ -71,8 +78,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "This member knows no leader."
-          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: writes and linearizable reads fail there."
+          summary: "A member has no leader."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: writes and linearizable reads fail on this member."
+          runbook: "docs/etcd/runbooks/quorum-lost.md"
       - alert: etcdHighNumberOfLeaderChanges
         expr: |
           max without (instance, pod) (increase(etcd_server_leader_changes_seen_total{job!=""}[15m])) >= 4
@@ -80,8 +88,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The leader changed four times or more in 15 minutes."
-          description: "Job {{ $labels.job }}: {{ $value | humanize }} changes. Common causes are a slow disk, an overloaded machine and a bad network."
+          summary: "The leader changed at least four times in 15 minutes."
+          description: "Job {{ $labels.job }}: {{ $value | humanize }} leader changes. Common causes are a slow disk, an overloaded machine and an unreliable network."
+          runbook: "docs/etcd/runbooks/slow-disk.md"
       - alert: etcdHighNumberOfFailedGRPCRequests
         expr: |
           100 * sum without (grpc_type, grpc_code) (rate(grpc_server_handled_total{job!="", grpc_service=~"etcdserverpb.+|v3lockpb.+|v3electionpb.+", grpc_code=~"Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m]))
@@ -91,8 +100,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "More than 1 % of the requests fail."
-          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: {{ $value | humanize }} % of the calls of {{ $labels.grpc_method }} fail."
+          summary: "More than 1% of requests are failing."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: {{ $value | humanize }}% of {{ $labels.grpc_method }} requests are failing."
+          runbook: "docs/etcd/runbooks.md"
       - alert: etcdHighNumberOfFailedGRPCRequests
         expr: |
           100 * sum without (grpc_type, grpc_code) (rate(grpc_server_handled_total{job!="", grpc_service=~"etcdserverpb.+|v3lockpb.+|v3electionpb.+", grpc_code=~"Unknown|FailedPrecondition|ResourceExhausted|Internal|Unavailable|DataLoss|DeadlineExceeded"}[5m]))
@@ -102,8 +112,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "More than 5 % of the requests fail."
-          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: {{ $value | humanize }} % of the calls of {{ $labels.grpc_method }} fail."
+          summary: "More than 5% of requests are failing."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: {{ $value | humanize }}% of {{ $labels.grpc_method }} requests are failing."
+          runbook: "docs/etcd/runbooks.md"
       - alert: etcdGRPCRequestsSlow
         expr: |
           histogram_quantile(0.99, sum without (grpc_type) (
@@ -113,8 +124,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The slowest 1 % of the requests take more than 150 ms. This rule needs members with --metrics=extensive."
-          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: {{ $labels.grpc_method }} takes {{ $value | humanizeDuration }}."
+          summary: "The 99th percentile request latency is above 150 ms."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: p99 latency of {{ $labels.grpc_method }} is {{ $value | humanizeDuration }}. This alert requires --metrics=extensive."
+          runbook: "docs/etcd/runbooks/slow-disk.md"
       - alert: etcdMemberCommunicationSlow
         expr: |
           histogram_quantile(0.99, rate(etcd_network_peer_round_trip_time_seconds_bucket{job!=""}[5m])) > 0.15
@@ -122,8 +134,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The slowest 1 % of the round trips between members take more than 150 ms."
-          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: the way to member {{ $labels.To }} and back takes {{ $value | humanizeDuration }}."
+          summary: "The 99th percentile round-trip time between members is above 150 ms."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: the p99 round-trip time to member {{ $labels.To }} is {{ $value | humanizeDuration }}."
+          runbook: "docs/etcd/hardware.md"
       - alert: etcdHighNumberOfFailedProposals
         expr: |
           rate(etcd_server_proposals_failed_total{job!=""}[15m]) > 5
@@ -131,8 +144,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "More than five writes in a second fail."
-          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: {{ $value | humanize }} writes in a second fail."
+          summary: "More than five Raft proposals (writes) per second are failing."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: {{ $value | humanize }} proposals per second are failing."
+          runbook: "docs/etcd/runbooks.md"
       - alert: etcdHighFsyncDurations
         expr: |
           histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job!=""}[5m])) > 0.5
@@ -140,8 +154,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The slowest 1 % of the syncs of the log take more than half a second."
-          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: a sync takes {{ $value | humanizeDuration }}. The disk is too slow or too busy."
+          summary: "The 99th percentile WAL fsync latency is above 500 ms."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: p99 fsync latency is {{ $value | humanizeDuration }}. The disk is too slow or overloaded."
+          runbook: "docs/etcd/runbooks/slow-disk.md"
       - alert: etcdHighFsyncDurations
         expr: |
           histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job!=""}[5m])) > 1
@@ -149,8 +164,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The slowest 1 % of the syncs of the log take more than a second."
-          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: a sync takes {{ $value | humanizeDuration }}. The disk is too slow or too busy."
+          summary: "The 99th percentile WAL fsync latency is above 1 s."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: p99 fsync latency is {{ $value | humanizeDuration }}. The disk is too slow or overloaded."
+          runbook: "docs/etcd/runbooks/slow-disk.md"
       - alert: etcdHighCommitDurations
         expr: |
           histogram_quantile(0.99, rate(etcd_disk_backend_commit_duration_seconds_bucket{job!=""}[5m])) > 0.25
@@ -158,8 +174,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The slowest 1 % of the checkpoints take more than a quarter of a second."
-          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: a checkpoint takes {{ $value | humanizeDuration }}."
+          summary: "The 99th percentile checkpoint duration is above 250 ms."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: the p99 checkpoint duration is {{ $value | humanizeDuration }}."
+          runbook: "docs/etcd/runbooks/slow-disk.md"
       - alert: etcdDatabaseQuotaLowSpace
         expr: |
           100 * last_over_time(etcd_mvcc_db_total_size_in_bytes{job!=""}[5m])
@@ -169,8 +186,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The data uses more than 95 % of its quota. When it reaches the quota, writes are refused."
-          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: {{ $value | humanize }} % of the quota. Compact old revisions and defragment, or raise --quota-backend-bytes."
+          summary: "The database has used more than 95% of its quota. Writes are rejected when the quota is reached."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: {{ $value | humanize }}% of the quota is in use. Compact old revisions and defragment, or raise --quota-backend-bytes."
+          runbook: "docs/etcd/runbooks/disk-full.md"
       - alert: etcdExcessiveDatabaseGrowth
         expr: |
           predict_linear(etcd_mvcc_db_total_size_in_bytes{job!=""}[4h], 4 * 60 * 60)
@@ -179,8 +197,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "If the data grows as in the last four hours, it reaches its quota within the next four."
-          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: the expected size is {{ $value | humanize1024 }}B."
+          summary: "At the growth rate of the last four hours, the database will reach its quota within four hours."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: the projected size in four hours is {{ $value | humanize1024 }}B."
+          runbook: "docs/etcd/runbooks/hot-key.md"
       - alert: etcdDatabaseHighFragmentationRatio
         expr: |
           last_over_time(etcd_mvcc_db_total_size_in_use_in_bytes{job!=""}[5m])
@@ -191,8 +210,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Less than half of the space that the data occupies is in use."
-          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: {{ $value | humanizePercentage }} is in use. Defragmentation returns the rest to the system."
+          summary: "Less than half of the database's allocated space is in use."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: {{ $value | humanizePercentage }} is in use. Defragment to return the rest to the file system."
+          runbook: "docs/etcd/compaction.md"
       - alert: kontikiDiskFull
         expr: |
           kontiki_disk_full{job!=""} == 1
@@ -200,8 +220,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A disk of this member is full: it refuses what needs space."
-          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: free some space on the disk; the member continues by itself."
+          summary: "A member's disk is full, so the member rejects requests that need space."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: free up disk space. The member then recovers automatically."
+          runbook: "docs/etcd/runbooks/disk-full.md"
       - alert: kontikiDiskStalled
         expr: |
           kontiki_disk_stalled{job!=""} == 1
@@ -209,8 +230,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A disk of this member does not answer."
-          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: look at the disk, and at the messages of the system."
+          summary: "A member's disk is not responding."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: check the disk and the kernel log."
+          runbook: "docs/etcd/runbooks/slow-disk.md"
       - alert: kontikiHistoryConflict
         expr: |
           kontiki_history_conflict{job!=""} > 0
@@ -218,8 +240,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Members of this cluster have different histories: it was founded twice, or only some members were restored."
-          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: delete nothing. `kontiki ctl status` says how to go on with either history."
+          summary: "Split brain: the members have diverged, because the cluster was bootstrapped twice or only some members were restored."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: do not delete any data. `kontiki ctl status` explains how to continue with either side."
+          runbook: "docs/etcd/runbooks/split-brain.md"
       - alert: kontikiMended
         expr: |
           increase(kontiki_mended_total{job!=""}[1h]) > 0
@@ -227,8 +250,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Data of this member was damaged, and the other members repaired it."
-          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: the damage comes from the disk or the memory. Replace the disk if it happens again."
+          summary: "A member found corrupt data and repaired it from the other members."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: corruption indicates a faulty disk or faulty memory. Replace the disk if it happens again."
+          runbook: "docs/etcd/runbooks/data-corruption.md"
       # Members without tenants do not have these metrics.
       - alert: kontikiTenantsNotServed
         expr: |
@@ -237,8 +261,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "This member cannot serve some tenants."
-          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: `kontiki tenant list` at this member names them, and its log gives the reason."
+          summary: "A member cannot serve some tenants."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: run `kontiki tenant list` against this member to see which tenants are affected. The member's log gives the reason."
+          runbook: "docs/etcd/tenants.md"
       - alert: kontikiTenantFull
         expr: |
           max by (job, tenant) (kontiki_tenant_full{job!=""}) > 0
@@ -246,8 +271,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A tenant has reached its quota, and takes no writes."
-          description: "Job {{ $labels.job }}: compact the tenant {{ $labels.tenant }}, or raise its quota with `kontiki tenant set`."
+          summary: "A tenant has reached its quota and is rejecting writes."
+          description: "Job {{ $labels.job }}: compact the history of tenant {{ $labels.tenant }}, or raise its quota with `kontiki tenant set`."
+          runbook: "docs/etcd/tenants.md"
       - alert: kontikiTenantBackupFailing
         expr: |
           max by (job, tenant) (kontiki_tenant_backup_failing{job!=""}) > 0
@@ -255,8 +281,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The backups of a tenant cannot be saved."
-          description: "Job {{ $labels.job }}: `kontiki tenant show {{ $labels.tenant }}` at its leader gives the reason."
+          summary: "A tenant's backups are failing."
+          description: "Job {{ $labels.job }}: run `kontiki tenant show {{ $labels.tenant }}` against the tenant's leader to see the reason."
+          runbook: "docs/etcd/runbooks/backup-failing.md"
       # The interval is zero on members without --backup-to, so these rules are quiet there. Any member's backup counts for its job.
       - alert: kontikiBackupTooOld
         expr: |
@@ -266,8 +293,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The newest good backup is older than two intervals."
-          description: "Job {{ $labels.job }}: it is {{ $value | humanizeDuration }} old. The log of the leader gives the reason."
+          summary: "The latest successful backup is more than two backup intervals old."
+          description: "Job {{ $labels.job }}: the latest backup is {{ $value | humanizeDuration }} old. The leader's log gives the reason."
+          runbook: "docs/etcd/runbooks/backup-failing.md"
       - alert: kontikiBackupMissing
         expr: |
           max by (job) (kontiki_backup_last_success_timestamp_seconds{job!=""}) == 0
@@ -276,8 +304,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Backups are configured, but no member sees a good one."
-          description: "Job {{ $labels.job }}: look at the log of the leader, and check that all members have --backup-to."
+          summary: "Scheduled backups are configured, but no member reports a successful backup."
+          description: "Job {{ $labels.job }}: check the leader's log, and make sure that --backup-to is set on every member."
+          runbook: "docs/etcd/runbooks/backup-failing.md"
       - alert: kontikiBackupFailing
         expr: |
           sum by (job) (increase(kontiki_backup_failures_total{job!=""}[30m])) > 3
@@ -285,8 +314,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Backups, or the changes between them, cannot be saved."
-          description: "Job {{ $labels.job }}: {{ $value | humanize }} failures in 30 minutes. The log of the leader gives the reason."
+          summary: "Backups or change log writes are failing."
+          description: "Job {{ $labels.job }}: {{ $value | humanize }} failures in 30 minutes. The leader's log gives the reason."
+          runbook: "docs/etcd/runbooks/backup-failing.md"
       - alert: kontikiBackupBehind
         expr: |
           kontiki_backup_changes_pending_seconds{job!=""} > 300
@@ -294,5 +324,6 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The newest changes are not saved beside the backups."
-          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: a restore would lose the last {{ $value | humanizeDuration }}. Check the place of the backups."
+          summary: "The change log (continuous backup) is falling behind."
+          description: "Job {{ $labels.job }}, member {{ $labels.instance }}: a restore would lose the last {{ $value | humanizeDuration }} of writes. Check the backup destination."
+          runbook: "docs/etcd/runbooks/backup-failing.md"

@@ -1,5 +1,6 @@
 # Alert rules for Prometheus, over the metrics that the stores of a sharded cluster serve at /metrics. Load this file with
-# `rule_files`. For each alert, `kontiki ranges` has the details and says what to do.
+# `rule_files`. For each alert, `kontiki ranges` shows the details, and the `runbook` annotation is the path of the page in
+# Kontiki's manual that says what to do.
 groups:
   - name: kontiki-sharded
     rules:
@@ -10,8 +11,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Writes fail, for all keys or for some."
-          description: "Job {{ $labels.job }}: every store that can be scraped says so. The first line of `kontiki ranges` says what to do."
+          summary: "Writes are failing for some or all keys."
+          description: "Job {{ $labels.job }}: every store that can be scraped reports that the cluster is down. Run `kontiki ranges`; its first line says what to do."
+          runbook: "docs/sharded/runbooks/quorum-lost.md"
       - alert: kontikiClusterDegraded
         expr: |
           max by (job) (kontiki_cluster_state{state="degraded"}) == 1 unless on (job) etcd_server_has_leader
@@ -19,16 +21,18 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Writes work, but the cluster needs an operator."
-          description: "Job {{ $labels.job }}: the first line of `kontiki ranges` says what to do."
+          summary: "The cluster is accepting writes but needs attention."
+          description: "Job {{ $labels.job }}: run `kontiki ranges`; its first line says what to do."
+          runbook: "docs/sharded/runbooks.md"
       - alert: kontikiStoreRefusesClients
         expr: |
           kontiki_store_refuses_clients == 1
         labels:
           severity: critical
         annotations:
-          summary: "A store refuses clients, because they may take it for a store of another cluster."
-          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: it has probably lost its volume, or was started without --join. It keeps its data. Run `kontiki ranges --endpoints` with its address, and decide which cluster goes on."
+          summary: "A store refuses clients because they could mistake it for a store of another cluster."
+          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: the store has probably lost its volume or was started without --join. It retains its data. Run `kontiki ranges --endpoints` with the store's address, and decide which cluster to keep."
+          runbook: "docs/sharded/runbooks/wrong-cluster.md"
       - alert: kontikiStoreSeesOtherCluster
         expr: |
           kontiki_store_sees_other_cluster == 1
@@ -36,8 +40,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Another cluster, or an empty store, is mixed up with this cluster."
-          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: it has found one at the address of a store, or through --join. `kontiki ranges` says how to go on."
+          summary: "A store has contacted another cluster or an empty store where it expected this cluster."
+          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: the foreign store was found at the address of a known store or through --join. Run `kontiki ranges` to see what to do."
+          runbook: "docs/sharded/runbooks/wrong-cluster.md"
       - alert: kontikiStoreWaitsForCluster
         expr: |
           kontiki_store_waits_for_cluster == 1
@@ -45,8 +50,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A new store can neither join nor found a cluster."
-          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: its log and its /health give the reason."
+          summary: "A new store can neither join nor bootstrap a cluster."
+          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: the store's log and its /health endpoint give the reason."
+          runbook: "docs/sharded/runbooks/wrong-cluster.md"
       - alert: kontikiStoreClockWrong
         expr: |
           kontiki_store_clock_wrong == 1 or kontiki_store_clocks_disagree == 1
@@ -54,8 +60,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The clocks of the stores differ."
-          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: correct the clock that `kontiki ranges` names. A second wrong clock could outvote the right ones."
+          summary: "The stores' clocks disagree."
+          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: run `kontiki ranges` to see which clock is wrong, and correct it. A second wrong clock could outvote the correct ones."
+          runbook: "docs/sharded/runbooks/clock-skew.md"
       - alert: kontikiPlacementHasNoLeader
         expr: |
           kontiki_cluster_placement_has_leader == 0
@@ -63,8 +70,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A store reaches no leader of placement."
-          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: it has no timestamps. Start the stores that are down, or check the network between them."
+          summary: "A store cannot reach the leader of the placement service."
+          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: the store cannot obtain timestamps. Start any stores that are down, or check the network between the stores."
+          runbook: "docs/sharded/runbooks/quorum-lost.md"
       - alert: kontikiStoreDown
         expr: |
           max by (job, store) (kontiki_cluster_store_up) == 0
@@ -72,8 +80,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A store does not report."
-          description: "Job {{ $labels.job }}: start store {{ $labels.store }} again, or drain and remove it."
+          summary: "A store has stopped sending heartbeats."
+          description: "Job {{ $labels.job }}: restart store {{ $labels.store }}, or drain and remove it."
+          runbook: "docs/sharded/runbooks/store-down.md"
       - alert: kontikiRangesUnderReplicated
         expr: |
           min by (job) (kontiki_cluster_ranges_under_replicated) > 0
@@ -81,16 +90,18 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Ranges have too few replicas on stores that are up."
-          description: "Job {{ $labels.job }}: {{ $value }} ranges. Start the stores that are down, or add one."
+          summary: "Some ranges are under-replicated."
+          description: "Job {{ $labels.job }}: {{ $value }} ranges have too few replicas on live stores. Start any stores that are down, or add a store."
+          runbook: "docs/sharded/runbooks/store-down.md"
       - alert: kontikiStoreDiskFull
         expr: |
           kontiki_store_disk_full == 1
         labels:
           severity: critical
         annotations:
-          summary: "The disk of a store is full, so its ranges refuse new data."
-          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: add a store, enlarge the disk, or delete data and run `kontiki ranges gc`. The store goes on by itself."
+          summary: "A store's disk is full, so its ranges reject new data."
+          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: add a store, enlarge the disk, or delete data and run `kontiki ranges gc`. The store then recovers automatically."
+          runbook: "docs/sharded/runbooks/store-full.md"
       - alert: kontikiStoreDiskNearlyFull
         expr: |
           min by (job, store) (kontiki_cluster_store_disk_available_bytes / kontiki_cluster_store_disk_capacity_bytes) < 0.15
@@ -98,16 +109,18 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Less than 15 % of the disk of a store is free."
+          summary: "A store has less than 15% free disk space."
           description: "Job {{ $labels.job }}, store {{ $labels.store }}: add a store, enlarge the disk, or delete data."
+          runbook: "docs/sharded/runbooks/store-full.md"
       - alert: kontikiStoreFoundDamage
         expr: |
           kontiki_store_damaged_blocks_total > 0 or kontiki_store_digests_differed_total > 0
         labels:
           severity: warning
         annotations:
-          summary: "A store has found damaged data since its start."
-          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: it repairs that from other stores. Check its disk and its memory."
+          summary: "A store has found corrupt data since it started."
+          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: the store repairs corrupt data from other stores automatically. Check the machine's disk and memory."
+          runbook: "docs/sharded/runbooks/data-corruption.md"
       - alert: kontikiStoreRowsDamaged
         expr: |
           kontiki_store_rows_damaged == 1
@@ -115,8 +128,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "A store cannot repair damaged data."
-          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: start the stores that are down. `kontiki ranges` names the ranges."
+          summary: "A store cannot repair corrupt data."
+          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: start any stores that are down. `kontiki ranges` lists the affected ranges."
+          runbook: "docs/sharded/runbooks/data-corruption.md"
       - alert: kontikiCompactionBehind
         expr: |
           kontiki_store_compaction_pressure > 0
@@ -124,8 +138,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A store slows writes, because its compaction does not keep up."
-          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: add a store, or give this one a faster disk."
+          summary: "A store is throttling writes because compaction is falling behind."
+          description: "Job {{ $labels.job }}, store {{ $labels.instance }}: add a store, or move this store to a faster disk."
+          runbook: "docs/sharded/hardware.md"
       - alert: kontikiZoneIsVital
         expr: |
           max by (job) (kontiki_cluster_survives_loss{of="zone"}) == 0 and on (job) kontiki_cluster_zones >= 3
@@ -133,8 +148,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The cluster has three zones, but would not survive the loss of one."
-          description: "Job {{ $labels.job }}: `kontiki ranges zones` names it. Start the stores that are down, or add one where room is missing."
+          summary: "The cluster spans at least three zones, but there is a zone whose loss it would not survive."
+          description: "Job {{ $labels.job }}: `kontiki ranges zones` shows which zone. Start any stores that are down, or add a store in a zone that lacks capacity."
+          runbook: "docs/sharded/runbooks/zone-lost.md"
       - alert: kontikiRangesBackupIsOld
         expr: |
           (time() - max by (job) (kontiki_backup_last_success_timestamp_seconds) > 2 * max by (job) (kontiki_backup_interval_seconds > 0) + 600) unless on (job) etcd_server_has_leader
@@ -142,8 +158,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The newest backup is older than two intervals, or there is none."
-          description: "Job {{ $labels.job }}: `kontiki ranges` says why."
+          summary: "There is no backup, or the latest backup is more than two backup intervals old."
+          description: "Job {{ $labels.job }}: run `kontiki ranges` to see the reason."
+          runbook: "docs/sharded/runbooks/backup-failing.md"
       - alert: kontikiRangesChangesAreNotSaved
         expr: |
           max by (job) (kontiki_backup_changes_pending_seconds) > 300 unless on (job) etcd_server_has_leader
@@ -151,8 +168,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The changes of the last minutes are in no backup."
-          description: "Job {{ $labels.job }}: `kontiki ranges` says why. `kontiki ranges locks` shows a transaction that holds them back."
+          summary: "The change log (continuous backup) is more than five minutes behind."
+          description: "Job {{ $labels.job }}: run `kontiki ranges` to see the reason. `kontiki ranges locks` shows whether a transaction is holding back the change log."
+          runbook: "docs/sharded/runbooks/backup-failing.md"
       - alert: kontikiOldVersionsTakeMostSpace
         expr: |
           max by (job) (kontiki_cluster_old_version_bytes > 1e9 and kontiki_cluster_old_version_bytes > 0.5 * kontiki_cluster_data_bytes)
@@ -160,8 +178,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "More than half of the data is old versions."
-          description: "Job {{ $labels.job }}: give all stores a shorter --gc-keep. `kontiki ranges` names what holds them."
+          summary: "Old MVCC versions make up more than half of the data."
+          description: "Job {{ $labels.job }}: set a shorter --gc-keep on all stores. `kontiki ranges` shows what is holding back garbage collection."
+          runbook: "docs/sharded/garbage-collection.md"
       - alert: kontikiKeyspaceNearlyFull
         expr: |
           max by (job, keyspace) (kontiki_keyspace_bytes / kontiki_keyspace_quota_bytes) > 0.9
@@ -169,5 +188,6 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "A keyspace has used more than 90 % of its quota."
+          summary: "A keyspace has used more than 90% of its quota."
           description: "Job {{ $labels.job }}, keyspace {{ $labels.keyspace }}: delete data, or raise the quota with `kontiki ranges keyspace set`."
+          runbook: "docs/sharded/runbooks/store-full.md"

@@ -19,16 +19,19 @@ pub const LAG: u64 = 1_000;
 const NEARLY_FULL: i64 = 80;
 
 /// What to do if a member is running but reaches too few others.
-const OTHERS_MISSING: &str = "start the other members with their data directories, and check that members can reach \
-                              each other at their peer URLs. The log of this member names those that it cannot reach";
+const OTHERS_MISSING: &str = "start the other members with their existing data directories, and check that the \
+                              members can reach each other's peer URLs. This member's log lists the peers that it \
+                              cannot reach";
 
-const FREE_SPACE: &str = "free space (`ctl del`, `ctl compaction`, `ctl defrag`) or raise --quota-backend-bytes, then run `ctl alarm disarm`";
+const FREE_SPACE: &str = "free up space (`kontiki ctl del`, `compaction` and `defrag`) or raise \
+                          --quota-backend-bytes, then run `kontiki ctl alarm disarm`";
 
-const PEER_CERTIFICATES: &str = "correct the certificates between the members (--peer-cert-file, --peer-trusted-ca-file), and restart none before that";
+const PEER_CERTIFICATES: &str = "fix the peer certificates (--peer-cert-file, --peer-trusted-ca-file), and do not \
+                                 restart any member until they are fixed";
 
 /// What to do first if members have different histories.
-const KEEP_BOTH: &str = "delete nothing, and decide which history is to go on. `kontiki dump` shows what is in the data \
-                         directory of a stopped member";
+const KEEP_BOTH: &str = "do not delete any data, and decide which of the diverged clusters to keep. `kontiki dump` \
+                         shows the contents of a stopped member's data directory";
 
 /// Evaluates the reports.
 pub fn judge(facts: &Facts) -> Report {
@@ -38,7 +41,7 @@ pub fn judge(facts: &Facts) -> Report {
         findings.extend(facts.answers.iter().filter_map(not_asked));
     }
     let (members, is_listed) = known_members(facts, &answered, &mut findings);
-    let leader = agreed_leader(&answered, &mut findings);
+    let leader = agreed_leader(&members, &answered, &mut findings);
     let rows: Vec<Row> = members.iter().map(|member| row(member, answered.get(&member.id).copied(), leader)).collect();
     if !answered.is_empty() {
         unreachable(&members, &answered, facts, &mut findings);
@@ -75,7 +78,8 @@ pub fn judge(facts: &Facts) -> Report {
     }
     if let Some(conflict) = findings.iter().find(|finding| finding.id == "two-histories") {
         // Whatever else is wrong, nothing may be started or replaced before that is decided.
-        verdict.action = format!("Members have different histories: {}.", conflict.advice);
+        verdict.action =
+            format!("Split brain: the members belong to diverged clusters. {}", sentence(&conflict.advice));
     }
     let spare = votes.spare().filter(|_| leader != 0 && !answered.values().any(is_in_conflict));
     // A confirmed read does not show that disks take writes.
@@ -133,16 +137,19 @@ impl Votes {
         if voters > 0 && reachable < quorum && writable == Some(false) {
             return Some(Finding::problem(
                 "no-quorum",
-                format!("{reachable} of {voters} voters answer, {quorum} are needed: nothing can be written"),
-                "first try to start the missing members with their data directories. Only if half or more of the \
-                 members are permanently lost, start one that is left with --force-new-cluster. If none is left, restore a \
-                 snapshot (`kontiki snapshot restore`)",
+                format!(
+                    "quorum is lost: {reachable} of {voters} voting members are responding and {quorum} are \
+                     required, so all writes fail"
+                ),
+                "first try to start the missing members with their existing data directories. Start one surviving \
+                 member with --force-new-cluster only if half or more of the members are permanently lost. If no \
+                 member has survived, restore a snapshot with `kontiki snapshot restore`",
             ));
         }
         (are_known && reachable == quorum && voters > 2).then(|| {
             Finding::note(
                 "quorum-at-risk",
-                "if one more voter fails, nothing can be written".to_string(),
+                "if one more voting member fails, the cluster loses quorum and stops accepting writes".to_string(),
                 "start or replace the missing member before you change anything else",
             )
         })
@@ -172,13 +179,14 @@ fn not_asked(answer: &Answer) -> Option<Finding> {
         Cause::Away => Finding::problem(
             "unreachable",
             what,
-            "start a member there, or give the addresses of running members with --endpoints (or ETCDCTL_ENDPOINTS)",
+            "start the member at that address, or pass the addresses of running members with --endpoints (or \
+             ETCDCTL_ENDPOINTS)",
         ),
         Cause::Alone => Finding::problem("no-quorum", what, OTHERS_MISSING),
         Cause::OtherHistory => two_histories(&answer.endpoint, &trouble.text),
         Cause::ShardedStore => Finding::unknown(
             Subject::Status,
-            format!("{} is a store of a sharded cluster, and this command is for the etcd store", answer.endpoint),
+            format!("{} is a store of a sharded cluster, but this command is for the etcd store", answer.endpoint),
             way_out(trouble),
         ),
         Cause::Name | Cause::Settings | Cause::Refused(_) | Cause::LoginTimeout | Cause::Unseen | Cause::Hidden => {
@@ -199,21 +207,24 @@ fn way_out(trouble: &Trouble) -> String {
         Cause::Refused(refusal) => {
             refusal.and_then(|refusal| advice(refusal, Names::Ctl)).unwrap_or_else(|| "log in with --user".to_string())
         }
-        Cause::LoginTimeout => "a login needs a quorum: make sure that most members run, then try again".to_string(),
-        Cause::ShardedStore => {
-            "`kontiki ranges` with the same --endpoints shows the health of a sharded cluster".to_string()
-        }
-        Cause::Hidden => {
-            "it runs, because the others are connected to it. Check its --advertise-client-urls and the firewall"
+        Cause::LoginTimeout => {
+            "authentication requires a quorum: make sure that a majority of the members is running, then try again"
                 .to_string()
         }
-        Cause::Unseen => "ask it with `kontiki ctl status`".to_string(),
-        Cause::Name => "use a name that this machine can resolve, or an IP address".to_string(),
+        Cause::ShardedStore => {
+            "run `kontiki ranges` with the same --endpoints to see the health of a sharded cluster".to_string()
+        }
+        Cause::Hidden => {
+            "it runs and its peers are connected to it, so check its --advertise-client-urls and the firewall"
+                .to_string()
+        }
+        Cause::Unseen => "check the member with `kontiki ctl status`".to_string(),
+        Cause::Name => "use a host name that this machine can resolve, or an IP address".to_string(),
         Cause::Alone => OTHERS_MISSING.to_string(),
         Cause::OtherHistory => KEEP_BOTH.to_string(),
-        Cause::Away => "try again when a majority of the members runs and responds".to_string(),
+        Cause::Away => "try again when a majority of the members is running and responding".to_string(),
         Cause::Settings => {
-            "correct the command line or the ETCDCTL_ variables as described there, and try again".to_string()
+            "fix the flags or the ETCDCTL_ environment variables as the error describes, then try again".to_string()
         }
     }
 }
@@ -246,13 +257,14 @@ fn known_members(
         // etcd's proxy lists only itself, without an ID.
         Ok(_) => findings.push(Finding::note(
             "proxy",
-            "this is a proxy, which does not list the members behind it, so only one of them was checked".to_string(),
-            "give the addresses of the members themselves with --endpoints to check all of them",
+            "the endpoint is a proxy that does not list the members behind it, so only one member was checked"
+                .to_string(),
+            "to check every member, pass the members' own addresses with --endpoints",
         )),
         Err(why) => {
             findings.push(Finding::unknown(
                 Subject::Members,
-                format!("the list of members could not be read: {why}"),
+                format!("cannot read the member list: {why}"),
                 way_out(why),
             ));
         }
@@ -266,7 +278,13 @@ fn known_members(
     (answered.iter().map(member).collect(), false)
 }
 
-fn agreed_leader(answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<Finding>) -> u64 {
+/// The name of a member, or its ID if it is not in the list.
+fn name_of(members: &[Member], id: u64) -> String {
+    let member = members.iter().find(|member| member.id == id);
+    member.map_or_else(|| format!("{id:x}"), |member| member.name.clone())
+}
+
+fn agreed_leader(members: &[Member], answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<Finding>) -> u64 {
     let newest = answered.values().map(|status| status.raft_term).max().unwrap_or_default();
     let voices = answered.values().filter(|status| status.raft_term == newest && status.leader != 0);
     let leaders: BTreeSet<u64> = voices.map(|status| status.leader).collect();
@@ -274,20 +292,22 @@ fn agreed_leader(answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<F
         None if !answered.is_empty() => {
             findings.push(Finding::problem(
                 "no-leader",
-                "there is no leader".to_string(),
-                "an election takes about a second. If there is still no leader after that, too few voters can reach \
-                 each other: check the unreachable members, the network between the peer URLs, and the speed of the \
-                 disks",
+                "the cluster has no leader".to_string(),
+                "an election takes about a second. If there is still no leader after that, too few voting members \
+                 can reach each other: check the unreachable members, the network between the peer URLs, and disk \
+                 latency",
             ));
             0
         }
         Some(leader) if leaders.len() == 1 => {
-            let without = answered.values().filter(|status| status.leader == 0 && !is_in_conflict(status)).count();
-            if without > 0 {
+            let without = answered.iter().filter(|(_, status)| status.leader == 0 && !is_in_conflict(status));
+            let names: Vec<String> = without.map(|(id, _)| name_of(members, *id)).collect();
+            if !names.is_empty() {
+                let verb = if names.len() == 1 { "is" } else { "are" };
                 findings.push(Finding::problem(
                     "member-cut-off",
-                    format!("{without} of the members that respond know no leader"),
-                    "they are cut off from the others: check the network between the peer URLs",
+                    format!("{} {verb} running but cannot reach the leader", names.join(" and ")),
+                    "this usually indicates a network partition: check the network between the peer URLs",
                 ));
             }
             *leader
@@ -296,7 +316,7 @@ fn agreed_leader(answered: &BTreeMap<u64, &StatusResponse>, findings: &mut Vec<F
             findings.push(Finding::note(
                 "leaders-differ",
                 "members report different leaders".to_string(),
-                "either the leader has just changed, or the endpoints belong to two clusters: try again",
+                "try again. Either the leader has just changed, or the endpoints belong to two different clusters",
             ));
             *leader
         }
@@ -349,10 +369,15 @@ fn unreachable(
             findings.push(
                 Finding::problem(
                     "member-never-started",
-                    format!("member {:x} was added and never started ({})", member.id, member.peer_urls.join(",")),
-                    "start it with --initial-cluster-state=existing, or remove it with `ctl member remove`. First move away what a \
-                     refused start has left in its data directory. If it did run \
-                     before, the others have lost their data: start it and delete nothing",
+                    format!(
+                        "member {:x} was added but has never started (peer URLs: {})",
+                        member.id,
+                        member.peer_urls.join(",")
+                    ),
+                    "start the member with --initial-cluster-state=existing, or remove it with `kontiki ctl member \
+                     remove`. If an earlier start was rejected, first move aside the files that it left in the data \
+                     directory. If this member has in fact run before, the other members have lost their data: \
+                     start it and do not delete anything",
                 )
                 .about(member.id),
             );
@@ -374,14 +399,16 @@ fn unreachable(
                 "member-down",
                 format!(
                     "{place} cannot be reached at {urls}: {}",
-                    why.map_or("somebody else answers there", |trouble| &trouble.text)
+                    why.map_or("a different member responds at that address", |trouble| &trouble.text)
                 ),
                 if why.is_some_and(|trouble| trouble.cause == Cause::Alone) {
- "check that it can reach the others at their peer URLs, and the certificates. Its log says why it cannot"
+ "check that the member can reach the other members' peer URLs, and check the peer certificates. The member's log \
+  gives the reason"
  } else if can_change {
-                    "start it with its data directory. If that is lost, replace the member with `ctl member replace`"
+                    "start the member with its existing data directory. If the data directory is lost, replace the \
+                     member with `kontiki ctl member replace`"
                 } else {
-                    "start it with its data directory"
+                    "start the member with its existing data directory"
                 },
             )
             .about(member.id),
@@ -400,8 +427,8 @@ fn one_cluster(facts: &Facts, findings: &mut Vec<Finding>) {
         findings.push(Finding::problem(
             "clusters-differ",
             format!("the endpoints belong to different clusters: {}", ids.join(", ")),
-            "give only endpoints of one cluster. If they should be one cluster, a member was started with another \
-             --initial-cluster-token or with an old data directory",
+            "pass the endpoints of a single cluster. If these members are meant to form one cluster, one of them \
+             was started with a different --initial-cluster-token or with an old data directory",
         ));
     }
 }
@@ -416,8 +443,9 @@ fn outside_leaders(members: &[Member], answered: &BTreeMap<u64, &StatusResponse>
         findings.push(Finding::problem(
             "two-histories",
             format!(
-                "members {inside:x} and {id:x} each lead a cluster of their own with the same ID, as after \
-                 --force-new-cluster on both. Stop the clients. Keep one, and add the other to it with an empty data directory"
+                "split brain: members {inside:x} and {id:x} each lead a separate cluster with the same cluster ID, \
+                 which happens when both are started with --force-new-cluster. Stop the clients, keep one cluster, \
+                 and add the other member to it with an empty data directory"
             ),
             KEEP_BOTH,
         ));
@@ -446,7 +474,7 @@ fn lagging(rows: &[Row], leader: u64, findings: &mut Vec<Finding>) {
                 Finding::problem(
                     "member-lagging",
                     format!("{} is {behind} log entries behind the leader", row.name),
-                    "if the number becomes smaller, the member is catching up. If not, check its disk and its network",
+                    "if the lag is shrinking, the member is catching up. Otherwise, check its disk and network",
                 )
                 .about(row.id),
             );
@@ -459,8 +487,11 @@ fn unheard(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, facts: &Fact
     let notices_nothing =
         |row: &&Row| answered.get(&row.id).is_some_and(|status| status.leader != 0 && status.errors.is_empty());
     for row in rows.iter().filter(|row| facts.unheard.contains(&row.id)).filter(notices_nothing) {
-        let what = format!("{} hears the leader, but gets no response from it", row.name);
-        let advice = "check the network from this member to the peer URLs of the others, and the speed of its disk";
+        let what = format!(
+            "{} receives messages from the leader, but its own requests to the leader get no response",
+            row.name
+        );
+        let advice = "check the network from this member to the other members' peer URLs, and the latency of its disk";
         findings.push(Finding::problem("member-cut-off", what, advice).about(row.id));
     }
 }
@@ -471,11 +502,12 @@ fn links(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, facts: &Facts,
     let pairs: BTreeSet<_> =
         facts.broken_links.iter().filter_map(|(from, to)| name(*from.min(to)).zip(name(*from.max(to)))).collect();
     for (one, other) in pairs {
-        let what = format!("{one} and {other} are not connected to each other, although both are running");
+        let what = format!("{one} and {other} are both running but are not connected to each other");
         findings.push(Finding::problem(
             "peer-link-down",
             what,
-            "their logs say why. Check the firewall between the peer URLs, and the members' peer certificates",
+            "check the firewall between the peer URLs, and the peer certificates. The logs of both members give the \
+             reason",
         ));
     }
 }
@@ -494,17 +526,19 @@ fn own_words(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: 
                 MemberError::Tenants(text) => Finding::problem(
                     "member-error",
                     format!("{} {text}", row.name),
-                    "see its log, and `kontiki tenant list` at that member. It still serves the other tenants",
+                    "check the member's log, and run `kontiki tenant list` against that member. The member \
+                     continues to serve its other tenants",
                 ),
                 MemberError::DiskFull(text) => Finding::problem(
                     "member-error",
                     format!("{} reports: {text}", row.name),
-                    "make room on that disk, but delete nothing in the data directory. The member then goes on by itself",
+                    "free up space on that disk, but do not delete anything in the data directory. The member then \
+                     recovers automatically",
                 ),
                 MemberError::DiskHangs(text) | MemberError::Other(text) => Finding::problem(
                     "member-error",
                     format!("{} reports: {text}", row.name),
-                    "see its log for details. If the disk fails, replace the member and its disk",
+                    "check the member's log for details. If the disk is failing, replace the disk and the member",
                 ),
             };
             findings.push(finding.about(row.id));
@@ -516,20 +550,20 @@ fn space(rows: &[Row], answered: &BTreeMap<u64, &StatusResponse>, findings: &mut
     for row in rows.iter().filter(|row| answered.contains_key(&row.id) && row.quota > 0) {
         let percent = row.db_size.saturating_mul(100) / row.quota;
         let size = |bytes: i64| kontiki_health::size(u64::try_from(bytes).unwrap_or_default());
+        let quota = kontiki_health::exact_size(row.quota.unsigned_abs());
         // The alarm is raised only by the next write, which is refused.
         if row.db_size >= row.quota && !findings.iter().any(|finding| finding.id == "alarm-nospace") {
             let what = format!(
-                "{} is over its quota ({} of {}), so the next write raises the alarm NOSPACE",
+                "{} has exceeded its quota ({} of {quota}), so the next write will raise a NOSPACE alarm",
                 row.name,
                 size(row.db_size),
-                size(row.quota)
             );
             findings.push(Finding::problem("alarm-nospace", what, FREE_SPACE).about(row.id));
         } else if percent >= NEARLY_FULL {
             findings.push(Finding::note(
                 "quota-nearly-full",
-                format!("{} has used {percent}% of its quota ({} of {})", row.name, size(row.db_size), size(row.quota)),
-                "delete keys that are not needed and run `ctl compaction` and `ctl defrag`, or raise \
+                format!("{} has used {percent}% of its quota ({} of {quota})", row.name, size(row.db_size)),
+                "delete unneeded keys and run `kontiki ctl compaction` and `kontiki ctl defrag`, or raise \
                  --quota-backend-bytes",
             ));
         }
@@ -542,23 +576,24 @@ fn alarms(facts: &Facts, members: &[Member], findings: &mut Vec<Finding>) {
         Err(why) => {
             return findings.push(Finding::unknown(
                 Subject::Alarms,
-                format!("the alarms could not be read: {why}"),
+                format!("cannot read the alarms: {why}"),
                 way_out(why),
             ));
         }
     };
     for alarm in alarms {
-        let name = members.iter().find(|member| member.id == alarm.member_id).map(|member| member.name.clone());
-        let name = name.unwrap_or_else(|| format!("{:x}", alarm.member_id));
+        let name = name_of(members, alarm.member_id);
         let (id, what, advice) = match alarm.alarm() {
-            AlarmType::Nospace => {
-                ("alarm-nospace", format!("alarm NOSPACE at {name}: only reads and deletions are served"), FREE_SPACE)
-            }
+            AlarmType::Nospace => (
+                "alarm-nospace",
+                format!("NOSPACE alarm on {name}: the cluster accepts only reads and deletes"),
+                FREE_SPACE,
+            ),
             AlarmType::Corrupt => (
                 "alarm-corrupt",
-                format!("alarm CORRUPT at {name}: its data differs from that of the other members"),
-                "compare the members with `ctl endpoint hashkv --cluster`, replace the one that differs, then run \
-                 `ctl alarm disarm`",
+                format!("CORRUPT alarm on {name}: its data differs from the other members' data"),
+                "compare the members with `kontiki ctl endpoint hashkv --cluster`, replace the member whose hash \
+                 differs, then run `kontiki ctl alarm disarm`",
             ),
             AlarmType::None => continue,
         };

@@ -56,7 +56,7 @@ impl Names {
             Names::Ctl => "--endpoints (or ETCDCTL_ENDPOINTS)",
             Names::Source => "--from",
             Names::Target => "--to",
-            Names::Destination => "the argument DESTINATION",
+            Names::Destination => "the DESTINATION argument",
             Names::Registry => "--discovery-endpoints",
         }
     }
@@ -79,9 +79,9 @@ impl Names {
         match self {
             Names::Ctl => "Password: ",
             Names::Source => "Password for etcd: ",
-            Names::Target => "Password for the cluster to write to: ",
+            Names::Target => "Password for the destination cluster: ",
             Names::Destination => "Destination Password: ",
-            Names::Registry => "Password for the cluster of --discovery-endpoints: ",
+            Names::Registry => "Password for the discovery cluster (--discovery-endpoints): ",
         }
     }
 

@@ -1,6 +1,7 @@
 //! Puts the reports of the members into the terms of the [verdict](kontiki_health).
 
 use kontiki_api::rpc::{Member, StatusResponse};
+use kontiki_health::runbooks::etcd::QUORUM_LOST;
 use kontiki_health::{Condition, Group, Observation};
 
 use super::facts::Facts;
@@ -8,7 +9,9 @@ use super::messages::MemberError;
 use super::report::{Finding, Weight};
 use super::trouble::{Cause, Trouble};
 
-const RECOVERY: &str = "the runbook \"Quorum lost\"";
+fn recovery() -> String {
+    format!("follow {QUORUM_LOST}")
+}
 
 /// A member, and its status or why there is none.
 pub type Sighting<'a> = (&'a Member, Result<&'a StatusResponse, Option<&'a Trouble>>);
@@ -51,8 +54,8 @@ pub fn observation(members: &[Sighting<'_>], is_listed: bool, facts: &Facts, fin
         members.iter().find(|(member, status)| status.is_ok_and(|it| it.leader == member.id && is_full(it)));
     let refusal = full_leader.map(|(member, _)| kontiki_health::Trouble {
         stops_writes: true,
-        what: format!("The disk of {}, the leader, is full.", member.name),
-        action: "Make room on it.".to_owned(),
+        what: format!("The disk of the leader, {}, is full.", member.name),
+        action: "Free up space on that disk.".to_owned(),
     });
     let place = |id| members.iter().position(|(member, _)| member.id == id);
     let problems = findings.iter().filter(|finding| finding.weight == Weight::Problem);
@@ -61,7 +64,7 @@ pub fn observation(members: &[Sighting<'_>], is_listed: bool, facts: &Facts, fin
         groups: is_listed.then_some(group).into_iter().collect(),
         broken_links: facts.broken_links.iter().filter_map(|(from, to)| place(*from).zip(place(*to))).collect(),
         troubles: refusal.into_iter().chain(problems.map(trouble)).collect(),
-        recovery: RECOVERY.to_owned(),
+        recovery: recovery(),
         ..Observation::default()
     }
 }
@@ -79,7 +82,7 @@ pub fn alone(endpoint: &str) -> Observation {
     Observation {
         members: members.map(|(name, condition)| kontiki_health::Member { name: name.to_owned(), condition }).into(),
         groups: vec![Group { voters: vec![0, 1], is_vital: true, is_confirmed: Some(false) }],
-        recovery: RECOVERY.to_owned(),
+        recovery: recovery(),
         ..Observation::default()
     }
 }

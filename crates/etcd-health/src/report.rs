@@ -104,6 +104,11 @@ impl Weight {
 }
 
 impl Finding {
+    /// The page of the manual that says what to do.
+    pub fn runbook(&self) -> Option<&'static str> {
+        kontiki_health::Product::Etcd.runbook(self.id)
+    }
+
     /// The same finding, about one member.
     pub fn about(self, member: u64) -> Finding {
         Finding { member: Some(member), ..self }

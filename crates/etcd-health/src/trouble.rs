@@ -50,16 +50,16 @@ impl Trouble {
     /// The connection was accepted, and ended before the first response. Two of the reasons pass, so trying again may help.
     pub fn closed() -> Trouble {
         Trouble::away(
-            "a server listens there, but closes the connection without a response. Either the member behind it is not running \
-             yet, or it has too many connections, as its log would say, or this is the port for other members. Clients \
-             usually connect to port 2379",
+            "the server accepted the connection but closed it without responding. The member behind this address \
+             may not be running yet, it may have too many connections (check its log), or this may be a peer port. \
+             The client port is usually 2379",
         )
     }
 
     /// The member is waiting for the other members.
     pub fn alone() -> Trouble {
-        let text = "the member is running, but has not reached a majority of its cluster since it started. Until \
-                    then, it does not serve clients";
+        let text = "the member is running but has not reached a quorum since it started, and does not serve clients \
+                    until it does";
         Trouble { text: text.into(), cause: Cause::Alone }
     }
 
@@ -70,8 +70,8 @@ impl Trouble {
 
     /// The endpoint is a store of a sharded cluster.
     pub fn sharded_store() -> Trouble {
-        let text =
-            "this is a store of a sharded cluster, which `kontiki ranges` operates. This command is for the etcd store";
+        let text = "this endpoint is a store of a sharded cluster, but this command is for the etcd store. Use \
+                    `kontiki ranges` instead";
         Trouble { text: text.into(), cause: Cause::ShardedStore }
     }
 
@@ -156,19 +156,19 @@ pub fn advice(refusal: Refusal, names: Names) -> Option<String> {
         Refusal::UserEmpty => {
             Some(format!("Authentication is enabled in this cluster: log in with {user}, as NAME:PASSWORD."))
         }
-        Refusal::WrongPassword => {
-            Some(format!("Check {user} and {}.", names.flag("password")))
-        }
+        Refusal::WrongPassword => Some(format!("Check {user} and {}.", names.flag("password"))),
         Refusal::InvalidToken => {
-            let token = names.known("auth-jwt-token").map(|token| format!(", or give a new {token}"));
-            Some(format!("The token is unknown or has expired: log in with {user}{}.", token.unwrap_or_default()))
+            let token = names.known("auth-jwt-token").map(|token| format!(", or pass a new token with {token}"));
+            Some(format!("The token is invalid or has expired: log in with {user}{}.", token.unwrap_or_default()))
         }
-        Refusal::PermissionDenied => {
-            Some(format!("Log in as a user whose roles allow this ({user}); `user get NAME --detail` lists them."))
-        }
+        Refusal::PermissionDenied => Some(format!(
+            "Log in with {user} as a user whose roles permit this request. `user get NAME --detail` lists a user's \
+             permissions."
+        )),
         Refusal::UnhealthyCluster => Some(
-            "Nothing was changed, because the members that are up might not be a majority afterwards. `kontiki ctl status` \
-             shows which are down: start or remove those first. A member counts five seconds after its start."
+            "The membership was not changed, because the running members might not form a quorum afterwards. Run \
+             `kontiki ctl status` to see which members are down, and start or remove them first. A member counts as \
+             running five seconds after it starts."
                 .to_owned(),
         ),
         _ => None,

@@ -84,6 +84,7 @@ impl fmt::Display for Verdict {
 #[must_use]
 pub fn judge(seen: &Observation) -> Verdict {
     let all: Vec<usize> = (0..seen.members.len()).collect();
+    let noun = seen.product.noun();
     let verdict = |state, consequence: &str, (action, remedy): Action, spare| Verdict {
         state,
         consequence: consequence.to_owned(),
@@ -91,15 +92,16 @@ pub fn judge(seen: &Observation) -> Verdict {
         remedy,
         spare,
     };
-    let unknown =
-        |action: String| verdict(State::Unknown, "It is not known whether writes work.", (action, None), None);
+    let unknown = |action: String| {
+        verdict(State::Unknown, "Cannot determine whether the cluster is accepting writes.", (action, None), None)
+    };
     if seen.age > AGE_MAX {
-        return unknown(format!("Look again: the members were last asked {} s ago.", seen.age.as_secs()));
+        return unknown(format!("Check again: this status is {} s old.", seen.age.as_secs()));
     }
     if seen.among(&all, &[Works, CutOff, DiskHangs, DiskFull]).is_empty() {
-        return unknown(
-            "No member answers: check the addresses and certificates, and that the members run.".to_owned(),
-        );
+        return unknown(format!(
+            "No {noun} is responding. Check that the {noun}s are running, and check the addresses and certificates."
+        ));
     }
     let stopped = || seen.groups.iter().filter(|group| seen.has_stopped(group));
     if let Some(group) = stopped().find(|group| group.is_vital).or(stopped().next()) {
@@ -108,7 +110,7 @@ pub fn judge(seen: &Observation) -> Verdict {
         let has_reserve =
             group.is_confirmed != Some(false) && seen.among(&group.voters, &[Works, DiskFull]).len() >= quorum(group);
         let consequence = match is_total {
-            _ if has_reserve => "Too many disks are full: writes are refused, or will be in a moment.",
+            _ if has_reserve => "Too many disks are full: writes are being rejected, or will be shortly.",
             true => "Writes have stopped.",
             false => "Writes to some keys have stopped.",
         };
@@ -118,7 +120,7 @@ pub fn judge(seen: &Observation) -> Verdict {
         let remedy = seen.repair(&all, DiskFull).and_then(|(_, remedy)| remedy);
         return verdict(
             State::Down,
-            &format!("Writes are refused. {}", trouble.what),
+            &format!("Writes are being rejected. {}", trouble.what),
             (trouble.action.clone(), remedy),
             None,
         );
@@ -128,7 +130,9 @@ pub fn judge(seen: &Observation) -> Verdict {
     if seen.groups.is_empty()
         || !unchecked.is_empty() && seen.groups.iter().any(|it| it.is_confirmed.is_none() && spare_in(it).is_none())
     {
-        return unknown("Not all members could be asked: check the addresses, certificates and users.".to_owned());
+        return unknown(format!(
+            "Some {noun}s could not be queried. Check the addresses, certificates and credentials."
+        ));
     }
     // `None` is the least, so one group with unseen voters makes the whole number unknown.
     let spare =
@@ -136,8 +140,8 @@ pub fn judge(seen: &Observation) -> Verdict {
     let consequence = match spare {
         None => "Writes work.".to_owned(),
         Some(0) => "Writes work, but one more failure can stop them.".to_owned(),
-        Some(1) => "Writes work, and 1 more member may fail.".to_owned(),
-        Some(spare) => format!("Writes work, and {spare} more members may fail."),
+        Some(1) => format!("Writes work, and the cluster can tolerate one more {noun} failure."),
+        Some(spare) => format!("Writes work, and the cluster can tolerate {spare} more {noun} failures."),
     };
     let repair = [Silent, DiskHangs, DiskFull, CutOff, Abandoned, Hidden]
         .into_iter()
@@ -147,11 +151,24 @@ pub fn judge(seen: &Observation) -> Verdict {
         (None, Some(trouble)) => {
             verdict(State::Degraded, &format!("{consequence} {}", trouble.what), (trouble.action.clone(), None), spare)
         }
-        (None, None) if unchecked.is_empty() => verdict(State::Healthy, &consequence, Action::default(), spare),
-        (None, None) => {
-            let action = format!("Check why {} could not be asked.", seen.names(&unchecked, "and"));
-            verdict(State::Unknown, "Writes work, but not all members are known to be well.", (action, None), None)
+        (None, None) if unchecked.is_empty() => {
+            verdict(State::Healthy, &healthy(spare, noun), Action::default(), spare)
         }
+        (None, None) => {
+            let action = format!("Find out why {} could not be queried.", seen.names(&unchecked, "and"));
+            let consequence = format!("Writes work, but the health of some {noun}s is unknown.");
+            verdict(State::Unknown, &consequence, (action, None), None)
+        }
+    }
+}
+
+/// The consequence for a cluster in which nothing has failed.
+fn healthy(spare: Option<usize>, noun: &str) -> String {
+    match spare {
+        None => "Accepting writes.".to_owned(),
+        Some(0) => format!("Accepting writes. The cluster cannot tolerate a {noun} failure."),
+        Some(1) => format!("Accepting writes. The cluster can tolerate one {noun} failure."),
+        Some(spare) => format!("Accepting writes. The cluster can tolerate {spare} {noun} failures."),
     }
 }
 
@@ -236,7 +253,7 @@ impl Observation {
             1 => self.names(&absent, "or"),
             missing => format!("{missing} of {}", self.names(&absent, "and")),
         };
-        let words = format!("Start {start}. If the data is lost for good, use {}.", self.recovery);
+        let words = format!("Start {start}. If the data is permanently lost, {}.", self.recovery);
         (words, Some(Remedy::Start(needed - answering, self.list(&absent))))
     }
 
@@ -247,10 +264,15 @@ impl Observation {
         Some(match condition {
             Silent => (format!("Start {names}."), Some(Remedy::Start(list.len(), list))),
             DiskHangs => (format!("Check the disk of {names}."), Some(Remedy::Disks(list))),
-            DiskFull => (format!("Make room on the disk of {names}."), Some(Remedy::Disks(list))),
-            CutOff => (format!("Check the network between {names} and the others."), Some(Remedy::NetworkOf(list))),
-            Abandoned => (format!("Add a member in the place of {names}, or wait if that is done."), None),
-            Hidden => (format!("Check why {names} cannot be reached at the address for clients."), None),
+            DiskFull => (format!("Free up disk space on {names}."), Some(Remedy::Disks(list))),
+            CutOff => (
+                format!("Check the network between {names} and the rest of the cluster."),
+                Some(Remedy::NetworkOf(list)),
+            ),
+            Abandoned => {
+                (format!("Add a replacement for {names}. If you already have, wait for the replicas to move."), None)
+            }
+            Hidden => (format!("Find out why clients cannot reach {names} at the advertised client address."), None),
             Works | Unchecked => return None,
         })
     }

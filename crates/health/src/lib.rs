@@ -2,15 +2,18 @@
 //!
 //! Each product says what it has seen in these terms. The verdict names the consequence for clients, and one action that can work in
 //! that state. What follows from a cause is not named beside it: members without a leader are no news if the others are down.
+//! [`runbooks`] leads from a finding to its page in the manual.
 //!
 //! This crate is internal to the program `kontiki`: its items can change in any version.
 
 mod judge;
 mod observation;
+pub mod runbooks;
 mod size;
 #[cfg(test)]
 mod tests;
 
 pub use judge::{Remedy, State, Verdict, judge};
 pub use observation::{Condition, Group, Member, Observation, Trouble};
-pub use size::size;
+pub use runbooks::Product;
+pub use size::{exact_size, size};

@@ -2,9 +2,13 @@
 
 use std::time::Duration;
 
+use crate::runbooks::Product;
+
 /// What was seen of a cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Observation {
+    /// The kind of cluster, which decides what its servers are called.
+    pub product: Product,
     /// The time since the members were asked.
     pub age: Duration,
     /// The members that the cluster relies on. Empty if they are not known.
@@ -15,7 +19,7 @@ pub struct Observation {
     pub broken_links: Vec<(usize, usize)>,
     /// What else is wrong, the most serious first.
     pub troubles: Vec<Trouble>,
-    /// The command that goes on after a majority is lost for good.
+    /// What to do if a majority is permanently lost, as an imperative in lower case.
     pub recovery: String,
 }
 

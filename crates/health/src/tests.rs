@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use crate::Condition::{self, Abandoned, CutOff, DiskHangs, Hidden, Silent, Unchecked, Works};
-use crate::{Group, Member, Observation, State, Trouble, judge};
+use crate::{Group, Member, Observation, Product, State, Trouble, judge};
 
 fn one_group(conditions: &[Condition], is_confirmed: Option<bool>) -> Observation {
     let member =
@@ -9,7 +9,7 @@ fn one_group(conditions: &[Condition], is_confirmed: Option<bool>) -> Observatio
     Observation {
         members: (1..).zip(conditions).map(member).collect(),
         groups: vec![Group { voters: (0..conditions.len()).collect(), is_vital: true, is_confirmed }],
-        recovery: "the runbook".to_owned(),
+        recovery: "follow the runbook".to_owned(),
         ..Observation::default()
     }
 }
@@ -17,22 +17,37 @@ fn one_group(conditions: &[Condition], is_confirmed: Option<bool>) -> Observatio
 #[test]
 fn the_consequence_comes_first_and_then_one_action() {
     let cases: [(&[Condition], _, _, _); 12] = [
-        (&[Works, Works, Works], true, State::Healthy, "Writes work, and 1 more member may fail."),
+        (
+            &[Works, Works, Works],
+            true,
+            State::Healthy,
+            "Accepting writes. The cluster can tolerate one member failure.",
+        ),
         (&[Works, Works, Silent], true, State::Degraded, "Writes work, but one more failure can stop them. Start m3."),
-        (&[Works, Works, CutOff], true, State::Degraded, "stop them. Check the network between m3 and the others."),
+        (&[Works, Works, CutOff], true, State::Degraded, "stop them. Check the network between m3 and the rest of"),
         (&[Works, Works, DiskHangs], true, State::Degraded, "stop them. Check the disk of m3."),
-        (&[Works, Works, Abandoned], true, State::Degraded, "stop them. Add a member in the place of m3"),
-        (&[Works, Hidden, Hidden], true, State::Degraded, "Writes work. Check why m2 and m3 cannot be reached"),
-        (&[Works, Works, Unchecked], true, State::Unknown, "Check why m3 could not be asked."),
+        (&[Works, Works, Abandoned], true, State::Degraded, "stop them. Add a replacement for m3"),
+        (&[Works, Hidden, Hidden], true, State::Degraded, "Writes work. Find out why clients cannot reach m2 and m3"),
+        (&[Works, Works, Unchecked], true, State::Unknown, "Find out why m3 could not be queried."),
         (&[CutOff, Silent, Silent], false, State::Down, "Writes have stopped. Start m2 or m3."),
         (&[CutOff, Silent, Silent, Silent, Silent], false, State::Down, "Start 2 of m2, m3, m4 and m5."),
         (&[CutOff, CutOff, Silent], false, State::Down, "Writes have stopped. Check the network between m1 and m2."),
         (&[Works, DiskHangs, Silent], true, State::Down, "Writes have stopped. Check the disk of m2."),
-        (&[Silent, Silent, Unchecked], false, State::Unknown, "No member answers"),
+        (&[Silent, Silent, Unchecked], false, State::Unknown, "No member is responding"),
     ];
     for (conditions, is_confirmed, state, words) in cases {
         let verdict = judge(&one_group(conditions, Some(is_confirmed)));
         assert!(verdict.state == state && verdict.to_string().contains(words), "{conditions:?}: {verdict:?}");
+    }
+}
+
+#[test]
+fn a_sharded_cluster_has_stores_and_no_members() {
+    let cases: [&[Condition]; 5] =
+        [&[Works], &[Works; 3], &[Works, Works, Works, Works, Silent], &[Works, Works, Unchecked], &[Silent; 3]];
+    for conditions in cases {
+        let text = judge(&Observation { product: Product::Sharded, ..one_group(conditions, Some(true)) }).to_string();
+        assert!(text.contains("store") && !text.contains("member"), "{text}");
     }
 }
 
@@ -57,7 +72,7 @@ fn a_missing_majority_comes_before_other_troubles_and_these_before_a_missing_mem
         judge(&Observation { troubles: vec![full.clone()], ..one_group(conditions, is_confirmed) })
     };
     assert!(with(&[CutOff, Silent, Silent], Some(false)).action.starts_with("Start"));
-    assert_eq!(with(&[Works, Works, Silent], Some(true)).to_string(), "Writes are refused. It is full. Delete.");
+    assert_eq!(with(&[Works, Works, Silent], Some(true)).to_string(), "Writes are being rejected. It is full. Delete.");
 }
 
 /// In this model, members that run and are connected confirm reads, and those with a working disk also take writes.

@@ -105,7 +105,7 @@ async fn reads(context: &Context, answers: &[Answer]) -> (Result<(), Trouble>, V
     let mut unheard: Vec<u64> = alive().map(|(_, status)| status).filter(can_tell).map(id).collect();
     let read = async |(endpoint, status): (&String, _)| (id(status), context.ask_only(endpoint, &confirmed_read).await);
     let mut attempts: FuturesUnordered<_> = alive().map(read).collect();
-    let (mut outcome, mut until) = (Err(Trouble::away("no member answers")), None);
+    let (mut outcome, mut until) = (Err(Trouble::away("no member is responding")), None);
     loop {
         let next = match until {
             Some(until) => timeout_at(until, attempts.next()).await.ok().flatten(),
@@ -138,7 +138,7 @@ async fn first_answer<'a, T>(
         context.ask_only(endpoint, ask).await
     };
     let mut attempts: FuturesUnordered<_> = (0..).zip(endpoints).map(attempt).collect();
-    let mut outcome = Err(Trouble::away("no member answers"));
+    let mut outcome = Err(Trouble::away("no member is responding"));
     while let Some(answer) = attempts.next().await {
         outcome = answer;
         if outcome.is_ok() {

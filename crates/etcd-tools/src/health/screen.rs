@@ -2,6 +2,7 @@
 
 use kontiki_cli::output::gotext;
 use kontiki_health::State;
+use kontiki_health::runbooks::LABEL;
 
 use super::report::{Report, Role, Row, Weight};
 
@@ -20,7 +21,7 @@ pub fn draw(report: &Report, colours: bool) -> String {
         format!("The cluster is {}. {}\n", paint(RED, "not healthy"), report.verdict)
     } else if report.rows.is_empty() {
         let verb = if report.has_problems() { "reached" } else { "checked" };
-        format!("The state of the cluster is {}: no endpoint could be {verb}.\n", paint(YELLOW, "not known"))
+        format!("Cluster health is {}: no endpoint could be {verb}.\n", paint(YELLOW, "unknown"))
     } else {
         let verdict = if report.healthy() {
             format!("is {}", paint(GREEN, "healthy"))
@@ -44,32 +45,35 @@ pub fn draw(report: &Report, colours: bool) -> String {
     for finding in report.findings.iter().filter(|finding| !finding.follows) {
         let title = match finding.weight {
             Weight::Problem => paint(RED, "PROBLEM"),
-            Weight::Unknown => paint(YELLOW, "NOT KNOWN"),
+            Weight::Unknown => paint(YELLOW, "UNKNOWN"),
             Weight::Note => paint(YELLOW, "NOTE"),
         };
-        text += &format!("\n{title} {}\n  do: {}\n", finding.what, finding.advice);
+        text += &format!("\n{title} {}\n  Action: {}\n", finding.what, finding.advice);
+        if let Some(page) = finding.runbook() {
+            text += &format!("  {LABEL}{page}\n");
+        }
     }
     text
 }
 
 fn bearing(report: &Report) -> String {
     let leader = match report.leader_name() {
-        Some(name) => format!("{name} leads at term {}", report.term),
-        None => "there is no leader".to_string(),
+        Some(name) => format!("The leader is {name} (term {})", report.term),
+        None => "There is no leader".to_string(),
     };
     let bears = match report.spare {
         None => match report.writable {
-            Some(false) => "writes have stopped".to_string(),
-            Some(true) => "it accepts writes".to_string(),
-            None => "it is not known whether it accepts writes".to_string(),
+            Some(false) => "The cluster is not accepting writes".to_string(),
+            Some(true) => "The cluster is accepting writes".to_string(),
+            None => "Cannot determine whether the cluster is accepting writes".to_string(),
         },
-        Some(0) => "the loss of any voter stops writes".to_string(),
-        Some(1) => "it survives the loss of 1 more voter".to_string(),
-        Some(spare) => format!("it survives the loss of {spare} more voters"),
+        Some(0) => "The cluster cannot tolerate a member failure".to_string(),
+        Some(1) => "The cluster can tolerate one member failure".to_string(),
+        Some(spare) => format!("The cluster can tolerate {spare} member failures"),
     };
     match report.voters {
-        0 => format!("{leader}; {bears}."),
-        voters => format!("{} of {voters} voters answer, {leader}; {bears}.", report.reachable),
+        0 => format!("{leader}. {bears}."),
+        voters => format!("{} of {voters} voting members are responding. {leader}. {bears}.", report.reachable),
     }
 }
 

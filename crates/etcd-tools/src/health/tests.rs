@@ -75,10 +75,10 @@ fn a_cluster_that_is_well() {
     let text = screen::draw(&report, false);
     assert_eq!(
         text,
-        "Cluster 7 is healthy.\n3 of 3 voters answer, m1 leads at term 3; it survives the loss of 1 more voter.\n\n\
-         * m1  0000000000000001  leader       3.7.1  1.0 MB  applied 100  http://c:1\n\
-         \x20 m2  0000000000000002  follower     3.7.1  1.0 MB  applied 100  http://c:2\n\
-         \x20 m3  0000000000000003  follower     3.7.1  1.0 MB  applied 100  http://c:3\n"
+        "Cluster 7 is healthy.\n3 of 3 voting members are responding. The leader is m1 (term 3). The cluster can \
+         tolerate one member failure.\n\n* m1  0000000000000001  leader       3.7.1  1.0 MB  applied 100  \
+         http://c:1\n\x20 m2  0000000000000002  follower     3.7.1  1.0 MB  applied 100  http://c:2\n\x20 m3  \
+         0000000000000003  follower     3.7.1  1.0 MB  applied 100  http://c:3\n"
     );
     assert!(screen::draw(&report, true).contains("\x1b[32mhealthy\x1b[0m"));
     assert!(json(&report).to_string().starts_with("{\"healthy\":true,\"clusterID\":\"7\",\"leader\":\"1\","));
@@ -89,7 +89,7 @@ fn one_member_is_gone() {
     let report = judge(&facts(vec![answer(1, |_| ()), answer(2, |_| ()), gone(3)]));
     assert_eq!(report.spare, Some(0));
     assert_eq!(problems(&report), ["m3 (3) cannot be reached at http://c:3: Connection refused"]);
-    assert!(report.findings.iter().any(|finding| finding.what.contains("if one more voter fails")));
+    assert!(report.findings.iter().any(|finding| finding.what.contains("if one more voting member fails")));
 }
 
 #[test]
@@ -99,13 +99,23 @@ fn a_majority_is_gone() {
     let report = judge(&facts);
     assert_eq!((report.spare, report.writable), (None, Some(false)));
     let problems = problems(&report);
-    assert!(problems.contains(&"there is no leader"), "{problems:?}");
-    assert!(problems.contains(&"1 of 3 voters answer, 2 are needed: nothing can be written"), "{problems:?}");
+    assert!(problems.contains(&"the cluster has no leader"), "{problems:?}");
+    let lost = "quorum is lost: 1 of 3 voting members are responding and 2 are required, so all writes fail";
+    assert!(problems.contains(&lost), "{problems:?}");
     let text = screen::draw(&report, false);
     assert!(
-        text.contains("Writes have stopped. Start m2 or m3.") && !text.contains("PROBLEM there is no leader"),
+        text.contains("Writes have stopped. Start m2 or m3.") && !text.contains("PROBLEM the cluster has no leader"),
         "{text}"
     );
+}
+
+#[test]
+fn a_member_without_a_leader_is_named_and_only_the_text_has_its_runbook() {
+    let report = judge(&facts(vec![answer(1, |_| ()), answer(2, |_| ()), answer(3, |status| status.leader = 0)]));
+    assert_eq!(problems(&report), ["m3 is running but cannot reach the leader"]);
+    let text = screen::draw(&report, false);
+    assert!(text.ends_with("\n  Runbook: docs/etcd/runbooks/member-down.md\n"), "{text}");
+    assert!(!json(&report).to_string().contains("docs/"));
 }
 
 /// Facts where no endpoint could be reached.
@@ -128,10 +138,7 @@ fn nobody_answers() {
     assert_eq!((report.voters, report.spare, report.writable), (0, None, None));
     assert_eq!(problems(&report), ["http://c:1 could not be reached: Connection refused"]);
     let text = screen::draw(&report, false);
-    assert!(
-        text.starts_with("The state of the cluster is not known: no endpoint could be reached.\n\nPROBLEM"),
-        "{text}"
-    );
+    assert!(text.starts_with("Cluster health is unknown: no endpoint could be reached.\n\nPROBLEM"), "{text}");
     assert!(text.contains("ETCDCTL_ENDPOINTS") && !text.contains("writes"), "{text}");
 }
 
@@ -150,7 +157,7 @@ fn what_the_command_line_lacks_says_nothing_about_the_cluster() {
     assert!(!report.healthy() && problems(&report).is_empty(), "{:?}", report.findings);
     let text = screen::draw(&report, false);
     assert!(
-        text.contains("seems healthy, but not everything could be checked") && text.contains("it accepts writes"),
+        text.contains("seems healthy, but not everything could be checked") && text.contains("is accepting writes"),
         "{text}"
     );
     assert!(json(&report).to_string().contains("\"writable\":true"));
@@ -162,7 +169,10 @@ fn a_proxy_lists_itself() {
     facts.members = Ok(vec![Member { name: "proxy".into(), client_urls: vec!["p:1".into()], ..Default::default() }]);
     let report = judge(&facts);
     assert!(report.healthy(), "{:?}", report.findings);
-    assert!(screen::draw(&report, false).contains("is healthy.\n1 leads at term 3; it accepts writes.\n"));
+    assert!(
+        screen::draw(&report, false)
+            .contains("is healthy.\nThe leader is 1 (term 3). The cluster is accepting writes.\n")
+    );
 }
 
 #[test]
@@ -194,7 +204,7 @@ fn lag_errors_versions_and_space() {
     let notes: Vec<&str> = report.findings[2..].iter().map(|finding| finding.what.as_str()).collect();
     assert_eq!(
         notes,
-        ["members run different versions: 3.6.0, 3.7.1", "m3 has used 95% of its quota (1.9 GB of 2.0 GB)"]
+        ["members run different versions: 3.6.0, 3.7.1", "m3 has used 95% of its quota (1.9 GB of 2 GB)"]
     );
 }
 
@@ -207,9 +217,9 @@ fn alarms_clusters_and_new_members() {
     facts.members.as_mut().unwrap().push(fresh);
     let report = judge(&facts);
     let problems = problems(&report);
-    assert!(problems.iter().any(|text| text.starts_with("alarm NOSPACE at m2")), "{problems:?}");
+    assert!(problems.iter().any(|text| text.starts_with("NOSPACE alarm on m2")), "{problems:?}");
     assert!(problems.contains(&"the endpoints belong to different clusters: 7, 8"), "{problems:?}");
-    assert!(problems.iter().any(|text| text.starts_with("member 4 was added and never started")), "{problems:?}");
+    assert!(problems.iter().any(|text| text.starts_with("member 4 was added but has never started")), "{problems:?}");
     assert_eq!(report.voters, 3, "a learner has no vote");
     assert_eq!(
         (report.reachable, report.rows[2].role),
@@ -232,7 +242,7 @@ fn the_reason_is_found_at_an_endpoint_in_another_spelling() {
 fn two_members_that_were_both_forced_to_go_on_alone_are_a_problem() {
     let answers = vec![answer(1, |_| ()), answer(2, |status| status.leader = 2)];
     let report = judge(&Facts { members: Ok(vec![member(1)]), ..facts(answers) });
-    assert!(problems(&report)[0].starts_with("members 1 and 2 each lead a cluster"), "{:?}", report.findings);
+    assert!(problems(&report)[0].starts_with("split brain: members 1 and 2 each lead"), "{:?}", report.findings);
 }
 
 #[test]
@@ -250,5 +260,5 @@ fn a_member_over_its_quota_takes_no_write_even_without_the_alarm() {
 fn with_full_disks_no_line_says_that_writes_are_accepted() {
     let full = |status: &mut StatusResponse| status.errors = vec!["kontiki: a disk of this member is full".into()];
     let text = screen::draw(&judge(&facts(vec![answer(1, |_| ()), answer(2, full), answer(3, full)])), false);
-    assert!(text.contains("Make room on the disk of m2 and m3") && !text.contains("accepts writes"), "{text}");
+    assert!(text.contains("Free up disk space on m2 and m3") && !text.contains("is accepting writes"), "{text}");
 }

@@ -1,5 +1,7 @@
 //! What a store has noticed about clocks, other clusters and its files.
 
+use kontiki_health::runbooks::{self, sharded};
+
 use crate::api::cluster::StoreId;
 use crate::api::range::RangeId;
 
@@ -43,105 +45,132 @@ impl Warning {
     pub fn what(&self) -> String {
         match self {
             Warning::WrongClock { store, ahead_ms } => format!(
-                "The clock of store {store} is {} s {} the time of the cluster. It is not used, and the store leads nothing \
-                 that another one can lead.",
+                "The clock of store {store} is {} s {} cluster time. The cluster ignores this clock, and the store \
+                 leads only ranges that no other store can lead.",
                 ahead_ms.unsigned_abs().saturating_add(500) / 1_000,
                 if *ahead_ms > 0 { "ahead of" } else { "behind" }
             ),
             Warning::ClocksDisagree { by_ms } => format!(
-                "The clocks of the stores differ by {} s, and no majority agrees. Values may live that much longer than they \
-                 should.",
+                "The stores' clocks differ by {} s, and no majority agrees on the time. Keys with a TTL may expire \
+                 late by that much.",
                 by_ms.saturating_add(500) / 1_000
             ),
             Warning::Claimed { store, cluster, expected, address } => format!(
-                "Store {store} has the address of store {expected} of another cluster, {cluster}, which calls it from \
-                 {address}."
+                "Store {store} is using the address of store {expected} of another cluster ({cluster}), which is \
+                 contacting it from {address}."
             ),
             Warning::Replaced { store, address, cluster: Some(cluster) } => {
-                format!("At {address}, the address of store {store}, there is a store of another cluster, {cluster}.")
+                format!("A store of another cluster ({cluster}) is running at {address}, the address of store {store}.")
             }
             Warning::Replaced { store, address, cluster: None } => {
-                format!("At {address}, the address of store {store}, there is a store with an empty data directory.")
+                format!("A store with an empty data directory is running at {address}, the address of store {store}.")
             }
             Warning::JoinsOther { store, address, cluster } => format!(
-                "The --join of store {store} names {address}, which belongs to another cluster, {cluster}. A store with data \
-                 cannot change its cluster."
+                "The --join flag of store {store} lists {address}, which belongs to another cluster ({cluster}). A \
+                 store that has data cannot move to a different cluster."
             ),
             Warning::JoinedByOther { address, cluster } => {
                 format!(
-                    "The store at {address} names this cluster in its --join, but belongs to another one, {cluster}."
+                    "The store at {address} lists this cluster in --join but belongs to another cluster ({cluster})."
                 )
             }
             Warning::RefusesClients { store } => {
-                format!("Store {store} refuses clients, because they may take it for a store of another cluster.")
+                format!("Store {store} refuses clients because they could mistake it for a store of another cluster.")
             }
             Warning::FilesGone { store } => format!(
-                "The files of store {store} were deleted or moved while it runs. It can still read them, but will soon refuse new \
-                 data, and its next start will not find them."
+                "The files of store {store} were deleted or moved while it was running. The store can still read \
+                 them, but it will soon reject new data and will not find them after a restart."
             ),
             Warning::EntriesLost { store, replicas } => format!(
-                "Store {store} runs, but its log is damaged or has lost files. {replicas} of its replicas have stopped, because no \
-                 other store has what they lack."
+                "Store {store} is running, but its Raft log is corrupt or has missing files. {replicas} of its \
+                 replicas have stopped because no other store has the lost entries."
             ),
             Warning::ReplicasDiffer { store, range } => {
                 format!(
-                    "The replica of range {range} on store {store} differs from another one, and no majority agrees."
+                    "The replica of range {range} on store {store} differs from another replica, and no majority of \
+                     replicas agrees on the data."
                 )
             }
             Warning::DiskFull { store } => {
-                format!("The disk of store {store} is full. Its ranges refuse new data; reads and deletions work.")
+                format!("The disk of store {store} is full. Its ranges reject new data; reads and deletes still work.")
             }
             Warning::RowsDamaged { store, ranges } => {
                 let named: Vec<String> = ranges.iter().take(RANGES_NAMED).map(RangeId::to_string).collect();
                 let more = if ranges.len() > RANGES_NAMED { " and more" } else { "" };
-                format!("Store {store} has damaged data on its disk, in range {}{more}.", named.join(", "))
+                format!("Store {store} has corrupt data on disk in range {}{more}.", named.join(", "))
             }
         }
     }
 
-    /// What to do.
+    /// What to do. The text ends with the path of the runbook.
     #[must_use]
     pub fn advice(&self) -> String {
+        runbooks::attach(&self.action(), self.runbook())
+    }
+
+    fn runbook(&self) -> &'static str {
         match self {
-            Warning::WrongClock { .. } => "Correct the clock. If it is right, correct those of the other stores; if there is \
-                                           no other store, start this one again."
+            Warning::WrongClock { .. } | Warning::ClocksDisagree { .. } => sharded::CLOCK_SKEW,
+            Warning::Claimed { .. }
+            | Warning::Replaced { .. }
+            | Warning::JoinsOther { .. }
+            | Warning::JoinedByOther { .. }
+            | Warning::RefusesClients { .. } => sharded::WRONG_CLUSTER,
+            Warning::FilesGone { .. } | Warning::EntriesLost { .. } => sharded::DISK_LOST,
+            Warning::DiskFull { .. } => sharded::STORE_FULL,
+            Warning::RowsDamaged { .. } | Warning::ReplicasDiffer { .. } => sharded::DATA_CORRUPTION,
+        }
+    }
+
+    fn action(&self) -> String {
+        match self {
+            Warning::WrongClock { .. } => "Correct this store's clock. If it is already correct, fix the other \
+                                           stores' clocks instead, or restart the store if it is the only one."
                 .to_owned(),
-            Warning::ClocksDisagree { .. } => "Correct the clocks, for example with NTP.".to_owned(),
+            Warning::ClocksDisagree { .. } => "Synchronize the clocks, for example with NTP.".to_owned(),
             Warning::Claimed { store, cluster, expected, .. } => format!(
-                "To go on with cluster {cluster}: stop store {store}, move its data directory away, run `kontiki ranges drain \
-                 {expected}` in that cluster, and start the store with --join. To go on with this cluster: stop the stores of \
-                 the other one, or drain and remove store {expected} there, or give store {store} other addresses."
+                "To keep cluster {cluster}: stop store {store}, move its data directory aside, run `kontiki ranges \
+                 drain {expected}` against that cluster, and start the store with --join. To keep this cluster: \
+                 stop the other cluster's stores, drain and remove store {expected} from the other cluster, or give \
+                 store {store} different addresses."
             ),
             Warning::Replaced { store, .. } => format!(
-                "If the data directory of store {store} still exists, start the store on it. Otherwise, if no range has lost \
-                 its majority, start the store with an empty directory, --join and --replace {store}. If one has, run \
-                 `kontiki ranges recover`."
+                "If the data directory of store {store} still exists, start the store with that directory. \
+                 Otherwise, if every range still has a quorum, start the store with an empty directory, --join and \
+                 --replace {store}. If a range has lost its quorum, run `kontiki ranges recover`."
             ),
             Warning::JoinsOther { .. } | Warning::JoinedByOther { .. } => {
-                "If that --join is wrong, start the store without it. If it was forgotten at first, the store has founded a \
-                 cluster of its own: start it without --join, save its keys with `kontiki ranges backup` if you need them, \
-                 move its data directory away, and start it with --join again."
+                "If --join is wrong, start the store without it. If --join was missing on the first start, the \
+                 store has bootstrapped its own cluster: start it without --join, save its keys with `kontiki \
+                 ranges backup` if you need them, move its data directory aside, and start it again with --join."
                     .to_owned()
             }
             Warning::RefusesClients { .. } => {
-                "Decide which cluster goes on. The store keeps its data, and serves again some seconds later.".to_owned()
+                "Decide which cluster to keep. The store retains its data and resumes serving clients a few seconds \
+                 after the conflict is resolved."
+                    .to_owned()
             }
             Warning::FilesGone { store } => format!(
-                "If they were moved, stop the store and put them back. If they were deleted, save the data now with `kontiki \
-                 ranges backup`. Then add a store, and run `kontiki ranges drain {store}` before you stop this one."
+                "If the files were moved, stop the store and put them back. If they were deleted, back up the data \
+                 immediately with `kontiki ranges backup`. Then add a store, and run `kontiki ranges drain {store}` \
+                 before you stop this store."
             ),
-            Warning::EntriesLost { .. } => "If files of `log/` were moved, stop the store and put them back. If a store with other \
-                                            replicas is down, start it. Otherwise restore a backup into a new cluster."
+            Warning::EntriesLost { .. } => "If files in `log/` were moved, stop the store and put them back. If a \
+                                            store that holds other replicas is down, start it. Otherwise, restore a \
+                                            backup into a new cluster."
                 .to_owned(),
-            Warning::ReplicasDiffer { .. } => "Start the stores that are down, so that a majority can decide. Copy the data \
-                                               directories, test the memory of the machines, and report this as a bug."
+            Warning::ReplicasDiffer { .. } => "Start any stores that are down so that a majority can decide which \
+                                               replica is correct. Copy the data directories, test the machines' \
+                                               memory, and report this as a bug."
                 .to_owned(),
-            Warning::DiskFull { .. } => "Add a store, enlarge the disk, or delete data. What transactions have deleted or replaced \
-                                         keeps its space until `kontiki ranges gc`. Delete no file in the data directory."
+            Warning::DiskFull { .. } => "Add a store, enlarge the disk, or delete data. Versions that transactions \
+                                         have deleted or overwritten occupy space until `kontiki ranges gc` removes \
+                                         them. Do not delete any files in the data directory."
                 .to_owned(),
-            Warning::RowsDamaged { .. } => "The store fetches the range as soon as enough of its other replicas are up and whole: \
-                                            start the stores that are down. If there is no other replica, restore a backup, or \
-                                            delete a span with the keys that cannot be read. Check the disk."
+            Warning::RowsDamaged { .. } => "Start any stores that are down: this store repairs the range as soon as \
+                                            enough of its other replicas are up and intact. If there is no other \
+                                            replica, restore a backup or delete the key span that cannot be read. \
+                                            Also check the disk."
                 .to_owned(),
         }
     }
@@ -164,5 +193,16 @@ impl Warning {
     #[must_use]
     pub fn is_about_clocks(&self) -> bool {
         matches!(self, Warning::WrongClock { .. } | Warning::ClocksDisagree { .. })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_advice_ends_with_the_runbook() {
+        let advice = Warning::DiskFull { store: StoreId(2) }.advice();
+        assert!(advice.ends_with("data directory. Runbook: docs/sharded/runbooks/store-full.md"), "{advice}");
     }
 }

@@ -65,7 +65,7 @@ impl Checkup {
         let overdue = age.filter(|age| *age > backups.interval_ms.saturating_mul(2).saturating_add(BACKUP_GRACE_MS));
         let overdue = overdue.map(|age| {
             format!(
-                "The newest backup is {} old, but one is due every {}.",
+                "The latest backup is {} old, but the backup interval is {}.",
                 duration(age),
                 duration(backups.interval_ms)
             )

@@ -11,7 +11,8 @@ use std::time::Duration;
 use crate::{Client, Closure, ClusterStatus, Placement, RangeInfo, Request, Response, Setting, Span};
 use crate::{StoreId, StoreInfo, StoreLoad, StoreState, StoreStatus};
 use futures_util::future::{BoxFuture, join_all, join3};
-use kontiki_health::{Condition, Group, Member, Observation, Remedy, Trouble, Verdict, judge};
+use kontiki_health::runbooks::{attach, sharded, split};
+use kontiki_health::{Condition, Group, Member, Observation, Product, Remedy, State, Trouble, Verdict, judge};
 
 use crate::api::{Policy, Survival};
 use crate::findings::{self, Finding};
@@ -106,15 +107,32 @@ impl Health {
         health
     }
 
+    /// The page of the manual for the action of the verdict.
+    #[must_use]
+    pub fn runbook(&self) -> Option<&str> {
+        let has_stalled_disk = self.conditions.values().any(|condition| *condition == Condition::DiskHangs);
+        match self.verdict.remedy {
+            Some(Remedy::Disks(_)) if has_stalled_disk => Some(sharded::DISK_LOST),
+            Some(Remedy::Disks(_)) => Some(sharded::STORE_FULL),
+            Some(_) if self.verdict.state == State::Down => Some(sharded::QUORUM_LOST),
+            Some(_) => Some(sharded::STORE_DOWN),
+            None => {
+                let mut advice = self.findings.iter().map(|finding| split(&finding.advice));
+                advice.find(|(action, _)| *action == self.verdict.action)?.1
+            }
+        }
+    }
+
     /// Something runs at the address of a store, so starting it may not be what it needs.
     fn note_refusal(&mut self, id: StoreId, reason: &str) {
-        const ADVICE: &str = "If it runs, check its log, its address and its flags for TLS before you touch its data.";
+        const ADVICE: &str =
+            "If the store is running, check its log, its address and its TLS flags before you touch its data.";
         if self.conditions.get(&id) == Some(&Condition::Silent) {
             let what = format!(
-                "The port of store {id} takes connections, but does not answer as that store: {}.",
+                "The client port of store {id} accepts connections but does not respond as that store: {}.",
                 printable(reason)
             );
-            self.findings.insert(0, Finding::problem(what, ADVICE));
+            self.findings.insert(0, Finding::problem(what, attach(ADVICE, sharded::STORE_DOWN)));
             if matches!(&self.verdict.remedy, Some(Remedy::Start(_, names)) if names.contains(&format!("store {id}")))
                 && !self.verdict.action.ends_with(ADVICE)
             {
@@ -203,7 +221,11 @@ fn conclude(
                 "Store {} has no connection to store {}, although both are running.",
                 stores[*from].info.id, stores[*to].info.id
             ),
-            "Check the network between their ports for stores, and their certificates. Their logs say why.",
+            attach(
+                "Check the network between their peer ports, and their peer certificates. The logs of both stores \
+                 give the reason.",
+                sharded::STORE_DOWN,
+            ),
         ));
     }
     let conditions: BTreeMap<_, _> = stores.iter().map(|store| (store.info.id, condition(store))).collect();
@@ -231,13 +253,22 @@ fn conclude(
     let refusals = refusals
         .chain(closure.map(findings::closed))
         .chain(stores.iter().filter(over_quota).filter_map(|store| findings::fill(store)));
-    let trouble = |stops_writes, finding: Finding| Trouble { stops_writes, what: finding.what, action: finding.advice };
+    let trouble = |stops_writes, finding: Finding| {
+        let (action, _) = split(&finding.advice);
+        Trouble { stops_writes, what: finding.what, action: action.to_owned() }
+    };
     let backups: BTreeSet<&String> = checkups.values().flat_map(|checkup| &checkup.backup_problems).collect();
-    let advice = "Check the flags for backups and their place. The stores try again by themselves, and `kontiki ranges backups now` does at once.";
-    found.extend(backups.into_iter().map(|problem| Finding::problem(printable(problem), advice)));
+    let advice = "Check the backup flags and the backup destination. The stores retry automatically; to retry \
+                  immediately, run `kontiki ranges backups now`.";
+    found.extend(
+        backups
+            .into_iter()
+            .map(|problem| Finding::problem(printable(problem), attach(advice, sharded::BACKUP_FAILING))),
+    );
     found.extend(unequal_backups(checkups));
     let problems = found.iter().filter(|finding| finding.is_problem).map(|finding| trouble(false, finding.clone()));
     let seen = Observation {
+        product: Product::Sharded,
         age,
         members: stores
             .iter()
@@ -246,7 +277,7 @@ fn conclude(
         groups,
         broken_links,
         troubles: refusals.map(|finding| trouble(true, finding)).chain(problems).collect(),
-        recovery: "`kontiki ranges recover`".to_owned(),
+        recovery: "run `kontiki ranges recover`".to_owned(),
     };
     let policy = Policy::read(marks);
     let survival = if ranges.is_empty() { Vec::new() } else { Survival::of(&status, &ranges, &policy) };
@@ -277,11 +308,11 @@ fn unequal_backups(checkups: &BTreeMap<StoreId, Checkup>) -> Option<Finding> {
     let what = match differing.backup_keys.as_deref() {
         None => "no --backup-to",
         Some("") => "no --backup-age-key-file",
-        Some(_) => "other keys in --backup-age-key-file",
+        Some(_) => "different keys in --backup-age-key-file",
     };
     Some(Finding::problem(
-        format!("Store {other} has {what}, unlike store {best}, so backups can stop."),
-        "Give all stores the same flags for backups.",
+        format!("Store {other} has {what}, unlike store {best}, so backups may stop."),
+        attach("Start all stores with the same backup flags.", sharded::BACKUP_FAILING),
     ))
 }
 
@@ -296,21 +327,28 @@ fn of_store(
     let missed_by = checkups.iter().find(|(_, checkup)| checkup.misses.contains(&id)).map(|(other, _)| other);
     match (condition, missed_by) {
         (Condition::DiskHangs, _) => Some(Finding::problem(
-            format!("The disk of store {id} hangs, so it stores nothing."),
-            "Check that disk. If it has failed, replace the store.",
+            format!("The disk of store {id} is not responding, so the store cannot persist writes."),
+            attach("Check the disk. If it has failed, replace the store.", sharded::DISK_LOST),
         )),
         (Condition::CutOff, _) if is_confirmed => Some(Finding::problem(
-            format!("Store {id} runs, but does not reach the leader of placement."),
-            "Check the network between the ports for stores, and the log of that store.",
+            format!("Store {id} is running but cannot reach the leader of the placement service."),
+            attach("Check the network between the stores' peer ports, and the log of that store.", sharded::STORE_DOWN),
         )),
         (Condition::Hidden, _) => Some(Finding::problem(
-            format!("Store {id} reports to placement, but does not answer at {url}."),
-            "Check its --advertise and --listen, its certificate, and the network.",
+            format!("Store {id} is sending heartbeats to the placement service but is not responding at {url}."),
+            attach(
+                "Check the store's --advertise and --listen flags, its certificate, and the network.",
+                sharded::STORE_DOWN,
+            ),
         )),
         (Condition::Works, Some(other)) if checkups.get(&id).is_some_and(|checkup| checkup.refusal.is_none()) => {
             Some(Finding::problem(
-                format!("Store {other} cannot reach store {id} at {url}, so garbage collection can fail."),
-                "Let the stores reach the addresses that they advertise to clients, and trust each other's certificates there.",
+                format!("Store {other} cannot reach store {id} at {url}, so garbage collection may fail."),
+                attach(
+                    "Make sure that the stores can reach each other's advertised client addresses and trust the \
+                     certificates presented there.",
+                    sharded::GARBAGE_COLLECTION,
+                ),
             ))
         }
         _ => None,
