@@ -4,7 +4,7 @@
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// A URL that cannot be read.
-    #[error("--{flag}: {text:?} is not a usable URL: {problem}")]
+    #[error("--{flag}: {text:?} is not a valid URL: {problem}")]
     Url {
         /// The flag.
         flag: &'static str,
@@ -33,8 +33,8 @@ pub enum ConfigError {
     },
     /// `--initial-cluster` does not contain this member.
     #[error(
-        "--initial-cluster does not name this member: it has no entry for --name {name:?}, only for {found}; add \
-         {name}=PEER-URL to it, or change --name to the name in the list"
+        "--initial-cluster does not list this member: it has no entry for --name {name:?}, only for {found}; add \
+         {name}=PEER-URL to the list, or set --name to one of the listed names"
     )]
     NotNamed {
         /// This member's name.
@@ -44,8 +44,8 @@ pub enum ConfigError {
     },
     /// `--initial-cluster` and `--initial-advertise-peer-urls` disagree.
     #[error(
-        "--initial-cluster says that {name:?} is at {listed}, but --initial-advertise-peer-urls says {advertised}; \
-         make both the same, on every member"
+        "--initial-cluster lists {name:?} at {listed}, but --initial-advertise-peer-urls is {advertised}; the two \
+         must match on every member"
     )]
     Disagree {
         /// This member's name.

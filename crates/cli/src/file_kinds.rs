@@ -10,8 +10,8 @@ use kontiki_world::data_dir::{SNAPSHOT_MAGIC, STORE_IDENTITY};
 use crate::Failure;
 
 /// What to do with the data directory of a sharded store.
-pub const STORE_COMMANDS: &str =
-    "`kontiki store` runs it. Then `kontiki ranges` shows its health, and `kontiki ranges backup` saves its data.";
+pub const STORE_COMMANDS: &str = "Start the store with `kontiki store`. You can then check its health with `kontiki \
+                                  ranges` and back it up with `kontiki ranges backup`.";
 
 /// The first bytes of a backup of the sharded store.
 pub const RANGES_MAGIC: &[u8; 16] = b"kontiki-ranges\n\0";
@@ -51,7 +51,8 @@ pub fn refuse_store_dir(dir: &Path) -> Result<(), Failure> {
     if !is_store_dir(dir) {
         return Ok(());
     }
-    let text = format!("{} has the data of a sharded store, and this command is for the etcd store", dir.display());
+    let text =
+        format!("{} is the data directory of a sharded store, but this command is for the etcd store", dir.display());
     Err(Failure::error(text).advising(Some(STORE_COMMANDS.to_owned())))
 }
 
@@ -60,6 +61,6 @@ pub fn refuse_ranges_backup(path: &Path) -> Result<(), Failure> {
     if !path.is_file() || !is_ranges_backup(path) {
         return Ok(());
     }
-    let text = format!("{} is a backup of a sharded store, and this command is for the etcd store", path.display());
+    let text = format!("{} is a backup of a sharded store, but this command is for the etcd store", path.display());
     Err(Failure::error(text).advising(Some("Use `kontiki ranges check` or `kontiki ranges restore`.".to_owned())))
 }

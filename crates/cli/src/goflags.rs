@@ -34,7 +34,7 @@ fn teach_switch(arg: Arg) -> Arg {
 /// [`duration_of`] for clap, with an error that repeats the text.
 pub fn duration(text: &str) -> Result<Duration, String> {
     let text = text.trim();
-    let example = "write a number with a unit, for example 5s, 500ms or 1m30s. The largest unit is h";
+    let example = "use a number with a unit, for example 5s, 500ms or 1m30s. The largest unit is h (hours)";
     duration_of(text).map_err(|_| format!("`{text}` is not a duration; {example}"))
 }
 

@@ -14,15 +14,15 @@ pub const UNKNOWN: u8 = 2;
 /// Arguments and flags of `check`.
 #[derive(Args, Debug)]
 pub struct CheckArgs {
-    /// The data directory of a stopped member or store
+    /// Data directory of a stopped member or store
     pub dir: PathBuf,
-    /// The directory of its log, if it was started with --wal-dir
+    /// Directory of the write-ahead log, if the member was started with --wal-dir
     #[arg(long, value_name = "DIR")]
     pub wal_dir: Option<PathBuf>,
-    /// Also say what is lost if this member goes on alone, with --force-new-cluster
+    /// Also report what would be lost by restarting this member with --force-new-cluster
     #[arg(long, conflicts_with = "write_out")]
     pub before_force: bool,
-    /// Format of the report
+    /// Output format
     #[arg(short, long, default_value = "simple", value_name = "FORM")]
     pub write_out: Form,
 }
@@ -30,39 +30,39 @@ pub struct CheckArgs {
 /// Arguments and flags of `dump`.
 #[derive(Args, Debug)]
 pub struct DumpArgs {
-    /// The data directory of a stopped member or store
+    /// Data directory of a stopped member or store
     pub dir: PathBuf,
-    /// Print only the log: every record, in the order in which it was written
+    /// Print only the write-ahead log: every record, in the order in which it was written
     #[arg(long)]
     pub log: bool,
-    /// Print only the keys, as they were at the last checkpoint
+    /// Print only the keys, as of the last checkpoint
     #[arg(long)]
     pub keys: bool,
-    /// The directory of its log, if it was started with --wal-dir
+    /// Directory of the write-ahead log, if the member was started with --wal-dir
     #[arg(long, value_name = "DIR")]
     pub wal_dir: Option<PathBuf>,
-    /// Only log entries with this index or a later one
+    /// Print only log entries at or after this index
     #[arg(long, default_value_t = 0, hide_default_value = true, value_name = "INDEX")]
     pub from: u64,
-    /// Only log entries with this index or an earlier one
+    /// Print only log entries at or before this index
     #[arg(long, default_value_t = u64::MAX, hide_default_value = true, value_name = "INDEX")]
     pub to: u64,
-    /// Only log records of this Raft group
+    /// Print only the log records of the Raft group with this ID
     #[arg(long, value_name = "GROUP")]
     pub group: Option<u64>,
-    /// Print this tenant instead of the default one: its name, or its ID
+    /// Name or ID of the tenant to print instead of the default tenant
     #[arg(long, value_name = "NAME", conflicts_with = "group")]
     pub tenant: Option<String>,
-    /// Only keys that begin with this text
+    /// Print only keys with this prefix
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     pub prefix: String,
-    /// Only keys that were last changed in this revision or later
+    /// Print only keys last modified at or after this revision
     #[arg(long, default_value_t = 0, hide_default_value = true, value_name = "REVISION")]
     pub min_revision: i64,
-    /// Only keys that were last changed in this revision or earlier
+    /// Print only keys last modified at or before this revision
     #[arg(long, default_value_t = i64::MAX, hide_default_value = true, value_name = "REVISION")]
     pub max_revision: i64,
-    /// Format of the lines. In JSON, keys and values are in base64, as with etcdctl
+    /// Output format. In JSON, keys and values are base64-encoded, as in etcdctl
     #[arg(short, long, default_value = "simple", value_name = "FORM")]
     pub write_out: Form,
 }

@@ -74,16 +74,13 @@ impl LogSettings {
             "warn" | "warning" => LevelFilter::WARN,
             "error" | "dpanic" | "panic" | "fatal" => LevelFilter::ERROR,
             other => {
-                return Err(value(
-                    "log-level",
-                    format!("{other:?} is not known: it must be debug, info, warn or error"),
-                ));
+                return Err(value("log-level", format!("unknown level {other:?}: must be debug, info, warn or error")));
             }
         };
         let console = match flags.format.to_ascii_lowercase().as_str() {
             "json" | "" => false,
             "console" => true,
-            other => return Err(value("log-format", format!("{other:?} is not known: it must be json or console"))),
+            other => return Err(value("log-format", format!("unknown format {other:?}: must be json or console"))),
         };
         let mut outputs: Vec<Output> = Vec::new();
         for text in flags.outputs {
@@ -105,7 +102,7 @@ impl LogSettings {
             let text = if text.is_empty() { "{}" } else { text };
             let (parsed, in_vain) = Rotation::parse(text).map_err(|problem| value(flag, problem))?;
             if outputs.iter().filter(|output| matches!(output, Output::File(_))).count() != 1 {
-                let problem = "needs exactly one file among --log-outputs".to_owned();
+                let problem = "requires exactly one file in --log-outputs".to_owned();
                 return Err(value("enable-log-rotation", problem));
             }
             rotation = Some(parsed);

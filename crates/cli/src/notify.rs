@@ -9,7 +9,7 @@ pub fn ready() {
     if let Some(path) = std::env::var_os("NOTIFY_SOCKET").filter(|path| !path.is_empty())
         && let Err(error) = send(&path, b"READY=1")
     {
-        tracing::warn!(%error, "cannot notify systemd that this member is ready");
+        tracing::warn!(%error, "cannot send the readiness notification to systemd");
     }
 }
 

@@ -13,7 +13,7 @@ use crate::Failure;
 /// Output formats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Form {
-    /// Text for people
+    /// Human-readable text
     Simple,
     /// JSON. `dump` prints one object per line
     Json,

@@ -86,9 +86,10 @@ impl NewDirectory {
         let (Some(owner), dir) = (self.owner, self.dirs[0].display()) else { return };
         let user = owner.user;
         match self.give(owner, "member").and(log.map_or(Ok(()), |log| log.give(owner, ""))) {
-            Ok(()) => eprintln!("The files in {dir} belong to user {user}, like the directory that was there."),
+            Ok(()) => eprintln!("The files in {dir} are owned by user {user}, the owner of the existing directory."),
             Err(error) => eprintln!(
-                "WARNING: cannot give {dir} to user {user}: {error}. If the member runs as that user, use chown -R"
+                "WARNING: cannot change the owner of {dir} to user {user}: {error}. If the member runs as that \
+                 user, fix the ownership with chown -R"
             ),
         }
     }

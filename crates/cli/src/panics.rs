@@ -3,8 +3,8 @@
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::panic::PanicHookInfo;
 
-const ADVICE: &str = "All acknowledged writes are on disk: start the member again. If the error returns, restore its \
-                      data directory from a backup, and report this line";
+const ADVICE: &str = "All acknowledged writes are on disk: restart the member. If the error recurs, restore its \
+                      data directory from a backup and report this message as a bug";
 
 /// From now on, a panic is reported in a line that says what happened, where, and what to do. `RUST_BACKTRACE` adds a
 /// backtrace.
@@ -15,7 +15,7 @@ pub fn report() {
 /// The same with other advice.
 pub fn report_with(advice: &'static str) {
     std::panic::set_hook(Box::new(move |info| {
-        let place = info.location().map_or_else(|| "an unknown place".to_owned(), |at| place(at.file(), at.line()));
+        let place = info.location().map_or_else(|| "an unknown location".to_owned(), |at| place(at.file(), at.line()));
         eprintln!("{}", line(reason(info), &place, advice));
         let calls = Backtrace::capture();
         if calls.status() == BacktraceStatus::Captured {
@@ -26,7 +26,7 @@ pub fn report_with(advice: &'static str) {
 
 fn line(reason: &str, place: &str, advice: &str) -> String {
     format!(
-        "kontiki: internal error, or a damaged state file: {} (at {place}). {advice}",
+        "kontiki: internal error or corrupt state file: {} (at {place}). {advice}",
         reason.split_whitespace().collect::<Vec<_>>().join(" ")
     )
 }
@@ -34,7 +34,7 @@ fn line(reason: &str, place: &str, advice: &str) -> String {
 fn reason<'a>(info: &'a PanicHookInfo<'_>) -> &'a str {
     let payload = info.payload();
     let text = payload.downcast_ref::<&str>().copied().or_else(|| payload.downcast_ref::<String>().map(String::as_str));
-    text.unwrap_or("no reason is known")
+    text.unwrap_or("unknown cause")
 }
 
 /// File and line, without the directory in which the build machine stores the sources of dependencies.

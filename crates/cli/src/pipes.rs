@@ -25,7 +25,7 @@ const LAYERS_MAX: usize = 3;
 const AGE_HEADERS: [&[u8]; 2] = [b"age-encryption.org/", b"-----BEGIN AGE ENCRYPTED FILE-----"];
 
 /// What to do if the bytes cannot be unpacked.
-const INCOMPLETE: &str = "It may be cut short or damaged: copy it again from where it was saved.";
+const INCOMPLETE: &str = "The file may be truncated or corrupt: copy it again from its source.";
 
 /// How a file is packed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,10 +84,10 @@ pub fn with_plain_file<T>(
     let source = source.map_err(|error| Failure::error(format!("cannot read {name}: {error}")))?;
     let dir = existing_dir(near);
     let copy = SpoolFile::create_in(dir)
-        .map_err(|error| Failure::error(format!("cannot make a temporary file in {}: {error}", dir.display())))?;
+        .map_err(|error| Failure::error(format!("cannot create a temporary file in {}: {error}", dir.display())))?;
     io::copy(&mut BufReader::with_capacity(1 << 20, source), &mut copy.file()).map_err(|error| {
         let advice = if kontiki_world::is_full(&error) {
-            format!("Make room in {}.", near.display())
+            format!("Free up space in {}.", near.display())
         } else {
             INCOMPLETE.to_owned()
         };
@@ -111,16 +111,17 @@ fn packed_or_piped(path: &Path) -> io::Result<Option<Box<dyn Read>>> {
     let kind = file.metadata()?.file_type();
     if kind.is_dir() {
         let advice = if path.join("member").is_dir() {
-            "`kontiki snapshot save --data-dir` makes a snapshot of the member in it"
+            "To take a snapshot of this member's data directory, use `kontiki snapshot save --data-dir`"
         } else if is_store_dir(path) {
             STORE_COMMANDS
         } else {
-            "Name a file in it, or, if it has regular backups, use `kontiki backup restore --from` or `kontiki tenant restore --from`"
+            "Specify a file inside the directory or, if it holds scheduled backups, use `kontiki backup restore \
+             --from` or `kontiki tenant restore --from`"
         };
-        return Err(io::Error::other(format!("it is not a regular file, but a directory. {advice}")));
+        return Err(io::Error::other(format!("the path is a directory, not a regular file. {advice}")));
     }
     if kind.is_char_device() {
-        return Err(io::Error::other("it is not a regular file or a pipe, but a terminal or another device"));
+        return Err(io::Error::other("the input is a terminal or another device, not a regular file or a pipe"));
     }
     // Where `/dev/fd/N` only duplicates a descriptor, a second reader would start after the bytes that are read here.
     let shares_offset = is_descriptor_path(path) && platform::current().reopen_path(&file).is_none();
@@ -143,18 +144,19 @@ fn unpack(mut source: Box<dyn Read>) -> io::Result<Box<dyn Read>> {
             (Some(Packing::Gzip), packed) => Box::new(MultiGzDecoder::new(packed)),
             (Some(Packing::Zstd), packed) => Box::new(zstd::Decoder::new(packed)?),
             (Some(Packing::Empty), _) => {
-                return Err(io::Error::other("it is empty. Check that the command that wrote it has succeeded"));
+                return Err(io::Error::other("the file is empty. Check that the command that wrote it succeeded"));
             }
             (Some(Packing::Age), _) => {
                 return Err(io::Error::other(
-                    "it is encrypted with age. Write `age --decrypt -i KEY_FILE FILE |` before this command and - in the \
-                     place of the file. The commands that take --from decrypt scheduled backups themselves, with --age-key-file",
+                    "the file is encrypted with age. Pipe `age --decrypt -i KEY_FILE FILE` into this command, and \
+                     pass - as the file name. Commands that accept --from can decrypt scheduled backups directly \
+                     with --age-key-file",
                 ));
             }
             (Some(Packing::Other(format, command)), _) => {
                 return Err(io::Error::other(format!(
-                    "it is packed with {format}. Unpack it, or write `{command} FILE |` before this command and - in \
-                     the place of the file"
+                    "the file is in {format} format. Unpack it first, or pipe `{command} FILE` into this command \
+                     and pass - as the file name"
                 )));
             }
         };
@@ -173,14 +175,14 @@ pub fn open_stream(path: &Path) -> io::Result<Option<File>> {
     let file = if ["-", "/dev/stdout"].map(Path::new).contains(&path) {
         File::from(io::stdout().as_fd().try_clone_to_owned()?)
     } else if path.metadata().is_ok_and(|found| found.file_type().is_block_device()) {
-        return Err(io::Error::other("it is a disk. Name a file"));
+        return Err(io::Error::other("the path is a block device. Specify a file"));
     } else if is_stream(path) {
         File::options().append(true).open(path)?
     } else {
         return Ok(None);
     };
     if file.is_terminal() {
-        return Err(io::Error::other("it is a terminal. Name a file, or use a pipe"));
+        return Err(io::Error::other("the output is a terminal. Specify a file, or use a pipe"));
     }
     Ok(Some(file))
 }

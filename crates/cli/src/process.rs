@@ -24,12 +24,12 @@ pub fn runtime() -> Result<tokio::runtime::Runtime, SystemError> {
     let threads = told.filter(|&threads| threads > 0).unwrap_or_else(|| (cores / 2).clamp(1, 8));
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let built = builder.worker_threads(threads).thread_keep_alive(IDLE_THREADS).enable_all().build();
-    built.map_err(|source| SystemError { what: "threads for the network", source })
+    built.map_err(|source| SystemError { what: "start the network threads", source })
 }
 
 /// The operating system refused something that does not depend on a flag.
 #[derive(Debug, thiserror::Error)]
-#[error("the operating system refused {what}: {source}")]
+#[error("cannot {what}: {source}")]
 pub struct SystemError {
     what: &'static str,
     source: std::io::Error,
@@ -43,14 +43,13 @@ pub fn check_file_limit() -> Result<(), String> {
     let Some(bytes) = getrlimit(Resource::Fsize).current else { return Ok(()) };
     if bytes < FILE_BYTES_MIN {
         return Err(format!(
-            "the largest file that this process may write has {bytes} bytes, but a member needs {FILE_BYTES_MIN}: \
+            "the file size limit of this process is {bytes} bytes, but at least {FILE_BYTES_MIN} are required: \
              raise the limit (ulimit -f unlimited, or LimitFSIZE=infinity in a systemd unit)"
         ));
     }
     tracing::warn!(
         bytes,
-        "the size of this process's files is limited (ulimit -f): when the state file reaches the limit, writes are \
-         refused"
+        "this process has a file size limit (ulimit -f): writes will be rejected when the state file reaches the limit"
     );
     Ok(())
 }
@@ -67,7 +66,7 @@ pub struct Signals {
 impl Signals {
     /// From now on, these signals no longer end the process, but are returned by [`Signals::next`].
     pub fn listen() -> Result<Signals, SystemError> {
-        let hear = |kind| signal(kind).map_err(|source| SystemError { what: "to deliver signals", source });
+        let hear = |kind| signal(kind).map_err(|source| SystemError { what: "install signal handlers", source });
         Ok(Signals {
             interrupt: hear(SignalKind::interrupt())?,
             terminate: hear(SignalKind::terminate())?,

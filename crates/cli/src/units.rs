@@ -23,11 +23,13 @@ pub fn size<const LEAST: u64, const MOST: u64>(text: &str) -> Result<u64, String
     let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len()));
     let unit = UNITS.iter().find(|(names, _)| names.iter().any(|name| name.eq_ignore_ascii_case(unit.trim_start())));
     let (Ok(number), Some((_, unit))) = (number.parse::<f64>(), unit) else {
-        return Err("write a number of bytes, or a number with a unit, for example 512KiB, 64MiB or 1.5GiB".to_owned());
+        return Err(
+            "expected a number of bytes or a number with a unit, for example 512KiB, 64MiB or 1.5GiB".to_owned()
+        );
     };
     let bytes = (number * *unit as f64) as u64;
     if !(LEAST..=MOST).contains(&bytes) {
-        return Err(format!("it must be between {} and {}", shown(LEAST), shown(MOST)));
+        return Err(format!("must be between {} and {}", shown(LEAST), shown(MOST)));
     }
     Ok(bytes)
 }
@@ -48,7 +50,7 @@ pub fn time<const LEAST_MS: u64>(text: &str) -> Result<Duration, String> {
     const YEAR: Duration = Duration::from_secs(8_760 * 3_600);
     let (time, least) = (goflags::duration(text)?, Duration::from_millis(LEAST_MS));
     if !(least..=YEAR).contains(&time) {
-        return Err(format!("it must be between {least:?} and 8760h"));
+        return Err(format!("must be between {least:?} and 8760h"));
     }
     Ok(time)
 }
@@ -68,7 +70,7 @@ mod tests {
             assert!(read(text).unwrap_err().contains("for example"), "{text}");
         }
         for text in ["0", "64", "2TiB", "99999999999999999999999999TiB"] {
-            assert_eq!(read(text), Err("it must be between 1KiB and 1TiB".to_owned()), "{text}");
+            assert_eq!(read(text), Err("must be between 1KiB and 1TiB".to_owned()), "{text}");
         }
     }
 
@@ -77,7 +79,7 @@ mod tests {
         assert_eq!(time::<1000>("5m"), Ok(Duration::from_secs(300)));
         assert!(time::<1000>("5").unwrap_err().contains("unit"));
         for text in ["10ms", "9000h"] {
-            assert_eq!(time::<1000>(text), Err("it must be between 1s and 8760h".to_owned()));
+            assert_eq!(time::<1000>(text), Err("must be between 1s and 8760h".to_owned()));
         }
     }
 }

@@ -73,18 +73,18 @@ impl FromStr for Url {
 impl Url {
     /// Reads a URL, and keeps the capitals in its host name.
     pub fn as_written(text: &str) -> Result<Url, String> {
-        const FORM: &str = "it must be http://host:port, https://host:port or unix://path";
+        const FORM: &str = "expected http://host:port, https://host:port or unix://path";
         // etcd also accepts unix:/path.
         let is_path =
             |(scheme, _): &(&str, &str)| ["unix", "unixs"].iter().any(|name| scheme.eq_ignore_ascii_case(name));
         let (scheme, rest) = text.split_once("://").or_else(|| text.split_once(':').filter(is_path)).ok_or(FORM)?;
         let known = Scheme::ALL.into_iter().find(|known| known.name().eq_ignore_ascii_case(scheme));
-        let scheme = known.ok_or_else(|| format!("scheme {scheme:?} is unknown: {FORM}"))?;
+        let scheme = known.ok_or_else(|| format!("unknown scheme {scheme:?}: {FORM}"))?;
         match scheme {
             Scheme::Http | Scheme::Https => network(scheme, rest),
-            Scheme::Unix | Scheme::Unixs if rest.is_empty() => Err("the path is missing: unix://path".into()),
+            Scheme::Unix | Scheme::Unixs if rest.is_empty() => Err("the path is missing: expected unix://path".into()),
             Scheme::Unix | Scheme::Unixs if rest.contains(['?', '#', '\0', ',']) => {
-                Err("it must be unix://path, with nothing after the path".into())
+                Err("expected unix://path, with nothing after the path".into())
             }
             Scheme::Unix | Scheme::Unixs => Ok(Url { scheme, host: rest.to_owned(), port: 0 }),
         }
@@ -94,9 +94,9 @@ impl Url {
 fn network(scheme: Scheme, rest: &str) -> Result<Url, String> {
     let authority = rest.strip_suffix('/').unwrap_or(rest);
     if authority.contains(['/', '?', '#', '@', ' ']) {
-        return Err("it must be http://host:port, with nothing after the port".into());
+        return Err("expected http://host:port, with nothing after the port".into());
     }
-    let (host, port) = authority.rsplit_once(':').ok_or("the port is missing: http://host:port")?;
+    let (host, port) = authority.rsplit_once(':').ok_or("the port is missing: expected http://host:port")?;
     let port = port.parse().map_err(|_| format!("{port:?} is not a port (0 to 65535)"))?;
     let bare = host.strip_prefix('[').and_then(|inner| inner.strip_suffix(']'));
     let host = match bare {
@@ -106,7 +106,7 @@ fn network(scheme: Scheme, rest: &str) -> Result<Url, String> {
         None => host,
     };
     if host.is_empty() {
-        return Err("the host is missing: http://host:port".into());
+        return Err("the host is missing: expected http://host:port".into());
     }
     Ok(Url { scheme, host: host.to_owned(), port })
 }
@@ -184,19 +184,19 @@ impl Url {
         let fail = |problem: String| self.failed(flag, problem);
         let addresses = self.addresses().map_err(|error| fail(format!("the host cannot be resolved ({error})")))?;
         let address = addresses.iter().find(|address| address.is_ipv4()).or(addresses.first());
-        let address = address.ok_or_else(|| fail("the host has no address".to_owned()))?;
+        let address = address.ok_or_else(|| fail("the host name resolves to no addresses".to_owned()))?;
         TcpListener::bind(address).map_err(|error| match error.kind() {
             std::io::ErrorKind::AddrInUse => fail(format!(
-                "{address} is in use by another process: stop that one (perhaps an etcd or a Kontiki that still runs), \
-                 or choose another port"
+                "{address} is in use by another process: stop that process (possibly a running etcd or Kontiki), or \
+                 choose another port"
             )),
             std::io::ErrorKind::AddrNotAvailable => fail(format!(
                 "{address} is not an address of this machine: use one of its addresses, or 0.0.0.0 for all of them"
             )),
             std::io::ErrorKind::PermissionDenied => {
-                fail(format!("this user may not open {address}: choose a port above 1023"))
+                fail(format!("this user is not permitted to listen on {address}: choose a port above 1023"))
             }
-            _ => fail(format!("{address} cannot be opened: {error}")),
+            _ => fail(format!("cannot listen on {address}: {error}")),
         })
     }
 
@@ -239,7 +239,7 @@ mod tests {
     #[test]
     fn malformed_addresses_are_refused_with_a_reason() {
         let cases = [
-            ("localhost:2379", "must be http://"),
+            ("localhost:2379", "expected http://"),
             ("unix://", "path is missing"),
             ("unix://a?b", "nothing after"),
             ("ftp://a:1", "scheme"),

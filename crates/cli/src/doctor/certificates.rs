@@ -98,7 +98,7 @@ pub fn check<'c>(all: impl Iterator<Item = &'c Certificates>, now: f64, process:
             (Err(why), Origin::File(..)) if !is_forbidden => found.add(Finding::new(
                 "certificate-unreadable",
                 format!("the certificate {place} cannot be used: {why}"),
-                format!("correct the path or the file. A {} does not start with it", process.noun),
+                format!("fix the path or the file. A {} cannot start with this certificate", process.noun),
             )),
             (Err(why), _) => found.gap(format!("the certificate {place}"), why),
         }
@@ -121,8 +121,12 @@ fn judge(certificate: &Validity, place: &str, now: f64, renew: &str) -> Option<F
     if left < 0.0 {
         Some(Finding::new("certificate-expired", format!("{it} expired {} ago", span(left.round())), renew))
     } else if early > 0.0 {
-        let advice = "check the clock of this machine, and of the one that has issued it";
-        Some(Finding::new("certificate-not-yet-valid", format!("{it} is valid only in {}", span(early.ceil())), advice))
+        let advice = "check the clocks of this machine and of the machine that issued the certificate";
+        Some(Finding::new(
+            "certificate-not-yet-valid",
+            format!("{it} is not valid for another {}", span(early.ceil())),
+            advice,
+        ))
     } else {
         (left < NOTICE).then(|| Finding::new("certificate-expiring", format!("{it} expires in {}", span(left)), renew))
     }

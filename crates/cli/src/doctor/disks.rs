@@ -41,7 +41,8 @@ const UNSAFE: [&str; 5] = ["nobarrier", "barrier=0", "volatile", "fsync=volatile
 /// What to do about a low limit of open files.
 pub fn raise_open_files(Process { noun, .. }: Process) -> String {
     format!(
-        "raise the limit and restart the {noun}: LimitNOFILE=65536 in its systemd unit, or `ulimit -n 65536` in the shell that starts it"
+        "raise the open file limit and restart the {noun}: set LimitNOFILE=65536 in its systemd unit, or run \
+         `ulimit -n 65536` in the shell that starts it"
     )
 }
 
@@ -50,27 +51,30 @@ pub fn check(machine: &Machine, process: Process, (is_alone, slow_sync): (bool, 
     let noun = process.noun;
     // A process that runs has its own limit.
     if let Some(limit) = machine.open_files.filter(|limit| is_alone && *limit < OPEN_FILES_MIN) {
-        let what = format!("a {noun} that is started from this shell may open only {limit} files and connections");
+        let what = format!("a {noun} started from this shell would have an open file limit of only {limit}");
         found.add(Finding::new("open-files-low", what, raise_open_files(process)));
     }
     if machine.directories.is_empty() {
         found.gap(
             "file system and free space",
-            format!("run the doctor on a {noun}'s machine, with --data-dir or --config-file"),
+            format!("run `kontiki doctor` on a {noun}'s machine with --data-dir or --config-file"),
         );
     }
     for (path, directory) in &machine.directories {
         match directory {
             Ok(directory) => self::directory(path, directory, process, slow_sync, found),
             Err(Unusable::Hangs) => {
-                let what = format!("the disk of {} has not responded within {TIMEOUT:?}", path.display());
-                let finding = Finding::new("disk-stalled", what, "look for errors of the disk");
+                let what = format!("the disk that holds {} did not respond within {TIMEOUT:?}", path.display());
+                let finding = Finding::new("disk-stalled", what, "check the kernel log for disk errors");
                 found.add(finding.run(["dmesg --level=err,warn | tail".into()]));
             }
             Err(Unusable::Failed(why)) => found.add(Finding::new(
                 "data-dir-unusable",
-                format!("{} cannot be examined: {why}", path.display()),
-                format!("check the path, and that its disk is mounted. Run the doctor as the user of the {noun}"),
+                format!("cannot examine {}: {why}", path.display()),
+                format!(
+                    "check the path and make sure that its disk is mounted. Run `kontiki doctor` as the user that \
+                     runs the {noun}"
+                ),
             )),
         }
     }
@@ -90,46 +94,62 @@ fn directory(path: &Path, directory: &Directory, process: Process, slow_sync: Du
     match &directory.syncs {
         Ok(disk) => {
             let (median, tail, limit) = (disk.p50_ms / 1e3, disk.p99_ms / 1e3, slow_sync.as_secs_f64());
-            facts.push(format!("a sync takes {}", span(median)));
+            facts.push(format!("median fsync latency {}", span(median)));
             if median > limit || disk.appends >= 100 && tail > 10.0 * limit {
-                let what = format!("a sync in {shown} takes {}, and one in a hundred {}", span(median), span(tail));
+                let what = format!(
+                    "fsync latency in {shown} is {} at the median and {} at the 99th percentile",
+                    span(median),
+                    span(tail)
+                );
                 found.add(Finding::new("slow-disk", what, process.faster_disk).run(["iostat -x 1 5".into()]));
             }
         }
-        Err(why) => found.gap(format!("the speed of {shown}"), format!("no file can be written there: {why}")),
+        Err(why) => found.gap(format!("disk latency in {shown}"), format!("cannot write a test file: {why}")),
     }
     found.examined.push(format!("Directory {shown}: {}.", facts.join(", ")));
 }
 
 fn file_system(path: &Path, mount: &Mount, noun: &str) -> Vec<Finding> {
     let advice = &format!(
-        "stop the {noun}, move the directory to a local SSD with ext4 or XFS, and start it there. In a container, mount a volume"
+        "stop the {noun}, move the directory to a local SSD with ext4 or XFS, and restart the {noun} with the new \
+         path. In a container, mount a volume"
     );
     let on = format!("{} is on {}", path.display(), mount.kind);
     let mut findings = Vec::new();
     if IN_MEMORY.contains(&&*mount.kind) {
-        findings.push(Finding::new("volatile-file-system", format!("{on}: the data is lost at a reboot"), advice));
+        findings.push(Finding::new(
+            "volatile-file-system",
+            format!("{on}, so the data will be lost on reboot"),
+            advice,
+        ));
     } else if mount.kind == "overlay" {
         findings.push(Finding::new(
             "volatile-file-system",
-            format!("{on}: the data is lost with the container"),
+            format!("{on}, so the data will be lost when the container is removed"),
             advice,
         ));
     } else if REMOTE.contains(&&*mount.kind) {
-        let what = format!("{on}, where syncs and locks depend on the network and on another server");
+        let what = format!("{on}, where fsync and file locks depend on the network and on another server");
         findings.push(Finding::new("network-file-system", what, advice));
     }
     if let Some(option) = mount.options.iter().find(|option| UNSAFE.contains(&option.as_str())) {
-        let what = format!("{on} with the option {option}: a power failure can lose acknowledged writes");
+        let what = format!("{on} mounted with {option}, so a power failure can lose acknowledged writes");
         let remount =
             mount.kind.starts_with("ext").then(|| format!("mount -o remount,barrier {}", shell_path(&mount.point)));
         findings.push(
-            Finding::new("unsafe-mount-option", what, "mount it without the option, also in /etc/fstab").run(remount),
+            Finding::new(
+                "unsafe-mount-option",
+                what,
+                "remount the file system without that option, and remove the option from /etc/fstab",
+            )
+            .run(remount),
         );
     }
     if mount.options.iter().any(|option| option == "ro") {
-        let advice =
-            format!("a {noun} cannot run there. A file system also becomes read-only after errors of its disk");
+        let advice = format!(
+            "remount the file system read-write, because a {noun} cannot run on it otherwise. Check for disk errors \
+             first, which can make a file system read-only"
+        );
         let finding = Finding::new("data-dir-unusable", format!("{on}, which is mounted read-only"), advice);
         findings.push(finding.run(["dmesg --level=err,warn | tail".into()]));
     }
@@ -141,11 +161,11 @@ fn room(path: &Path, space: &Space, advice: &str) -> Option<Finding> {
     let (id, what) = match space.free_inodes {
         _ if space.bytes == 0 => return None, // the file system has no size
         _ if space.free_bytes < FULL => ("disk-full", free),
-        Some(inodes) if inodes < INODES_MIN => ("disk-space-low", format!("has room for only {inodes} more files")),
+        Some(inodes) if inodes < INODES_MIN => ("disk-space-low", format!("has only {inodes} free inodes")),
         _ if space.free_bytes < (space.bytes / 10).clamp(SHORT, PLENTY) => ("disk-space-low", free),
         _ => return None,
     };
-    let finding = Finding::new(id, format!("the disk of {} {what}", path.display()), advice);
+    let finding = Finding::new(id, format!("the disk that holds {} {what}", path.display()), advice);
     Some(finding.run([format!("df -h {0}; df -i {0}; du -sh {0}", shell_path(path))]))
 }
 

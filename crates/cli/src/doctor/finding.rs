@@ -1,5 +1,6 @@
 //! What the doctor finds. The IDs are part of its output and never change.
 
+use kontiki_health::{Product, runbooks};
 use serde::Serialize;
 
 use self::Severity::{Critical, Notice, Warning};
@@ -85,12 +86,24 @@ pub struct Finding {
     pub advice: String,
     /// Lines for a shell, in the order of the advice.
     pub commands: Vec<String>,
+    /// The page of the manual that says what to do. Only the text output shows it.
+    #[serde(skip)]
+    pub runbook: Option<String>,
 }
 
 impl Finding {
-    /// A finding of one of the [`KINDS`].
+    /// A finding of one of the [`KINDS`]. If the advice ends with a page, that page becomes the runbook.
     pub fn new(id: &'static str, what: impl Into<String>, advice: impl Into<String>) -> Finding {
-        Finding { id, severity: KINDS[rank(id)].1, what: what.into(), advice: advice.into(), commands: Vec::new() }
+        let advice: String = advice.into();
+        let (text, page) = runbooks::split(&advice);
+        Finding {
+            id,
+            severity: KINDS[rank(id)].1,
+            what: what.into(),
+            advice: text.to_owned(),
+            commands: Vec::new(),
+            runbook: page.map(str::to_owned),
+        }
     }
 
     /// The same finding with these commands.
@@ -143,12 +156,15 @@ impl Found {
         self.findings.push(finding);
     }
 
-    /// Removes the kinds of findings that are not wanted, and sorts the others.
-    pub fn conclude(&mut self, ignored: &[String]) {
+    /// Removes the kinds of findings that are not wanted, sorts the others, and gives each its runbook.
+    pub fn conclude(&mut self, product: Product, ignored: &[String]) {
         let all = self.findings.len();
         self.findings.retain(|finding| !ignored.iter().any(|id| id == finding.id));
         self.ignored = all - self.findings.len();
         self.findings.sort_by_key(|finding| rank(finding.id));
+        for finding in self.findings.iter_mut().filter(|finding| finding.runbook.is_none()) {
+            finding.runbook = product.runbook(finding.id).map(str::to_owned);
+        }
     }
 
     /// Notes that something could not be checked.
@@ -168,6 +184,26 @@ mod tests {
         for (position, (id, _)) in KINDS.iter().enumerate() {
             assert_eq!(rank(id), position, "{id} is there twice");
             assert!(manual.contains(&format!("`{id}`")), "docs/etcd/doctor.md does not explain {id}");
+        }
+    }
+
+    #[test]
+    fn every_kind_has_a_runbook() {
+        let only_sharded = ["writes-fail", "cluster-problem", "cluster-note"];
+        for (id, _) in KINDS {
+            let product = if only_sharded.contains(id) { Product::Sharded } else { Product::Etcd };
+            assert!(product.runbook(id).is_some(), "{id} has no runbook");
+        }
+        for (id, _) in Product::Etcd.runbooks().iter().chain(Product::Sharded.runbooks()) {
+            assert!(KINDS.iter().any(|(known, _)| known == id), "{id} is not a kind of finding");
+        }
+    }
+
+    #[test]
+    fn the_checks_of_both_products_have_a_sharded_runbook() {
+        let sources = concat!(include_str!("disks.rs"), include_str!("certificates.rs"));
+        for (id, _) in KINDS.iter().filter(|(id, _)| sources.contains(&format!("\"{id}\""))) {
+            assert!(Product::Sharded.runbook(id).is_some(), "{id} has no runbook");
         }
     }
 }

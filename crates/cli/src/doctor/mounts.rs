@@ -18,7 +18,7 @@ pub struct Mount {
 /// The file system of an absolute path without links.
 pub fn of(path: &Path) -> Result<Mount, String> {
     let table = platform::current().mount_table().map_err(|error| error.to_string())?;
-    find(&table, path).ok_or_else(|| "the kernel's table of mounts does not list it".to_owned())
+    find(&table, path).ok_or_else(|| "the kernel's mount table has no entry for this directory".to_owned())
 }
 
 /// Of several mounts at the same point, the last one is visible.

@@ -1,5 +1,7 @@
 //! Prints the result, for people or for programs.
 
+use kontiki_health::runbooks::LABEL;
+
 use super::finding::{Finding, Found, Severity};
 use super::words::{counted, printable};
 
@@ -45,26 +47,29 @@ pub fn text(found: &Found, colours: bool) -> String {
     }
     let count = |severity| groups.iter().filter(|group| group[0].severity == severity).count();
     let verdict = match (groups.len(), count(Severity::Critical)) {
-        (0, _) => paint(GREEN, "Nothing was found."),
+        (0, _) => paint(GREEN, "No problems found."),
         (all, 0) => paint(YELLOW, &format!("{}, none critical.", counted(all, "finding"))),
         (all, critical) => {
-            paint(RED, &format!("{}, {critical} critical. Begin with number 1.", counted(all, "finding")))
+            paint(RED, &format!("{}, {critical} critical. Start with finding 1.", counted(all, "finding")))
         }
     };
-    let ignored = if found.ignored == 0 { String::new() } else { format!(" --ignore hides {}.", found.ignored) };
+    let ignored = if found.ignored == 0 { String::new() } else { format!(" Hidden by --ignore: {}.", found.ignored) };
     format!("{text}\n{verdict}{ignored}\n")
 }
 
-/// What is wrong, the advice, and the commands. These are never wrapped, so that they can be copied.
+/// What is wrong, the advice, the commands and the runbook. Commands are never wrapped, so that they can be copied.
 fn details(group: &[Finding]) -> String {
     let mut text: String = group.iter().map(|finding| wrapped("   - ", &finding.what)).collect();
-    text += &wrapped("   do: ", &group[0].advice);
+    text += &wrapped("   Action: ", &group[0].advice);
     let mut printed = Vec::new();
     for command in group.iter().flat_map(|finding| &finding.commands) {
         if !printed.contains(&command) {
-            text += &format!("         {}\n", printable(command));
+            text += &format!("             {}\n", printable(command));
             printed.push(command);
         }
+    }
+    if let Some(page) = &group[0].runbook {
+        text += &format!("   {LABEL}{}\n", printable(page));
     }
     text
 }
@@ -85,4 +90,28 @@ fn wrapped(label: &str, paragraph: &str) -> String {
         column += length;
     }
     text + "\n"
+}
+
+#[cfg(test)]
+mod tests {
+    use kontiki_health::Product;
+    use kontiki_health::runbooks::{attach, sharded};
+
+    use super::*;
+
+    #[test]
+    fn the_text_names_runbooks_and_the_json_does_not() {
+        let mut found = Found::default();
+        found.add(Finding::new("disk-full", "the disk is full", "free up space"));
+        found.add(Finding::new("cluster-problem", "Clocks differ.", attach("Correct them.", sharded::CLOCK_SKEW)));
+        found.conclude(Product::Sharded, &[]);
+        let shown = text(&found, false);
+        for ending in [
+            "Action: free up space\n   Runbook: docs/sharded/runbooks/store-full.md\n",
+            "Action: Correct them.\n   Runbook: docs/sharded/runbooks/clock-skew.md\n",
+        ] {
+            assert!(shown.contains(ending), "{shown}");
+        }
+        assert!(!json(&found).to_lowercase().contains("runbook"));
+    }
 }

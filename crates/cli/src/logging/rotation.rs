@@ -59,11 +59,11 @@ impl Rotation {
         };
         let mut warnings = Vec::new();
         for (on, what) in [
-            (json.localtime, "localtime: the names of old files are in UTC"),
-            (json.compress, "compress: old files are not compressed"),
+            (json.localtime, "localtime: rotated files are always named in UTC"),
+            (json.compress, "compress: rotated files are not compressed"),
         ] {
             if on {
-                warnings.push(format!("--log-rotation-config-json has no effect in {what}"));
+                warnings.push(format!("--log-rotation-config-json ignores {what}"));
             }
         }
         Ok((rotation, warnings))

@@ -13,11 +13,11 @@ pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) ->
 
 /// What to say about a setting that [resembles](resembles_backup_key) the key for backups.
 pub const NOT_THE_BACKUP_KEY: &str =
-    "it is unknown, and looks like the key that encrypts backups: did you mean \"backup-age-key-file\"?";
+    "unknown setting that resembles the backup encryption key: did you mean \"backup-age-key-file\"?";
 
 /// What to say if that key is set to nothing, as by a variable of a script that has no value.
 pub const EMPTY_BACKUP_KEY: &str =
-    "it is empty: give the file with the key, or leave the setting out for backups without encryption";
+    "the value is empty: specify the key file, or omit the setting to write unencrypted backups";
 
 /// True if an unknown setting was probably meant as the key for backups. If it were ignored, they would be written in the clear.
 pub fn resembles_backup_key(name: &str) -> bool {

@@ -66,17 +66,20 @@ impl Settings {
             };
             match find(command, &name) {
                 Some(_) if flags.values.contains_key(&name) => {
-                    variables.warnings.push(format!("variable {key} is overridden by flag --{name}"))
+                    variables.warnings.push(format!("environment variable {key} is overridden by flag --{name}"))
                 }
-                Some(arg) => variables.set(arg, &format!("variable {key}"), std::slice::from_ref(text))?,
+                Some(arg) => variables.set(arg, &format!("environment variable {key}"), std::slice::from_ref(text))?,
                 // Kubernetes sets variables for each service, whose name may be ours.
                 None if text.trim().is_empty()
                     || name.starts_with("service-")
                     || name.split('-').any(|word| word == "port") => {}
-                None if resembles_backup_key(&name) => return Err(format!("variable {key}: {NOT_THE_BACKUP_KEY}")),
-                None => variables
-                    .warnings
-                    .push(format!("variable {key} is ignored, because there is no such flag{}", hint(command, &name))),
+                None if resembles_backup_key(&name) => {
+                    return Err(format!("environment variable {key}: {NOT_THE_BACKUP_KEY}"));
+                }
+                None => variables.warnings.push(format!(
+                    "environment variable {key} is ignored because it matches no flag{}",
+                    hint(command, &name)
+                )),
             }
         }
         variables.values.append(&mut flags.values);
@@ -91,16 +94,17 @@ impl Settings {
     pub fn of_file(command: &Command, path: &str) -> Result<Settings, String> {
         let wrong = |problem: String| format!("--{FILE} {path}: {problem}");
         let text = super::decode(&std::fs::read(path).map_err(|error| wrong(format!("cannot be read: {error}")))?);
-        let document = yaml::read(&text).map_err(|error| wrong(format!("is not YAML or JSON: {error}")))?;
+        let document = yaml::read(&text).map_err(|error| wrong(format!("is not valid YAML or JSON: {error}")))?;
         let mut settings = Settings::default();
         if document.is_followed {
             settings.warnings.push(format!("{path}: only the part before the second \"---\" is read"));
         }
         match document.root {
             Node::Map(entries) => entries.into_iter().try_for_each(|entry| settings.take(command, path, entry))?,
-            Node::Null => settings.warnings.push(format!("{path} is empty: all settings have their defaults")),
+            Node::Null => settings.warnings.push(format!("{path} is empty: using the default settings")),
             Node::Text(_) | Node::List(_) => {
-                let form = "must be a map whose keys are flag names, each with a colon and a space after it, as in \"zone: a\"";
+                let form = "must be a map of flag names to values, with a colon and a space after each name, as in \
+                            \"zone: a\"";
                 return Err(wrong(form.to_owned()));
             }
         }
@@ -115,7 +119,7 @@ impl Settings {
                 Node::Null => Ok(()),
                 // A store that ignored these would run without the protection that its operator expects.
                 Node::Map(_) if name.ends_with("security") => {
-                    Err(format!("{origin} is for the etcd store: here each flag is a key of its own"))
+                    Err(format!("{origin} applies only to the etcd store: in this file, each flag is a top-level key"))
                 }
                 // The same goes for a key or a certificate whose name is misspelled.
                 _ if resembles_backup_key(&name) => Err(format!("{origin}: {NOT_THE_BACKUP_KEY}")),
@@ -123,7 +127,7 @@ impl Settings {
                     || nearest(&name, names(command)).is_some_and(|it| it.ends_with("-file") && it != FILE) =>
                 {
                     Err(format!(
-                        "{origin} is unknown, and looks like the name of a key or a certificate{}",
+                        "{origin} is an unknown setting that resembles a key or certificate flag{}",
                         hint(command, &format!("{}-file", name.trim_end_matches("file").trim_end_matches('-')))
                     ))
                 }
@@ -138,11 +142,11 @@ impl Settings {
         };
         let text = |node| match node {
             Node::Text(text) if text.contains(char::REPLACEMENT_CHARACTER) => {
-                Err(format!("{origin} is neither UTF-8 nor UTF-16: save the file in one of these"))
+                Err(format!("{origin} is neither UTF-8 nor UTF-16: save the file in one of these encodings"))
             }
             Node::Text(text) => Ok(text),
             Node::Null => Ok(String::new()),
-            Node::List(_) | Node::Map(_) => Err(format!("{origin}: expected a single value, or a list of them")),
+            Node::List(_) | Node::Map(_) => Err(format!("{origin}: expected a single value or a list of values")),
         };
         let texts = if let Node::List(parts) = value {
             parts.into_iter().map(text).collect::<Result<_, _>>()?
@@ -152,7 +156,7 @@ impl Settings {
         let earlier = self.values.remove(&name);
         self.set(arg, &origin, &texts)?;
         if earlier.is_some_and(|earlier| self.values.get(&name) != Some(&earlier)) {
-            self.warnings.push(format!("{origin} appears twice, and this line counts"));
+            self.warnings.push(format!("{origin} appears twice; the value on this line is used"));
         }
         Ok(())
     }
@@ -171,10 +175,12 @@ impl Settings {
         }
         // A template whose variable has no value must not turn a protection off.
         if values.is_empty() && name != FILE && (name.ends_with("-file") || name.ends_with("-allowed-cn")) {
-            return Err(format!("{origin}: it is empty: give its value, or leave the setting out to do without it"));
+            return Err(format!(
+                "{origin}: the value is empty: specify a value, or omit the setting if you do not need it"
+            ));
         }
         if values.is_empty() && ["backup-to", "gc-keep"].contains(&name) {
-            self.warnings.push(format!("{origin}: it is empty, which counts as not set"));
+            self.warnings.push(format!("{origin}: the value is empty, so the setting is treated as unset"));
         }
         if values.len() > 1 && !is_list {
             return Err(format!("{origin}: expected a single value"));
@@ -269,7 +275,7 @@ mod tests {
                 && warnings.contains("did you mean \"zone\"")
                 && !warnings.contains("SERVICE")
         );
-        assert!(gather(&[], &[("K_BACKUP_AGE_KEY", "/k")], b"").unwrap_err().contains("encrypts backups"));
+        assert!(gather(&[], &[("K_BACKUP_AGE_KEY", "/k")], b"").unwrap_err().contains("backup encryption key"));
     }
 
     #[test]
@@ -292,13 +298,13 @@ mod tests {
             (b"quiet: perhaps", "f, line 1: quiet: \"perhaps\" is not valid: expected true or false"),
             (b"zone: [a, b]", "f, line 1: zone: expected a single value"),
             (b"zone:a", "--config-file f: must be a map"),
-            (b"backup-age-key-file:", "f, line 1: backup-age-key-file: it is empty"),
-            (b"trusted-ca-file: ''", "f, line 1: trusted-ca-file: it is empty"),
-            (b"backup-age-identity: a", "f, line 1: backup-age-identity: it is unknown"),
+            (b"backup-age-key-file:", "f, line 1: backup-age-key-file: the value is empty"),
+            (b"trusted-ca-file: ''", "f, line 1: trusted-ca-file: the value is empty"),
+            (b"backup-age-identity: a", "f, line 1: backup-age-identity: unknown setting"),
             (b"zone: K\xf6ln", "f, line 1: zone is neither UTF-8 nor UTF-16"),
             (
                 b"client-transport-security:\n  cert-file: a",
-                "f, line 1: client-transport-security is for the etcd store",
+                "f, line 1: client-transport-security applies only to the etcd store",
             ),
         ] {
             let error = gather(&[], &[], file).unwrap_err();

@@ -19,9 +19,9 @@ pub fn tidy(text: &str, is_list: bool) -> Tidy {
         None => (bare.to_owned(), false),
     };
     let remark = if had_quotes {
-        Some("the quotes around the value are removed".to_owned())
+        Some("removed the quotes around the value".to_owned())
     } else {
-        placeholder(&text).map(|found| format!("{text:?} contains {found}, which was not replaced by a value"))
+        placeholder(&text).map(|found| format!("{text:?} contains the unexpanded placeholder {found}"))
     };
     Tidy { text, remark }
 }

@@ -54,7 +54,7 @@ pub fn read(text: &str) -> Result<Document, String> {
         // YAML does not allow tabs for indentation. If a file uses only tabs, their meaning is clear.
         Err(problem) => match (without_tabs(text), tabbed_line(text)) {
             (Some(spaced), _) => compose(&spaced).map_err(|_| problem),
-            (None, Some(line)) => Err(format!("{problem}; line {line} is indented by a tab: use spaces")),
+            (None, Some(line)) => Err(format!("{problem}; line {line} is indented with a tab: use spaces")),
             (None, None) => Err(problem),
         },
     }
@@ -106,7 +106,7 @@ impl<'t, I: Iterator<Item = Result<(Event<'t>, Span), ScanError>>> Composer<'t, 
             Event::Alias(id) => {
                 let node = self.anchors.get(&id).cloned();
                 let node =
-                    node.ok_or_else(|| format!("line {line}: an alias cannot be part of the value that it repeats"))?;
+                    node.ok_or_else(|| format!("line {line}: an alias cannot refer to a value that contains it"))?;
                 self.count(size(&node), line)?;
                 return Ok(node);
             }
@@ -285,7 +285,7 @@ mod tests {
     fn tabs_indent_where_nothing_else_does() {
         assert_eq!(value("tls:\n\tcert: a\n\tkey: b\n", "tls"), value("tls:\n  cert: a\n  key: b\n", "tls"));
         let error = read("tls:\n\tcert: a\nother:\n  key: b\n").unwrap_err();
-        assert!(error.contains("line 2 is indented by a tab"), "{error}");
+        assert!(error.contains("line 2 is indented with a tab"), "{error}");
     }
 
     #[test]

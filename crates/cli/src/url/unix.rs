@@ -36,8 +36,8 @@ fn make_way(path: &Path) -> Result<(), String> {
     match UnixStream::connect(path) {
         // Nothing listens: the socket is replaced below.
         Err(error) if error.kind() == ErrorKind::ConnectionRefused => Ok(()),
-        Err(error) => Err(format!("{shown} is a socket, and it cannot be checked whether a process uses it: {error}")),
-        Ok(_) => Err(format!("{shown} is in use by another process: stop that one, or choose another path")),
+        Err(error) => Err(format!("cannot determine whether another process is using the socket {shown}: {error}")),
+        Ok(_) => Err(format!("{shown} is in use by another process: stop that process, or choose another path")),
     }
 }
 

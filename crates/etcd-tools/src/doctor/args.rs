@@ -12,10 +12,10 @@ use kontiki_etcd_client::settings::Settings;
 
 const EXAMPLES: &str = "\
 Examples:
-  kontiki doctor --endpoints 10.0.0.1:2379                   the cluster, from any machine
-  kontiki doctor --config-file /etc/kontiki/kontiki.yaml     also this member's disk and certificates
-  kontiki doctor --machine-only --data-dir /var/lib          a machine, before a member runs on it
-  kontiki doctor --bundle report.tar.gz --log-file m0.log    an archive for a bug report";
+  kontiki doctor --endpoints 10.0.0.1:2379                   check the cluster from any machine
+  kontiki doctor --config-file /etc/kontiki/kontiki.yaml     also check this member's disk and certificates
+  kontiki doctor --machine-only --data-dir /var/lib          check a machine before running a member on it
+  kontiki doctor --bundle report.tar.gz --log-file m0.log    create an archive for a bug report";
 
 /// The command line.
 #[derive(Debug)]
@@ -29,33 +29,34 @@ pub struct DoctorArgs {
 // The flags that `ctl` does not have.
 #[derive(Args, Clone, Debug)]
 pub struct Options {
-    /// Also examine the disk of this data directory. A temporary file is written there for up to two seconds
+    /// Also check the disk that holds this data directory. Writes a temporary file there for up to two seconds
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// The directory of the member's log, if it has one of its own
+    /// Directory of the member's write-ahead log, if it is outside the data directory
     #[arg(long, value_name = "DIR")]
     pub wal_dir: Option<PathBuf>,
-    /// The settings file of a member or a store. Its directories and certificates are examined, and its addresses are the default for
-    /// --endpoints
+    /// Configuration file of a member or a store. The doctor checks the directories and certificates that the file
+    /// names, and uses its addresses as the default for --endpoints
     #[arg(long, value_name = "FILE")]
     pub config_file: Option<String>,
-    /// Examine only this machine, and contact no member
+    /// Check only this machine, without contacting the cluster
     #[arg(long)]
     pub machine_only: bool,
-    /// Kinds of findings that are not reported, separated by commas
+    /// Comma-separated IDs of findings to omit from the report
     #[arg(long, value_name = "ID", value_delimiter = ',', hide_possible_values = true,
         value_parser = PossibleValuesParser::new(KINDS.iter().map(|(id, _)| *id)))]
     pub ignore: Vec<String>,
-    /// Longest time for the search for large keys, which reads at most 16 MB a second. 0 leaves it out
+    /// Time limit for the scan for large values, which reads at most 16 MB per second. 0 disables the scan
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = goflags::duration)]
     pub scan_time: Duration,
-    /// A disk is slow if half of its syncs take longer than this, or one in a hundred ten times as long
+    /// Report a disk as slow if its median fsync latency exceeds this duration, or its 99th percentile exceeds ten
+    /// times this duration
     #[arg(long, value_name = "TIME", default_value = "10ms", value_parser = goflags::duration)]
     pub slow_sync: Duration,
-    /// Write an archive (.tar.gz) for a bug report, without values, names of keys and secrets
+    /// Write a diagnostic archive (.tar.gz) for a bug report. Values, key names and secrets are omitted
     #[arg(long, value_name = "FILE")]
     pub bundle: Option<PathBuf>,
-    /// Add the end of this log of a member to the archive, also without them
+    /// Add the end of this member log file to the archive, with values, key names and secrets removed
     #[arg(long, value_name = "FILE", requires = "bundle")]
     pub log_file: Option<PathBuf>,
 }
@@ -64,7 +65,7 @@ pub struct Options {
 impl Args for DoctorArgs {
     fn augment_args(command: Command) -> Command {
         let command = Settings::augment_args(Options::augment_args(command))
-            .mut_arg("command_timeout", |arg| arg.default_value("2s").help("Longest time to wait for each response"))
+            .mut_arg("command_timeout", |arg| arg.default_value("2s").help("Timeout for each request"))
             .mut_arg("write_out", |arg| arg.help("Output format: simple or json"))
             .mut_arg("hex", |arg| arg.hide(true));
         goflags::teach(command).after_help(EXAMPLES)

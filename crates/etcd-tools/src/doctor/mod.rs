@@ -23,6 +23,7 @@ use kontiki_cli::output::print;
 use kontiki_etcd_client::settings::Settings;
 use kontiki_etcd_client::trouble::Cause;
 use kontiki_etcd_client::{Address, Context, variables};
+use kontiki_health::Product;
 use kontiki_tls::ConnectorFiles;
 
 /// The exit code if the doctor itself could not do its work.
@@ -33,7 +34,7 @@ pub fn run(args: DoctorArgs, specialist: Specialist) -> ExitCode {
     let outcome = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|error| format!("cannot start the program's threads: {error}"))
+        .map_err(|error| format!("cannot start the async runtime: {error}"))
         .and_then(|runtime| {
             let outcome = runtime.block_on(examine(args, specialist));
             runtime.shutdown_background(); // a thread may still wait for a disk or a name server
@@ -55,7 +56,7 @@ async fn examine(args: DoctorArgs, specialist: Specialist) -> Result<bool, Strin
     let is_json = match settings.write_out.as_str() {
         "simple" => false,
         "json" => true,
-        other => return Err(format!("--write-out {other}: the doctor's report is printed as simple or json")),
+        other => return Err(format!("--write-out {other}: the doctor supports only the formats simple and json")),
     };
     let path = |path: &Option<String>| path.as_ref().map(Into::into);
     let (ca_file, cert_file, key_file) =
@@ -71,13 +72,16 @@ async fn examine(args: DoctorArgs, specialist: Specialist) -> Result<bool, Strin
     };
     let refer = async |referral| {
         let mut found = (specialist.examine)(referral).await?;
-        found.conclude(&options.ignore);
+        found.conclude(Product::Sharded, &options.ignore);
         show(&found, is_json)?;
         match options.bundle {
-        Some(_) => Err("--bundle is for the etcd store. For a sharded one, add the output of `kontiki ranges -w json` to a report. \
-                        It has the keys at which ranges begin".to_owned()),
-        None => Ok(found.findings.is_empty()),
-    }
+            Some(_) => {
+                Err("--bundle supports only the etcd store. For a sharded cluster, attach the output of `kontiki \
+                     ranges -w json` to your bug report. Note that this output contains the start key of each range"
+                    .to_owned())
+            }
+            None => Ok(found.findings.is_empty()),
+        }
     };
     if (specialist.recognises)(&referral) {
         return refer(referral).await;

@@ -10,7 +10,7 @@ use kontiki_cli::doctor::words::shell;
 use kontiki_cli::doctor::{Process, Referral, Specialist, disks, machine, now};
 use kontiki_cli::file_kinds::is_store_dir;
 use kontiki_cli::output::Form;
-use kontiki_health::State;
+use kontiki_health::{State, runbooks};
 use kontiki_shards::health::Health;
 use kontiki_shards::{StoreState, findings};
 use tokio::net::TcpStream;
@@ -24,10 +24,11 @@ pub const SPECIALIST: Specialist = Specialist { recognises, examine: |referral| 
 
 const STORE: Process = Process {
     noun: "store",
-    faster_disk: "look for other programs that use that disk, and for a limit of its operations. Every write waits for a sync, so \
-                  a store needs an SSD",
-    more_room: "make room, enlarge the disk or add a store, but delete nothing in the data directory",
-    renew: "issue a new certificate, and replace the files of certificate and key. Stores use them for new connections without a restart",
+    faster_disk: "check whether other processes are using the disk, and whether its IOPS are limited. Every write \
+                  waits for an fsync, so a store needs an SSD",
+    more_room: "free up space, enlarge the disk or add a store, but do not delete anything in the data directory",
+    renew: "issue a new certificate, and replace the certificate and key files. Stores use the new files for new \
+            connections without a restart",
 };
 
 fn variable(name: &str) -> Option<String> {
@@ -46,7 +47,8 @@ async fn examine(referral: Referral) -> Result<Found, String> {
     let (mut found, config_file) = (Found::default(), config_file.or_else(|| variable("CONFIG_FILE")));
     let usual = variable("ENDPOINTS").map(|all| all.split(',').map(str::to_owned).collect()).unwrap_or_default();
     if let Some((path, Err(problem))) = config_file.as_deref().map(|path| (path, store::check_file(path))) {
-        let finding = Finding::new("config-invalid", problem, "correct the file. A store does not start with it");
+        let finding =
+            Finding::new("config-invalid", problem, "fix the configuration file. A store cannot start with this file");
         found.add(finding.run([format!("kontiki store --check-config --config-file={}", shell(path))]));
     }
     let flags = Connection {
@@ -70,7 +72,8 @@ async fn examine(referral: Referral) -> Result<Found, String> {
     let ports = match health {
         Some(Ok(health)) => of_cluster(&health, &mut found),
         Some(Err(failure)) => {
-            let advice = "start the stores, or check --endpoints, the certificates and their rights. `kontiki ranges` takes the same flags";
+            let advice = "start the stores, or check --endpoints, the client certificate and its permissions. \
+                          `kontiki ranges` accepts the same flags";
             found.add(Finding::new("unreachable", failure.in_one_line(), advice));
             flags.addresses() // an expired certificate may be the reason
         }
@@ -101,7 +104,7 @@ fn of_cluster(health: &Health, found: &mut Found) -> Vec<String> {
     let Health { status, verdict, policy, .. } = health;
     let stores = || status.stores.iter().filter(|store| store.info.state != StoreState::Removed);
     let ranges = findings::count(status.ranges, "range");
-    found.examined.push(format!("Sharded cluster {} with {ranges}, which `kontiki ranges` shows.", status.cluster));
+    found.examined.push(format!("Sharded cluster {} has {ranges}. Run `kontiki ranges` for details.", status.cluster));
     found.examined.extend((!health.survival.is_empty()).then(|| findings::survival(&health.survival)));
     found.members.extend(stores().map(|store| MemberLine {
         name: format!("store {}", store.info.id),
@@ -110,11 +113,15 @@ fn of_cluster(health: &Health, found: &mut Found) -> Vec<String> {
         program: None,
         endpoint: Some(store.info.client_url.clone()),
     }));
+    let action = match health.runbook() {
+        Some(page) => runbooks::attach(&verdict.action, page),
+        None => verdict.action.clone(),
+    };
     match verdict.state {
-        State::Down => found.add(Finding::new("writes-fail", &verdict.consequence, &verdict.action)),
-        State::Unknown => found.add(Finding::new("cannot-check", &verdict.consequence, &verdict.action)),
+        State::Down => found.add(Finding::new("writes-fail", &verdict.consequence, action)),
+        State::Unknown => found.add(Finding::new("cannot-check", &verdict.consequence, action)),
         State::Degraded if health.findings.iter().all(|finding| !finding.is_problem) => {
-            found.add(Finding::new("cluster-problem", &verdict.consequence, &verdict.action));
+            found.add(Finding::new("cluster-problem", &verdict.consequence, action));
         }
         State::Degraded | State::Healthy => {}
     }
@@ -126,12 +133,16 @@ fn of_cluster(health: &Health, found: &mut Found) -> Vec<String> {
         ));
     }
     if !health.has_backups {
-        found.gap("backups", "no store reports a schedule (--backup-to). Make sure that something else saves them");
+        found.gap(
+            "backups",
+            "no store has scheduled backups (--backup-to). Make sure that the cluster is backed up some other way",
+        );
     }
     if policy.keep(stores().map(|store| &store.info)).is_none() {
         found.gap(
             "garbage collection",
-            "not all stores have --gc-keep. If clients use transactions, make sure that something else does it",
+            "--gc-keep is not set on every store. If clients use transactions, make sure that garbage collection is \
+             run some other way",
         );
     }
     stores()

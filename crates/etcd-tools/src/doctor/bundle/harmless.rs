@@ -7,6 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use kontiki_cli::doctor::certificates::Origin;
 use kontiki_cli::url::Url;
 use kontiki_etcd_member::flags::value::Value;
+use kontiki_health::Product;
 use serde_json::Value as Json;
 
 use super::super::look::Seen;
@@ -118,6 +119,8 @@ impl Harmless {
             || address.parse::<SocketAddr>().is_ok()
             || address.parse::<IpAddr>().is_ok()
             || ["/metrics", "/health", "#", "|", "…"].contains(&word)
+            || word == "Runbook"
+            || Product::Etcd.runbooks().iter().any(|(_, page)| *page == word)
     }
 
     /// A text with nothing but harmless words.
@@ -230,6 +233,7 @@ mod tests {
             "Node-7q is the leader of term 12, after 1.5ms (--election-timeout=1000)",
             &format!("cannot reach https://10.0.0.1:2380: {refused}"),
             "the key <key 0a1b2c3d> has 2 MB",
+            "Runbook: docs/etcd/runbooks/quorum-lost.md",
         ] {
             assert_eq!(harmless.text(kept), kept);
         }

@@ -91,7 +91,7 @@ pub fn end(mut file: File) -> io::Result<String> {
         kept.drain(..kept.len().saturating_sub(BYTES_MAX));
     }
     if file.limit() == 0 {
-        return Err(io::Error::other("it has not ended after a gigabyte. Pass on only its end"));
+        return Err(io::Error::other("the input is longer than 1 GiB. Pass only the end of the log"));
     }
     let text = String::from_utf8_lossy(kept.make_contiguous());
     // The rest of a line could begin in the middle of a secret.

@@ -66,7 +66,7 @@ impl Bundle {
     pub fn prepare(path: &Path, log: Option<&Path>) -> Result<Bundle, String> {
         if path.symlink_metadata().is_ok() {
             return Err(format!(
-                "--bundle {}: the file exists already. Remove it, or choose another name",
+                "--bundle {}: the file already exists. Remove it or choose another name",
                 path.display()
             ));
         }
@@ -88,8 +88,8 @@ impl Bundle {
         }
         pack(&self.path, &files, seen.now as u64).map_err(|error| cannot_write(&self.path, &error))?;
         Ok(format!(
-            "Wrote {}, without values, names of keys, passwords, tokens and private keys. It has the names and addresses \
-             of members, and paths: look into it before you share it.",
+            "Wrote {}. The archive omits values, key names, passwords, tokens and private keys. It does contain \
+             member names, addresses and paths, so review it before you share it.",
             self.path.display()
         ))
     }

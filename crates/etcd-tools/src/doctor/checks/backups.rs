@@ -10,8 +10,8 @@ const GRACE: f64 = 600.0;
 /// Seconds for which changes may wait to be saved.
 const PENDING_MAX: f64 = 300.0;
 
-const ADVICE: &str = "the leader's log says why: usually the place of --backup-to is full, cannot be reached, or \
-                      refuses the credentials. Until that is mended, save a backup by hand";
+const ADVICE: &str = "check the leader's log for the reason. Usually the backup destination (--backup-to) is full, \
+                      is unreachable, or rejects the credentials. Until it is fixed, take backups manually";
 
 /// Checks the metrics of backups. Only some members may know the newest backup.
 pub fn check(case: &Case<'_>, found: &mut Found) {
@@ -19,8 +19,10 @@ pub fn check(case: &Case<'_>, found: &mut Found) {
     let highest = |name| visits.iter().filter_map(|visit| visit.value(name)).fold(0.0, f64::max);
     let interval = highest("kontiki_backup_interval_seconds");
     if interval <= 0.0 {
-        return found
-            .gap("backups", "no member reports a schedule (--backup-to). Make sure that something else saves them");
+        return found.gap(
+            "backups",
+            "no member has scheduled backups (--backup-to). Make sure that the cluster is backed up some other way",
+        );
     }
     let finding = |id, what: String| Finding::new(id, what, ADVICE).run([case.command("backup now", "--to=backups")]);
     let (newest, failures) =
@@ -30,23 +32,29 @@ pub fn check(case: &Case<'_>, found: &mut Found) {
     if newest > 0.0 && age > allowed {
         found.add(finding(
             "backup-old",
-            format!("the newest backup is {} old, but one is due every {every}", span(age)),
+            format!("the latest backup is {} old, but the backup interval is {every}", span(age)),
         ));
     } else if newest <= 0.0 && uptime > allowed {
         found.add(finding(
             "backup-old",
-            format!("there is no backup after {}, but one is due every {every}", span(uptime)),
+            format!("no backup has been taken in {} of uptime, but the backup interval is {every}", span(uptime)),
         ));
     }
     // Failures before the last success are over.
     let fails_now = visits.iter().any(|visit| visit.rate("kontiki_backup_failures_total", "") > 0.0);
     if fails_now || failures > 0.0 && age > 1.5 * interval {
-        let last =
-            if newest > 0.0 { format!("the last good one is {} old", span(age)) } else { "none has succeeded".into() };
-        found.add(finding("backup-failing", format!("backups fail (attempts: {failures}), and {last}")));
+        let last = if newest > 0.0 {
+            format!("the last successful backup is {} old", span(age))
+        } else {
+            "none has succeeded".into()
+        };
+        found.add(finding("backup-failing", format!("backups are failing (failed attempts: {failures}), and {last}")));
     }
     let pending = highest("kontiki_backup_changes_pending_seconds");
     if pending > PENDING_MAX {
-        found.add(finding("backup-behind", format!("the changes of the last {} are in no backup", span(pending))));
+        found.add(finding(
+            "backup-behind",
+            format!("changes from the last {} have not been written to the change log", span(pending)),
+        ));
     }
 }

@@ -76,15 +76,15 @@ fn written(case: &Case<'_>, found: &mut Found) {
             other
                 .iter()
                 .filter_map(|watched| watched.as_ref().err())
-                .for_each(|why| found.gap("often written keys", why));
+                .for_each(|why| found.gap("frequently written keys", why));
             Rates::of(case, |traffic| &traffic.writes)
         }
     };
     for (range, rate, share) in rates.hot(HOT_WRITES) {
         let what =
-            format!("{} is written {rate:.0} times a second, which is {share:.0}% of all writes", case.range(&range));
-        let advice = "find the client by what it writes. Let it write less often, and wait before it repeats a failed \
-                      transaction. Each write adds to the history";
+            format!("{} is written {rate:.0} times per second, which is {share:.0}% of all writes", case.range(&range));
+        let advice = "identify the client from the values that it writes. Make it write less often, and back off \
+                      before retrying a failed transaction. Every write adds a revision to the history";
         let watch = case.ctl_with_key("watch", &range.key).filter(|_| range.range_end.is_empty());
         found.add(
             Finding::new("hot-key", what, advice).run(watch.map(|watch| format!("{watch} | head -n 15 | cat -v"))),
@@ -100,12 +100,12 @@ fn read(case: &Case<'_>, found: &mut Found) {
         }
     }
     for (why, names) in uncounted {
-        found.gap(format!("often read keys at {}", names.join(", ")), why);
+        found.gap(format!("frequently read keys on {}", names.join(", ")), why);
     }
     for (range, rate, share) in Rates::of(case, |traffic| &traffic.reads).hot(HOT_READS) {
         let what =
-            format!("{} is read {rate:.0} times a second, which is {share:.0}% of all reads", case.range(&range));
-        let advice = "let the clients read it once and then watch it, instead of asking again and again";
+            format!("{} is read {rate:.0} times per second, which is {share:.0}% of all reads", case.range(&range));
+        let advice = "change the clients to read once and then watch for changes instead of polling";
         found.add(Finding::new("hot-key", what, advice));
     }
 }
@@ -129,17 +129,21 @@ fn storm(case: &Case<'_>, visit: &Visit, found: &mut Found) {
     if created >= STORM_WATCHES {
         found.add(Finding::new(
             "watch-storm",
-            format!("clients start {created:.0} watches a second at {name}{}", most(|traffic| &traffic.watches)),
-            "after a restart this ends by itself. Otherwise a client repeats a watch that fails, often at a compacted \
-             revision: it must read the keys again, and pause between attempts",
+            format!(
+                "clients are creating {created:.0} watches per second on {name}{}",
+                most(|traffic| &traffic.watches)
+            ),
+            "after a restart, this subsides without intervention. Otherwise, a client is retrying a failing watch \
+             in a loop, often at a compacted revision. That client must read the keys again and back off between \
+             attempts",
         ));
     } else if has_many_watches && events >= STORM_EVENTS.max(STORM_FAN_OUT * changes) {
         let most = most(|traffic| &traffic.events);
         found.add(Finding::new(
             "watch-storm",
-            format!("{name} sends {events:.0} events a second to watches, for {changes:.0} writes{most}"),
-            "write the watched keys less often, let clients watch only the keys that they need, and spread the \
-             clients over all members",
+            format!("{name} is sending {events:.0} watch events per second for {changes:.0} writes per second{most}"),
+            "write the watched keys less often, make clients watch only the keys that they need, and spread the \
+             clients across all members",
         ));
     }
 }
@@ -150,16 +154,17 @@ fn watches(case: &Case<'_>, visit: &Visit, found: &mut Found) {
     if let Some(slow) = lasting("etcd_debugging_mvcc_slow_watcher_total").filter(|slow| *slow >= SLOW_WATCHES) {
         found.add(Finding::new(
             "slow-watchers",
-            format!("{slow} watches at {} are behind", case.name(visit)),
-            "their clients read too slowly, or began at an old revision. Look for clients that hang or are overloaded",
+            format!("{slow} watches on {} are falling behind", case.name(visit)),
+            "look for clients that are hung or overloaded. A watch falls behind when its client reads events too \
+             slowly or starts from an old revision",
         ));
     }
     if let Some(all) = lasting("etcd_debugging_mvcc_watcher_total").filter(|all| *all >= MANY_WATCHES) {
         found.add(Finding::new(
             "many-watches",
             format!("{} has {all} watches", case.name(visit)),
-            "if the number keeps growing, a client does not cancel its watches. One watch on a prefix can replace many \
-             on single keys",
+            "if the number keeps growing, a client is not canceling its watches. One prefix watch can replace many \
+             single-key watches",
         ));
     }
 }

@@ -10,20 +10,21 @@ use super::case::Audience;
 
 pub const MEMBER: Process = Process {
     noun: "member",
-    faster_disk: "look for other programs that use that disk, and for a limit of its operations. Every write waits for a sync, so \
-                  the log needs an SSD, at best its own (--wal-dir)",
-    more_room: "make room or enlarge the disk, but delete nothing in the data directory. Defragmentation and snapshots need room \
-                for a second copy of the data",
-    renew: "issue a new certificate, and replace the files of certificate and key. Members use them for new connections without \
-            a restart. If an authority is replaced, restart members of etcd",
+    faster_disk: "check whether other processes are using the disk, and whether its IOPS are limited. Every write \
+                  waits for an fsync, so the write-ahead log needs an SSD, ideally a dedicated one (--wal-dir)",
+    more_room: "free up space or enlarge the disk, but do not delete anything in the data directory. \
+                Defragmentation and snapshots need space for a second copy of the data",
+    renew: "issue a new certificate, and replace the certificate and key files. Members use the new files for new \
+            connections without a restart. If you replace the CA, restart any members that run etcd",
 };
 
 /// Checks the machine.
 pub fn check(seen: &Seen, options: &Options, audience: Audience, found: &mut Found) {
     if let (Some(Err(problem)), Some(path)) = (&seen.config, &options.config_file) {
         // The error can quote any part of the file.
-        let what = if audience == Audience::Operator { problem } else { "the settings file has an error" };
-        let finding = Finding::new("config-invalid", what, "correct the file. A member does not start with it");
+        let what = if audience == Audience::Operator { problem } else { "the configuration file is invalid" };
+        let finding =
+            Finding::new("config-invalid", what, "fix the configuration file. A member cannot start with this file");
         found.add(finding.run([format!("kontiki server --check-config --config-file={}", shell(path))]));
     }
     disks::check(&seen.machine, MEMBER, (options.machine_only, options.slow_sync), found);

@@ -28,7 +28,7 @@ pub fn check(case: &Case<'_>, found: &mut Found) {
         if let Err(why) = &visit.metrics {
             found.gap(
                 format!("disk, clock, limits and watches of {name}"),
-                format!("its metrics cannot be read: {why}"),
+                format!("cannot read the member's metrics: {why}"),
             );
         }
         disk(case, visit, &name, found);
@@ -42,22 +42,26 @@ pub fn check(case: &Case<'_>, found: &mut Found) {
 
 fn disk(case: &Case<'_>, visit: &Visit, name: &str, found: &mut Found) {
     if visit.value("kontiki_disk_full") == Some(1.0) {
-        let advice = "make room on that machine, but delete nothing in the data directory. The member accepts writes \
-                      again within a second";
+        let advice = "free up disk space on that machine, but do not delete anything in the data directory. The \
+                      member then accepts writes again within a second";
         found.add(Finding::new("disk-full", format!("the disk of {name} is full"), advice).run(["df -h".into()]));
     }
     if visit.value("kontiki_disk_stalled") == Some(1.0) {
-        let advice = "look for errors of the disk on that machine. If it does not come back, replace the member";
-        let finding = Finding::new("disk-stalled", format!("the disk of {name} does not respond"), advice);
+        let advice = "check that machine for disk errors. If the disk does not recover, replace the member";
+        let finding = Finding::new("disk-stalled", format!("the disk of {name} is not responding"), advice);
         found.add(finding.run(["dmesg --level=err,warn | tail".into()]));
     }
     if let Some(repairs) = visit.value("kontiki_mended_total").filter(|repairs| *repairs > 0.0) {
-        let what = format!("{name} has found damaged data and fetched it from the others (repairs: {repairs})");
-        found.add(Finding::new("damage-repaired", what, "check its disk, and replace it if this happens again"));
+        let what = format!("{name} found corrupt data and repaired it from the other members (repairs: {repairs})");
+        found.add(Finding::new(
+            "damage-repaired",
+            what,
+            "check the member's disk, and replace the disk if this happens again",
+        ));
     }
     if let Some(how) = slow_syncs(case, visit) {
         let hand_over = case.hand_over(visit, |other| slow_syncs(case, other).is_none());
-        let first = if hand_over.is_some() { "make another member the leader. Then " } else { "" };
+        let first = if hand_over.is_some() { "transfer leadership to another member. Then " } else { "" };
         let finding = Finding::new("slow-disk", format!("{name}: {how}"), format!("{first}{}", MEMBER.faster_disk));
         found.add(finding.run(hand_over).run(["iostat -x 1 5".into()]));
     }
@@ -73,19 +77,21 @@ fn slow_syncs(case: &Case<'_>, visit: &Visit) -> Option<String> {
             .filter(|bound| syncs.count() >= least && *bound >= limit && *bound > 0.0)
             .map(span)
     };
-    let now = slow(&recent, 3.0, 0.5, limit).map(|time| format!("half of its syncs now take more than {time}"));
-    let ever = || slow(&all, 20.0, 0.5, limit).map(|time| format!("half of its syncs have taken more than {time}"));
-    let tail =
-        || slow(&all, 500.0, 0.01, 10.0 * limit).map(|time| format!("1% of its syncs have taken more than {time}"));
+    let now = slow(&recent, 3.0, 0.5, limit).map(|time| format!("median fsync latency is currently above {time}"));
+    let ever =
+        || slow(&all, 20.0, 0.5, limit).map(|time| format!("median fsync latency since startup is above {time}"));
+    let tail = || {
+        slow(&all, 500.0, 0.01, 10.0 * limit)
+            .map(|time| format!("99th percentile fsync latency since startup is above {time}"))
+    };
     now.or_else(ever).or_else(tail)
 }
 
 fn speed(case: &Case<'_>, visit: &Visit, name: &str, found: &mut Found) {
     let slow = |visit: &Visit| visit.response_time.map(|time| time.as_secs_f64()).filter(|time| *time > SLOW_RESPONSE);
     if let Some(time) = slow(visit) {
-        let what = format!("{name} needs {} for a request that takes no work", span(time));
-        let advice = "check the processor load, the processor limit and the swapping of that machine, and the network \
-                      to it";
+        let what = format!("{name} takes {} to respond to a trivial request", span(time));
+        let advice = "check that machine for high CPU load, CPU limits and swapping, and check the network path to it";
         found.add(Finding::new("slow-member", what, advice).run(case.hand_over(visit, |other| slow(other).is_none())));
     }
 }
@@ -104,7 +110,8 @@ fn links(case: &Case<'_>, visit: &Visit, name: &str, found: &mut Found) {
             found.add(Finding::new(
                 "peer-link-down",
                 format!("{name} has no connection to {}, although both are running", peer.name),
-                "their logs say why. Check the firewall between the peer URLs, and the members' peer certificates",
+                "check the firewall between the peer URLs, and the peer certificates. The logs of both members give \
+                 the reason",
             ));
         }
         let trips = metrics.after.histogram("etcd_network_peer_round_trip_time_seconds", &format!("To=\"{id}\""));
@@ -112,12 +119,12 @@ fn links(case: &Case<'_>, visit: &Visit, name: &str, found: &mut Found) {
             found.add(Finding::new(
                 "slow-network",
                 format!(
-                    "half of the round trips from {name} to {} take more than {}",
+                    "the median round-trip time from {name} to {} is above {}",
                     peer.name,
                     span(trips.exceeded_by(0.5))
                 ),
-                "check the network. If the distance is the reason, set --heartbeat-interval to the round-trip time and \
-                 --election-timeout to ten times as much, on all members",
+                "check the network. If the latency is due to distance, set --heartbeat-interval to the round-trip \
+                 time and --election-timeout to ten times that value, on all members",
             ));
         }
     }
@@ -126,12 +133,13 @@ fn links(case: &Case<'_>, visit: &Visit, name: &str, found: &mut Found) {
 fn open_files(visit: &Visit, name: &str, found: &mut Found) {
     let (Some(open), Some(limit)) = (visit.value("process_open_fds"), visit.value("process_max_fds")) else { return };
     if open >= 0.8 * (limit - FILES_RESERVED).max(limit / 2.0) {
-        let what =
-            format!("{name} has {open} files and connections open, and refuses clients before it reaches {limit}");
+        let what = format!(
+            "{name} has {open} open file descriptors, and will refuse new clients as it approaches its limit of {limit}"
+        );
         let advice = format!("look for a client that leaks connections, or {}", raise_open_files(MEMBER));
         found.add(Finding::new("open-files-nearly-used", what, advice).run(["ss -tn state established".into()]));
     } else if limit < OPEN_FILES_MIN as f64 {
-        let what = format!("{name} may open only {limit} files and connections");
+        let what = format!("the open file limit of {name} is only {limit}");
         found.add(Finding::new("open-files-low", what, raise_open_files(MEMBER)));
     }
 }
@@ -143,9 +151,9 @@ fn leader_changes(case: &Case<'_>, found: &mut Found) {
     if let Some((changes, uptime)) = worst {
         found.add(Finding::new(
             "leader-changes",
-            format!("there were {changes} leaders in {}, and writes wait during each election", span(uptime)),
-            "unless members were restarted on purpose, the reason is a slow disk, a slow network or too little \
-             processor time. If that cannot be changed, raise --election-timeout on all members",
+            format!("the leader changed {changes} times in {}, and writes stall during each election", span(uptime)),
+            "unless members were restarted deliberately, the cause is a slow disk, a slow network or CPU \
+             starvation. If you cannot fix the cause, raise --election-timeout on all members",
         ));
     }
 }
@@ -156,7 +164,8 @@ fn clocks(case: &Case<'_>, found: &mut Found) {
     for visit in &case.cluster.visits {
         match visit.metrics.as_ref().map(|metrics| metrics.clock) {
             Ok(Some(clock)) => clocks.push((case.name(visit), clock)),
-            Ok(None) => found.gap(format!("the clock of {}", case.name(visit)), "its responses have no date"),
+            Ok(None) => found
+                .gap(format!("the clock of {}", case.name(visit)), "the member's HTTP responses have no Date header"),
             Err(_) => {} // reported with the metrics
         }
     }
@@ -170,7 +179,7 @@ fn clocks(case: &Case<'_>, found: &mut Found) {
     let mut lines = Vec::new();
     if clocks.len() > 1 && agree && clocks.iter().all(|(_, clock)| is_off(*clock)) {
         let (least, most) = clocks[0].1;
-        lines.push(format!("the clock of this machine is {} those of all members", offset((-most, -least))));
+        lines.push(format!("this machine's clock is {} the clocks of all members", offset((-most, -least))));
     } else {
         // Two members can be too far apart although each is near enough to this machine.
         let stands_out = |clock: (f64, f64)| {
@@ -180,10 +189,10 @@ fn clocks(case: &Case<'_>, found: &mut Found) {
         };
         let off = clocks.iter().filter(|(_, clock)| stands_out(*clock));
         lines
-            .extend(off.map(|(name, clock)| format!("the clock of {name} is {} that of this machine", offset(*clock))));
+            .extend(off.map(|(name, clock)| format!("the clock of {name} is {} this machine's clock", offset(*clock))));
     }
-    let advice = "switch on time synchronization where the clock is wrong. Writes and leases do not depend on it, but \
-                  certificates, signed tokens and the times of backups do";
+    let advice = "enable time synchronization on the machine whose clock is wrong. Writes and leases do not depend \
+                  on the wall clock, but certificates, signed tokens and backup timestamps do";
     for what in lines {
         found.add(Finding::new("clock-skew", what, advice).run(["timedatectl set-ntp true".into()]));
     }

@@ -27,17 +27,19 @@ fn describe(case: &Case<'_>, found: &mut Found) {
         return;
     }
     let state = match (report.writable, report.spare) {
-        (Some(false), _) => "It accepts no writes".to_owned(),
-        (_, Some(0)) => "It accepts writes, but not after the loss of a voter".to_owned(),
-        (_, Some(spare)) => format!("It accepts writes, also after the loss of {}", counted(spare, "voter")),
-        (Some(true), None) => "It accepts writes".to_owned(),
-        (None, None) => "It is not known whether it accepts writes".to_owned(),
+        (Some(false), _) => "The cluster is not accepting writes".to_owned(),
+        (_, Some(0)) => "The cluster is accepting writes but cannot tolerate a member failure".to_owned(),
+        (_, Some(spare)) => {
+            format!("The cluster is accepting writes and can tolerate {}", counted(spare, "member failure"))
+        }
+        (Some(true), None) => "The cluster is accepting writes".to_owned(),
+        (None, None) => "Cannot determine whether the cluster is accepting writes".to_owned(),
     };
     if case.report.has_problems() {
         found.examined.push(case.report.verdict.to_string());
     }
     found.examined.push(format!(
-        "Cluster {:x}, with {}. {state}.",
+        "Cluster {:x} has {}. {state}.",
         report.cluster_id,
         counted(report.rows.len(), "member")
     ));
@@ -70,7 +72,7 @@ fn adopt(case: &Case<'_>, finding: &report::Finding, found: &mut Found) {
     let finding = match *id {
         "proxy" => return found.gap("the other members", format!("{what}; {advice}")),
         _ if finding.gap == Some(Subject::Alarms) && case.report.writable == Some(false) => {
-            return found.gap("alarms", "they can be read only with a quorum");
+            return found.gap("alarms", "reading alarms requires a quorum");
         }
         // There are more precise findings for these.
         "versions-differ" | "peer-link-down" => return,
@@ -81,8 +83,8 @@ fn adopt(case: &Case<'_>, finding: &report::Finding, found: &mut Found) {
         "quota-nearly-full" if case.report.findings.iter().any(|other| other.id == "alarm-nospace") => {
             return found.add(Finding::new(id, what, "see alarm-nospace"));
         }
-        "quota-nearly-full" => Finding::new(id, what, format!("{MAKE_ROOM}. At 100%, the cluster refuses writes")),
-        "alarm-nospace" => Finding::new(id, what, format!("{MAKE_ROOM}. Then end the alarm")),
+        "quota-nearly-full" => Finding::new(id, what, format!("{MAKE_ROOM}. At 100%, the cluster rejects writes")),
+        "alarm-nospace" => Finding::new(id, what, format!("{MAKE_ROOM}. Then disarm the alarm")),
         "alarm-corrupt" => Finding::new(id, what, advice).run([case.ctl_for_each("endpoint hashkv -w table")]),
         "member-lagging" => Finding::new(id, what, advice).run([case.ctl_for_each("endpoint status -w table")]),
         _ => Finding::new(id, what, advice),
@@ -94,18 +96,23 @@ fn adopt(case: &Case<'_>, finding: &report::Finding, found: &mut Found) {
     });
 }
 
-const REGAIN_QUORUM: &str = "start the missing members with their data directories, and check the network between them: \
-                             then nothing is lost. Only if the data of most members is gone for good, restore a backup, \
-                             or start one remaining member once with --force-new-cluster";
-const MAKE_ROOM: &str = "delete keys that are not needed, compact (which deletes all history) and defragment; or restart \
-                         the members one by one with a higher --quota-backend-bytes";
+const REGAIN_QUORUM: &str = "start the missing members with their existing data directories, and check the network \
+                             between them. This loses no data. As a last resort, if the data of most members is \
+                             permanently lost, restore a backup or start one surviving member once with \
+                             --force-new-cluster";
+const MAKE_ROOM: &str = "delete unneeded keys, compact (which discards all history) and defragment; or restart the \
+                         members one at a time with a higher --quota-backend-bytes";
 
 /// The commands that replace a member are comments, because they are right only if its data is lost.
 fn missing(case: &Case<'_>, finding: &report::Finding) -> Finding {
     let report::Finding { id, member, what, advice, .. } = finding;
     let listed = case.cluster.facts.members.iter().flatten().find(|listed| Some(listed.id) == *member);
     let Some(member) = listed.filter(|_| case.report.reachable >= case.report.quorum) else {
-        return Finding::new(id, what, "start it with its data directory. Members cannot be replaced without a quorum");
+        return Finding::new(
+            id,
+            what,
+            "start the member with its existing data directory. Members cannot be replaced without a quorum",
+        );
     };
     let remove = case.ctl(&format!("member remove {:x}", member.id));
     if member.client_urls.is_empty() {
@@ -113,8 +120,9 @@ fn missing(case: &Case<'_>, finding: &report::Finding) -> Finding {
     }
     let add =
         case.ctl(&format!("member add --peer-urls={} -- {}", shell(member.peer_urls.join(",")), shell(&member.name)));
-    let advice = "start it with its data directory, or find out why it hangs: the end of its log says why it stopped. \
-                  Only if its data is lost, replace it with these commands, without the #";
+    let advice = "start the member with its existing data directory, or find out why it is hung. If it exited, the \
+                  end of its log gives the reason. Run the following commands (without the leading #) only if its \
+                  data is lost; they replace the member";
     Finding::new(id, what, advice).run([format!("# {remove}"), format!("# {add}")])
 }
 
@@ -127,8 +135,9 @@ fn leaderless(case: &Case<'_>, found: &mut Found) {
         if visit.value("etcd_server_has_leader") == Some(0.0) {
             found.add(Finding::new(
                 "no-leader",
-                format!("{} is running, but knows no leader", case.name(visit)),
-                "start the other members with their data directories, and check the network between the peer URLs",
+                format!("{} is running but cannot reach a leader", case.name(visit)),
+                "start the other members with their existing data directories, and check the network between the \
+                 peer URLs",
             ));
         }
     }
@@ -140,14 +149,20 @@ fn shape(case: &Case<'_>, found: &mut Found) {
         let survived = counted(voters - case.report.quorum, "failure");
         found.add(Finding::new(
             "even-voters",
-            format!("the cluster has {voters} voters. It survives {survived}, and so would one with {}", voters - 1),
-            "add a member, or remove one, unless a member is being replaced right now",
+            format!(
+                "the cluster has {voters} voting members and tolerates {survived}, the same as a cluster of {}",
+                voters - 1
+            ),
+            "add or remove a member, unless a member replacement is in progress",
         ));
     }
     for row in case.report.rows.iter().filter(|row| row.role == Role::Learner) {
-        let what = format!("{} is a learner: it has the data, but does not help if a voter fails", row.name);
+        let what = format!("{} is a learner: it replicates the data but does not count toward the quorum", row.name);
         let promote = case.ctl(&format!("member promote {:x}", row.id));
-        found.add(Finding::new("learner", what, "give it a vote, unless it is meant to have none").run([promote]));
+        found.add(
+            Finding::new("learner", what, "promote the learner, unless it is meant to remain a non-voting member")
+                .run([promote]),
+        );
     }
 }
 

@@ -18,6 +18,7 @@ use super::look::Seen;
 use kontiki_cli::doctor::certificates;
 use kontiki_cli::doctor::finding::Found;
 use kontiki_etcd_client::settings::Settings;
+use kontiki_health::Product;
 
 /// Runs all checks.
 pub fn all(seen: &Seen, settings: &Settings, options: &Options, audience: Audience) -> Found {
@@ -30,7 +31,7 @@ pub fn all(seen: &Seen, settings: &Settings, options: &Options, audience: Audien
             let case = Case::new(cluster, seen.now, settings, options, audience);
             membership::check(&case, &mut found);
             if cluster.visits.is_empty() {
-                found.gap("everything else in the cluster", "no member could be asked");
+                found.gap("everything else in the cluster", "no member could be queried");
             } else {
                 members::check(&case, &mut found);
                 space::check(&case, &mut found);
@@ -41,6 +42,6 @@ pub fn all(seen: &Seen, settings: &Settings, options: &Options, audience: Audien
         }
         None => found.gap("the cluster", "--machine-only is set"),
     }
-    found.conclude(&options.ignore);
+    found.conclude(Product::Etcd, &options.ignore);
     found
 }

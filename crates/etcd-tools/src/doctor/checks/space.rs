@@ -15,8 +15,8 @@ const DAY: f64 = 86_400.0;
 /// Checks the use of space. The quota is checked by `ctl status`.
 pub fn check(case: &Case<'_>, found: &mut Found) {
     if let Some(what) = case.cluster.visits.iter().find_map(|visit| history(case, visit)) {
-        let advice = "restart the members one by one with --auto-compaction-retention=1h. To get the space at once, \
-                      compact (which deletes all history) and defragment";
+        let advice = "restart the members one at a time with --auto-compaction-retention=1h. To reclaim the space \
+                      immediately, compact (which discards all history) and defragment";
         found.add(Finding::new("history-not-compacted", what, advice).run(case.compaction()));
     }
     for visit in &case.cluster.visits {
@@ -24,8 +24,9 @@ pub fn check(case: &Case<'_>, found: &mut Found) {
         let unused = status.db_size.saturating_sub(status.db_size_in_use);
         if unused >= UNUSED.max(status.db_size / 2) {
             let (unused, all) = (size(unused.unsigned_abs()), size(status.db_size.unsigned_abs()));
-            let what = format!("{} does not use {unused} of its {all}", case.name(visit));
-            let advice = "defragment if you need the space. A member of etcd serves no requests meanwhile";
+            let what = format!("the database of {} has {unused} of unused space out of {all}", case.name(visit));
+            let advice =
+                "defragment if you need the space. Members that run etcd do not serve requests during defragmentation";
             found.add(Finding::new("fragmented", what, advice).run([case.ctl_for_each("defrag")]));
         }
     }
@@ -45,7 +46,7 @@ fn history(case: &Case<'_>, visit: &Visit) -> Option<String> {
     };
     let bytes = size(status.db_size.unsigned_abs());
     (is_neglected && kept >= 10.0 * keys)
-        .then(|| format!("the history {since}: {kept} revisions are kept, in {bytes} (keys: {keys})"))
+        .then(|| format!("the key history {since}: {kept} revisions occupy {bytes} (keys: {keys})"))
 }
 
 fn large_keys(case: &Case<'_>, found: &mut Found) {
@@ -54,13 +55,13 @@ fn large_keys(case: &Case<'_>, found: &mut Found) {
         Err(why) => return found.gap("large keys", why),
     };
     if !scan.is_complete {
-        let why = format!("only {} of {} keys were read. A longer --scan-time reads more", scan.read, scan.total);
+        let why = format!("only {} of {} keys were scanned. Increase --scan-time to scan more", scan.read, scan.total);
         found.gap("large keys", why);
     }
     for (bytes, key) in scan.largest.iter().filter(|(bytes, _)| *bytes >= LARGE) {
         let what = format!("the key {} has a value of {}", case.key(key), size(*bytes as u64));
-        let advice = "split such a value, or store it elsewhere. Each change copies all of it into the history and to \
-                      every watch, and delays other writes";
+        let advice = "split the value, or store it elsewhere. Every update copies the whole value into the history \
+                      and to every watcher, and delays other writes";
         let look = case.ctl_with_key("get --print-value-only", key).map(|get| format!("{get} | head -c 200 | cat -v"));
         found.add(Finding::new("large-key", what, advice).run(look));
     }

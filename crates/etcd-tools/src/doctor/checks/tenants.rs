@@ -20,16 +20,22 @@ pub fn check(case: &Case<'_>, found: &mut Found) {
         unsaved.extend(names("kontiki_tenant_backup_failing").map(|(_, name)| name));
         limited.extend(names(DELAYED).filter(|(labels, _)| visit.rate(DELAYED, labels) > 0.0).map(|(_, name)| name));
     }
-    let full_advice = "compact their history, delete keys, or give them more with `kontiki tenant set NAME --quota`. They take \
-                       writes again by themselves";
-    let limited_advice = "find out why their clients ask for so much, or raise the limits with `kontiki tenant set`";
+    let full_advice = "compact the tenants' history, delete keys, or raise the quota with `kontiki tenant set NAME \
+                       --quota`. The tenants then accept writes again automatically";
+    let limited_advice =
+        "find out why the clients send so many requests, or raise the rate limits with `kontiki tenant set`";
     for (id, names, what, advice) in [
-        ("tenant-full", full, "have reached their quota, and take no writes", full_advice),
-        ("tenant-backup-failing", unsaved, "cannot be backed up", "`kontiki tenant show NAME` at its leader says why"),
-        ("tenant-limited", limited, "have to wait because of their limits", limited_advice),
+        ("tenant-full", full, "have reached their quota and are rejecting writes", full_advice),
+        (
+            "tenant-backup-failing",
+            unsaved,
+            "cannot be backed up",
+            "run `kontiki tenant show NAME` against the tenant's leader to see the reason",
+        ),
+        ("tenant-limited", limited, "are being rate-limited", limited_advice),
     ] {
         if !names.is_empty() {
-            let what = format!("tenants {what}: {}", Vec::from_iter(names).join(", "));
+            let what = format!("these tenants {what}: {}", Vec::from_iter(names).join(", "));
             found.add(Finding::new(id, what, advice).run([case.command("tenant list", "")]));
         }
     }

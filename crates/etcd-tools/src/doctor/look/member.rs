@@ -75,7 +75,7 @@ async fn observe(context: &Context, endpoint: &str) -> Result<Observed, String> 
         .await?
     {
         response if response.status == 200 => Ok((Metrics { text: response.body }, response.clock)),
-        response => Err(format!("/metrics has the status {}", response.status)),
+        response => Err(format!("/metrics returned HTTP status {}", response.status)),
     };
     // The time includes both requests, so that a slow response cannot make a rate seem higher than it is.
     let began = Instant::now();

@@ -84,7 +84,7 @@ async fn cluster(context: &Context, options: &Options) -> Cluster {
     Cluster { facts, visits, presented, scan, watched }
 }
 
-const NOBODY: &str = "no member responds to requests";
+const NOBODY: &str = "no member is responding to requests";
 
 /// One endpoint for each member that is running. A member without a quorum, or one that refuses this user, still serves
 /// its metrics.

@@ -47,9 +47,9 @@ pub struct Ranked {
 /// Why a member has not counted.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotCounted {
-    #[error("etcd and early versions of Kontiki do not count them")]
+    #[error("etcd and early versions of Kontiki do not count requests by key")]
     Unable,
-    #[error("this needs --user, with the permission to read all keys")]
+    #[error("this check requires --user with permission to read all keys")]
     Refused,
     #[error("{0}")]
     Failed(String),
@@ -65,10 +65,10 @@ pub async fn ask(context: &Context, endpoint: &str, token: Option<String>) -> Re
         200 => serde_json::from_str(&response.body)
             .ok()
             .filter(|traffic: &Traffic| traffic.seconds > 0.0)
-            .ok_or_else(|| NotCounted::Failed("the response of /debug/traffic cannot be read".to_owned())),
+            .ok_or_else(|| NotCounted::Failed("cannot parse the response from /debug/traffic".to_owned())),
         404 | 405 => Err(NotCounted::Unable),
         400 | 401 | 403 => Err(NotCounted::Refused),
-        status => Err(NotCounted::Failed(format!("/debug/traffic has the status {status}"))),
+        status => Err(NotCounted::Failed(format!("/debug/traffic returned HTTP status {status}"))),
     }
 }
 
