@@ -57,11 +57,12 @@ const parts = {
     const second = await leader();
     assert.notStrictEqual(second, first);
     await compare(page, cluster, `Start ${first}.`);
+    await page.locator('.findings').getByText('Runbook: docs/etcd/runbooks/member-down.md').first().waitFor();
     await picture(page, 'etcd-degraded');
     await page.getByRole('button', { name: `Start ${first}` }).click();
     await until('the old leader as a follower', async () => (await role(page, first)) === 'Follower');
 
-    await page.getByRole('button', { name: `Cut off ${second}` }).click();
+    await page.getByRole('button', { name: `Disconnect ${second}` }).click();
     await until('a third leader', async () => ![second].includes(await leader()));
     await compare(page, cluster, `Check the network between ${second} and`);
     await page.getByRole('button', { name: `Reconnect ${second}` }).click();
@@ -104,21 +105,21 @@ const parts = {
     await page.getByLabel('User').fill('alice');
     await page.getByLabel('Password').fill('wrong');
     await page.getByRole('button', { name: 'Log in' }).click();
-    await page.getByText('The user or the password is wrong.').waitFor();
+    await page.getByText('Incorrect user name or password.').waitFor();
     await page.getByLabel('Password').fill('alice-password');
     await page.getByRole('button', { name: 'Log in' }).click();
     await inState(page, 'Healthy');
 
     await page.getByRole('link', { name: 'Keys' }).click();
-    await page.getByText('alice may read only a part of the keys:').waitFor();
+    await page.getByText('alice has permission to read only these keys:').waitFor();
     assert.deepStrictEqual(await page.locator('.entry .name').allTextContents(), ['app/']);
     await page.locator('.entry').click();
     await page.locator('.entry', { hasText: 'config' }).click();
     await page.locator('.value', { hasText: 'for alice' }).waitFor();
     await page.goto(`${cluster.url}#/keys/!secret/key`);
-    await page.getByText('The key cannot be read: permission denied.').waitFor();
+    await page.getByText('Cannot read the key: permission denied.').waitFor();
     assert.ok(!(await page.content()).includes('for nobody'));
-    assert.strictEqual(await page.getByRole('button', { name: /New key|Change|Delete/ }).count(), 0, 'the operator has not allowed changes');
+    assert.strictEqual(await page.getByRole('button', { name: /New key|Edit|Delete/ }).count(), 0, 'the operator has not allowed changes');
 
     await page.getByRole('button', { name: 'Log out' }).click();
     await page.getByLabel('Password').waitFor();
@@ -137,7 +138,7 @@ const parts = {
     await page.getByText('Start m1 or m2.').waitFor({ timeout: 8000 });
     await page.getByLabel('User').fill('root');
     await page.getByRole('button', { name: 'Log in' }).click();
-    await page.getByText('A login needs a majority').waitFor({ timeout: 1000 });
+    await page.getByText('Logging in requires a quorum').waitFor({ timeout: 1000 });
     await members[0].end();
     return page;
   },
@@ -170,15 +171,15 @@ const parts = {
       while (performance.now() - began < 6000);
     });
     await page.waitForTimeout(2500);
-    assert.ok(!(await page.locator('.happenings').textContent()).includes('does not respond'));
+    assert.ok(!(await page.locator('.happenings').textContent()).includes('is not responding'));
 
     await page.goto(`${cluster.url}#/member/1`);
     await page.getByText('The cluster has no such member.').waitFor();
     assert.strictEqual(await page.locator('main .member:visible, main button:visible').count(), 0);
     await page.goto(`${cluster.url}#/keys/!nothing`);
     await page.getByText('This key does not exist.').waitFor();
-    await page.getByRole('button', { name: 'Look for earlier versions' }).click();
-    await page.getByText('It has never existed.').waitFor();
+    await page.getByRole('button', { name: 'Search for earlier versions' }).click();
+    await page.getByText('This key has never existed.').waitFor();
     await cluster.end();
     return page;
   },
@@ -220,7 +221,7 @@ const parts = {
 
     await page.getByRole('button', { name: 'Watch' }).click();
     await page.getByText('Waiting for changes').waitFor();
-    await page.getByRole('button', { name: 'Change' }).click();
+    await page.getByRole('button', { name: 'Edit' }).click();
     await page.getByLabel('New value').fill('<u>third</u>');
     await page.getByRole('button', { name: 'Save' }).click();
     await page.locator('.changes li', { hasText: '<u>third</u>' }).waitFor();
@@ -229,12 +230,12 @@ const parts = {
 
     await page.getByRole('button', { name: 'Delete' }).click();
     await page.getByRole('dialog').getByRole('button', { name: 'Delete' }).click();
-    await page.getByText('This key is deleted.').waitFor();
+    await page.getByText('This key has been deleted.').waitFor();
     await ctl(cluster, 'put', key, 'again');
     await page.reload();
     await page.locator('.value', { hasText: 'again' }).waitFor();
-    await page.getByRole('button', { name: 'Look before revision' }).click();
-    await page.getByText('This is everything.').waitFor();
+    await page.getByRole('button', { name: 'Search before revision' }).click();
+    await page.getByText('This is the complete history.').waitFor();
     const history = await page.locator('.versions button span:last-child, .versions button i').allTextContents();
     assert.deepStrictEqual(history, ['again', 'deleted', '<u>third</u>', value, 'first']);
     await cluster.end();

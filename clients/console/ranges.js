@@ -34,9 +34,9 @@ async function use(page) {
   };
 
   await button('Stop balancing').click();
-  await page.getByText('Balancing is off: ranges do not').waitFor();
+  await page.getByText('Balancing is off: ranges are not').waitFor();
   await page.getByText('4 of 4 stores up, 1 range.').waitFor();
-  await page.getByText('Nothing was locked').waitFor();
+  await page.getByText('No locks at').waitFor();
 
   await choose(0, 'Split…');
   await page.getByLabel('Key', { exact: true }).fill('<img src=x onerror=alert(1)>');
@@ -52,9 +52,9 @@ async function use(page) {
   const target = await page.getByRole('dialog').locator('select').last().inputValue();
   await button('Move').click();
   await shows(1, 4, new RegExp(`^(?=.*${target})\\d, \\d, \\d$`));
-  await choose(1, 'Change the leader…');
+  await choose(1, 'Transfer leadership…');
   const leader = await page.getByRole('dialog').locator('select').inputValue();
-  await button('Hand over').click();
+  await button('Transfer').click();
   await shows(1, 3, leader);
 
   await page.getByLabel('Search ranges').fill('onerror');
@@ -64,7 +64,7 @@ async function use(page) {
 
   await page.setViewportSize({ width: 360, height: 740 });
   assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), 'it fits on a phone');
-  await choose(1, 'Merge into the range before…');
+  await choose(1, 'Merge into the preceding range…');
   await button('Merge').click();
   await page.getByText('1–1 of 1').waitFor();
   await button('Drain').last().click();
@@ -98,8 +98,9 @@ async function outage(page, stores, other) {
   await page.getByRole('alert').getByText('Store 3 cannot be drained').waitFor();
   await press('Cancel');
 
-  await press('Cut off store3');
-  await page.getByText('Check the network between store 3 and the others.').waitFor();
+  await press('Disconnect store3');
+  await page.getByText('Check the network between store 3 and the rest of the cluster.').waitFor();
+  await page.locator('.findings').getByText('Runbook: docs/sharded/runbooks/store-down.md').first().waitFor();
   await press('Reconnect store3');
   await inState(page, 'Healthy');
 
@@ -114,7 +115,7 @@ async function outage(page, stores, other) {
   await press('Pause store2');
   await page.getByText('Start store 1 or store 2.').waitFor();
   await inState(page, 'Down');
-  assert.deepStrictEqual((await page.locator('.measure', { hasText: 'Leads' }).allTextContents()).filter(text => !text.startsWith('Leads0')), []);
+  assert.deepStrictEqual((await page.locator('.measure', { hasText: 'Leaders' }).allTextContents()).filter(text => !text.startsWith('Leaders0')), []);
   await picture(page, 'sharded-down');
   await press('Resume store2');
   await press('Start store1');

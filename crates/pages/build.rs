@@ -15,7 +15,7 @@ fn main() -> std::io::Result<()> {
         }
         if page == "ranges" {
             // Both consoles have the same frame, plots and buttons of the demo.
-            let shared = ["console.css", "demo.js", "format.js", "plot.js", "code.js", "verdict.js"];
+            let shared = ["console.css", "demo.js", "format.js", "plot.js", "code.js", "runbooks.js", "verdict.js"];
             files.extend(shared.map(|name| (name.to_owned(), web.join("console").join(name))));
         }
         files.sort();

@@ -85,7 +85,7 @@ async function request(address, path, init, patience = PATIENCE) {
     const response = await send(address, path, { ...init, signal: AbortSignal.timeout(patience) });
     return { ok: response.ok, status: response.status, text: await response.text() };
   } catch (error) {
-    if (performance.now() - began > patience + SLEPT) throw new ApiError("slept", "this page stood still for a moment; try again");
+    if (performance.now() - began > patience + SLEPT) throw new ApiError("slept", "this page was suspended during the request; try again");
     const late = error instanceof DOMException && error.name === "TimeoutError";
     throw new ApiError("away", late ? `no response within ${patience / 1000} s` : "no response");
   }
@@ -219,7 +219,7 @@ export async function watch(address, creation, signal, onnews, reportsEnd = fals
   let rest = "";
   for (;;) {
     const part = await reader?.read();
-    if (!part || part.done) throw new ApiError("away", "the watch has ended");
+    if (!part || part.done) throw new ApiError("away", "the member closed the stream");
     const lines = (rest + part.value).split("\n");
     rest = lines.pop() ?? "";
     for (const line of lines.filter(Boolean)) onnews(news(JSON.parse(line)));
@@ -231,7 +231,7 @@ function news({ result, error }) {
   if (error) throw failure(error.http_code, error.message);
   if (result.canceled) {
     const compacted = Number(result.compact_revision ?? 0);
-    const reason = compacted ? "the history is compacted" : (result.cancel_reason ?? "the watch was refused").replace(/^.*desc = /, "");
+    const reason = compacted ? "the requested revision has been compacted" : (result.cancel_reason ?? "the watch was rejected").replace(/^.*desc = /, "");
     throw Object.assign(failure(refusalOf(reason) === "denied" ? 403 : 400, reason), { compacted });
   }
   return { changes: (result.events ?? []).map(change), created: !!result.created, revision: Number(result.header?.revision ?? 0) };

@@ -37,7 +37,7 @@ export function createChanges(cluster, prefix) {
     } catch (error) {
       if (own.signal.aborted) return;
       stop();
-      say(state, `The watch has ended: ${/** @type {Error} */ (error).message}.`);
+      say(state, `The watch stopped: ${/** @type {Error} */ (error).message}.`);
     }
   }
 

@@ -122,11 +122,11 @@ export function createCluster(settings) {
   /** @param {Member} member */
   async function describe(member) {
     const places = member.address !== null ? [member.address] : member.clientUrls.filter((url) => url.startsWith("http"));
-    if (!places.length) member.trouble = "it has no address for clients";
+    if (!places.length) member.trouble = "the member has no client URL";
     for (const address of places) {
       try {
         const [answer, metrics] = await Promise.all([call(address, "/v3/maintenance/status"), read(address, "/metrics?verdict=no")]);
-        if (answer.header.member_id !== member.id) throw new ApiError("refused", "another member responds at this address");
+        if (answer.header.member_id !== member.id) throw new ApiError("refused", "a different member responds at this address");
         member.status = status(answer);
         member.figures = figures(metrics.text, member.figures);
         member.raft = ["0", member.id].includes(member.status.leader) ? await raft(address) : null;

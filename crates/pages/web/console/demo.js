@@ -42,7 +42,7 @@ export function createDemo(key) {
     try {
       notify((await ask(`${action}/${name}`, "POST")).done);
     } catch (error) {
-      notify(error instanceof TypeError ? "The demo has ended." : /** @type {Error} */ (error).message, { bad: true });
+      notify(error instanceof TypeError ? "The demo has exited." : /** @type {Error} */ (error).message, { bad: true });
     }
     await look();
   }
@@ -53,7 +53,7 @@ export function createDemo(key) {
   /** The buttons for a member. @param {string} name */
   function buttons(name) {
     const all = /** @type {const} */ ([
-      ["kill", "Kill", "power"], ["pause", "Pause", "sleep"], ["cut", "Cut off", "cut"],
+      ["kill", "Kill", "power"], ["pause", "Pause", "sleep"], ["cut", "Disconnect", "cut"],
       ["start", "Start", "play"], ["resume", "Resume", "play"], ["heal", "Reconnect", "link"],
     ]);
     const made = new Map(all.map(([action, text, picture]) => {

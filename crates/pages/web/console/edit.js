@@ -20,7 +20,7 @@ import { fromText, shown, toAddress, toBase64, toText } from "./bytes.js";
 async function change(cluster, key, revision, operation) {
   const compare = [{ key: toBase64(key), target: "MOD", result: "EQUAL", mod_revision: String(revision) }];
   const answer = await cluster.ask("/v3/kv/txn", { compare, success: [operation] }, 10000);
-  if (!answer.succeeded) throw new Error(revision ? "somebody else has changed the key meanwhile" : "the key exists already");
+  if (!answer.succeeded) throw new Error(revision ? "the key was modified by another client" : "the key already exists");
 }
 
 /**
@@ -36,7 +36,7 @@ export function createEditor(cluster, key, ondone) {
   const text = el("textarea", { class: "field", "aria-label": "New value", rows: 8, spellcheck: "false" });
   const form = el("form", { hidden: true, onsubmit: save }, text,
     el("div", { class: "row" }, el("button", { class: "button main" }, "Save"), el("button", { type: "button", class: "button", onclick: () => open(false) }, "Cancel")));
-  const edit = el("button", { type: "button", class: "button", onclick: () => open(true) }, icon("pencil"), "Change");
+  const edit = el("button", { type: "button", class: "button", onclick: () => open(true) }, icon("pencil"), "Edit");
   const remove = el("button", { type: "button", class: "button danger", onclick: () =>
     confirmed(remove, `Delete ${shown(key)}?`, "Delete", () => run({ request_delete_range: { key: toBase64(key) } }, "deleted")) }, "Delete");
   const buttons = el("div", { class: "row" }, edit, remove);
@@ -57,10 +57,10 @@ export function createEditor(cluster, key, ondone) {
   async function run(operation, done) {
     try {
       await change(cluster, key, revision || (version?.revision ?? 0), operation);
-      notify(`${shown(key)} is ${done}.`);
+      notify(`${shown(key)} was ${done}.`);
       open(false);
     } catch (error) {
-      notify(`${shown(key)} is not ${done}: ${/** @type {Error} */ (error).message}.`, { bad: true });
+      notify(`${shown(key)} was not ${done}: ${/** @type {Error} */ (error).message}.`, { bad: true });
     }
     revision = 0;
     ondone();
@@ -113,8 +113,8 @@ export function openNewKey(anchor, cluster, prefix) {
       popover.close();
       location.hash = `#/keys/!${toAddress(key)}`;
     } catch (error) {
-      say(problem, `Not written: ${/** @type {Error} */ (error).message}.`);
+      say(problem, `Cannot create the key: ${/** @type {Error} */ (error).message}.`);
     }
-  } }, el("label", { for: "new-key" }, "Key"), name, el("label", { for: "new-value" }, "Value"), text, problem, el("button", { class: "button main" }, "Write"));
+  } }, el("label", { for: "new-key" }, "Key"), name, el("label", { for: "new-value" }, "Value"), text, problem, el("button", { class: "button main" }, "Create"));
   const popover = openPopover(anchor, [form], { label: "New key" });
 }

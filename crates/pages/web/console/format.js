@@ -12,6 +12,24 @@ export function size(bytes) {
   return `${value.toFixed(value < 10 ? 1 : 0)} ${names[exponent]}`;
 }
 
+/** The units in which operators enter limits, largest first. @type {[string, bigint][]} */
+const LIMIT_UNITS = [
+  ["TiB", 2n ** 40n], ["TB", 10n ** 12n], ["GiB", 2n ** 30n], ["GB", 10n ** 9n],
+  ["MiB", 2n ** 20n], ["MB", 10n ** 6n], ["KiB", 2n ** 10n], ["kB", 10n ** 3n],
+];
+
+/** A quota, in the unit that gives the shortest exact number, as the commands print it. @param {number} bytes */
+export function exactSize(bytes) {
+  const exact = BigInt(bytes);
+  const candidates = LIMIT_UNITS.flatMap(([name, unit]) => {
+    const hundredths = (exact * 100n + unit - 1n) / unit;
+    const isExact = exact >= unit && (hundredths * unit) / 100n === exact;
+    return isExact ? [{ number: String(Number(hundredths) / 100), name }] : [];
+  });
+  const [best] = candidates.sort((a, b) => a.number.length - b.number.length);
+  return best ? `${best.number} ${best.name}` : `${bytes} B`;
+}
+
 /** @param {number} number */
 export const whole = (number) => Math.round(number).toLocaleString("en");
 

@@ -9,7 +9,7 @@ import { unknown } from "./verdict.js";
  */
 
 const PAUSE = 700;
-const NOBODY = "No member answers this page. Start the members, or check the network between this browser and them.";
+const NOBODY = "No member is responding. Start the members, or check the network between this browser and the cluster.";
 
 /**
  * @param {import("./cluster.js").Cluster} cluster

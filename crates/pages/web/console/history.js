@@ -82,14 +82,14 @@ export function createHistory(cluster) {
     /** @type {Map<string, Fact>} */
     const now = new Map();
     const leader = cluster.leader();
-    if (leader) now.set("leader", { text: `${leader.name} leads in term ${leader.status?.term}` });
+    if (leader) now.set("leader", { text: `${leader.name} is the leader in term ${leader.status?.term}` });
     for (const member of cluster.members()) {
       if (!member.status && !member.wasReached) continue;
       const name = member.name || "A new member";
-      now.set(member.id, member.status ? { text: `${name} responds`, usual: true } : { text: `${name} does not respond`, bad: true });
+      now.set(member.id, member.status ? { text: `${name} is responding`, usual: true } : { text: `${name} is not responding`, bad: true });
       for (const error of member.status?.errors ?? []) {
         if (error.kind !== "alarm") continue;
-        now.set(error.text, { text: `Alarm ${error.name} is raised`, bad: true, ended: `Alarm ${error.name} is over` });
+        now.set(error.text, { text: `${error.name} alarm raised`, bad: true, ended: `${error.name} alarm cleared` });
       }
     }
     const isFirst = before.size === 0;
@@ -97,7 +97,7 @@ export function createHistory(cluster) {
       const isNews = before.get(what)?.text !== text && !(isFirst && usual);
       if (isNews) tell(text, bad);
     }
-    if (before.has("leader") && !now.has("leader")) tell("There is no leader", true);
+    if (before.has("leader") && !now.has("leader")) tell("The cluster has no leader", true);
     for (const [what, { ended }] of before) if (ended && !now.has(what)) tell(ended);
     before = now;
   }

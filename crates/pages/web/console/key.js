@@ -24,7 +24,7 @@ export function createKey({ cluster, writes }, key) {
   const old = el("p", { class: "old", role: "status" });
   const list = el("ol", { class: "versions" });
   const more = el("button", { type: "button", class: "button", onclick: () => load() }, "Show earlier versions");
-  const all = el("button", { type: "button", class: "button", onclick: search, title: "The member reads its whole history for this" }, "");
+  const all = el("button", { type: "button", class: "button", onclick: search, title: "This makes the member scan its entire revision history" }, "");
   const end = el("p", { class: "muted small" });
   const editor = writes ? createEditor(cluster, key, () => look()) : null;
   // Hidden until the key has been read: before, nobody knows whether it is empty.
@@ -55,7 +55,7 @@ export function createKey({ cluster, writes }, key) {
       }
       draw();
     } catch (error) {
-      say(facts, `The key cannot be read: ${/** @type {Error} */ (error).message}.`);
+      say(facts, `Cannot read the key: ${/** @type {Error} */ (error).message}.`);
     }
     isLooking = false;
   }
@@ -65,7 +65,7 @@ export function createKey({ cluster, writes }, key) {
     if (!last) return;
     const found = await earlier(cluster, key, last, PAGE);
     versions.push(...found.versions);
-    if (found.compacted) say(end, "Earlier versions are compacted.");
+    if (found.compacted) say(end, "Earlier versions have been compacted.");
     draw();
   }
 
@@ -74,11 +74,11 @@ export function createKey({ cluster, writes }, key) {
     try {
       const found = await everything(cluster, key);
       versions = found.versions;
-      say(end, !versions.length && found.from <= 1 ? "It has never existed." : found.from > 1 ? `Everything before revision ${whole(found.from)} is compacted.` : "This is everything.");
+      say(end, !versions.length && found.from <= 1 ? "This key has never existed." : found.from > 1 ? `History before revision ${whole(found.from)} has been compacted.` : "This is the complete history.");
       set(all, "hidden", true);
       draw();
     } catch (error) {
-      say(end, `The history cannot be read: ${/** @type {Error} */ (error).message}.`);
+      say(end, `Cannot read the history: ${/** @type {Error} */ (error).message}.`);
     }
     set(all, "disabled", false);
   }
@@ -91,13 +91,13 @@ export function createKey({ cluster, writes }, key) {
     say(facts, !version ? "This key does not exist." : describe(version));
     set(value.element, "hidden", !version || version.deleted);
     if (version) value.update(version.value);
-    say(old, chosen ? "This is an earlier version." : newest?.deleted ? "This key is deleted." : "");
+    say(old, chosen ? "This is an earlier version." : newest?.deleted ? "This key has been deleted." : "");
     editor?.show(exists && !chosen ? newest : null);
     const last = versions[versions.length - 1];
     set(more, "hidden", !last || last.version <= 1 || !!end.textContent);
-    say(all, `Look before revision ${whole(last?.revision ?? 0)}`);
+    say(all, `Search before revision ${whole(last?.revision ?? 0)}`);
     // A key that does not exist now may have existed before.
-    if (!last) say(all, "Look for earlier versions");
+    if (!last) say(all, "Search for earlier versions");
     set(all, "hidden", all.hidden && !!end.textContent || !!last && last.version > 1 || !!end.textContent);
     follow(list, known, versions, (one) => one.revision, (one) => {
       const button = el("button", { type: "button", onclick: () => {
@@ -124,7 +124,7 @@ export function createKey({ cluster, writes }, key) {
 function describe({ revision, created, version, lease, deleted }) {
   if (deleted) return `Deleted at revision ${whole(revision)}`;
   const leased = lease === "0" ? "" : ` · lease ${hex(lease)}`;
-  return `Written at revision ${whole(revision)} · version ${whole(version)} since revision ${whole(created)}${leased}`;
+  return `Written at revision ${whole(revision)} · version ${whole(version)} · created at revision ${whole(created)}${leased}`;
 }
 
 /** Letters that are shown around a change. */

@@ -41,7 +41,7 @@ export function createKeys(context, argument) {
   let pane = null;
   let scrolled = 0;
 
-  const field = el("input", { class: "field", type: "search", value: toText(prefix) ?? shown(prefix, Infinity), spellcheck: "false", autocapitalize: "none", placeholder: "Beginning with …", "aria-label": "Beginning with" });
+  const field = el("input", { class: "field", type: "search", value: toText(prefix) ?? shown(prefix, Infinity), spellcheck: "false", autocapitalize: "none", placeholder: "Key prefix …", "aria-label": "Key prefix" });
   const total = el("p", { class: "muted small", role: "status" });
   const entries = el("ul", { class: "entries" });
   const more = el("button", { type: "button", class: "button", hidden: true, onclick: () => load() }, "Show more");
@@ -60,7 +60,7 @@ export function createKeys(context, argument) {
         location.hash = addressOf(fromText(field.value));
       } }, field, el("button", { class: "button" }, "Show")),
       createPath(prefix),
-      el("div", { class: "row" }, total, el("span", { class: "space" }), el("label", { class: "row small" }, folders, "Folders"),
+      el("div", { class: "row" }, total, el("span", { class: "space" }), el("label", { class: "row small" }, folders, "Group by prefix"),
         changes.button, writes && fresh),
       changes.element, entries, more),
     place);
@@ -80,7 +80,7 @@ export function createKeys(context, argument) {
       set(more, "hidden", next === null);
       mark();
     } catch (error) {
-      say(total, `The keys cannot be shown: ${/** @type {Error} */ (error).message}.`);
+      say(total, `Cannot list the keys: ${/** @type {Error} */ (error).message}.`);
     } finally {
       set(more, "disabled", false);
     }
@@ -92,7 +92,7 @@ export function createKeys(context, argument) {
     const ranges = name ? await readable(cluster, name) : [];
     if (!name || covers(ranges, prefix)) return true;
     const shownRanges = ranges.filter((range) => range.key.startsWith(prefix));
-    say(total, shownRanges.length ? `${name} may read only a part of the keys:` : `${name} may not read these keys.`);
+    say(total, shownRanges.length ? `${name} has permission to read only these keys:` : `${name} does not have permission to read these keys.`);
     entries.replaceChildren(...shownRanges.map(({ key, end }) => {
       if (!end || end === prefixEnd(key)) return line(cluster, "", { folder: !!end, key });
       return el("li", {}, el("span", { class: "entry" }, `${shown(key)} up to ${end === "\0" ? "the last key" : shown(end)}`));
@@ -118,7 +118,7 @@ export function createKeys(context, argument) {
     if (!pane) scrolled = scrollY;
     pane = key === null ? null : createKey(context, key);
     set(element, "data-key", !!pane);
-    place.replaceChildren(...(pane ? [el("p", { class: "back" }, el("a", { href: addressOf(prefix) }, "All keys here")), pane.element] : []));
+    place.replaceChildren(...(pane ? [el("p", { class: "back" }, el("a", { href: addressOf(prefix) }, "Back to the key list")), pane.element] : []));
     view.title = key === null ? `Keys ${shown(prefix)}` : shown(key);
     mark();
     if (innerWidth < 900) scrollTo(0, pane ? 0 : scrolled);
@@ -143,7 +143,7 @@ function createPath(prefix) {
     path += part;
     return el("li", {}, el("a", { href: addressOf(path), "aria-current": path === prefix && "page" }, shown(part)));
   });
-  return el("nav", { "aria-label": "Folders" }, el("ol", { class: "path" }, el("li", {}, el("a", { href: addressOf("") }, "All keys")), ...links));
+  return el("nav", { "aria-label": "Parent prefixes" }, el("ol", { class: "path" }, el("li", {}, el("a", { href: addressOf("") }, "All keys")), ...links));
 }
 
 /**

@@ -22,7 +22,7 @@ const REFRESH = 5;
  * @returns {import("./main.js").View}
  */
 export function createLeases({ cluster, writes }) {
-  const summary = el("p", { class: "muted" }, "Asking …");
+  const summary = el("p", { class: "muted" }, "Loading …");
   const list = el("ul", { class: "leases surface" });
   const more = el("button", { type: "button", class: "button", onclick: () => {
     limit += PAGE;
@@ -45,11 +45,11 @@ export function createLeases({ cluster, writes }) {
       const { leases: all = [] } = await cluster.ask("/v3/lease/leases");
       leases = await Promise.all(all.slice(0, limit).map((/** @type {{ ID: string }} */ { ID }) => look(ID)));
       leases = leases.filter((lease) => lease.ttl >= 0);
-      say(summary, all.length ? `${count(all.length, "lease")}. Their keys are deleted when the time is over.` : "There are no leases.");
+      say(summary, all.length ? `${count(all.length, "lease")}. When a lease expires, its keys are deleted.` : "There are no leases.");
       set(more, "hidden", all.length <= limit);
       set(list, "hidden", !all.length);
     } catch (error) {
-      say(summary, `The leases cannot be shown: ${/** @type {Error} */ (error).message}.`);
+      say(summary, `Cannot list the leases: ${/** @type {Error} */ (error).message}.`);
       set(more, "hidden", true);
       set(list, "hidden", true);
     }
@@ -73,7 +73,7 @@ export function createLeases({ cluster, writes }) {
   /** @param {string} id */
   function revoker(id) {
     const button = el("button", { type: "button", class: "button danger", onclick: () =>
-      confirmed(button, `End the lease ${hex(id)} and delete its keys?`, "Revoke", () => revoke(id)) }, "Revoke");
+      confirmed(button, `Revoke lease ${hex(id)} and delete its keys?`, "Revoke", () => revoke(id)) }, "Revoke");
     return button;
   }
 
@@ -84,7 +84,7 @@ export function createLeases({ cluster, writes }) {
       return el("li", {},
         el("div", { class: "held" }, ...links, !links.length && el("span", { class: "muted" }, "No keys"), rest > 0 && `and ${whole(rest)} more`),
         el("div", { class: "left" }, el("span"), el("span", { class: "meter", "aria-hidden": "true" }, el("span"))),
-        el("code", { class: "muted", title: "The ID of the lease" }, hex(lease.id)),
+        el("code", { class: "muted", title: "Lease ID" }, hex(lease.id)),
         writes && revoker(lease.id));
     }, (row, lease) => {
       const left = Math.max(0, lease.ttl - (performance.now() - lease.at) / 1000);

@@ -15,7 +15,7 @@ export function createLogin({ cluster, report }, ondone) {
   const button = el("button", { class: "button main" }, "Log in");
   const form = el("form", { class: "login surface", onsubmit: submit },
     el("h2", {}, "Log in"),
-    el("p", { class: "muted" }, "This cluster has users. You see what your roles may read."),
+    el("p", { class: "muted" }, "Authentication is enabled. You will see only the data that your roles permit."),
     el("label", { for: "user" }, "User"), name,
     el("label", { for: "password" }, "Password"), password,
     problem, button);
@@ -24,7 +24,7 @@ export function createLogin({ cluster, report }, ondone) {
   async function submit(event) {
     event.preventDefault();
     if (report()?.state === "down" && !report()?.confirmed) {
-      return say(problem, "A login needs a majority of the members. First do what is written above.");
+      return say(problem, "Logging in requires a quorum. Restore the quorum first, as described above.");
     }
     set(button, "disabled", true);
     say(problem, "");
@@ -33,7 +33,7 @@ export function createLogin({ cluster, report }, ondone) {
       ondone();
     } catch (error) {
       const isWrong = error instanceof ApiError && error.refusal === "wrong-password";
-      say(problem, isWrong ? "The user or the password is wrong." : `${/** @type {Error} */ (error).message}.`);
+      say(problem, isWrong ? "Incorrect user name or password." : `${/** @type {Error} */ (error).message}.`);
       password.select();
     }
     set(button, "disabled", false);

@@ -136,7 +136,7 @@ async function start() {
   const found = await settings();
   if (!found.gateway) {
     place("view").replaceChildren(el("p", { class: "empty" },
-      "The console needs the JSON gateway, which is switched off at this member (--enable-grpc-gateway)."));
+      "The console requires the JSON gateway, which is disabled on this member (--enable-grpc-gateway)."));
     return;
   }
   const cluster = createCluster(found);

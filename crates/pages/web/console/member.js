@@ -3,7 +3,7 @@ import { el, say, set } from "./common/dom.js";
 import { notify } from "./common/notice.js";
 import { count } from "./common/words.js";
 import { call } from "./api.js";
-import { hex, size, span, time, whole } from "./format.js";
+import { exactSize, hex, size, span, time, whole } from "./format.js";
 import { average, within } from "./metrics.js";
 import { content } from "./overview.js";
 
@@ -23,7 +23,7 @@ export function createMember({ cluster, demo, writes }, id) {
   const place = el("div", { class: "place" }, card.element);
   /** @type {ReturnType<import("./demo.js").Demo["buttons"]> | null} */
   let deeds = null;
-  const lead = el("button", { type: "button", class: "button", onclick: handOver }, "Make it the leader");
+  const lead = el("button", { type: "button", class: "button", onclick: handOver }, "Transfer leadership to this member");
   const facts = el("div", { class: "facts" });
   const beside = el("div", { class: "beside", hidden: true }, place, facts);
   const gone = el("p", { class: "muted", hidden: true }, "The cluster has no such member. It may have been removed.");
@@ -34,12 +34,12 @@ export function createMember({ cluster, demo, writes }, id) {
 
   async function handOver() {
     const leader = cluster.leader();
-    const name = find()?.name || "The member";
+    const name = find()?.name || hex(id);
     try {
       if (leader) await call(leader.address ?? "", "/v3/maintenance/transfer-leadership", { targetID: id }, 5000);
-      notify(`${name} is the leader now.`);
+      notify(`${name} is now the leader.`);
     } catch (error) {
-      notify(`${name} has not become the leader: ${/** @type {Error} */ (error).message}.`, { bad: true });
+      notify(`Cannot transfer leadership to ${name}: ${/** @type {Error} */ (error).message}.`, { bad: true });
     }
   }
 
@@ -84,43 +84,43 @@ function describe(member, cluster) {
   /** @type {Group[]} */
   const groups = [["Identity", [
     ["ID", hex(member.id)],
-    ["For clients", member.clientUrls.join(", ") || "–"],
-    ["For members", member.peerUrls.join(", ")],
-    ["Vote", member.learner ? "no, it is a learner" : "yes"],
+    ["Client URLs", member.clientUrls.join(", ") || "–"],
+    ["Peer URLs", member.peerUrls.join(", ")],
+    ["Voting member", member.learner ? "no (learner)" : "yes"],
     ["API", status ? `etcd ${status.version}` : "–"],
   ]]];
   if (!status || !figures) return [...groups, ...seenByOthers(member, cluster)];
   const writes = (/** @type {import("./metrics.js").Histogram} */ of) =>
-    of.count ? `${time(average(of))} on average, 99 % within ${time(within(of, 0.99))}` : "none yet";
+    of.count ? `average ${time(average(of))}, p99 ${time(within(of, 0.99))}` : "none yet";
   const reason = member.raft?.noLeader ?? member.raft?.notCommitted;
   if (reason) groups.push(["Raft", [[member.raft?.noLeader ? "No leader" : "No commits", reason]]]);
   groups.push(["Log and disk", [
     ["Committed", `entry ${whole(status.index)}`],
     ["Applied", `entry ${whole(status.applied)}`],
-    ["Log writes", writes(figures.sync)],
-    ["Checkpoints", writes(figures.checkpoint)],
-    ["Log on disk", size(figures.log)],
+    ["WAL fsync latency", writes(figures.sync)],
+    ["Checkpoint duration", writes(figures.checkpoint)],
+    ["Log size", size(figures.log)],
     ["Repairs", figures.repaired ? `data was repaired ${count(figures.repaired, "time")}` : "none"],
   ]], ["Data", [
     ["Revision", whole(status.revision)],
-    ["History from", `revision ${whole(Math.max(1, figures.compacted))}`],
+    ["Oldest history", `revision ${whole(Math.max(1, figures.compacted))}`],
     ["Keys", whole(figures.keys)],
-    ["Size", `${size(status.size)}, of which ${size(status.inUse)} in use`],
-    ["Quota", status.quota ? `${size(status.quota)} (${Math.floor((100 * status.size) / status.quota)} % used)` : "none"],
+    ["Database size", `${size(status.size)}, ${size(status.inUse)} in use`],
+    ["Quota", status.quota ? `${exactSize(status.quota)} (${Math.floor((100 * status.size) / status.quota)}% used)` : "none"],
   ]], ["Process", [
-    ["Running for", figures.started ? span(Date.now() / 1000 - figures.started) : "–"],
+    ["Uptime", figures.started ? span(Date.now() / 1000 - figures.started) : "–"],
     ["Memory", size(figures.memory)],
-    ["Processor time", span(Math.round(figures.processor))],
-    ["Elections seen", whole(figures.elections)],
-    ["Watches", `${whole(figures.watches)}, ${whole(figures.slowWatches)} of them behind`],
-    ["Proposals", `${whole(figures.pending)} waiting, ${whole(figures.failed)} failed`],
+    ["CPU time", span(Math.round(figures.processor))],
+    ["Leader changes seen", whole(figures.elections)],
+    ["Watches", `${whole(figures.watches)}, ${whole(figures.slowWatches)} lagging`],
+    ["Proposals", `${whole(figures.pending)} pending, ${whole(figures.failed)} failed`],
   ]]);
   const names = new Map(cluster.members().map((other) => [hex(other.id), other.name || hex(other.id)]));
   const peers = [...figures.peers].map(([peer, { connected, lost, trip }]) => /** @type {[string, string]} */ ([
     names.get(peer) ?? peer,
-    `${connected ? `connected, ${time(average(trip))} there and back` : "not connected"}${lost ? `, lost ${count(lost, "time")}` : ""}`,
+    `${connected ? `connected, round trip ${time(average(trip))}` : "not connected"}${lost ? `, disconnected ${count(lost, "time")}` : ""}`,
   ]));
-  if (peers.length) groups.push(["Connections to other members", peers]);
+  if (peers.length) groups.push(["Peer connections", peers]);
   return groups;
 }
 
@@ -128,10 +128,10 @@ function describe(member, cluster) {
 function seenByOthers(member, cluster) {
   const known = cluster.knownOf(member.id);
   /** @type {[string, string][]} */
-  const rows = known ? [["Its log", `is equal to the leader's up to entry ${whole(known.match)}`]] : [];
+  const rows = known ? [["Raft log", `matches the leader's log up to entry ${whole(known.match)}`]] : [];
   rows.push(...cluster.members().flatMap((other) => {
     const peer = other.figures?.peers.get(hex(member.id));
-    return peer ? [/** @type {[string, string]} */ ([other.name, peer.connected ? "is connected to it" : "has no connection to it"])] : [];
+    return peer ? [/** @type {[string, string]} */ ([other.name, peer.connected ? "connected" : "not connected"])] : [];
   }));
-  return rows.length ? [["What the other members say", rows]] : [];
+  return rows.length ? [["As seen by the other members", rows]] : [];
 }

@@ -13,29 +13,29 @@ import { average, within } from "./metrics.js";
 const ROWS = [
   ["Entries behind the leader", "Log entries that the leader has committed and this member has not applied.", ({ behind }) =>
     behind === null ? null : whole(behind)],
-  ["Log writes, on average", "Average time to write and sync the log since the member was started. Each write waits for it.", ({ member }) =>
+  ["WAL fsync, average", "Average time to write and fsync the write-ahead log since the member started. Every write waits for an fsync.", ({ member }) =>
     member.figures && time(average(member.figures.sync))],
-  ["Log writes, 99 % within", "The time within which 99 of 100 of these writes were done.", ({ member }) =>
+  ["WAL fsync, p99", "99th percentile of the time to write and fsync the write-ahead log.", ({ member }) =>
     member.figures && time(within(member.figures.sync, 0.99))],
-  ["Checkpoints, on average", "Average time to save the state.", ({ member }) =>
+  ["Checkpoint, average", "Average time to write a checkpoint of the state to disk.", ({ member }) =>
     member.figures && time(average(member.figures.checkpoint))],
-  ["Round trip to leader", "Average time of a message to the leader and back.", ({ member, leader }) => {
+  ["Round trip to leader", "Average round-trip time between this member and the leader.", ({ member, leader }) => {
     const peer = leader && member.figures?.peers.get(hex(leader.id));
     return peer ? time(average(peer.trip)) : null;
   }],
-  ["Elections", "How often this member has seen a new leader since it was started.", ({ member }) =>
+  ["Leader changes", "Number of leader changes that this member has seen since it started.", ({ member }) =>
     member.figures && whole(member.figures.elections)],
-  ["Watches", "Open watches, and how many of them are behind.", ({ member }) => {
+  ["Watches", "Open watches, and how many of them are lagging.", ({ member }) => {
     const { watches = 0, slowWatches = 0 } = member.figures ?? {};
-    return member.figures && `${whole(watches)}${slowWatches ? ` (${whole(slowWatches)} behind)` : ""}`;
+    return member.figures && `${whole(watches)}${slowWatches ? ` (${whole(slowWatches)} lagging)` : ""}`;
   }],
-  ["Reads", "Reads that this member answers each second.", ({ member }) => {
+  ["Reads", "Reads per second served by this member.", ({ member }) => {
     const recent = member.figures?.recent;
     return recent ? `${rate(recent.reads / recent.seconds)} /s` : null;
   }],
   ["Data", "Size of the state on disk and in memory.", ({ member }) => member.status && size(member.status.size)],
-  ["Memory", "Memory of the process.", ({ member }) => (member.figures?.memory ? size(member.figures.memory) : null)],
-  ["Running for", "Time since the process was started.", ({ member }) =>
+  ["Memory", "Resident memory of the process.", ({ member }) => (member.figures?.memory ? size(member.figures.memory) : null)],
+  ["Uptime", "Time since the process started.", ({ member }) =>
     member.figures?.started ? span(Date.now() / 1000 - member.figures.started, 1) : null],
 ];
 
@@ -44,20 +44,20 @@ const counted = (name) => (/** @type {Cell} */ { member }) => (member.figures?.t
 
 /** @type {typeof ROWS} */
 export const TENANT_ROWS = [
-  ["Tenants", "Tenants that are served, without the default one.", counted("all")],
-  ["Open", "Tenants that are in use at this member. The others are dormant.", counted("open")],
-  ["Led", "Tenants whose leader this member is.", counted("led")],
-  ["Without a leader", "Tenants for which this member knows no leader.", counted("leaderless")],
-  ["Not served", "Tenants whose data at this member is damaged or stopped.", counted("troubled")],
-  ["Full", "Tenants that have reached their quota, and take no writes.", counted("full")],
-  ["Moving", "Tenants that do not have all members of the cluster yet.", counted("moving")],
-  ["Data", "Size of all tenants.", ({ member }) => (member.figures?.tenants ? size(member.figures.tenants.bytes) : null)],
-  ["Busiest", "The tenant with the most calls at this member in the last seconds.", ({ member }) => member.figures?.tenants?.busiest ?? null],
+  ["Tenants", "Number of tenants, excluding the default tenant.", counted("all")],
+  ["Open", "Tenants that are active on this member. The others are dormant.", counted("open")],
+  ["Leader of", "Tenants for which this member is the leader.", counted("led")],
+  ["Without a leader", "Tenants for which this member cannot reach a leader.", counted("leaderless")],
+  ["Not served", "Tenants whose replica on this member is corrupt or has stopped.", counted("troubled")],
+  ["Full", "Tenants that have reached their quota and are rejecting writes.", counted("full")],
+  ["Moving", "Tenants that are not yet replicated to every member of the cluster.", counted("moving")],
+  ["Data", "Total size of all tenants.", ({ member }) => (member.figures?.tenants ? size(member.figures.tenants.bytes) : null)],
+  ["Busiest", "The tenant with the most requests on this member in the last few seconds.", ({ member }) => member.figures?.tenants?.busiest ?? null],
   ["Largest", "The tenant with the most data.", ({ member }) => member.figures?.tenants?.largest ?? null],
 ];
 
 /** @param {import("./cluster.js").Cluster} cluster */
-export function createNumbers(cluster, rows = ROWS, label = "Members in numbers") {
+export function createNumbers(cluster, rows = ROWS, label = "Member statistics") {
   const table = el("table", { class: "numbers" });
   const element = el("div", { class: "scrolls surface", tabindex: 0, role: "region", "aria-label": label }, table);
   let shown = "";

@@ -1,10 +1,11 @@
 import { createCard } from "./common/card.js";
 import { el, follow, say, set } from "./common/dom.js";
 import { icon } from "./common/icons.js";
-import { plain } from "./code.js";
+import { plain, runbookLine } from "./code.js";
 import { clock, hex, whole } from "./format.js";
 import { TENANT_ROWS, createNumbers } from "./numbers.js";
 import { createPlots } from "./plots.js";
+import { RUNBOOKS } from "./runbooks.js";
 
 /** The bar of a card shows so many of the newest log entries. */
 const SHOWN_ENTRIES = 1000;
@@ -26,7 +27,7 @@ export function createOverview(context) {
   /** @type {Map<string, (member: Member) => void>} */
   const updates = new Map();
   const numbers = createNumbers(cluster);
-  const tenants = createNumbers(cluster, TENANT_ROWS, "Tenants in numbers");
+  const tenants = createNumbers(cluster, TENANT_ROWS, "Tenant statistics");
   const ofTenants = el("section", { "aria-labelledby": "tenants", hidden: true }, el("h2", { id: "tenants" }, "Tenants"), tenants.element);
   const plots = createPlots(history);
   const happenings = createHappenings(history);
@@ -35,7 +36,7 @@ export function createOverview(context) {
     el("section", { "aria-labelledby": "speed" }, el("h2", { id: "speed" }, "Throughput and latency", el("span", { class: "muted period" }, "up to the last hour")), plots.element),
     el("section", { "aria-labelledby": "numbers" }, el("h2", { id: "numbers" }, "Members"), numbers.element),
     ofTenants,
-    el("section", { "aria-labelledby": "happened" }, el("h2", { id: "happened" }, "What has happened"), happenings.element));
+    el("section", { "aria-labelledby": "happened" }, el("h2", { id: "happened" }, "Events"), happenings.element));
 
   /** @param {Member} member */
   function make(member) {
@@ -83,9 +84,9 @@ export function content(member, cluster, seat) {
     const isMissed = cluster.members().some((other) => other.status) && (member.wasReached || (member.trouble && !isConnected(member, cluster)));
     const role = seat?.paused ? "paused" : seat || isMissed ? "down" : "unknown";
     const behind = role === "unknown" ? cluster.behind(member) : null;
-    const note = role === "paused" ? "Its process is halted" : role === "down" ? "Does not respond"
-      : !member.trouble ? "Waiting for its response"
-      : behind === null ? "This page cannot reach it" : `The leader says: ${behind ? `${whole(behind)} entries behind` : "up to date"}`;
+    const note = role === "paused" ? "Process is paused" : role === "down" ? "Not responding"
+      : !member.trouble ? "Waiting for a response"
+      : behind === null ? "Unreachable from this browser" : `According to the leader: ${behind ? `${whole(behind)} entries behind` : "up to date"}`;
     return { name, role, note };
   }
   const front = cluster.leader()?.status?.index ?? 0;
@@ -96,9 +97,9 @@ export function content(member, cluster, seat) {
   const start = Math.max(0, front - SHOWN_ENTRIES);
   const part = (/** @type {number} */ index) => Math.max(0, index - start);
   const leads = status.leader === status.id;
-  const lost = status.leader === "0" ? "Knows no leader" : cluster.knownOf(member.id)?.active === false ? "The leader does not hear it" : "";
+  const lost = status.leader === "0" ? "Cannot reach the leader" : cluster.knownOf(member.id)?.active === false ? "Not responding to the leader" : "";
   const own = status.errors.map((error) => error.kind === "other" && error.warning).find(Boolean) || undefined;
-  const warning = seat?.cut ? "Cut off from the others" : lost || own;
+  const warning = seat?.cut ? "Disconnected from its peers" : lost || own;
   return {
     name,
     role: leads ? "leader" : member.learner ? "learner" : /candidate/.test(member.raft?.role ?? "") ? /** @type {"candidate"} */ (member.raft?.role) : "follower",
@@ -121,7 +122,7 @@ function createFindings({ cluster, report, writes }) {
     await cluster.ask("/v3/maintenance/alarm", { action: "GET" }).then(({ alarms = [] }) =>
       Promise.all(alarms.map((/** @type {any} */ alarm) =>
         cluster.ask("/v3/maintenance/alarm", { action: "DEACTIVATE", memberID: alarm.memberID, alarm: alarm.alarm }))));
-  } }, "End the alarms");
+  } }, "Disarm alarms");
   /** @type {Map<string | number, Element>} */
   const known = new Map();
   /** With a capital letter, unless it begins with the name of a member. @param {string} text */
@@ -133,11 +134,12 @@ function createFindings({ cluster, report, writes }) {
   function update() {
     const findings = report()?.findings ?? [];
     set(element, "hidden", !findings.length);
-    say(heading, report()?.state === "healthy" ? "Worth knowing" : "Details");
+    say(heading, report()?.state === "healthy" ? "Notes" : "Details");
     follow(list, known, findings, (finding) => finding.what + finding.advice, (finding) => el("li", { "data-weight": finding.weight },
       icon(finding.weight === "problem" ? "warning" : "help"),
       el("div", {}, el("p", { class: "what" }, `${sentence(finding.what)}.`),
-        el("p", { class: "muted" }, "What to do: ", ...plain(finding.advice), "."))));
+        el("p", { class: "muted" }, "Action: ", ...plain(finding.advice), "."),
+        runbookLine(RUNBOOKS[finding.id]))));
     if (writes && findings.some((finding) => finding.id.startsWith("alarm-"))) element.append(disarm);
     else disarm.remove();
   }
@@ -148,7 +150,7 @@ function createFindings({ cluster, report, writes }) {
 /** @param {import("./history.js").History} history */
 function createHappenings(history) {
   const list = el("ol", { class: "happenings" });
-  const nothing = el("p", { class: "muted" }, "Nothing since this page was opened.");
+  const nothing = el("p", { class: "muted" }, "No events since this page was opened.");
   /** @type {Map<string | number, Element>} */
   const known = new Map();
   const element = el("div", {}, nothing, list);

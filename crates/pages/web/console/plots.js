@@ -15,10 +15,10 @@ const LATELY = 5;
 /** @param {import("./history.js").History} history */
 export function createPlots(history) {
   const plots = [
-    throughput("Writes", "Keys written and deleted, each second", (point) => point.writes),
-    throughput("Reads", "Reads of all members, each second", (point) => point.reads),
-    latency("Log writes take", "Time to write and sync the log, at all members", (point) => point.sync),
-    latency("Reads take", "Time of reads at all members, including the confirmation by a majority", (point) => point.read),
+    throughput("Writes", "Keys written or deleted per second", (point) => point.writes),
+    throughput("Reads", "Reads per second across all members", (point) => point.reads),
+    latency("WAL fsync latency", "Time to write and fsync the write-ahead log, across all members", (point) => point.sync),
+    latency("Read latency", "Read latency across all members, including quorum confirmation", (point) => point.read),
   ];
   const element = el("div", { class: "plots" }, ...plots.map((plot) => plot.element));
 
@@ -54,7 +54,7 @@ function throughput(title, help, value) {
 function latency(title, help, value) {
   const number = el("p", { class: "figure" });
   const most = el("span", { class: "sample second" });
-  const some = el("p", { class: "muted small" }, el("span", { class: "sample" }, "on average"), most);
+  const some = el("p", { class: "muted small" }, el("span", { class: "sample" }, "average"), most);
   const plot = createPlot({ label: help, format: time, least: 0.001, cut: true });
 
   /** @param {Point[]} points */
@@ -63,7 +63,7 @@ function latency(title, help, value) {
     const bounds = points.map((point) => within(value(point), 0.99)).map((bound) => (bound === Infinity ? 10 : bound));
     const last = points.findLastIndex((point, place) => value(point).count > 0 && place >= points.length - LATELY);
     say(number, last < 0 ? "–" : time(averages[last]));
-    say(most, `99 % within ${last < 0 ? "–" : time(within(value(points[last]), 0.99))}`);
+    say(most, `p99 ${last < 0 ? "–" : time(within(value(points[last]), 0.99))}`);
     plot.draw(points, [averages, bounds]);
   }
 

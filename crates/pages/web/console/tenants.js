@@ -1,7 +1,7 @@
 import { el, follow, say, set } from "./common/dom.js";
 import { count } from "./common/words.js";
 import { ApiError, get } from "./api.js";
-import { size, whole } from "./format.js";
+import { exactSize, size, whole } from "./format.js";
 
 /**
  * The tenants, as one member has them.
@@ -33,7 +33,7 @@ function problem({ state, trouble, backup_trouble, leader, full }) {
   if (state !== "serving") return null;
   if (trouble) return `Not served by this member: ${trouble}`;
   if (!leader) return "No leader";
-  return full ? "Full: takes no writes" : backup_trouble && `Its backup has failed: ${backup_trouble}`;
+  return full ? "Full: rejecting writes" : backup_trouble && `Backup failed: ${backup_trouble}`;
 }
 
 /** @param {Tenant} tenant */
@@ -50,8 +50,8 @@ const COLUMNS = [
   ["Leader", (tenant) => tenant.leader ?? "–"],
   ["Port", (tenant) => `${tenant.port ?? "–"}`],
   ["Revision", (tenant) => whole(tenant.revision), (tenant) => tenant.revision],
-  ["Size", ({ bytes, quota_bytes: quota }) => size(bytes) + (quota ? ` of ${size(quota)}` : ""), (tenant) => tenant.bytes],
-  ["Calls in 10 s", (tenant) => whole(tenant.recent_requests), (tenant) => tenant.recent_requests],
+  ["Size", ({ bytes, quota_bytes: quota }) => size(bytes) + (quota ? ` of ${exactSize(quota)}` : ""), (tenant) => tenant.bytes],
+  ["Requests (last 10 s)", (tenant) => whole(tenant.recent_requests), (tenant) => tenant.recent_requests],
 ];
 
 /**
@@ -65,7 +65,7 @@ export function createTenants({ cluster }) {
   /** @type {Map<string | number, Element>} */
   const known = new Map();
 
-  const summary = el("p", { class: "muted", role: "status" }, "Asking …");
+  const summary = el("p", { class: "muted", role: "status" }, "Loading …");
   const field = el("input", { class: "field", type: "search", spellcheck: "false", autocapitalize: "none", placeholder: "Name contains …", "aria-label": "Name contains", oninput: draw });
   const titles = COLUMNS.map(([title, , rank], place) => el("th", { scope: "col" },
     rank || place === 0 ? el("button", { type: "button", onclick: () => { [order, isReversed] = [place, order === place && !isReversed]; draw(); } }, title) : title));
@@ -74,7 +74,7 @@ export function createTenants({ cluster }) {
     el("table", { class: "tenants" }, el("thead", {}, el("tr", {}, ...titles)), rows));
   const more = el("button", { type: "button", class: "button", hidden: true, onclick: () => { limit += PAGE; draw(); } }, "Show more");
   const element = el("div", { class: "tenants-view" }, el("h1", {}, "Tenants"), summary, field, table, more,
-    el("p", { class: "muted small" }, "Keys and Leases show the default tenant. For the others, use ", el("code", {}, "kontiki ctl --tenant NAME"), "."));
+    el("p", { class: "muted small" }, "The Keys and Leases pages show the default tenant. For other tenants, use ", el("code", {}, "kontiki ctl --tenant NAME"), "."));
 
   async function load() {
     if (isLoading) return;
@@ -88,7 +88,7 @@ export function createTenants({ cluster }) {
       const isDenied = error instanceof ApiError && error.kind === "denied";
       all = [];
       draw();
-      say(summary, `The tenants cannot be shown: ${isDenied ? "this needs the role root" : /** @type {Error} */ (error).message}.`);
+      say(summary, `Cannot list the tenants: ${isDenied ? "the root role is required" : /** @type {Error} */ (error).message}.`);
     }
     isLoading = false;
   }
@@ -101,7 +101,7 @@ export function createTenants({ cluster }) {
     const deleted = all.filter((tenant) => tenant.state === "deleted").length;
     const total = count(all.length - deleted, "tenant") + (deleted ? ` and ${whole(deleted)} deleted` : "");
     const amount = wanted ? `${whole(found.length)} found among ${total}` : total;
-    if (source) say(summary, all.length ? `${amount}, as ${source} sees them.` : "There are no tenants.");
+    if (source) say(summary, all.length ? `${amount}, as reported by ${source}.` : "There are no tenants.");
     titles.forEach((title, place) => set(title, "aria-sort", place === order && (!!place !== isReversed ? "descending" : "ascending")));
     set(table, "hidden", !found.length);
     set(more, "hidden", found.length <= limit);

@@ -13,7 +13,7 @@ const STATES = { healthy: ["Healthy", "3d7317"], degraded: ["Degraded", "c77700"
 const AGE_MAX = 12000;
 
 /** @param {string} action @returns {Verdict} */
-export const unknown = (action) => ({ state: "unknown", consequence: "It is not known whether writes work.", action });
+export const unknown = (action) => ({ state: "unknown", consequence: "Cannot determine whether the cluster is accepting writes.", action });
 
 export function createVerdict() {
   const [word, title, advice] = [el("span", { class: "state" }), el("h1"), el("p", { class: "action" })];
@@ -41,9 +41,9 @@ export function createVerdict() {
   }
 
   // After a sleep of the computer, or if the questions hang.
-  setInterval(() => { if (Date.now() - renewed > AGE_MAX) show(unknown("The page is asking again.")); }, 1000);
+  setInterval(() => { if (Date.now() - renewed > AGE_MAX) show(unknown("The last status is out of date. Retrying …")); }, 1000);
   document.querySelector(".brand")?.after(word);
   document.getElementById("view")?.before(element);
-  show({ state: "unknown", consequence: "Asking the members …", action: "" });
+  show({ state: "unknown", consequence: "Checking cluster health …", action: "" });
   return { show, entitle, advice };
 }

@@ -17,11 +17,11 @@ const chooseStore = (ids) => el("select", { class: "field" }, ...ids.map((id) =>
 function split(page, state, range) {
   /** @type {{ text: string, form: unknown, mark?: string }[]} */
   const forms = [
-    { text: "Without a keyspace", form: "encoded" },
-    { text: "Raw key of API version 1", form: "plain", mark: "[plain] " },
+    { text: "No keyspace", form: "encoded" },
+    { text: "API version 1 raw key", form: "plain", mark: "[plain] " },
     ...state.keyspaces.flatMap(({ name }) => [
       { text: `${name}, raw`, form: { raw: name }, mark: `[${name} raw] ` },
-      { text: `${name}, transactions`, form: { txn: name }, mark: `[${name} txn] ` },
+      { text: `${name}, transactional`, form: { txn: name }, mark: `[${name} txn] ` },
     ]),
   ];
   const near = (range.start ?? range.end)?.text ?? "";
@@ -30,11 +30,11 @@ function split(page, state, range) {
   const hex = el("input", { type: "checkbox" });
   return {
     title: `Split range ${range.id}`,
-    text: "A new range begins at this key. A raw key of API version 1 is only for clusters without other clients.",
-    fields: [labelled("Key", key), labelled("Kind of key", kind), el("label", { class: "row" }, hex, "The key is hexadecimal")],
+    text: "The new range starts at this key. Split at an API version 1 raw key only if the cluster has no other kinds of clients.",
+    fields: [labelled("Key", key), labelled("Key type", kind), el("label", { class: "row" }, hex, "The key is hexadecimal")],
     button: "Split",
     run: () => page.change({ action: "split", range: range.id, key: key.value, hex: hex.checked, form: forms[kind.selectedIndex].form },
-      `Range ${range.id} is split.`),
+      `Range ${range.id} was split.`),
   };
 }
 
@@ -42,7 +42,7 @@ function split(page, state, range) {
 function merge(page, range) {
   return range.start && {
     title: `Merge range ${range.id}`,
-    text: "The range before it takes over its keys. This works only while the range is small.",
+    text: "The preceding range takes over this range's keys. Only small ranges can be merged.",
     button: "Merge",
     run: () => page.change({ action: "merge", range: range.id }, `Range ${range.id} is being merged.`),
   };
@@ -55,7 +55,7 @@ function move(page, state, range) {
   const [from, to] = [chooseStore(range.voters), chooseStore(free.map((store) => store.id))];
   return {
     title: `Move a replica of range ${range.id}`,
-    text: "The new replica is filled before the old one is removed. While balancing is on, it may move again.",
+    text: "The old replica is removed once the new replica has caught up. While balancing is on, the replica may be moved again.",
     fields: [labelled("From", from), labelled("To", to)],
     button: "Move",
     run: () => page.change({ action: "move", range: range.id, from: Number(from.value), to: Number(to.value) },
@@ -69,11 +69,11 @@ function lead(page, range) {
   if (!others.length) return null;
   const store = chooseStore(others);
   return {
-    title: `Change the leader of range ${range.id}`,
+    title: `Transfer leadership of range ${range.id}`,
     text: "While balancing is on, the leader may change again.",
     fields: [labelled("New leader", store)],
-    button: "Hand over",
-    run: () => page.change({ action: "lead", range: range.id, store: Number(store.value) }, `Store ${store.value} is taking over range ${range.id}.`),
+    button: "Transfer",
+    run: () => page.change({ action: "lead", range: range.id, store: Number(store.value) }, `Transferring leadership of range ${range.id} to store ${store.value}.`),
   };
 }
 
@@ -82,9 +82,9 @@ export function openMenu(anchor, page, state, range) {
   /** @type {[string, Question | null][]} */
   const entries = [
     ["Split…", split(page, state, range)],
-    ["Merge into the range before…", merge(page, range)],
+    ["Merge into the preceding range…", merge(page, range)],
     ["Move a replica…", move(page, state, range)],
-    ["Change the leader…", lead(page, range)],
+    ["Transfer leadership…", lead(page, range)],
   ];
   const buttons = entries.map(([text, question]) => el("button", { type: "button", class: "button quiet", disabled: !question, onclick: () => {
     menu.close();

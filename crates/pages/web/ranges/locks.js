@@ -20,10 +20,10 @@ function row(lock) {
 
 export function createLocks() {
   let asked = false;
-  const summary = el("p", { class: "muted space", role: "status" }, "Looking for locks asks every range.");
-  const button = el("button", { type: "button", class: "button", onclick: look }, "Look for locks");
+  const summary = el("p", { class: "muted space", role: "status" }, "Scanning for locks queries every range.");
+  const button = el("button", { type: "button", class: "button", onclick: look }, "Scan for locks");
   const body = el("tbody");
-  const titles = ["Key", "Kind", "Transaction", "Primary key", "Age", "State", "Waiting"].map((title) => el("th", { scope: "col" }, title));
+  const titles = ["Key", "Type", "Transaction", "Primary key", "Age", "State", "Waiters"].map((title) => el("th", { scope: "col" }, title));
   const table = el("div", { class: "surface scrolls", hidden: true, tabindex: 0 }, el("table", { class: "locks" }, el("thead", {}, el("tr", {}, ...titles)), body));
 
   async function look() {
@@ -31,10 +31,10 @@ export function createLocks() {
     button.disabled = true;
     try {
       const { locks, more, silent_stores: silent } = await getLocks();
-      const found = locks.length ? `${more ? "More than " : ""}${count(locks.length, "lock")}` : "Nothing was locked";
-      const missing = silent.length ? ` Waiting requests are missing for store ${list(silent.map(String))}.` : "";
+      const found = locks.length ? `${more ? "More than " : ""}${count(locks.length, "lock")}` : "No locks";
+      const missing = silent.length ? ` Waiters are not shown for store ${list(silent.map(String))}, which did not respond.` : "";
       say(summary, `${found} at ${clock(new Date())}.${missing}`);
-      if (locks.length) summary.append(" ", el("code", {}, "kontiki ranges unlock"), " ends a transaction.");
+      if (locks.length) summary.append(" ", el("code", {}, "kontiki ranges unlock"), " ends a transaction and releases its locks.");
       body.replaceChildren(...locks.map(row));
       table.hidden = !locks.length;
     } catch (error) {

@@ -10,7 +10,8 @@ import { createMap } from "./map.js";
 import { redraw } from "./parts.js";
 import { createPlots } from "./plots.js";
 import { firstAlive, getState, postChange, sentence } from "./requests.js";
-import { plain } from "./code.js";
+import { plain, runbookLine } from "./code.js";
+import { splitAdvice } from "./runbooks.js";
 import { createStores } from "./stores.js";
 import { createTable } from "./table.js";
 import { createVerdict, unknown } from "./verdict.js";
@@ -56,7 +57,7 @@ function update(state) {
   last = { state, at: new Date() };
   const up = state.stores.filter((store) => store.up).length;
   const moving = state.moving ? `, ${state.moving.toLocaleString("en")} moving` : "";
-  const placement = state.placement.leader ? ` Store ${state.placement.leader} leads placement.` : "";
+  const placement = state.placement.leader ? ` Placement leader: store ${state.placement.leader}.` : "";
   balancing = state.balancing;
   set(overview, "data-empty", false);
   set(overview, "data-old", false);
@@ -64,9 +65,11 @@ function update(state) {
   say(summary, `${up} of ${count(state.stores.length, "store")} up, ${count(state.range_count, "range")}${moving}.${placement} ${state.survival?.text ?? ""}`.trim());
   say(balance, balancing ? "Stop balancing" : "Start balancing");
   balance.hidden = false;
-  redraw(findings, state.findings, () => state.findings.map((finding) =>
-    el("li", { "data-weight": finding.problem ? "problem" : "note" }, icon(finding.problem ? "warning" : "circle"),
-      el("div", {}, el("p", { class: "what" }, finding.what), el("p", { class: "muted" }, ...plain(finding.advice))))));
+  redraw(findings, state.findings, () => state.findings.map((finding) => {
+    const { text, page: runbook } = splitAdvice(finding.advice);
+    return el("li", { "data-weight": finding.problem ? "problem" : "note" }, icon(finding.problem ? "warning" : "circle"),
+      el("div", {}, el("p", { class: "what" }, finding.what), el("p", { class: "muted" }, ...plain(text)), runbookLine(runbook)));
+  }));
   for (const part of [stores, ...others]) part.update(state);
 }
 
@@ -88,9 +91,9 @@ async function refresh() {
     if (mine !== round) return;
     set(overview, "data-old", true);
     redraw(findings, [], () => []);
-    verdict.show(unknown(`${sentence(error)} Start the stores, or check the network between this browser and them.`));
+    verdict.show(unknown(`${sentence(error)} Start the stores, or check the network between this browser and the cluster.`));
     if (last) {
-      say(summary, `What follows is from ${clock(last.at)}, and may no longer be true.`);
+      say(summary, `Last updated at ${clock(last.at)}. This page may be out of date.`);
       stores.update(last.state, true);
     }
     const elsewhere = last?.state.stores.filter((store) => store.id !== last?.state.answered_by) ?? [];
@@ -105,7 +108,7 @@ document.getElementById("view")?.replaceChildren(overview);
 document.addEventListener("visibilitychange", () => { if (!document.hidden) refresh(); });
 verdict.entitle("Kontiki ranges");
 if (location.hash === "#moved") {
-  notify("The other store has stopped answering, so you are now at this one.");
+  notify("The previous store stopped responding, so the console switched to this store.");
   history.replaceState(null, "", "./");
 }
 refresh();

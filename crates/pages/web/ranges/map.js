@@ -28,17 +28,17 @@ export function createMap(page) {
   /** @type {State | null} */
   let state = null;
   let cell = layout(1, 1);
-  const by = el("select", { class: "field", "aria-label": "Colours of the key space", onchange: () => draw() },
+  const by = el("select", { class: "field", "aria-label": "Color the key space", onchange: () => draw() },
     el("option", { value: "load" }, "by load"), el("option", { value: "leader" }, "by leader"));
   const hottest = el("button", { type: "button", class: "button", hidden: true, onclick: async () => {
     await page.show({ search: "", store: null, sort: "load", page: 0 });
     document.getElementById(`range-${state?.table.ranges[0]?.id}`)?.focus();
   } });
-  const hint = "Each cell is a range, from the lowest keys to the highest. Choose one to see it in the table.";
+  const hint = "Each cell is a range, in key order. Select a cell to see that range in the table.";
   const [caption, legend] = [el("p", { class: "muted small space" }, hint), el("div", { class: "row small" })];
   const drawing = svg("svg", {
     role: "img",
-    "aria-label": "The ranges in the order of their keys. The table below has the same facts.",
+    "aria-label": "Ranges in key order. The table below shows the same information.",
     onclick: async (/** @type {MouseEvent} */ event) => {
       const place = placeOf(event);
       if (!state || place === null) return;
@@ -50,7 +50,7 @@ export function createMap(page) {
       const place = placeOf(event);
       if (!state || place === null) return say(caption, hint);
       const leader = state.map.leaders[place];
-      say(caption, `Range ${state.map.ids[place]}, ${leader ? `led by store ${leader}` : "without a leader"}, ${whole(state.map.loads[place])} requests/s`);
+      say(caption, `Range ${state.map.ids[place]}, ${leader ? `leader on store ${leader}` : "no leader"}, ${whole(state.map.loads[place])} requests/s`);
     },
     onpointerleave: () => say(caption, hint),
   });

@@ -9,7 +9,7 @@ const KEPT = 3600;
 export function createPlots() {
   /** @type {{ at: number, requests: number | null, bytes: number | null }[]} */
   const points = [];
-  const plots = /** @type {const} */ ([["Requests per second", "requests", rate, 10], ["Data, with all replicas", "bytes", size, 1000]])
+  const plots = /** @type {const} */ ([["Requests per second", "requests", rate, 10], ["Data size, all replicas", "bytes", size, 1000]])
     .map(([label, name, format, least]) => ({ label, name, format, figure: el("p", { class: "figure" }), plot: createPlot({ label, format, least }) }));
 
   async function recall() {

@@ -65,15 +65,15 @@
 /** @param {string} path @param {RequestInit} [options] */
 async function ask(path, options) {
   const response = await fetch(path, { cache: "no-store", signal: AbortSignal.timeout(30000), ...options })
-    .catch(() => { throw new Error("the store of this page does not answer"); });
+    .catch(() => { throw new Error("the store that serves this page is not responding"); });
   const body = await response.json().catch(() => null);
-  if (!response.ok || !body) throw new Error(body?.error ?? `the store has answered with status ${response.status}`);
+  if (!response.ok || !body) throw new Error(body?.error ?? `the store returned HTTP status ${response.status}`);
   return body;
 }
 
 /** In an outage the state takes some seconds, but a store that runs answers a probe at once. @returns {Promise<never>} */
 const hangs = () => new Promise((_, reject) => {
-  fetch("../livez", { cache: "no-store", signal: AbortSignal.timeout(2500) }).catch(() => reject(new Error("the store of this page does not answer")));
+  fetch("../livez", { cache: "no-store", signal: AbortSignal.timeout(2500) }).catch(() => reject(new Error("the store that serves this page is not responding")));
 });
 
 /** @param {Query} query @returns {Promise<State>} */

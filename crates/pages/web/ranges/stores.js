@@ -1,7 +1,7 @@
 /** The stores: their state, their share of the ranges, and how full they are. */
 import { el, follow, say, set } from "./common/dom.js";
 import { notify } from "./common/notice.js";
-import { size, whole } from "./format.js";
+import { exactSize, size, whole } from "./format.js";
 import { badge, colour, openForm } from "./parts.js";
 import { sentence } from "./requests.js";
 
@@ -9,6 +9,9 @@ import { sentence } from "./requests.js";
  * @typedef {import("./requests.js").State} State
  * @typedef {import("./requests.js").Store} Store
  */
+
+/** Labels for the values of a store's `trouble`. @type {Record<string, string>} */
+const TROUBLES = { "no majority": "no quorum", "cut off": "partitioned", "disk hangs": "disk stalled", "not reachable": "unreachable" };
 
 /** @param {string} name */
 function createMeter(name) {
@@ -28,15 +31,15 @@ function createCard(page, demo, id) {
   const deeds = demo?.buttons(`store${id}`);
   let draining = false;
   const [word, address, load] = [el("span", { class: "store-state" }), el("p", { class: "muted small address" }), el("span")];
-  const meters = ["Leads", "Replicas", "Data"].map(createMeter);
+  const meters = ["Leaders", "Replicas", "Data"].map(createMeter);
   const button = el("button", { type: "button", class: "button", onclick: () => {
     if (draining) {
-      page.change({ action: "undrain", store: id }, `Store ${id} serves again.`).catch((error) => notify(sentence(error), { bad: true }));
+      page.change({ action: "undrain", store: id }, `Store ${id} is back in service.`).catch((error) => notify(sentence(error), { bad: true }));
       return;
     }
     openForm(button, {
       title: `Drain store ${id}`,
-      text: "All its replicas move to the other stores. You can undo this until the store is removed.",
+      text: "All replicas on this store will move to other stores. You can cancel the drain until the store is removed.",
       button: "Drain",
       run: () => page.change({ action: "drain", store: id }, `Store ${id} is draining.`),
     });
@@ -50,7 +53,7 @@ function createCard(page, demo, id) {
     draining = store.draining;
     set(element, "data-down", !store.up);
     const seat = demo?.seat(`store${id}`);
-    say(word, isOld ? "not known" : seat?.paused ? "paused" : store.trouble ?? store.state);
+    say(word, isOld ? "unknown" : seat?.paused ? "paused" : store.trouble ? TROUBLES[store.trouble] ?? store.trouble : store.state);
     set(element, "data-trouble", !!store.trouble);
     deeds?.update();
     // No store can be drained without placement.
@@ -60,7 +63,7 @@ function createCard(page, demo, id) {
     const ranges = whole(state.range_count);
     meters[0].update(`${whole(store.leaders)} of ${ranges}`, store.leaders, state.range_count);
     meters[1].update(`${whole(store.replicas)} of ${ranges}`, store.replicas, state.range_count);
-    meters[2].update((!store.up || store.trouble) && !store.bytes ? "–" : `${size(store.bytes)}${store.quota ? ` of ${size(store.quota)}` : ", no quota"}`, store.bytes, store.quota ?? 0);
+    meters[2].update((!store.up || store.trouble) && !store.bytes ? "–" : `${size(store.bytes)}${store.quota ? ` of ${exactSize(store.quota)}` : ", no quota"}`, store.bytes, store.quota ?? 0);
     say(load, store.up ? whole(store.requests_per_second) : "–");
     say(button, draining ? "Undrain" : "Drain");
   }

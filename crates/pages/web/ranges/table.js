@@ -28,10 +28,10 @@ function cells(range) {
     (key ? el("code", { title: key.text }, shortened(key.text)) : el("span", { class: "muted" }, nothing));
   return [
     [String(range.id)],
-    [bound(range.start, "the start"), el("span", { class: `small ${range.has_majority ? "muted" : "problem"}` }, range.state)],
-    [bound(range.end, "the end")],
+    [bound(range.start, "(start)"), el("span", { class: `small ${range.has_majority ? "muted" : "problem"}` }, range.state)],
+    [bound(range.end, "(end)")],
     [range.leader ? badge(range.leader) : "–"],
-    [[...range.voters, ...range.learners.map((id) => `${id} (filling)`)].join(", ")],
+    [[...range.voters, ...range.learners.map((id) => `${id} (learner)`)].join(", ")],
     [size(range.bytes)],
     [whole(range.requests_per_second)],
   ];
@@ -42,7 +42,7 @@ export function createTable(page) {
   /** @type {State | null} */
   let state = null;
   let typing = 0;
-  const search = el("input", { type: "search", class: "field space", "aria-label": "Search ranges", placeholder: "A key, part of a bound, or a number",
+  const search = el("input", { type: "search", class: "field space", "aria-label": "Search ranges", placeholder: "Key, part of a start key, or range ID",
     maxlength: 1000, autocapitalize: "off", spellcheck: "false", oninput: () => {
       clearTimeout(typing);
       typing = setTimeout(() => {
@@ -77,7 +77,7 @@ export function createTable(page) {
     const ids = state.stores.map((one) => one.id);
     redraw(store, ids, () => [el("option", { value: "" }, "All stores"), ...ids.map((id) => el("option", { value: id }, `Store ${id}`))]);
     if (store.value !== String(page.query.store ?? "")) store.value = String(page.query.store ?? "");
-    say(position, found ? `${whole(first + 1)}–${whole(first + ranges.length)} of ${whole(found)}` : "No range found");
+    say(position, found ? `${whole(first + 1)}–${whole(first + ranges.length)} of ${whole(found)}` : "No ranges found");
     COLUMNS.forEach(([, , sort], column) =>
       set(titles[column], "aria-sort", sort === page.query.sort && (["size", "load"].includes(sort) ? "descending" : "ascending")));
     set(previous, "disabled", first === 0);
