@@ -4,14 +4,16 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// The crates whose messages a member logs, or the doctor reports.
-const SPEAKERS: [&str; 15] = [
+const SPEAKERS: [&str; 17] = [
     "backups",
     "cli",
     "engine",
     "etcd-client",
+    "etcd-health",
     "etcd-member",
     "etcd-recovery",
     "etcd-tools",
+    "health",
     "kv",
     "log",
     "raft",

@@ -3,6 +3,8 @@
 mod space;
 mod zones;
 
+use kontiki_health::runbooks::{self, sharded};
+
 use crate::api::Policy;
 use crate::{
     Closure, ClusterStatus, Descriptor, ENCODED_KEYS_MARK, FOUNDING_MARK, RangeInfo, Setting, Span, StoreId,
@@ -33,6 +35,11 @@ impl Finding {
     fn note(what: impl Into<String>, advice: impl Into<String>) -> Finding {
         Finding { is_problem: false, ..Finding::problem(what, advice) }
     }
+
+    /// The same finding, with the path of its runbook at the end of the advice.
+    fn see(self, page: &str) -> Finding {
+        Finding { advice: runbooks::attach(&self.advice, page), ..self }
+    }
 }
 
 /// All findings, the problems first. `restoring` is true if the setting [`RESTORE_MARK`] exists.
@@ -43,23 +50,31 @@ pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], restoring: bool) -> Vec
     if !can_change {
         let mut silent = cluster.placement.descriptor.voters.clone();
         silent.retain(|store| !is_up(cluster, *store));
-        found.push(Finding::problem(
-            "The placement service has lost quorum, so it cannot issue timestamps or move ranges.",
-            format!(
-                "Start the stores that are down ({}). If they are running, they are partitioned from store {}, which \
-                 produced this report. If their disks are lost, run `kontiki ranges recover`.",
-                list(&silent),
-                cluster.store
-            ),
-        ));
+        found.push(
+            Finding::problem(
+                "The placement service has lost quorum, so it cannot issue timestamps or move ranges.",
+                format!(
+                    "Start the stores that are down ({}). If they are running, they are partitioned from store {}, \
+                     which produced this report. If their disks are lost, run `kontiki ranges recover`.",
+                    list(&silent),
+                    cluster.store
+                ),
+            )
+            .see(sharded::QUORUM_LOST),
+        );
     }
     let stuck: Vec<_> = ranges.iter().filter(|range| !has_majority(cluster, &range.descriptor)).collect();
     if let Some(first) = stuck.first() {
         let (number, id) = (count(stuck.len() as u64, "range"), first.descriptor.id);
-        found.push(Finding::problem(
-            format!("Quorum is lost for {number}, including range {id}. The affected keys cannot be read or written."),
-            "Start the stores that are down. If their disks are lost, run `kontiki ranges recover`.",
-        ));
+        found.push(
+            Finding::problem(
+                format!(
+                    "Quorum is lost for {number}, including range {id}. The affected keys cannot be read or written."
+                ),
+                "Start the stores that are down. If their disks are lost, run `kontiki ranges recover`.",
+            )
+            .see(sharded::QUORUM_LOST),
+        );
     }
     if restoring {
         found.push(closed(Closure::Restore));
@@ -69,10 +84,13 @@ pub fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], restoring: bool) -> Vec
     found.extend(cluster.stores.iter().flat_map(of_store).flatten());
     found.extend(replication(cluster).filter(|_| can_change));
     if !cluster.balancing {
-        found.push(Finding::note(
-            "Balancing is off: ranges are not split, merged or moved automatically.",
-            "Turn it on with `kontiki ranges balance on`.",
-        ));
+        found.push(
+            Finding::note(
+                "Balancing is off: ranges are not split, merged or moved automatically.",
+                "Turn it on with `kontiki ranges balance on`.",
+            )
+            .see(sharded::COMMANDS),
+        );
     }
     found.sort_by_key(|finding| !finding.is_problem);
     found
@@ -84,11 +102,13 @@ pub(crate) fn closed(closure: Closure) -> Finding {
             "The cluster is still bootstrapping and will not serve keys until its initial replicas exist.",
             "Wait a moment, and check that every store listed in --join is running. If a store is permanently lost, \
              add another store or lower the replication factor with `kontiki ranges replicas`.",
-        ),
+        )
+        .see(sharded::BOOTSTRAP),
         _ => Finding::problem(
             "A restore has not finished. The data is incomplete, so client requests are rejected.",
             "If the restore was interrupted, run the same restore command again.",
-        ),
+        )
+        .see(sharded::RESTORE),
     }
 }
 
@@ -116,10 +136,11 @@ pub fn with_marks(cluster: &ClusterStatus, ranges: &[RangeInfo], marks: &[Settin
                  has transactions or keyspaces, and the TiKV clients that use them cannot decode such a boundary."
             ),
             format!(
-                "Remove each of these boundaries, for example with `kontiki ranges merge {id}`, or move the raw keys \
-                 to a separate cluster."
+                "Remove each of these boundaries, for example with `kontiki ranges merge {id}`, or move the raw \
+                 keys to a separate cluster."
             ),
-        );
+        )
+        .see(sharded::CLIENTS);
         found.insert(found.partition_point(|finding| finding.is_problem), finding);
     }
     let policy = Policy::read(marks);
@@ -134,6 +155,7 @@ pub fn no_ranges() -> Finding {
         "The store that was queried cannot list the ranges, so this report may be out of date.",
         "Start the stores that are down, check the network between the stores, or query another store.",
     )
+    .see(sharded::STORE_DOWN)
 }
 
 /// The finding for a store that has given its view of the cluster, but could not have it confirmed.
@@ -143,50 +165,60 @@ pub fn unconfirmed() -> Finding {
         "The placement service is not responding, so this report may be out of date.",
         "Start the stores that are down, check the network between the stores, or query another store.",
     )
+    .see(sharded::QUORUM_LOST)
 }
 
 /// `can_change` is false if placement or a range has no majority, so that no drain can finish.
 fn silence(store: &StoreStatus, can_change: bool) -> Option<Finding> {
     let id = store.info.id;
-    (store.info.state != StoreState::Removed && !store.is_up).then(|| Finding {
-        is_problem: store.replicas > 0,
-        what: format!("Store {id} is down: it has not sent a heartbeat for {}.", duration(store.silent_ms)),
-        advice: if can_change {
-            format!(
-                "Restart the store. If its disk is lost, start it with an empty data directory, --join and --replace \
-                 {id}. If the machine is permanently lost, add another store, then run `kontiki ranges drain {id}` and \
-                 `kontiki ranges remove {id}`."
-            )
-        } else {
-            "Restart the store. If it is already running, the placement service cannot receive its heartbeats: see the \
-             problems above."
-                .to_owned()
-        },
+    (store.info.state != StoreState::Removed && !store.is_up).then(|| {
+        Finding {
+            is_problem: store.replicas > 0,
+            what: format!("Store {id} is down: it has not sent a heartbeat for {}.", duration(store.silent_ms)),
+            advice: if can_change {
+                format!(
+                    "Restart the store. If its disk is lost, start it with an empty data directory, --join and \
+                     --replace {id}. If the machine is permanently lost, add another store, then run `kontiki \
+                     ranges drain {id}` and `kontiki ranges remove {id}`."
+                )
+            } else {
+                "Restart the store. If it is already running, the placement service cannot receive its heartbeats: \
+                 see the problems above."
+                    .to_owned()
+            },
+        }
+        .see(sharded::STORE_DOWN)
     })
 }
 
 pub(crate) fn fill(store: &StoreStatus) -> Option<Finding> {
     let quota = store.load.quota.filter(|_| store.info.state != StoreState::Removed)?;
     let advice = "Raise the store's --quota-bytes, add a store, or delete data. Data deleted or overwritten by \
-        transactions takes up space until garbage collection (`kontiki ranges gc`).";
+                  transactions takes up space until garbage collection (`kontiki ranges gc`).";
     let id = store.info.id;
     if store.load.bytes > quota {
-        return Some(Finding::problem(format!("Store {id} is over its quota, so its ranges reject writes."), advice));
+        return Some(
+            Finding::problem(format!("Store {id} is over its quota, so its ranges reject writes."), advice)
+                .see(sharded::STORE_FULL),
+        );
     }
-    (store.load.bytes > quota / 10 * 9)
-        .then(|| Finding::note(format!("Store {id} has used more than 90% of its quota."), advice))
+    (store.load.bytes > quota / 10 * 9).then(|| {
+        Finding::note(format!("Store {id} has used more than 90% of its quota."), advice).see(sharded::STORE_FULL)
+    })
 }
 
 fn draining(store: &StoreStatus) -> Option<Finding> {
     let id = store.info.id;
     (store.info.state == StoreState::Draining).then(|| match store.replicas {
-        0 => Finding::note(format!("Store {id} is drained."), format!("Run `kontiki ranges remove {id}`.")),
+        0 => Finding::note(format!("Store {id} is drained."), format!("Run `kontiki ranges remove {id}`."))
+            .see(sharded::ADD_REMOVE_STORES),
         left => Finding::note(
             format!("Store {id} is draining and has {} left.", count(left, "replica")),
             format!(
                 "Run `kontiki ranges drain {id}` to wait for the drain, or `kontiki ranges undrain {id}` to cancel it."
             ),
-        ),
+        )
+        .see(sharded::ADD_REMOVE_STORES),
     })
 }
 
@@ -194,10 +226,17 @@ fn replication(cluster: &ClusterStatus) -> Option<Finding> {
     let serving = cluster.stores.iter().filter(|store| store.info.state == StoreState::Serving).count() as u64;
     let wanted = count(cluster.replicas, "replica");
     if serving < cluster.replicas {
-        return Some(Finding::note(
-            format!("Each range should have {wanted}, but the cluster has only {}.", count(serving, "serving store")),
-            "Add a store with `kontiki store --join`, or lower the replication factor with `kontiki ranges replicas`.",
-        ));
+        return Some(
+            Finding::note(
+                format!(
+                    "Each range should have {wanted}, but the cluster has only {}.",
+                    count(serving, "serving store")
+                ),
+                "Add a store with `kontiki store --join`, or lower the replication factor with `kontiki ranges \
+                 replicas`.",
+            )
+            .see(sharded::ADD_REMOVE_STORES),
+        );
     }
     // A store that is down has a finding of its own, and this only follows from it.
     let is_any_down = cluster.stores.iter().any(|store| store.replicas > 0 && !store.is_up);
@@ -207,9 +246,10 @@ fn replication(cluster: &ClusterStatus) -> Option<Finding> {
                 "The cluster has {} with fewer than {wanted} on live stores.",
                 count(cluster.under_replicated, "range")
             ),
-            "Wait while the missing replicas are added. Replicas on a store that stays down are replaced automatically \
-             if another store is available.",
+            "Wait while the missing replicas are added. Replicas on a store that stays down are replaced \
+             automatically if another store is available.",
         )
+        .see(sharded::STORE_DOWN)
     })
 }
 
@@ -327,6 +367,7 @@ mod tests {
         assert_eq!(found.len(), expected.len(), "{found:?}");
         assert!(found.iter().zip(expected).all(|(finding, start)| finding.what.starts_with(start)), "{found:?}");
         assert_eq!(found.iter().filter(|finding| finding.is_problem).count(), 5);
+        assert!(found.iter().all(|finding| runbooks::split(&finding.advice).1.is_some()), "{found:?}");
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kontiki_cli::Failure;
 use kontiki_cli::output::gotext::size;
 use kontiki_cli::output::table::Table;
-use kontiki_health::{State, Verdict, exact_size};
+use kontiki_health::{State, Verdict, exact_size, runbooks};
 use kontiki_shards::health::Health;
 use kontiki_shards::{ClusterStatus, Level, Placement, Policy, RangeInfo, Span, StoreId, StoreState, StoreStatus};
 use kontiki_tikv::operator::findings::{self, Finding, count};
@@ -32,7 +32,11 @@ pub async fn overview(cluster: &Cluster) -> Result<Answer, Failure> {
         let _ = writeln!(text, "{}", findings::survival(survival));
     }
     for Finding { is_problem, what, advice } in found {
-        let _ = write!(text, "\n{} {what}\n  do: {advice}\n", if *is_problem { "PROBLEM" } else { "NOTE" });
+        let (action, runbook) = runbooks::split(advice);
+        let _ = write!(text, "\n{} {what}\n  Action: {action}\n", if *is_problem { "PROBLEM" } else { "NOTE" });
+        if let Some(page) = runbook {
+            let _ = writeln!(text, "  {}{page}", runbooks::LABEL);
+        }
     }
     let _ = write!(text, "\n{}", store_table(status.stores.iter().filter(|store| is_member(store)), policy));
     if !ranges.is_empty() {

@@ -1,5 +1,7 @@
 //! What needs attention in the use of space: old versions, and the quotas of keyspaces.
 
+use kontiki_health::runbooks::sharded;
+
 use crate::api::{ClusterStatus, Keyspace, Policy, RangeInfo, StoreId, StoreState};
 use crate::findings::{Finding, duration, list};
 
@@ -20,7 +22,8 @@ pub(super) fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], policy: &Policy)
         } else {
             "has used more than 90% of its quota"
         };
-        (bytes > quota / 10 * 9).then(|| Finding::note(format!("Keyspace {name:?} {what}."), advice))
+        (bytes > quota / 10 * 9)
+            .then(|| Finding::note(format!("Keyspace {name:?} {what}."), advice).see(sharded::STORE_FULL))
     };
     cluster.keyspaces.iter().filter_map(quota).chain(disagreement(cluster, policy)).collect()
 }
@@ -37,10 +40,13 @@ fn disagreement(cluster: &ClusterStatus, policy: &Policy) -> Option<Finding> {
         }
         None => "old versions are not garbage-collected, because it is not set on these stores".to_owned(),
     };
-    Some(Finding::note(
-        format!("The stores have different values for --gc-keep, so {what}: {}.", list(&deciding)),
-        "Set the same --gc-keep on all stores.",
-    ))
+    Some(
+        Finding::note(
+            format!("The stores have different values for --gc-keep, so {what}: {}.", list(&deciding)),
+            "Set the same --gc-keep on all stores.",
+        )
+        .see(sharded::GARBAGE_COLLECTION),
+    )
 }
 
 /// The finding for a cluster with so many bytes in all, and so many of old versions.
@@ -61,5 +67,5 @@ pub(crate) fn old_versions(cluster: &ClusterStatus, policy: &Policy, (all, old):
             old.saturating_mul(100) / all.max(1)
         )
     };
-    (old > OLD_BYTES_MIN && old > all / 2).then(|| Finding::note(what(), advice))
+    (old > OLD_BYTES_MIN && old > all / 2).then(|| Finding::note(what(), advice).see(sharded::GARBAGE_COLLECTION))
 }

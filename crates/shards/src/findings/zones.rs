@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kontiki_health::runbooks::sharded;
+
 use crate::api::{ClusterStatus, Level, Policy, RangeInfo, StoreId, StoreState, Survival};
 use crate::findings::{Finding, count, list};
 
@@ -13,7 +15,7 @@ pub(super) fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], policy: &Policy)
     let mut found = Vec::new();
     if let Some(unknown) = policy.leader_zones.iter().find(|wanted| !zones.contains(&wanted[..])) {
         let what = format!("Zone {unknown:?} is preferred for leaders, but has no serving store.");
-        found.push(Finding::note(what, "Choose other zones with `kontiki ranges zones --prefer`."));
+        found.push(Finding::note(what, "Choose other zones with `kontiki ranges zones --prefer`.").see(sharded::ZONES));
     }
     if zones.is_empty() {
         return found;
@@ -23,12 +25,15 @@ pub(super) fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], policy: &Policy)
         zones.iter().find_map(|zone| spellings.insert(zone.to_lowercase(), zone).zip(Some(zone)))
     {
         let what = format!("{one:?} and {other:?} differ only in case, but are treated as two zones.");
-        found.push(Finding::note(what, "If they are the same zone, restart the stores with the same --zone."));
+        found.push(
+            Finding::note(what, "If they are the same zone, restart the stores with the same --zone.")
+                .see(sharded::ZONES),
+        );
     }
     let without: Vec<StoreId> = serving().map(|store| store.info.id).filter(|store| zone(*store).is_none()).collect();
     if !without.is_empty() {
         let what = format!("These stores have no zone label and are treated as one zone: {}.", list(&without));
-        found.push(Finding::note(what, "Restart them with --zone."));
+        found.push(Finding::note(what, "Restart them with --zone.").see(sharded::ZONES));
     }
     let survival = Survival::of(cluster, ranges, policy).into_iter().find(|survival| survival.level == Level::Zone);
     // A store that is down has a finding of its own.
@@ -48,7 +53,10 @@ pub(super) fn of(cluster: &ClusterStatus, ranges: &[RangeInfo], policy: &Policy)
     } else {
         "Wait while replicas move to the other zones. The stores in those zones need enough free space.".to_owned()
     };
-    found.push(Finding::note(format!("Losing zone {vital} would make some or all keys unavailable."), advice));
+    found.push(
+        Finding::note(format!("Losing zone {vital} would make some or all keys unavailable."), advice)
+            .see(sharded::ZONES),
+    );
     found
 }
 
