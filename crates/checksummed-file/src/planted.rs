@@ -43,7 +43,9 @@ mod switch {
 #[cfg(feature = "planted")]
 pub use switch::{plant, planted};
 
-/// The bugs that can be planted in this crate, with their numbers in `docs/internals/planted-bugs.md`.
+/// The planted bugs of this crate. `cargo xtask reference` copies their doc comments to
+/// `docs/internals/planted-bugs.md`.
 pub(crate) mod bug {
+    // Described in `kontiki-log`.
     pub const FAILED_SYNC_REPEATED: u8 = 46;
 }

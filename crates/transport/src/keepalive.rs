@@ -3,8 +3,16 @@
 
 use kontiki_raft::planted::planted;
 
-/// Planted bugs (docs/internals/planted-bugs.md).
+// Planted bugs. `cargo xtask reference` copies their doc comments to `docs/internals/planted-bugs.md`.
+
+/// A connection stays open although its ping gets no response.
+///
+/// Caught by `a_peer_is_silent_if_an_interval_brings_no_answer`.
 const UNANSWERED_PING_IGNORED: u8 = 85;
+
+/// A busy connection stays open although its peer has stopped reading.
+///
+/// Caught by `a_peer_that_takes_bytes_is_not_silent`.
 const STUCK_QUEUE_IGNORED: u8 = 86;
 
 /// The signs of life of one connection. Its owner calls [`Keepalive::check`] at regular intervals.
