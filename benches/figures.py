@@ -1,12 +1,12 @@
 #!/usr/bin/env python3
-"""Measures every figure of docs/benchmarks.md in one run, and writes the tables into that page.
+"""Measures the marked tables of docs/benchmarks.md in one run, and writes them into that page.
 
   figures.py --etcd PROGRAM [--only TABLE…] [--page FILE]
 
 It takes about a quarter of an hour on two cores, and 10 GB of disk. Nothing else should run meanwhile. Each table is also printed as soon as
 it is measured. With --only, the page stays as it is, because its figures must come from one run.
 
-KONTIKI names the program and BENCH_DIR the place for data directories; see benches/README.md.
+KONTIKI names the binary and BENCH_DIR the parent of the data directories; see benches/README.md.
 """
 import argparse
 import json
@@ -70,7 +70,7 @@ def medians(results: Iterable[dict[str, float]]) -> list[float]:
 
 
 def operations(options: Namespace) -> Rows:
-    yield ["`kontiki bench …`", "each second", "throughput", "p99 latency", "CPU time"]
+    yield ["`kontiki bench …`", "Ops/s", "Throughput ratio", "p99 ratio", "CPU ratio"]
     for size, loads in OPERATIONS.items():
         for words in loads:
             # New clusters each time, because the history that the faster server wrote would slow it in the next load.
@@ -82,7 +82,8 @@ def operations(options: Namespace) -> Rows:
 
 
 def long_lists(options: Namespace) -> Rows:
-    yield ["value", "keys in a list", "throughput", "CPU time", "throughput, restarted", "CPU time, restarted"]
+    yield ["Value size", "Keys per list", "Throughput ratio", "CPU ratio", "Throughput ratio, restarted",
+           "CPU ratio, restarted"]
     settings = Namespace(keys=10_000, rounds=ROUNDS, limits=[100, 500], lists=200)
     for size in 1024, 16384:
         with clusters(options, size) as both:
@@ -103,8 +104,8 @@ def with_a_million_keys(cluster: Cluster) -> dict[str, float]:
     cluster.fill(1_000_000)
     time.sleep(3)
     found = {
-        "memory of a member, MiB": statistics.median(map(cluster.resident_mib, range(3))),
-        "disk of a member, MiB": statistics.median(map(cluster.disk_mib, range(3))),
+        "Memory per member, MiB": statistics.median(map(cluster.resident_mib, range(3))),
+        "Disk space per member, MiB": statistics.median(map(cluster.disk_mib, range(3))),
     }
     follower = cluster.others(cluster.leader())[0]
     restarts = []
@@ -115,9 +116,9 @@ def with_a_million_keys(cluster: Cluster) -> dict[str, float]:
         time.sleep(1)
     gaps = failover.kill(cluster, Namespace(rounds=5, every=5))["write_gap_ms"]
     return found | {
-        "restart after `kill -9`, s": statistics.median(restarts),
-        "longest time without a write after five kills of the leader, ms": gaps["max"],
-        "bytes written to disk for a put of 272 bytes, with 512 clients": writes["put512"]["disk_bytes_per_put"],
+        "Restart after `kill -9`, s": statistics.median(restarts),
+        "Longest write outage in five leader kills, ms": gaps["max"],
+        "Bytes written to disk per 272-byte put, 512 clients": writes["put512"]["disk_bytes_per_put"],
     }
 
 
@@ -133,9 +134,9 @@ def growth(options: Namespace) -> Rows:
 
 
 def workloads(options: Namespace) -> Rows:
-    columns = [("raw", "raw", 20_000), ("one phase", "txn", 20_000), ("two phases", "txn-2pc", 20_000),
+    columns = [("Raw", "raw", 20_000), ("1PC", "txn", 20_000), ("2PC", "txn-2pc", 20_000),
                ("etcd store", "kontiki", 20_000), ("etcd", "etcd", 20_000)]
-    yield ["workload", *(title for title, _, _ in columns)]
+    yield ["Workload", *(title for title, _, _ in columns)]
     cells: dict[str, list[str]] = {}
     for _, store, records in columns:
         settings = ycsb.parse(["--etcd", options.etcd, "--records", str(records), "--seconds", "2.5"])
@@ -143,8 +144,8 @@ def workloads(options: Namespace) -> Rows:
             for workload, result in ycsb.measure(target, settings):
                 rate, cost = result.operations / result.seconds, 1e6 * result.server_seconds / result.operations
                 cells.setdefault(workload, []).append(f"{figure(rate)} ({figure(cost)})")
-    names = {"load": "load", "A": "A: half updates", "B": "B: 5 % updates", "C": "C: reads", "D": "D: latest", "E": "E: scans",
-             "F": "F: read and update"}
+    names = {"load": "Load", "A": "A: 50% updates", "B": "B: 5% updates", "C": "C: reads", "D": "D: read latest",
+             "E": "E: scans", "F": "F: read-modify-write"}
     for workload, name in names.items():
         yield [name, *cells[workload]]
 
@@ -155,12 +156,12 @@ def bench_groups(words: str) -> dict[str, Any]:
 
 
 def groups(_: Namespace) -> Rows:
-    yield ["groups", "what", "figure"]
+    yield ["Groups", "Measurement", "Result"]
     idle = bench_groups("--groups 100000 --idle 20s --seconds 2")["idle"]
-    yield ["100,000", "memory of an idle replica, KiB", figure(idle["memory_bytes_per_replica"] / 1024)]
-    yield ["100,000", "all members while idle, % of a core", figure(idle["cpu_percent"])]
+    yield ["100,000", "Memory per idle replica, KiB", figure(idle["memory_bytes_per_replica"] / 1024)]
+    yield ["100,000", "Idle CPU of all members, % of a core", figure(idle["cpu_percent"])]
     for active in bench_groups("--groups 10000 --idle 1s --seconds 3 --active 1,1000")["active"]:
-        yield ["10,000", f"writes each second, into {active['groups']:,} of them", figure(active["operations_per_second"])]
+        yield ["10,000", f"Writes/s, {active['groups']:,} active", figure(active["operations_per_second"])]
 
 
 def machine(options: Namespace) -> Rows:
@@ -169,7 +170,7 @@ def machine(options: Namespace) -> Rows:
         return found[1] if found else "unknown"
 
     model = re.search(r"model name\s*: (.*)", Path("/proc/cpuinfo").read_text())
-    yield ["processor", "syncs of the disk each second", "Kontiki", "etcd"]
+    yield ["CPU", "Disk fsyncs/s", "Kontiki", "etcd"]
     yield [f"{os.cpu_count()} cores, {model[1] if model else 'of unknown model'}", figure(durability.raw_disk()["raw_disk_syncs_per_s"]),
            version("Kontiki", [kontiki()]), version("etcd", shlex.split(options.etcd))]
 
