@@ -4,10 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use std::path::{Path, PathBuf};
 
 use clap::CommandFactory as _;
 use kontiki_etcd_member::flags::{self, Effect};
+
+use crate::reference::markdown;
+use crate::reference::page::compare_or_write;
 
 const CALLS: &str = include_str!("compatibility/etcd/rpcs.txt");
 const FLAGS: &str = include_str!("compatibility/etcd/flags.txt");
@@ -16,9 +18,6 @@ const ENDPOINTS: &str = include_str!("compatibility/etcd/endpoints.txt");
 const COMMANDS: &str = include_str!("compatibility/etcd/commands.txt");
 const METRICS: &str = include_str!("compatibility/etcd/metrics.txt");
 const NOTES: &str = include_str!("compatibility/notes.txt");
-
-/// If this variable is set, the page is written instead of compared.
-const WRITE: &str = "KONTIKI_WRITE_COMPATIBILITY";
 
 /// What a row says about a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -257,29 +256,16 @@ fn page() -> String {
             table.title, table.introduction
         );
         for (name, verdict) in &table.rows {
-            let remark = verdict.remark.replace('|', "\\|");
+            let remark = markdown::cell(&verdict.remark);
             let _ = writeln!(out, "| `{name}` | {} | {remark} |", verdict.word);
         }
     }
     out
 }
 
-fn path() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/etcd/compatibility.md")
-}
-
 #[test]
 fn the_page_says_what_the_code_does() {
-    let page = page();
-    if std::env::var_os(WRITE).is_some() {
-        std::fs::write(path(), &page).expect("the page can be written");
-        return;
-    }
-    let written = std::fs::read_to_string(path()).unwrap_or_default();
-    for (number, (written, expected)) in written.lines().zip(page.lines()).enumerate() {
-        assert_eq!(written, expected, "line {}: run `cargo xtask compatibility`", number + 1);
-    }
-    assert!(written == page, "the page is not as long as it should be: run `cargo xtask compatibility`");
+    compare_or_write("compatibility", "docs/etcd/compatibility.md", &page());
 }
 
 #[test]

@@ -20,6 +20,8 @@ mod compatibility;
 mod help;
 mod man;
 #[cfg(test)]
+mod reference;
+#[cfg(test)]
 mod released;
 mod start;
 
