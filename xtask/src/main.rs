@@ -24,6 +24,7 @@ tasks:
   excerpts [--check]  copy the lines of the Raft core that the playground shows; --check only compares
   modules [--check]   build the playground's WebAssembly modules; --check only compares
   mutants [flags]     change the source in small ways and list the changes that no test notices (docs/internals/testing.md)
+  reference [--check] write docs/reference and docs/internals/planted-bugs.md from the code; --check only compares
   faults [flags]      break the disks under real members and report what was lost (docs/internals/disk-faults.md); needs root
 ";
 
@@ -36,8 +37,8 @@ fn main() -> ExitCode {
     let outcome = match words.as_slice() {
         ["codegen"] => codegen(false),
         ["codegen", "--check"] => codegen(true),
-        ["compatibility"] => compatibility(false),
-        ["compatibility", "--check"] => compatibility(true),
+        [task @ ("compatibility" | "reference")] => generate_pages(task, false),
+        [task @ ("compatibility" | "reference"), "--check"] => generate_pages(task, true),
         ["excerpts"] => modules::excerpts(&workspace(), false),
         ["excerpts", "--check"] => modules::excerpts(&workspace(), true),
         ["modules"] => modules::run(&workspace(), false),
@@ -92,23 +93,20 @@ fn mutants(_: &[&str]) -> Result<(), String> {
     Err("the task `mutants` is left out of plain builds; run it as `cargo xtask mutants`".to_owned())
 }
 
-/// The page is made where all tables are known: in a test of the program, which compares it, or writes it when told to.
-fn compatibility(check: bool) -> Result<(), String> {
+/// Generates pages of the manual. Only the binary knows all tables, so the tests in its module named `task` do the work:
+/// they compare the pages with the code, or write the pages if `KONTIKI_WRITE_TASK` is set.
+fn generate_pages(task: &str, check: bool) -> Result<(), String> {
     let mut cargo = std::process::Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.current_dir(workspace()).args([
-        "test",
-        "--quiet",
-        "--package",
-        "kontiki",
-        "--bin",
-        "kontiki",
-        "compatibility::",
-    ]);
-    if !check {
-        cargo.env("KONTIKI_WRITE_COMPATIBILITY", "1");
+    cargo.current_dir(workspace());
+    cargo.args(["test", "--quiet", "--package", "kontiki", "--bin", "kontiki"]).arg(format!("{task}::"));
+    let write = format!("KONTIKI_WRITE_{}", task.to_uppercase());
+    if check {
+        cargo.env_remove(write);
+    } else {
+        cargo.env(write, "1");
     }
-    let status = cargo.status().map_err(|error| format!("cargo cannot be run: {error}"))?;
-    if status.success() { Ok(()) } else { Err("docs/etcd/compatibility.md is not what the code says".to_string()) }
+    let status = cargo.status().map_err(|error| format!("cannot run cargo: {error}"))?;
+    if status.success() { Ok(()) } else { Err(format!("the {task} tests failed: see their output above")) }
 }
 
 /// The root of the repository: the folder above this package.
