@@ -93,8 +93,8 @@ fn mutants(_: &[&str]) -> Result<(), String> {
     Err("the task `mutants` is left out of plain builds; run it as `cargo xtask mutants`".to_owned())
 }
 
-/// Generates pages of the manual. Only the binary knows all tables, so the tests in its module named `task` do the work:
-/// they compare the pages with the code, or write the pages if `KONTIKI_WRITE_TASK` is set.
+/// Generates pages of the manual. Only the binary knows all tables, so the tests in its module named `task` do the
+/// work: they compare the pages with the code, or write the pages if `KONTIKI_WRITE_TASK` is set.
 fn generate_pages(task: &str, check: bool) -> Result<(), String> {
     let mut cargo = std::process::Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.current_dir(workspace());
