@@ -22,16 +22,34 @@ pub fn size<const LEAST: u64, const MOST: u64>(text: &str) -> Result<u64, String
     let text = text.trim();
     let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len()));
     let unit = UNITS.iter().find(|(names, _)| names.iter().any(|name| name.eq_ignore_ascii_case(unit.trim_start())));
-    let (Ok(number), Some((_, unit))) = (number.parse::<f64>(), unit) else {
+    let Some(bytes) = unit.and_then(|(_, unit)| multiply(number, *unit)) else {
         return Err(
             "expected a number of bytes or a number with a unit, for example 512KiB, 64MiB or 1.5GiB".to_owned()
         );
     };
-    let bytes = (number * *unit as f64) as u64;
     if !(LEAST..=MOST).contains(&bytes) {
         return Err(format!("must be between {} and {}", shown(LEAST), shown(MOST)));
     }
     Ok(bytes)
+}
+
+/// Multiplies a decimal number by a unit, exactly. Drops a fraction of a byte, and saturates at `u64::MAX`. `None` if
+/// the text is not a decimal number.
+fn multiply(number: &str, unit: u64) -> Option<u64> {
+    let (integer, fraction) = number.split_once('.').unwrap_or((number, ""));
+    if integer.is_empty() && fraction.is_empty() {
+        return None;
+    }
+    let mut count: u64 = 0;
+    for digit in integer.chars() {
+        count = count.saturating_mul(10).saturating_add(u64::from(digit.to_digit(10)?));
+    }
+    // Long multiplication from the last digit: the carry stays below `unit`, however many digits there are.
+    let mut carry: u64 = 0;
+    for digit in fraction.chars().rev() {
+        carry = (u64::from(digit.to_digit(10)?) * unit + carry) / 10;
+    }
+    Some(count.saturating_mul(unit).saturating_add(carry))
 }
 
 /// A size in the largest unit in which it is a whole number.
@@ -66,11 +84,26 @@ mod tests {
             assert_eq!(read(text), Ok(bytes), "{text}");
             assert_eq!(read(&shown(bytes)), Ok(bytes), "{text}");
         }
-        for text in ["", "MiB", "-1MiB", "1.2.3M", "64 apples", "1e9", "NaN"] {
+        for text in ["", ".", "MiB", "-1MiB", "1.2.3M", "64 apples", "1e9", "NaN"] {
             assert!(read(text).unwrap_err().contains("for example"), "{text}");
         }
         for text in ["0", "64", "2TiB", "99999999999999999999999999TiB"] {
             assert_eq!(read(text), Err("must be between 1KiB and 1TiB".to_owned()), "{text}");
+        }
+    }
+
+    #[test]
+    fn sizes_are_exact() {
+        for (text, bytes) in [
+            ("4.1GB", 4_100_000_000),
+            ("8.2MB", 8_200_000),
+            (".5KiB", 512),
+            ("2.KiB", 2048),
+            ("1.1GiB", 1_181_116_006),
+            ("0.999999999999999999999999999999TB", 999_999_999_999),
+            ("9007199254740993", 9_007_199_254_740_993),
+        ] {
+            assert_eq!(size::<0, { u64::MAX }>(text), Ok(bytes), "{text}");
         }
     }
 
