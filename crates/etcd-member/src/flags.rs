@@ -27,7 +27,7 @@ pub use flag::{Effect, Flag, Kind};
 pub use help::help;
 pub use kontiki_cli::{ConfigError, value_error};
 pub use lookup::{all, find};
-pub use settings::{Settings, Source, bounded, choice};
+pub use settings::{GateSetting, Settings, Source, bounded, choice};
 pub use table::FEATURE_GATES;
 pub use tidy::is_secret;
 pub use words::Asked;

@@ -83,8 +83,8 @@ fn mistakes_between_flags_are_explained() {
         (&["--election-timeout=400"], "at least 500"),
         (&["--election-timeout=60000"], "between 1 and 50000"),
         (&["--heartbeat-interval=0"], "out of range"),
-        (&["--initial-cluster=a=http://h:1"], "does not name this member"),
-        (&["--name=a", "--initial-cluster=a=http://127.0.0.1:9"], "make both the same"),
+        (&["--initial-cluster=a=http://h:1"], "does not list this member"),
+        (&["--name=a", "--initial-cluster=a=http://127.0.0.1:9"], "the two must match"),
         (&["--initial-cluster=default=http://h:1,x=http://h:1"], "both \"default\" and \"x\""),
         (&["--initial-cluster=default"], "name=peer-url"),
         (&["--initial-cluster-state=newish"], "new or existing"),
@@ -177,7 +177,7 @@ fn words_may_have_capitals_and_empty_ones_are_the_default() {
     for (word, expected) in [("", Console::Read), ("Write", Console::Write), ("off", Console::Off)] {
         assert_eq!(settle(&[&format!("--console={word}")]).unwrap().console, expected, "{word}");
     }
-    assert!(message(&["--log-level=loud"]).contains("\"loud\" is not known"));
+    assert!(message(&["--log-level=loud"]).contains("unknown level \"loud\""));
 }
 
 #[test]
@@ -318,4 +318,29 @@ fn the_local_address_is_found_as_etcd_finds_it() {
     assert_eq!(found("http://192.0.2.1:1", "--experimental-set-member-localaddr").0.as_deref(), Some("192.0.2.1"));
     assert_eq!(found("http://192.0.2.1:1", "--feature-gates="), (None, false));
     assert_eq!(found("http://node:1,http://[::1]:1,unix://192.0.2.1", gate), (None, true));
+}
+
+#[test]
+fn a_feature_gate_takes_every_spelling_of_a_boolean() {
+    let is_on = |value: &str| {
+        let gate = format!("--feature-gates=SetMemberLocalAddr={value}");
+        let config = settle(&["--name=a", "--initial-advertise-peer-urls=http://192.0.2.1:1", &gate]).unwrap();
+        config.local_address.is_some()
+    };
+    for value in ["true", "1", "T", "on", "yes", "y", "ON", "tRuE"] {
+        assert!(is_on(value), "{value}");
+    }
+    for value in ["false", "0", "F", "off", "no", "n"] {
+        assert!(!is_on(value), "{value}");
+    }
+}
+
+#[test]
+fn a_missing_gate_is_an_error_only_in_etcds_syntax() {
+    let problem = "requires LeaseCheckpoint=true";
+    let warns = |flag: &str| settle(&[flag]).unwrap().warnings.iter().any(|warning| warning.contains(problem));
+    assert!(message(&["--feature-gates=AllAlpha=true,LeaseCheckpoint=off"]).contains(problem));
+    assert!(warns("--feature-gates=LeaseCheckpointPersist=on"));
+    assert!(warns("--feature-gates=AllAlpha=yes,LeaseCheckpoint=false"));
+    assert!(!warns("--feature-gates=LeaseCheckpointPersist=true,LeaseCheckpoint=on"));
 }

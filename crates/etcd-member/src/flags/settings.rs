@@ -8,7 +8,7 @@ use kontiki_cli::{ConfigError, value_error};
 use super::error::FlagError;
 use super::flag::{Effect, Flag, Kind};
 use super::lookup::{all, find};
-use super::value::Value;
+use super::value::{Value, bool_of};
 use super::{file, table};
 
 /// Where a value came from.
@@ -159,12 +159,34 @@ impl Settings {
     }
 }
 
+/// One item of `--feature-gates`.
+#[derive(Clone, Copy, Debug)]
+pub struct GateSetting {
+    /// The name of the gate.
+    pub name: &'static str,
+    /// True if the item enables the gate.
+    pub is_on: bool,
+    /// False for values that only Kontiki accepts, such as `on` and `no`.
+    pub is_etcd_syntax: bool,
+}
+
+impl GateSetting {
+    /// Parses `NAME=VALUE`. `None` if the gate is unknown or the value is not a boolean.
+    pub fn parse(text: &str) -> Option<GateSetting> {
+        const GO_BOOLEANS: [&str; 12] =
+            ["1", "t", "T", "true", "TRUE", "True", "0", "f", "F", "false", "FALSE", "False"];
+        let (name, value) = text.split_once('=')?;
+        let gate = table::FEATURE_GATES.iter().find(|gate| gate.name == name)?;
+        let is_on = bool_of(value).ok()?;
+        Some(GateSetting { name: gate.name, is_on, is_etcd_syntax: GO_BOOLEANS.contains(&value) })
+    }
+}
+
 /// Checks that `--feature-gates` contains only gates of etcd, because a misspelt one would have no effect.
 fn check_gates(value: &Value, origin: &str) -> Result<(), FlagError> {
     let Value::List(gates) = value else { return Ok(()) };
     for gate in gates {
-        let (name, on) = gate.split_once('=').unwrap_or((gate, ""));
-        if !table::FEATURE_GATES.iter().any(|gate| gate.name == name) || Value::read(Kind::Bool, on).is_err() {
+        if GateSetting::parse(gate).is_none() {
             let names: Vec<&str> = table::FEATURE_GATES.iter().map(|gate| gate.name).collect();
             return Err(FlagError::Value {
                 origin: origin.to_owned(),
