@@ -167,6 +167,13 @@ fn help_has_the_flags_that_do_something_and_help_all_has_all() {
 }
 
 #[test]
+fn the_client_certificate_that_a_member_does_not_read_is_marked_as_a_difference() {
+    for name in ["client-cert-file", "client-key-file"] {
+        assert!(matches!(find(name).unwrap().effect, Effect::Differs(_)), "--{name}");
+    }
+}
+
+#[test]
 fn a_settings_file_replaces_flags_and_environment() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("etcd.json");

@@ -1,6 +1,6 @@
 //! The rows of the flags for TLS and authentication.
 
-use super::used;
+use super::{differs, used};
 use crate::flags::Flag;
 use crate::flags::Kind::{Bool, List, Text, Unsigned};
 
@@ -40,14 +40,21 @@ pub(super) const CLIENT_TLS: &[Flag] = &[
         "",
         "Path to the certificate revocation list (CRL) for client certificates. Requires --trusted-ca-file",
     ),
-    used(
+    differs(
         "client-cert-file",
         Text,
         "",
-        "Path to the TLS client certificate for connections that a member opens to client URLs. A Kontiki member opens \
-         no such connections, so it does not read the file",
+        "Path to the TLS client certificate for connections to the member's own client URLs",
+        "the member does not read the file, because its HTTP gateway needs no such connection. `kontiki doctor \
+         --config-file` connects with this certificate",
     ),
-    used("client-key-file", Text, "", "Path to the private key for --client-cert-file"),
+    differs(
+        "client-key-file",
+        Text,
+        "",
+        "Path to the private key for --client-cert-file",
+        "the member does not read the file; `kontiki doctor --config-file` does",
+    ),
     used(
         "auto-tls",
         Bool,
