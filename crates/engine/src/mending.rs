@@ -206,7 +206,7 @@ impl<S: StateMachine> Mending<S> {
 
     fn warn_if_late(&mut self, shared: &TurnContext, missing: Missing) {
         if shared.now >= self.warn.0 {
-            let (waits, said) = (shared.now.saturating_sub(self.since), self.asking.said(missing.first()));
+            let (waits, said) = (shared.now.saturating_sub(self.since), self.asking.said(missing));
             tracing::warn!(
                 group = self.replica.id.0,
                 ?missing,
@@ -226,7 +226,7 @@ impl<S: StateMachine> Mending<S> {
             Missing::Entries(..) => format!("entry {index} of term {term}"),
             Missing::State(_) => format!("the state up to entry {index} of term {term}"),
         };
-        let said = self.asking.said(index);
+        let said = self.asking.said(missing);
         EngineError::LostEverywhere { group: self.replica.id.0, index: index.0, term: term.0, what, said }
     }
 

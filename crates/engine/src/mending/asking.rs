@@ -268,7 +268,10 @@ impl Asking {
     }
 
     /// Describes the responses of all members.
-    pub fn said(&self, first: Index) -> String {
+    pub fn said(&self, missing: Missing) -> String {
+        let first = missing.first();
+        // A peer with a state can replace a lost state, whatever its log holds at that index.
+        let needs_state = matches!(missing, Missing::State(_));
         let mut said = String::new();
         for (id, peer) in &self.peers {
             let separator = if said.is_empty() { "" } else { ", " };
@@ -276,10 +279,13 @@ impl Asking {
             let _ = match &peer.held {
                 Some(held) if peer.unanswered <= UNANSWERED_MAX => match held.gap {
                     _ if held.compacted.index >= first && held.stateless => write!(said, "has lost its state"),
-                    _ if held.compacted.index >= first => write!(said, "has already compacted entry {first}"),
+                    _ if held.compacted.index >= first && !needs_state => {
+                        write!(said, "has already compacted entry {first}")
+                    }
                     Some((from, to)) if from <= first => write!(said, "has lost entries {from} to {to}"),
                     _ if held.last < first => write!(said, "has entries only up to {}", held.last),
                     _ if held.stateless => write!(said, "has lost its state"),
+                    _ if needs_state => write!(said, "has its state but has not delivered a snapshot yet"),
                     _ => write!(said, "has a different entry at index {first}"),
                 },
                 _ => write!(said, "is not responding"),
@@ -518,6 +524,18 @@ mod tests {
     }
 
     #[test]
+    fn a_healthy_peer_is_not_blamed_for_a_lost_state() {
+        let (mut asked, _) = asking(3);
+        let missing = Missing::State(Index(5));
+        asked.requests(RETRY, RETRY, 1 << 20, missing);
+        asked.answered(NodeId(2), held(9, None), false, None, None);
+        asked.answered(NodeId(3), compacted(5, false), false, None, None);
+        asked.answered(NodeId(4), compacted(5, true), false, None, None);
+        let healthy = "has its state but has not delivered a snapshot yet";
+        assert_eq!(asked.said(missing), format!("n2 {healthy}, n3 {healthy}, n4 has lost its state"));
+    }
+
+    #[test]
     fn the_report_repeats_what_each_member_has_said() {
         let (mut asked, _) = asking(9);
         asked.requests(RETRY, RETRY, 1 << 20, ENTRY);
@@ -537,12 +555,12 @@ mod tests {
         }
         let texts = answers.iter().map(|(_, text)| *text).chain(["is not responding"]);
         let expected: Vec<String> = (2..).zip(texts).map(|(id, text)| format!("n{id} {text}")).collect();
-        assert_eq!(asked.said(Index(5)), expected.join(", "));
+        assert_eq!(asked.said(ENTRY), expected.join(", "));
         for round in 1..=UNANSWERED_MAX + 1 {
             asked.requests(RETRY * (round + 1), RETRY, 1 << 20, ENTRY);
-            let silent = asked.said(Index(5)).matches("is not responding").count();
+            let silent = asked.said(ENTRY).matches("is not responding").count();
             assert_eq!(silent, if round > UNANSWERED_MAX { 9 } else { 1 }, "after {round} more requests");
         }
-        assert_eq!(Asking::default().said(Index(5)), "there are no other replicas");
+        assert_eq!(Asking::default().said(ENTRY), "there are no other replicas");
     }
 }
