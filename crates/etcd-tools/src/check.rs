@@ -103,7 +103,7 @@ fn simple(args: &CheckArgs, report: &CheckReport) -> String {
     }
     let dir = args.dir.display();
     if report.is_whole() {
-        line(&mut text, format_args!("{dir} is whole"));
+        line(&mut text, format_args!("{dir} is intact"));
     } else {
         let damaged = report.findings.iter().filter(|finding| finding.severity != Severity::Note).count();
         line(

@@ -46,7 +46,7 @@ async fn restore(cluster: &mut Cluster, directory: &Path, path: &Path, extra: &[
         let out = told(directory, &words);
         assert!(out.contains("of the new cluster"), "{out}");
         let out = told(directory, &["check", cluster.data_dir(index).to_str().unwrap()]);
-        assert!(out.ends_with("is whole\n"), "{out}");
+        assert!(out.ends_with("is intact\n"), "{out}");
     }
     cluster.start_all().await;
 }
@@ -191,7 +191,7 @@ async fn a_stopped_member_is_saved_as_of_its_checkpoint_and_a_running_one_is_not
     let found = status(directory.path(), &file);
     assert_eq!((found["origin"].as_str().unwrap(), found["revision"].as_i64().unwrap()), ("checkpoint", 2));
     let error = refused(directory.path(), &["snapshot", "save", "--data-dir", "nowhere", "x.db"]);
-    assert!(error.contains("nowhere holds no member"), "{error}");
+    assert!(error.contains("nowhere is not a member's data directory"), "{error}");
     assert!(!directory.path().join("x.db").exists());
 }
 
@@ -207,8 +207,8 @@ async fn what_is_no_whole_snapshot_is_refused_by_name() {
     let mut bolt = vec![0; 4096 + 32];
     bolt[16..20].copy_from_slice(&0xED0C_DAED_u32.to_le_bytes());
     for (name, bytes, expected) in [
-        ("flipped.db", &flipped[..], "is damaged: expected sha256 ["),
-        ("short.db", &whole[..whole.len() - 100], "snapshot missing hash: the file is cut short"),
+        ("flipped.db", &flipped[..], "is corrupt: expected sha256 ["),
+        ("short.db", &whole[..whole.len() - 100], "snapshot missing hash: the file is truncated"),
         ("etcd.db", &bolt, "bbolt"),
         ("empty.db", &[], "is empty"),
     ] {
@@ -223,7 +223,7 @@ async fn what_is_no_whole_snapshot_is_refused_by_name() {
     let error = refused(dir, &["snapshot", "restore", name, "--bump-revision=5"]);
     assert!(error.contains("--mark-compacted"), "{error}");
     let error = refused(dir, &["snapshot", "restore", name, "--name=x", "--initial-cluster=y=http://localhost:2380"]);
-    assert!(error.contains("does not name this member"), "{error}");
+    assert!(error.contains("does not include this member"), "{error}");
     told(dir, &["ctl", "snapshot", "restore", name]);
     assert!(dir.join("default.etcd/member/identity").exists(), "etcd's defaults");
     let error = refused(dir, &["snapshot", "restore", name]);

@@ -71,7 +71,7 @@ fn shown(args: &CheckArgs, Report { identity, log, state, findings }: &Report, d
     let label = |severity: &Severity| if *severity == Severity::Repairable { "corrupt" } else { word(severity) };
     let findings = findings.iter().map(|(severity, what, advice)| format!("{}: {what}; {advice}\n", label(severity)));
     let verdict =
-        if damaged == 0 { "whole".to_owned() } else { format!("corrupt: {} found", count(damaged, "problem")) };
+        if damaged == 0 { "intact".to_owned() } else { format!("corrupt: {} found", count(damaged, "problem")) };
     figures.into_iter().flatten().chain(findings).chain([format!("{} is {verdict}\n", args.dir.display())]).collect()
 }
 

@@ -17,7 +17,7 @@ async fn check_and_dump_read_a_stopped_store_and_find_what_is_damaged() {
     assert!(refused(place, &["check", "data"]).contains("is in use by process"));
     store.end(Signal::TERM);
 
-    assert!(told(place, &["check", "data"]).ends_with("data is whole\n"));
+    assert!(told(place, &["check", "data"]).ends_with("data is intact\n"));
     let dump = told(place, &["dump", "data"]);
     for line in [
         "\nraw key=\"raw\" value=\"first\"\n",
@@ -32,14 +32,14 @@ async fn check_and_dump_read_a_stopped_store_and_find_what_is_damaged() {
         keys.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["kind"].clone()).collect();
     assert_eq!(kinds, ["range", "put"]);
 
-    assert!(refused(place, &["dump", "data", "--group=99"]).contains("nothing of that range"));
+    assert!(refused(place, &["dump", "data", "--group=99"]).contains("no data for that range"));
 
     // Every table gets a wrong bit, one after the other.
     for file in dir.join("tables").read_dir().unwrap().map(|file| file.unwrap().path()) {
         let whole = std::fs::read(&file).unwrap();
         std::fs::write(&file, [&whole[..3], &[whole[3] ^ 1], &whole[4..]].concat()).unwrap();
         let (status, out, _) = run(place, &["check", "data"]);
-        assert!(status.code() == Some(1) && out.contains("is damaged in"), "{}: {out}", file.display());
+        assert!(status.code() == Some(1) && out.contains("data is corrupt: "), "{}: {out}", file.display());
         std::fs::write(&file, whole).unwrap();
     }
     std::fs::remove_dir_all(dir.join("log")).unwrap();
@@ -104,7 +104,7 @@ fn a_flag_counts_before_its_variable_and_that_before_a_file_as_people_save_it() 
     }
     for command in ["store", "server"] {
         let words = [command, "--check-config", "--data-dir=d", "--backup-to=b", "--backup-age-key-file="];
-        assert!(refused(place, &words).contains("it is empty"), "{command}");
+        assert!(refused(place, &words).contains("the value is empty"), "{command}");
     }
     let shipped = concat!(env!("CARGO_MANIFEST_DIR"), "/../../packaging/deb/store.yaml");
     let (status, out, err) = run(place, &["store", "--check-config", "--config-file", shipped]);
