@@ -162,7 +162,7 @@ fn tenants(cluster: &Cluster, last: &str) -> String {
     let (program, endpoints) = (program::command(), cluster.endpoints().join(","));
     let commands = ["tenant list", &format!("ctl --tenant {last} get name"), &format!("tenant show {last}")];
     let commands = commands.map(|command| format!("  {program} {command} --endpoints {endpoints}\n")).concat();
-    format!("\nEach tenant up to {last} has its own keyspace. Idle tenants become dormant after 30 s. Try:\n{commands}")
+    format!("\nTenants t1 to {last} have separate keyspaces. Idle tenants become dormant after 30 s. Try:\n{commands}")
 }
 
 /// Every member: role, term, client URL, data directory.

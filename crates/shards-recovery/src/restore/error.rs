@@ -139,7 +139,8 @@ impl RestoreError {
                 time(backup.at)
             ),
             RestoreError::UnusableSegment { backup, reached, .. } => format!(
-                "Replace the file with a good copy, or restore only up to {} with --backup {backup} --time {reached}.",
+                "Replace the file with a good copy, or use --backup {backup} --time {reached} to restore only up to \
+                 {}.",
                 time(*reached)
             ),
             RestoreError::OwnBackup => {
