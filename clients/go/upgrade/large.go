@@ -27,7 +27,7 @@ func largeStore(c *cluster, released, today build) {
 	id := c.status(m).Header.MemberId
 	for _, each := range []*member{m, other} {
 		c.checkpoint(each)
-		holds(each.logged("the state file now has the format of large stores"), "%s has not announced the new format", each.name)
+		holds(each.logged("the state file was upgraded to the format for large databases"), "%s has not announced the new format", each.name)
 	}
 	m.stop()
 	m.spawn(released, c.initialCluster())
@@ -36,7 +36,7 @@ func largeStore(c *cluster, released, today build) {
 	fmt.Println("the old build refuses:", m.lastLine())
 	m.spawn(today, c.initialCluster())
 	m.ready()
-	holds(!m.logged("installing a snapshot") && !m.logged("damaged"), "the refusal has harmed the data")
+	holds(!m.logged("installing a snapshot") && !m.logged("damaged") && !m.logged("is corrupt"), "the refusal has harmed the data")
 	l.step("the new build starts again after the refusal")
 
 	m.stop()

@@ -32,7 +32,7 @@ async fn the_survivor_of_two_empty_directories_stays_out_and_keeps_its_data() {
     until("the survivor notices", || group.conflict().unwrap().is_some_and(|conflict| conflict.isolated)).await;
     until("the others notice", || second.iter().all(|node| node.metrics().in_conflict == 1)).await;
     assert!(matches!(sum(&group).await, Err(Error::OtherHistory(_))));
-    assert!(add(&group, 1).await.unwrap_err().to_string().contains("founded twice"));
+    assert!(add(&group, 1).await.unwrap_err().to_string().contains("bootstrapped twice"));
     assert_eq!(second[0].group(GROUP).conflict().unwrap().unwrap().members, [NodeId(1)]);
     assert_eq!(sum(&second[1].group(GROUP)).await, Ok(100));
 

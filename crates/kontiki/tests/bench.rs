@@ -137,14 +137,14 @@ async fn what_cannot_be_run_is_refused_before_anything_is_written() {
     let hgrm = format!("put --hgrm {}", gone.join("file").display());
     let before = revision(&cluster).await;
     let is_linux = kontiki_world::platform::current().is_linux();
-    let unknown_process = if is_linux { "no process 4294967295" } else { "only on Linux" };
+    let unknown_process = if is_linux { "process 4294967295 does not exist" } else { "only on Linux" };
     for (line, code, text) in [
         ("put --clients 0", 128, "--clients is 0"),
         ("put -w table", 128, "simple or json"),
         ("put --pids 4294967295", 128, unknown_process),
-        ("put --endpoints http://127.0.0.1:1 --dial-timeout 1s", 2, "http://127.0.0.1:1 cannot be used"),
-        (&disk, 128, "name a directory that can be written to"),
-        (&hgrm, 128, "name a file that can be written"),
+        ("put --endpoints http://127.0.0.1:1 --dial-timeout 1s", 2, "cannot use http://127.0.0.1:1"),
+        (&disk, 128, "specify a writable directory"),
+        (&hgrm, 128, "specify a writable file"),
     ] {
         let words: Vec<&str> = ["bench"].into_iter().chain(line.split(' ')).collect();
         let own = line.contains("--endpoints");
@@ -201,5 +201,5 @@ fn groups_survive_a_member_that_fails() {
     }
 
     let (status, _, err) = run(directory.path(), &["bench", "groups", "--groups", "5", "--active", "6"]);
-    assert!(!status.success() && err.contains("--active must be from 1 to the number of groups (5)"), "{err}");
+    assert!(!status.success() && err.contains("--active must be between 1 and the number of groups (5)"), "{err}");
 }

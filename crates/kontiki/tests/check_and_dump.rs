@@ -117,8 +117,8 @@ async fn what_cannot_be_checked_is_told() {
     let scratch = TempDir::new().unwrap();
     for (dir, expected) in [
         (cluster.data_dir(0), "is in use by process"),
-        (scratch.path().to_owned(), "holds no member"),
-        ("/no/such".into(), "holds no"),
+        (scratch.path().to_owned(), "is not a member's data directory"),
+        ("/no/such".into(), "is not a member's data directory"),
     ] {
         let (status, _, error) = run(scratch.path(), &["check", dir.to_str().unwrap()]);
         assert_eq!(status.code(), Some(2), "{error}");
@@ -144,7 +144,7 @@ fn the_data_directory_of_etcd_is_told_with_the_way_to_bring_it_over() {
     {
         let (status, out, error) = run(scratch.path(), words);
         assert_eq!((status.code(), out.as_str()), (Some(code), ""), "{words:?}: {error}");
-        assert!(error.contains("this is etcd's data directory") && error.contains("kontiki import --from"), "{error}");
+        assert!(error.contains("is an etcd data directory") && error.contains("kontiki import --from"), "{error}");
     }
     assert!(contents(etcds.path()) == before, "looking changed something");
 }
@@ -156,8 +156,8 @@ async fn damage_is_told_with_its_place_and_what_to_do() {
     let state = dir.join("member/state/state.redb");
     let segment = first_segment(&dir);
     for (path, positions, advice) in [
-        (&segment, vec![find(&segment, b"behind/7")], "fetches what it lacks"),
-        (&state, find_all(&state, b"before/7"), "fetches what it lacks"),
+        (&segment, vec![find(&segment, b"behind/7")], "fetches the missing data"),
+        (&state, find_all(&state, b"before/7"), "fetches the missing data"),
         (&dir.join("member/identity"), vec![60], "restore a snapshot"),
     ] {
         positions.iter().for_each(|at| flip(path, *at));
@@ -171,7 +171,10 @@ async fn damage_is_told_with_its_place_and_what_to_do() {
         assert!(named, "{}: {told:?}", path.display());
         let scratch = TempDir::new().unwrap();
         let (_, out, _) = run(scratch.path(), &["check", dir.to_str().unwrap()]);
-        assert!(out.contains(path.to_str().unwrap()) && out.contains("is damaged in"), "{out}");
+        assert!(
+            out.contains(path.to_str().unwrap()) && out.contains(&format!("{} is corrupt: ", dir.display())),
+            "{out}"
+        );
         positions.iter().for_each(|at| flip(path, *at));
         assert_eq!(check(&dir).0, 0, "{} is as before", path.display());
     }

@@ -37,9 +37,12 @@ fn help_of_the_server_is_found_in_every_way() {
     let (_, out, _) = run(directory.path(), &["server", "--help-all"]);
     assert!(out.contains("--listen-client-urls") && out.contains("--max-wals"), "{out}");
     let (_, out, _) = run(directory.path(), &["help"]);
-    assert!(out.contains("completion") && out.contains("runs a member"), "{out}");
+    assert!(out.contains("completion") && out.contains("behaves like `kontiki server`"), "{out}");
     let sharded = out.split("\n\n").find(|group| group.starts_with("Commands for the sharded store:")).unwrap();
-    assert!(sharded.contains("  ranges ") && !sharded.contains("  ctl ") && out.starts_with("Kontiki keeps"), "{out}");
+    assert!(
+        sharded.contains("  ranges ") && !sharded.contains("  ctl ") && out.starts_with("Kontiki provides"),
+        "{out}"
+    );
 }
 
 #[test]
@@ -107,7 +110,7 @@ fn a_mistyped_flag_ends_the_program_with_a_suggestion() {
 
 #[test]
 fn half_a_certificate_is_refused() {
-    assert!(refused(&["--cert-file=server.crt"]).contains("--key-file: must be given when --cert-file is"));
+    assert!(refused(&["--cert-file=server.crt"]).contains("--key-file: is required when --cert-file is set"));
 }
 
 #[test]
@@ -125,7 +128,7 @@ fn a_port_in_use_is_named_with_its_flag_and_nothing_is_written() {
 
 #[test]
 fn an_initial_cluster_that_does_not_fit_is_explained() {
-    assert!(refused(&["--name=a", "--initial-cluster=b=http://127.0.0.1:2380"]).contains("does not name this member"));
+    assert!(refused(&["--name=a", "--initial-cluster=b=http://127.0.0.1:2380"]).contains("does not list this member"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -225,10 +228,10 @@ async fn a_damaged_or_newer_identity_is_told_with_its_path() {
     let path = cluster.data_dir(0).join("member/identity");
     let whole = std::fs::read_to_string(&path).unwrap();
     for (wrong, expected) in [
-        (whole.replacen("token test", "token best", 1), "is damaged"),
-        (whole.replacen("identity 2", "identity 9", 1), "format 9, which belongs to a newer version"),
-        (whole.replacen("identity 2", "identity 1", 1), "format 1, which belongs to an older version"),
-        (String::new(), "not a Kontiki data directory"),
+        (whole.replacen("token test", "token best", 1), "the identity file is corrupt"),
+        (whole.replacen("identity 2", "identity 9", 1), "format 9, from a newer version"),
+        (whole.replacen("identity 2", "identity 1", 1), "format 1, from an older version"),
+        (String::new(), "not a Kontiki identity file"),
     ] {
         std::fs::write(&path, wrong).unwrap();
         cluster.spawn(0);
@@ -250,7 +253,7 @@ async fn a_log_whose_headers_are_all_lost_is_told_with_its_path() {
     }
     cluster.spawn(0);
     let text = refusal(&mut cluster, 0).await;
-    assert!(text.contains("is damaged at byte") && text.contains(first.to_str().unwrap()), "{text}");
+    assert!(text.contains("is corrupt at byte") && text.contains(first.to_str().unwrap()), "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -300,13 +303,13 @@ async fn members_that_disagree_on_their_cluster_say_so_and_can_be_corrected() {
             ended.ok_or_else(|| format!("nobody is refused: {}{}", cluster.log(0), cluster.log(1)))
         });
         let text = refusal(&mut cluster, first).await;
-        assert!(text.contains("the members do not agree on their cluster"), "{text}");
+        assert!(text.contains("the members' configurations disagree"), "{text}");
         assert!(text.contains("cluster id mismatch"), "{text}");
         cluster.kill(1 - first);
         cluster.set_flags(1, right);
         (0..2).for_each(|index| cluster.spawn(index));
         cluster.wait_ready(1).await;
-        assert!(cluster.log(1).contains("came to nothing"), "{}", cluster.log(1));
+        assert!(cluster.log(1).contains("never joined a cluster"), "{}", cluster.log(1));
     }
 }
 
@@ -317,7 +320,7 @@ fn a_command_line_that_ctl_cannot_read_ends_it_with_etcdctls_codes() {
     assert_eq!(status.code(), Some(1), "{error}");
     let (status, _, error) = run(directory.path(), &["ctl", "put", "key"]);
     assert_eq!(status.code(), Some(128), "{error}");
-    assert!(error.contains("the input is empty"), "{error}");
+    assert!(error.contains("standard input is empty"), "{error}");
 }
 
 #[test]
@@ -378,7 +381,7 @@ async fn members_find_each_other_in_a_registry() {
     found.spawn(2);
     assert!(!found.ended(2).await.success());
     let log = found.log(2);
-    assert!(log.contains("--discovery-token=blue: its 2 members have been found already"), "{log}");
+    assert!(log.contains("--discovery-token=blue: all 2 initial members have already registered"), "{log}");
 
     drop(registry); // it is needed only for the first start
     found.terminate(1).await;

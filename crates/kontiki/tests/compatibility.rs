@@ -77,7 +77,7 @@ async fn paths_and_metrics_are_there_as_the_page_says() {
     for row in rows("Paths") {
         let head = format!("GET {} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n", row.name);
         let told = raw(port(&cluster), &head).await;
-        let missing = told.starts_with("HTTP/1.1 404") || told.contains("do not exist here");
+        let missing = told.starts_with("HTTP/1.1 404") || told.contains("are not available in Kontiki");
         assert_eq!(!missing, row.is_there, "{}: {told}", row.name);
     }
     let shown = http_get(port(&cluster), "/metrics").await.unwrap();

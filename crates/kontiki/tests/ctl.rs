@@ -73,13 +73,13 @@ async fn the_status_of_a_cluster_tells_what_is_wrong() {
     let mut cluster = Cluster::start(3, &[]).await;
     cluster.wait_leader().await;
     let out = said(&cluster, &["status"]);
-    assert!(out.contains("is healthy.\n3 of 3 voters answer"), "{out}");
-    assert!(out.contains("it survives the loss of 1 more voter"), "{out}");
+    assert!(out.contains("is healthy.\n3 of 3 voting members are responding"), "{out}");
+    assert!(out.contains("The cluster can tolerate one member failure"), "{out}");
     let leader = cluster.wait_leader().await;
     cluster.kill((leader + 1) % 3);
     let (status, out, _) = ctl(&cluster, &["status"]);
     assert_eq!(status.code(), Some(1), "{out}");
-    assert!(out.contains("2 of 3 voters answer") && out.contains("cannot be reached"), "{out}");
+    assert!(out.contains("2 of 3 voting members are responding") && out.contains("cannot be reached"), "{out}");
     let (status, out, _) = ctl(&cluster, &["status", "-w", "json"]);
     assert_eq!(status.code(), Some(1));
     assert!(out.starts_with("{\"healthy\":false,") && out.contains("\"failuresSurvived\":0"), "{out}");
@@ -162,9 +162,9 @@ async fn an_endpoint_of_no_use_is_explained_at_once() {
     let peer = cluster.flags(0).iter().find_map(|flag| flag.strip_prefix("--listen-peer-urls=").map(str::to_owned));
     let refused = "http://127.0.0.1:1".to_string();
     for (endpoint, reason) in [
-        (url.replace("http", "https"), format!("does not use TLS: write {url}")),
-        (peer.unwrap(), "port for other members: clients usually connect to port 2379".to_string()),
-        (refused, "nothing listens on port 1".to_string()),
+        (url.replace("http", "https"), format!("does not use TLS: use the endpoint {url}")),
+        (peer.unwrap(), "peer port, not a client port: clients usually connect to port 2379".to_string()),
+        (refused, "nothing is listening on port 1".to_string()),
         ("ftp://a:1".to_string(), "unknown scheme ftp://".to_string()),
     ] {
         let start = Instant::now();
@@ -173,7 +173,7 @@ async fn an_endpoint_of_no_use_is_explained_at_once() {
         assert!(start.elapsed() < effort::time_limit(Duration::from_secs(4)), "{endpoint}: {:?}", start.elapsed());
         let (code, out, _) = with_variables(&[("ETCDCTL_ENDPOINTS", &endpoint)], &["status"]);
         assert!(code == 1 && out.to_lowercase().contains(&reason.to_lowercase()), "{endpoint}: {out}");
-        assert!(out.contains("is not known") && !out.contains("writes"), "nobody could be asked: {out}");
+        assert!(out.contains("Cluster health is unknown") && !out.contains("writes"), "nobody could be asked: {out}");
     }
 }
 
@@ -193,7 +193,7 @@ async fn a_member_with_tls_is_found_by_what_the_messages_say() {
     let (code, _, err) = with_variables(&[], &["--endpoints", &secure, "get", "a"]);
     assert!(code == 2 && err.contains("--insecure-skip-tls-verify"), "{err}");
     let (_, out, _) = with_variables(&[], &["--endpoints", &secure, "status"]);
-    assert!(out.contains("is not known") && out.contains("--insecure-skip-tls-verify"), "{out}");
+    assert!(out.contains("Cluster health is unknown") && out.contains("--insecure-skip-tls-verify"), "{out}");
 }
 
 /// Serves one connection as etcd's proxy does: a stream of renewals ends without a response when its client closes the

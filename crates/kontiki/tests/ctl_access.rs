@@ -75,8 +75,8 @@ async fn users_come_over_and_those_whose_password_is_known_can_log_in() {
     let words = ["import", &from, "--from-user=root:rootpw", &to, "--passwords=passwords"];
     let (status, out, err) = run(directory.path(), &words);
     assert!(status.success(), "{out}{err}");
-    assert!(out.contains("check of users: on") && out.contains("user passwd NAME` for alice"), "{out}");
-    assert!(err.contains("a password for the user nobody"), "{err}");
+    assert!(out.contains("authentication: on") && out.contains("user passwd NAME` for alice"), "{out}");
+    assert!(err.contains("--passwords lists the user nobody"), "{err}");
     assert_eq!(ctl(&target, "get secret").0, 1, "the check is on");
     assert_eq!(ctl(&target, "--user root:rootpw get secret"), (0, "secret\nx\n".into()));
     assert_eq!(ctl(&target, "--user root:rootpw user get alice"), (0, "User: alice\nRoles: sailor\n".into()));

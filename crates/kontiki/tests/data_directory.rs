@@ -56,7 +56,11 @@ async fn a_directory_that_others_can_read_is_closed_to_them() {
     set_mode(&dir, 0o755); // as mkdir makes it
     cluster.start_member(0).await;
     assert_eq!(mode(&dir), 0o700);
-    assert!(cluster.log(0).contains("others could read this") && cluster.log(0).contains("0755"), "{}", cluster.log(0));
+    assert!(
+        cluster.log(0).contains("this path was accessible to other users") && cluster.log(0).contains("0755"),
+        "{}",
+        cluster.log(0)
+    );
 }
 
 /// Starts a member with data, and returns what it has logged since then.
@@ -78,7 +82,7 @@ async fn what_everybody_can_write_to_is_closed_with_a_warning() {
     places.iter().zip(before).for_each(|(place, mode)| set_mode(place, mode | 0o077));
     let log = started(&mut cluster).await;
     assert_eq!(places.each_ref().map(|place| mode(place)), before);
-    assert!(log.contains("everybody on this machine could write to"), "{log}");
+    assert!(log.contains("all users on this machine could write to"), "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -130,7 +134,7 @@ async fn half_a_restore_does_not_start_as_an_empty_member() {
     let mut cluster = Cluster::prepare(1, &[]);
     fs::create_dir_all(cluster.data_dir(0).join("member.restoring")).unwrap();
     let text = refusal(&mut cluster).await;
-    assert!(text.contains("restore it again"), "{text}");
+    assert!(text.contains("restore the snapshot again"), "{text}");
     assert!(!cluster.data_dir(0).join("member").exists());
 }
 
@@ -146,7 +150,7 @@ async fn the_data_of_etcd_is_refused_with_the_way_to_bring_it_over() {
     for state in ["new", "existing"] {
         cluster.add_flag(0, format!("--initial-cluster-state={state}"));
         let text = refusal(&mut cluster).await;
-        assert!(text.contains("holds the data of etcd") && text.contains("kontiki import --from"), "{text}");
+        assert!(text.contains("contains etcd data") && text.contains("kontiki import --from"), "{text}");
         assert_eq!(all(&cluster.data_dir(0)), before, "nothing is changed");
     }
 }
@@ -160,7 +164,7 @@ async fn a_directory_is_checked_before_others_are_looked_for() {
     cluster.set_flags(0, told.chain([registry]).collect());
     let dir = cluster.data_dir(0);
     let (etcds, half) = (dir.join("member/snap/db"), dir.join("member.restoring"));
-    for (path, expected) in [(etcds, "holds the data of etcd"), (half, "restore it again")] {
+    for (path, expected) in [(etcds, "contains etcd data"), (half, "restore the snapshot again")] {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, "").unwrap();
         let text = refusal(&mut cluster).await;
@@ -190,8 +194,8 @@ async fn a_restored_snapshot_starts_with_the_flags_that_the_member_had() {
     cluster.start_member(0).await;
     run(&["ctl", &endpoint, "get", "a"]);
     let log = cluster.log(0);
-    let warnings = log.lines().filter(|line| line.contains("flags of a first start are ignored")).count();
+    let warnings = log.lines().filter(|line| line.contains("ignoring bootstrap flags")).count();
     assert_eq!(warnings, 1, "{log}");
-    assert!(log.contains("--initial-cluster-token=test (the cluster was founded with etcd-cluster)"), "{log}");
+    assert!(log.contains("--initial-cluster-token=test (the cluster was bootstrapped with etcd-cluster)"), "{log}");
     assert!(log.contains("etcdctl member update"), "{log}");
 }

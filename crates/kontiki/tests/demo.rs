@@ -143,7 +143,7 @@ fn only_the_page_with_the_key_can_make_members_fail() {
         body.contains("\"role\":\"leader\"").then_some(()).ok_or(body)
     });
     let (status, body) = ask(port, "POST /ui/demo/kill/m1", &with_key);
-    assert!(status == 200 && body.contains("m1 is killed"), "{body}");
+    assert!(status == 200 && body.contains("m1 was killed"), "{body}");
     let (status, body) = ask(port, "POST /ui/demo/kill/m1", &with_key);
     assert!(status == 409 && body.contains("already stopped"), "{body}");
     assert!(ask(port, "GET /ui/demo/members", &with_key).1.contains("\"role\":\"stopped\""));
@@ -156,5 +156,5 @@ fn a_port_that_is_taken_is_refused_with_a_way_out() {
     let port = format!("--port={}", held.local_addr().unwrap().port());
     let (status, _, error) = run(directory.path(), &["demo", &port]);
     assert_eq!(status.code(), Some(1));
-    assert!(error.contains("in use by another process; choose another port"), "{error}");
+    assert!(error.contains("in use by another process; choose a different port"), "{error}");
 }

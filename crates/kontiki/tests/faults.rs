@@ -228,7 +228,7 @@ async fn rustsec_2024_0376_a_connection_that_cannot_be_accepted_is_accepted_late
     cluster.limit_open_files(0, 3); // fewer than are open already
     let port = cluster.client_url(0).rsplit(':').next().unwrap().parse().unwrap();
     let waiting = tokio::spawn(crate::support::http_get(port, "/version"));
-    cluster.wait_logged(0, "cannot accept a connection").await;
+    cluster.wait_logged(0, "cannot accept a client connection").await;
     cluster.limit_open_files(0, 1024);
     let answer = timeout(PATIENCE, waiting).await.unwrap().unwrap().unwrap();
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");

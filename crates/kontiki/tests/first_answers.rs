@@ -80,7 +80,7 @@ async fn without_a_quorum_a_restarted_member_serves_nobody_but_probes() {
     let work = tempfile::tempdir().unwrap();
     let (status, report, _) = run(work.path(), &["ctl", "--endpoints", &cluster.client_url(0), "status"]);
     assert_eq!(status.code(), Some(1));
-    assert!(report.contains("has not reached a majority") && report.contains("start the other members"), "{report}");
+    assert!(report.contains("has not reached a quorum") && report.contains("start the other members"), "{report}");
 
     // A waiting request gets its response as soon as the member has caught up.
     let mut client = cluster.kv(0);

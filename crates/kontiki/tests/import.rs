@@ -46,7 +46,10 @@ async fn everything_comes_over_in_its_order_and_an_import_goes_on_where_it_was_c
     let (from, to) = (format!("--from={}", source.client_url(0)), format!("--to={}", target.client_url(0)));
     let (status, out, err) = program(&["import", &from, &to]);
     assert!(status.success(), "{out}{err}");
-    assert!(out.contains("2003 written in 23 transactions") && out.contains("Verified: both hold 2003 keys"), "{out}");
+    assert!(
+        out.contains("2003 written in 23 transactions") && out.contains("Verified: both clusters hold 2003 keys"),
+        "{out}"
+    );
     let ordered =
         ctl(&target, &["get", "", "--prefix", "--sort-by=MODIFY", "--order=DESCEND", "--limit=3", "--keys-only"]);
     assert_eq!(ordered, "leased\n\na\n\nz\n\n");
@@ -97,7 +100,7 @@ async fn changes_are_followed_until_told_to_stop() {
     until("the end of a lease is there", || !ctl(&target, &["lease", "list"]).contains(lease));
     assert!(follower.end(Signal::INT).success());
     let report = std::fs::read_to_string(&out).unwrap();
-    assert!(report.contains("Verified: both hold 3 keys"), "{report}");
+    assert!(report.contains("Verified: both clusters hold 3 keys"), "{report}");
     assert!(holds(&["get", "", "--prefix"], "a\nchanged\nleased\nx\nz\nagain\n"));
 }
 

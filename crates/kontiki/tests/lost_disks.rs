@@ -85,7 +85,7 @@ async fn the_last_member_goes_on_alone_by_order_only() {
         assert!(holds(&cluster, 2, &format!("key/{index}")).await, "key/{index} is lost");
     }
     put(&cluster, 2, "alone").await;
-    assert!(cluster.log(2).contains("goes on ALONE"), "the order is told loudly");
+    assert!(cluster.log(2).contains("is now the ONLY member"), "the order is told loudly");
     // The next start does not need the flag.
     cluster.kill(2);
     cluster.set_flags(2, plain);

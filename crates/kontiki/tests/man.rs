@@ -46,7 +46,7 @@ fn every_command_and_every_flag_is_on_a_page() {
     assert!(get.contains("<--prefix>") && get.contains("The options of <kontiki-ctl>(1) also apply"), "{get}");
     assert!(!get.contains("<--endpoints>"), "{get}");
     let server = page(directory, &["server".to_owned()]);
-    assert!(server.contains("Milliseconds between the heartbeats of the leader [100]"), "{server}");
+    assert!(server.contains("heartbeats, in milliseconds [default: 100]"), "{server}");
 }
 
 #[test]

@@ -75,7 +75,7 @@ async fn only_a_member_that_is_alone_runs_without_its_socket() {
     move_to_paths(&mut cluster, "unix");
     cluster.add_flag(0, format!("--listen-peer-urls=unix://{}/missing/peer", cluster.directory().display()));
     cluster.start_member(0).await;
-    assert!(cluster.log(0).contains("without its socket"), "{}", cluster.log(0));
+    assert!(cluster.log(0).contains("cannot open the peer socket"), "{}", cluster.log(0));
 
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let add =

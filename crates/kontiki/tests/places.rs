@@ -65,8 +65,8 @@ async fn snapshots_go_through_pipes_and_may_be_compressed() {
         (b"\xfd7zXZ\0".to_vec(), "xz -dc FILE |"),
         (b"age-encryption.org/v1\n-> X25519".to_vec(), "encrypted with age"),
         (zstd(b"-----BEGIN AGE ENCRYPTED FILE-----\n"), "encrypted with age"),
-        (Vec::new(), "it is empty"),
-        (gzip(b""), "it is empty"),
+        (Vec::new(), "the file is empty"),
+        (gzip(b""), "the file is empty"),
     ] {
         fs::write(dir.join("wrong"), bytes).unwrap();
         let error = refused(dir, &["snapshot", "restore", "wrong", "--data-dir=none"]);
@@ -109,7 +109,7 @@ async fn the_snapshot_of_a_cluster_that_came_back_empty_does_not_destroy_the_las
     let kept = format!("s.db.history-{}", kontiki_store::SnapshotHeader::history_at_start_of(&good).unwrap());
     for warns in [true, false] {
         let (status, _, error) = crate::support::run(&dir, &["snapshot", "save", "s.db", &endpoint]);
-        assert!(status.success() && error.contains(&format!("is kept as {kept}")) == warns, "{error}");
+        assert!(status.success() && error.contains(&format!("was kept as {kept}")) == warns, "{error}");
         assert_eq!(fs::read(dir.join(&kept)).unwrap(), good);
     }
 
@@ -133,7 +133,7 @@ async fn the_snapshot_of_a_cluster_that_came_back_empty_does_not_destroy_the_las
         fs::write(dir.join("s.db"), former).unwrap();
         cluster.start_member(0).await;
         let (status, _, error) = crate::support::run(&dir, &["snapshot", "save", "s.db", &endpoint]);
-        assert!(status.success() && error.contains(&format!("is kept as {kept}")), "{error}");
+        assert!(status.success() && error.contains(&format!("was kept as {kept}")), "{error}");
     }
 }
 

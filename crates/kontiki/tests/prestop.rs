@@ -13,7 +13,7 @@ async fn a_member_is_not_let_go_while_another_one_is_down() {
     cluster.wait_ready(2).await;
     let mut hook = tokio::spawn(http_get(cluster.client_port(2), "/prestop"));
     let deadline = Instant::now() + PATIENCE;
-    while !cluster.log(2).contains("/prestop waits") {
+    while !cluster.log(2).contains("/prestop is waiting") {
         assert!(Instant::now() < deadline && !hook.is_finished(), "{}", cluster.log(2));
         sleep(Duration::from_millis(20)).await;
     }

@@ -101,7 +101,7 @@ fn many_seeds_give_a_summary_and_a_report() {
 fn marks_that_are_not_reached_fail_where_they_are_required() {
     let Said { code, out, error } = sim(&["--seeds", "3..4", "--profile", "calm", "--require-marks"]);
     assert_eq!(code, Some(1), "{out}{error}");
-    let line = out.lines().find(|line| line.starts_with("FAILED: marks that are required")).unwrap();
+    let line = out.lines().find(|line| line.starts_with("FAILED: required marks were not reached")).unwrap();
     assert!(line.contains("leader crashed") && !line.contains("election won"), "{line}");
     assert!(!line.contains("goes on alone"), "no run can reach it: {line}");
 }
@@ -136,7 +136,7 @@ fn what_cannot_be_tried_is_explained() {
     assert!(refused(&["--seeds", "5..5"]).contains("empty"));
     assert!(refused(&["--seeds", "five"]).contains("0..1000"));
     assert!(refused(&["--seed", "1", "--seeds", "1..2"]).contains("cannot be used with"));
-    assert!(refused(&["--minutes", "0"]).contains("above zero"));
+    assert!(refused(&["--minutes", "0"]).contains("greater than 0"));
     assert!(refused(&["--seed", "1", "--script", "/no/such/file"]).contains("/no/such/file"));
     let path = file(directory.path(), "bad.sim", "# a head\n1.0 crash n1\n2.0 crash everybody\n");
     let error = refused(&["--seed", "1", "--script", &path]);

@@ -143,6 +143,8 @@ fn stopped_well(
     }
     let log = cluster.log(victim);
     let last = log.lines().rev().find(|line| line.starts_with("kontiki: ")).unwrap_or_default();
+    // Every such line says "fatal error", which does not name the cause.
+    let last = last.replace("fatal error", "");
     let says = last.contains("rror") && (last.contains("log") || last.contains("disk") || last.contains("state"));
     if says && !log.contains("panicked") { Ok(()) } else { Err(format!("it does not say why{}", cluster.tail(victim))) }
 }

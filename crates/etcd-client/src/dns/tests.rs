@@ -168,13 +168,13 @@ async fn an_error_contains_the_name_of_the_missing_record() {
     let server = NameServer::of_blue(&[(0, 0, 0, ".")]);
     let resolver = resolver(&[&server]);
     let missing = ask(&resolver, &service("etcd-server", "blue"), "example.org").await.unwrap_err();
-    assert_eq!(missing, "_etcd-server-blue._tcp.example.org: there is no such record");
+    assert_eq!(missing, "_etcd-server-blue._tcp.example.org: no such SRV record");
     let withdrawn = ask(&resolver, "etcd-server", "example.org").await.unwrap_err();
     assert_eq!(withdrawn, "_etcd-server._tcp.example.org: the domain does not offer this service");
     let before = server.asked().len();
     for nonsense in ["no..name", "a b", "-a.org", "ex\u{e4}mple.org", &"a".repeat(64), &"a.".repeat(130)] {
         let problem = ask(&resolver, "etcd-server", nonsense).await.unwrap_err();
-        assert!(problem.contains(nonsense) && problem.contains("not a domain name"), "{problem}");
+        assert!(problem.contains(nonsense) && problem.contains("not a valid domain name"), "{problem}");
     }
     assert_eq!(server.asked().len(), before, "nonsense is not sent to a name server");
 }

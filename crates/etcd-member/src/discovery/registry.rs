@@ -191,7 +191,7 @@ mod tests {
         let connection = registry(&["--discovery-endpoints=http://root:pw@h:1"]).connection;
         let names = connection.names;
         let failure = Context::new(connection).unwrap().connect(0).await.err().unwrap().in_one_line();
-        assert!(failure.ends_with("log in with --discovery-user"), "{failure}");
+        assert!(failure.ends_with("authenticate with --discovery-user instead"), "{failure}");
         let advice = advice(Refusal::WrongPassword, names).unwrap();
         assert_eq!(advice, "Check --discovery-user and --discovery-password.");
         let connection = registry(&["--discovery-endpoints=h:1", "--discovery-cacert=/no/such"]).connection;

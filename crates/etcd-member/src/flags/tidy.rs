@@ -50,7 +50,7 @@ mod tests {
     #[test]
     fn what_was_changed_or_looks_wrong_is_remarked() {
         assert_eq!(tidied("name", "m0").remark, None);
-        assert!(tidied("name", "\"m0\"").remark.unwrap().contains("are removed"));
+        assert!(tidied("name", "\"m0\"").remark.unwrap().contains("removed the quotes"));
         assert!(tidied("discovery-password", "\"x\"").remark.unwrap().contains("part of the value"));
         assert!(tidied("data-dir", "~/etcd").remark.unwrap().contains("contains ~"));
         for text in ["m-$(POD_NAME)", "m-${HOSTNAME}", "m-{{ name }}"] {

@@ -47,14 +47,14 @@ async fn every_moment_has_its_own_users_roles_and_leases() {
     until("the user is saved", async || (folder.reaches(3).await["to_time"] != time).then_some(())).await;
 
     let (second, told) = restored(&folder, &["--revision=2"]).await;
-    has(&told, "Authentication is on");
+    has(&told, "Authentication is enabled");
     ctl(&second, "get secret").unwrap_err();
     assert_eq!(ctl(&second, "--user=ann:a get secret").unwrap(), "secret\nclassified\n");
     assert_eq!(users_and_leases(&second), ("ann root".into(), 2));
     assert_eq!(users_and_leases(&restored(&folder, &["--time", &time]).await.0), ("root".into(), 1));
     assert_eq!(users_and_leases(&restored(&folder, &[]).await.0), ("bob root".into(), 1));
-    has(&folder.command("restore", &["--revision=1", "--data-dir=first"]).unwrap(), "Authentication is on");
-    has(&folder.command("restore", &["--backup=1", "--data-dir=backup"]).unwrap(), "Authentication is off");
+    has(&folder.command("restore", &["--revision=1", "--data-dir=first"]).unwrap(), "Authentication is enabled");
+    has(&folder.command("restore", &["--backup=1", "--data-dir=backup"]).unwrap(), "Authentication is disabled");
 
     // The line for the other members leads to the same state, also after the last revision.
     let mut pair = Cluster::prepare(2, &[]);
@@ -82,7 +82,7 @@ async fn revisions_that_are_saved_after_a_restart_are_not_open() {
         folder.files("changes").iter().any(|file| file.extension().unwrap() == "notes").then_some(())
     };
     until("the leases are saved", is_saved).await;
-    has(&folder.command("restore", &["--revision=2", "--data-dir=second"]).unwrap(), "Authentication is on");
+    has(&folder.command("restore", &["--revision=2", "--data-dir=second"]).unwrap(), "Authentication is enabled");
     assert_eq!(users_and_leases(&restored(&folder, &[]).await.0), ("root".into(), 1));
 }
 
@@ -95,5 +95,5 @@ async fn the_newest_backup_is_used_even_if_no_key_has_changed() {
     folder.now(&cluster, &[ROOT]);
     let told = folder.command("restore", &[]).unwrap();
     has(&told, "backup 2 (revision 1)");
-    has(&told, "Authentication is on");
+    has(&told, "Authentication is enabled");
 }

@@ -127,7 +127,7 @@ async fn a_directory_that_is_put_back_begins_a_branch() {
     cluster.start_all().await;
     let second = folder.history_at(revision, &[&first]).await;
     assert_eq!(second, format!("{first}-2"));
-    has(&cluster.log(0), "copied or put back");
+    has(&cluster.log(0), "copied or rolled back");
 
     cluster.kill(0);
     cluster.start_all().await;
@@ -181,7 +181,7 @@ async fn a_cluster_inherits_its_own_backups_of_an_earlier_version_and_no_others(
     let from_first = ["--cluster", &id, "--backup=1", "--revision=3", "--data-dir=from-first"];
     has(
         &until("the changes are saved", async || folder.command("restore", &from_first).ok()).await,
-        "and 2 later revisions",
+        "plus 2 later revisions",
     );
     cluster.kill(0);
     HASTY.iter().for_each(|flag| cluster.add_flag(0, (*flag).to_owned()));

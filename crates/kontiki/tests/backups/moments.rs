@@ -43,8 +43,8 @@ async fn the_moment_before_an_accidental_deletion_is_restored_on_every_member() 
 
     let mut new = Cluster::prepare(3, &[]);
     let told = folder.restore(&new, 0, &["--time", &time]).unwrap();
-    has(&told, &format!("The keys are those of revision {}, which was made at {time}", before.1));
-    has(&told, "Users, roles and leases are those of the same moment");
+    has(&told, &format!("The keys are as of revision {}, which was committed at {time}", before.1));
+    has(&told, "Users, roles and leases are restored to the same point in time");
     let same: Vec<&str> = told.lines().last().unwrap().split_once("use: ").unwrap().1.split(' ').collect();
     folder.restore(&new, 1, &same).unwrap();
     folder.restore(&new, 2, &["--revision", &before.1.to_string()]).unwrap();
@@ -86,7 +86,7 @@ async fn a_wiped_disk_is_restored_with_everything_up_to_a_clean_stop() {
     put(&cluster, 0, "a", "2").await;
     let before = state(&cluster, 0).await;
     assert!(cluster.terminate(0).await.success());
-    if cluster.log(0).contains("not waiting for the backup") {
+    if cluster.log(0).contains("stopping without waiting for the backup") {
         cluster.start_all().await; // the disk was too slow for the stop
         folder.reaches(before.1).await;
         cluster.kill(0);
@@ -96,7 +96,7 @@ async fn a_wiped_disk_is_restored_with_everything_up_to_a_clean_stop() {
     std::fs::remove_dir_all(cluster.data_dir(0)).unwrap();
     has(
         &folder.restore(&cluster, 0, &["--bump-revision=1000", "--mark-compacted"]).unwrap(),
-        "The saved changes end here",
+        "The change log ends here",
     );
     cluster.start_all().await;
     assert_eq!(state(&cluster, 0).await, (before.0, before.1 + 1000));
@@ -114,7 +114,7 @@ async fn gaps_and_damage_are_reported() {
         put(&cluster, 0, "k", "v").await;
     }
     folder.reaches(4).await;
-    has(&folder.command("verify", &[]).unwrap(), "ok: the changes of revisions 2 to 4");
+    has(&folder.command("verify", &[]).unwrap(), "ok: change log for revisions 2 to 4");
 
     // The cluster runs without backups for a while, and compacts.
     cluster.kill(0);
@@ -126,12 +126,12 @@ async fn gaps_and_damage_are_reported() {
     cluster.add_flag(0, folder.flag());
     cluster.start_all().await;
     assert_eq!(folder.reaches(6).await["from_revision"], 6);
-    has(&cluster.log(0), "there is a gap in the saved changes");
+    has(&cluster.log(0), "there is a gap in the change log");
     cluster.kill(0);
     let restore = |words: &[&str]| folder.command("restore", &[&["--data-dir=new"], words].concat()).unwrap_err();
     has(&restore(&["--revision=5"]), "use --revision 4");
-    has(&restore(&["--revision=7"]), "the last revision that was saved is 6");
-    has(&restore(&["--time=2001-01-01 10:00 +01:00"]), "before the first backup");
+    has(&restore(&["--revision=7"]), "the latest backed-up revision is 6");
+    has(&restore(&["--time=2001-01-01 10:00 +01:00"]), "earlier than the oldest usable backup");
     has(&restore(&["--time=2999-01-01"]), "in the future");
     has(&restore(&["--time=soon"]), "10m ago");
 
@@ -144,17 +144,17 @@ async fn gaps_and_damage_are_reported() {
     let segments = folder.files("changes");
     let segment = segments.iter().filter(|file| file.extension().unwrap() == "changes").nth(1).unwrap();
     flip(segment);
-    has(&folder.command("verify", &["--all"]).unwrap_err(), "does not match its checksum");
-    has(&restore(&["--revision=4"]), "can be restored with --revision 2");
+    has(&folder.command("verify", &["--all"]).unwrap_err(), "checksum mismatch");
+    has(&restore(&["--revision=4"]), "before the unreadable file, use --revision 2");
     assert!(!folder.directory.path().join("new/member").exists());
     std::fs::remove_file(segment).unwrap();
-    has(&folder.command("list", &[]).unwrap(), "Gap: the changes of revisions 3 to 3 are missing");
+    has(&folder.command("list", &[]).unwrap(), "Gap: the change log is missing revisions 3 to 3");
     has(&restore(&["--revision=4"]), "there is a gap");
 
     folder.command("verify", &[]).unwrap();
     flip(&folder.files("backups")[2]);
     has(&folder.command("verify", &[]).unwrap_err(), "FAILED");
-    has(&restore(&[]), "begin with an earlier one");
+    has(&restore(&[]), "start from an earlier backup");
     has(&folder.command("restore", &["--data-dir=new", "--backup=1"]).unwrap(), "at revision 1 ");
 }
 

@@ -60,7 +60,7 @@ async fn a_backup_that_is_interrupted_never_counts_and_is_cleaned_up() {
     put(&cluster, 0, "meanwhile", "1").await;
     member.signal(Signal::TERM);
     until("the member stops", async || member.exited()).await;
-    has(&cluster.log(0), "not waiting for the backup");
+    has(&cluster.log(0), "stopping without waiting for the backup");
 
     let before = mock.bucket().stalled.len();
     let member = start_member(&cluster, &mock);
@@ -114,7 +114,7 @@ async fn storages_are_taken_as_they_are() {
         assert_eq!(list(&mock)["backups"].as_array().unwrap().len(), count);
     }
     mock.bucket().paging = Paging::Broken;
-    has(&backup(&mock, "list", &[]).unwrap_err(), "does not give the rest of the list");
+    has(&backup(&mock, "list", &[]).unwrap_err(), "did not return the rest of the listing");
 
     for number in 0..9 {
         put(&cluster, 0, &format!("large/{number}"), &number.to_string().repeat(1 << 20)).await;
@@ -133,10 +133,10 @@ fn refusals_say_what_to_do() {
         ((404, "", "NoSuchBucket"), "Create the bucket"),
         (
             (403, "Date: Sat, 01 Jan 2000 00:00:00 GMT\r\n", "AccessDenied"),
-            "The clocks of this machine and of the storage",
+            "The clocks of this machine and the S3 service differ",
         ),
         ((301, "x-amz-bucket-region: eu-west-1\r\n", "PermanentRedirect"), "region eu-west-1: set --s3-region"),
-        ((200, "", "Html"), "the response is not one of S3"),
+        ((200, "", "Html"), "did not send a valid S3 response"),
     ] {
         mock.bucket().refusal = Some(refusal);
         has(&backup(&mock, "list", &[]).unwrap_err(), advice);

@@ -39,7 +39,7 @@ async fn files_that_somebody_deletes_or_cuts_are_made_up_for() {
 
     let snapshots = folder.files("backups").into_iter().filter(|file| file.extension().is_some_and(|end| end == "db"));
     snapshots.for_each(|file| std::fs::write(file, "").unwrap());
-    has(&folder.command("list", &[]).unwrap(), "Damaged: backup 2 is incomplete");
+    has(&folder.command("list", &[]).unwrap(), "Corrupt: backup 2 is incomplete");
     until("another backup follows", async || (folder.numbers() == [1, 2, 3]).then_some(())).await;
 }
 
@@ -139,12 +139,12 @@ fn wrong_settings_are_refused_by_the_check() {
         (&["--backup-to=b", "--backup-interval=0"], "at least 1s"),
         (&["--backup-to=b", "--backup-retention=7"], "--backup-retention"),
         (&["--backup-to=b", "--backup-retention=6M"], "minutes or months"),
-        (&["--backup-to=nas:/backups"], "on another machine"),
-        (&["--backup-to=$HOME/backups"], "nothing has replaced"),
-        (&["--backup-to=~/backups"], "nothing has replaced"),
-        (&["--backup-to=false"], "is not a place"),
+        (&["--backup-to=nas:/backups"], "looks like a remote location"),
+        (&["--backup-to=$HOME/backups"], "contains an unexpanded variable"),
+        (&["--backup-to=~/backups"], "contains an unexpanded variable"),
+        (&["--backup-to=false"], "is not a backup destination"),
         (&["--backup-to=b", "--backup-by=me"], "leader or all"),
-        (&["--backup-to=http://127.0.0.1:1/b"], "belongs in --backup-s3-endpoint"),
+        (&["--backup-to=http://127.0.0.1:1/b"], "an S3 service with --backup-s3-endpoint"),
         (&["--backup-to=s3://", local], "s3://BUCKET/PREFIX"),
         (&["--backup-to=s3://b", local, "--backup-s3-style=dns"], "auto, path or host"),
         (&["--backup-to=s3://b", "--backup-s3-endpoint=127.0.0.1:1"], "must be a URL"),
@@ -166,12 +166,12 @@ fn wrong_settings_are_refused_by_the_check() {
     assert!(!directory.path().join("b").exists());
     has(&check(&["--backup-interval=5m"]).2, "--backup-interval has no effect");
     has(&check(&["--backup-to=b", "--backup-retention=6m"]).2, "only the two newest backups are kept");
-    has(&check(&["--backup-to=d/b", "--data-dir=d"]).2, "lost together with the data");
+    has(&check(&["--backup-to=d/b", "--data-dir=d"]).2, "losing the data directory also loses the backups");
     // A member that has been writing to such a folder goes on.
     std::fs::create_dir(directory.path().join("false")).unwrap();
     let (status, _, warning) = check(&["--backup-to=false"]);
     assert!(status.success());
-    has(&warning, "is not a place");
+    has(&warning, "is not a backup destination");
 }
 
 #[tokio::test]
@@ -212,7 +212,7 @@ async fn the_commands_read_the_settings_file_of_a_member() {
     assert_eq!(state(&cluster, 0).await, before);
     std::fs::write(directory.join("found.yaml"), "discovery-srv: example.invalid").unwrap();
     let found = format!("--config-file={}", directory.join("found.yaml").display());
-    has(&folder.command("restore", &[&found]).unwrap_err(), "list them in --initial-cluster");
+    has(&folder.command("restore", &[&found]).unwrap_err(), "list the members with --initial-cluster");
 }
 
 #[tokio::test]
@@ -242,14 +242,14 @@ async fn encrypted_backups_and_changes_are_restored_only_with_their_key() {
         assert!(!std::fs::read(&file).unwrap_or_default().windows(12).any(|part| part == b"plain-secret"), "{file:?}");
     }
     let mut restored = Cluster::prepare(1, &[]);
-    has(&folder.restore(&restored, 0, &[]).unwrap_err(), "give its key with --age-key-file");
+    has(&folder.restore(&restored, 0, &[]).unwrap_err(), "specify the key file with --age-key-file");
     folder.restore(&restored, 0, &["--age-key-file", path]).unwrap();
     restored.start_all().await;
     assert_eq!(state(&restored, 0).await.0, state(&cluster, 0).await.0);
 
     // The restored cluster has no folder yet.
     let (to, endpoints) = (folder.flag().replace("backup-to", "to"), format!("--endpoints={}", restored.client_url(0)));
-    has(&run(restored.directory(), &["backup", "now", &to, &endpoints]).2, "are encrypted: give their key");
+    has(&run(restored.directory(), &["backup", "now", &to, &endpoints]).2, "are encrypted: specify their key file");
 }
 
 #[tokio::test]
@@ -271,20 +271,20 @@ async fn a_member_without_the_key_is_reported_and_adds_nothing_to_encrypted_back
         until("the member leads", leads).await;
     };
     lead(plain).await;
-    cluster.wait_logged(keyed, "without encryption: give it --backup-age-key-file too").await;
+    cluster.wait_logged(keyed, "unencrypted backups: set --backup-age-key-file on that member too").await;
     assert!(metric(&cluster, keyed, "failures_total").await > 0.0);
 
     lead(keyed).await;
-    cluster.wait_logged(plain, "this member's keys do not fit the backups").await;
+    cluster.wait_logged(plain, "this member's keys do not match the backups").await;
     lead(plain).await;
     put(&cluster, plain, "k", "plain-secret").await;
-    cluster.wait_logged(plain, "cannot save the changes for backups").await;
+    cluster.wait_logged(plain, "cannot write the change log").await;
     let waits = async || (metric(&cluster, plain, "changes_pending_seconds").await > 0.0).then_some(());
     until("the changes are reported as not saved", waits).await;
     let endpoints = format!("--endpoints={}", cluster.client_url(plain));
     let (_, _, refusal) =
         run(cluster.directory(), &["backup", "now", &folder.flag().replace("backup-to", "to"), &endpoints]);
-    has(&refusal, "are encrypted: give their key with --age-key-file");
+    has(&refusal, "are encrypted: specify their key file with --age-key-file");
     for file in folder.files("changes").into_iter().chain(folder.files("backups")) {
         assert!(!std::fs::read(&file).unwrap_or_default().windows(12).any(|part| part == b"plain-secret"), "{file:?}");
     }

@@ -64,7 +64,7 @@ async fn a_learner_and_then_an_even_number_of_voters() {
     let report = finds(&[&first], &[("learner", "m1")]).await;
     // A learner is promoted only when it has caught up.
     paste(&format!("until {}; do sleep 1; done", report.commands("learner")[0])).await;
-    finds(&[&first], &[("even-voters", "2 voters")]).await;
+    finds(&[&first], &[("even-voters", "2 voting members")]).await;
 }
 
 #[tokio::test]

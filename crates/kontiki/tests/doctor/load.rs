@@ -70,7 +70,7 @@ async fn storms_of_events_and_of_new_watches() {
             tokio::time::sleep(std::time::Duration::from_millis(100)).await;
         }
     });
-    finds(&[&all], &[("watch-storm", "writes, most often for the key \"config\"")]).await;
+    finds(&[&all], &[("watch-storm", "writes per second, most often for the key \"config\"")]).await;
 
     let mut clients = JoinSet::new();
     let slowly = stream::iter(0..).then(async |batch: usize| {
@@ -78,7 +78,7 @@ async fn storms_of_events_and_of_new_watches() {
         stream::repeat(batch).take(50)
     });
     watcher(&cluster, &mut clients, slowly.flatten());
-    finds(&[&all], &[("watch-storm", "watches a second at m0, most often for the key \"config\"")]).await;
+    finds(&[&all], &[("watch-storm", "watches per second on m0, most often for the key \"config\"")]).await;
 }
 
 #[tokio::test]
@@ -108,7 +108,8 @@ async fn keys_are_shown_only_to_users_who_may_read_all() {
     let (anonymous, alice, root) = ([all.as_str()], [&all, "--user=alice:pw"], [&all, "--user=root:pw"]);
     let (_, _, root) = tokio::join!(
         finds(&anonymous, &[("cannot-check", "")]),
-        until(&alice, |report| report.did_not_check(r#"often read keys at m0","why":"this needs --user"#)),
+        until(&alice, |report| report
+            .did_not_check(r#"frequently read keys on m0","why":"this check requires --user"#)),
         until(&root, |report| !report.did_not_check("keys") && report.0["members"][0]["role"] == "leader"),
     );
     assert!(root.0["members"][0]["program"].as_str().unwrap().starts_with("Kontiki 0."), "{root:?}");

@@ -93,7 +93,7 @@ async fn a_low_limit_of_open_files() {
     let cluster = Cluster::start(1, &[]).await;
     let all = endpoints(&cluster);
     cluster.limit_open_files(0, 256);
-    finds(&[&all], &[("open-files-low", "m0 may open only 256")]).await;
+    finds(&[&all], &[("open-files-low", "the open file limit of m0 is only 256")]).await;
     let connect = |_| std::net::TcpStream::connect(("127.0.0.1", cluster.client_port(0))).unwrap();
     let mut leaked: Vec<_> = (0..90).map(connect).collect();
     for connection in &mut leaked {
@@ -116,7 +116,7 @@ async fn a_data_directory_in_memory() {
         return eprintln!("skipped: /dev/shm is no tmpfs");
     }
     let arguments = ["--machine-only", "--slow-sync=0", "--data-dir", directory.path().to_str().unwrap()];
-    finds(&arguments, &[("volatile-file-system", "tmpfs"), ("slow-disk", "a sync in /dev/shm")]).await;
+    finds(&arguments, &[("volatile-file-system", "tmpfs"), ("slow-disk", "fsync latency in /dev/shm")]).await;
     assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0, "the doctor leaves nothing behind");
 }
 
@@ -130,7 +130,7 @@ async fn mistakes_on_the_command_line() {
         (&["--ignore=hot-keys"], "hot-key"),
         (&["--endpoints=http://root:hunter2@127.0.0.1:1"], "--user"),
         (&["--config-file", &path("none")], "cannot be read"),
-        (&["--bundle", &path("old")], "exists already"),
+        (&["--bundle", &path("old")], "already exists"),
         (&["--bundle", &path("none/new")], "cannot be written"),
         (&["--bundle", &path("new"), "--log-file", &path("")], "--log-file"),
     ] {
@@ -157,7 +157,7 @@ async fn a_place_for_backups_that_breaks() {
         }
         assert!(attempt < 100, "the folder cannot be replaced");
     }
-    finds(&[&endpoints(&cluster)], &[("backup-failing", "backups fail")]).await;
+    finds(&[&endpoints(&cluster)], &[("backup-failing", "backups are failing")]).await;
 }
 
 #[tokio::test]

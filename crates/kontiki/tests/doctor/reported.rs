@@ -98,7 +98,7 @@ async fn what_a_member_reports_about_itself() {
         ("backup-old", "days old"),
         ("backup-failing", "12"),
         ("backup-behind", "15 minutes"),
-        ("slow-disk", "more than 4.1 s"),
+        ("slow-disk", "above 4.1 s"),
         ("leader-changes", "40"),
         ("clock-skew", "days behind"),
         ("slow-watchers", "300"),
@@ -131,7 +131,7 @@ async fn an_older_member_that_counts_no_keys_and_has_bad_links() {
             && report.find("hot-key", "\"counter\" is written").is_some()
             && report.find("peer-link-down", "m0 has no connection to m1").is_some()
             && report.find("slow-network", "from m0 to m2").is_some()
-            && report.did_not_check("often read keys at m0")
+            && report.did_not_check("frequently read keys on m0")
     })
     .await;
 }

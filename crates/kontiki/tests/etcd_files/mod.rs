@@ -93,8 +93,8 @@ async fn an_export_is_restored_with_history_leases_and_users() {
     let connection = ["--command-timeout=60s", "--user=root:secret", "--endpoints", &cluster.client_url(0)];
     assert!(told(dir, &[&["export", "second.db"], &connection[..]].concat()).starts_with(&expected));
     assert!(told(dir, &["export", "third.db", "--snapshot", "ours.db"]).starts_with(&expected));
-    assert!(refused(dir, &["export", "ours.db", "--snapshot", "ours.db"]).contains("not the one that is read"));
-    assert!(refused(dir, &["export", "again.db", "--snapshot", "first.db"]).contains("etcd's already"));
+    assert!(refused(dir, &["export", "ours.db", "--snapshot", "ours.db"]).contains("must differ from the source file"));
+    assert!(refused(dir, &["export", "again.db", "--snapshot", "first.db"]).contains("already in etcd's format"));
 }
 
 #[test]
@@ -153,7 +153,7 @@ async fn data_behind_links_stays_on_its_disk() {
 
     link("3.7/member/snap", "snap");
     let (status, _, err) = run(dir, &["import", "--data-dir=3.7"]);
-    assert!(status.success() && err.contains("3.7/member/snap was a link"), "{err}");
+    assert!(status.success() && err.contains("3.7/member/snap was a symbolic link"), "{err}");
 }
 
 #[test]
@@ -184,8 +184,8 @@ fn what_cannot_be_taken_over_stays_as_it_is() {
     let database = fs::File::open(dir.join("m0/member/snap/db")).unwrap();
     database.lock().unwrap();
     assert!(refused(dir, &["import", "--data-dir=m0"]).contains("stop etcd"));
-    assert!(refused(dir, &["import", "--data-dir=m1/member"]).contains("the directory that contains it"));
-    assert!(refused(dir, &["import", "--data-dir=nothing"]).contains("no data directory of etcd"));
+    assert!(refused(dir, &["import", "--data-dir=m1/member"]).contains("Specify its parent directory"));
+    assert!(refused(dir, &["import", "--data-dir=nothing"]).contains("not an etcd data directory"));
     fs::create_dir(dir.join("m2/member.etcd")).unwrap();
     assert!(refused(dir, &["import", "--data-dir=m2"]).contains("earlier import"));
 
@@ -194,7 +194,7 @@ fn what_cannot_be_taken_over_stays_as_it_is() {
     bytes[700] ^= 0xff;
     fs::write(&log, bytes).unwrap();
     let before = files(&dir.join("3.5"));
-    assert!(refused(dir, &["import", "--data-dir=3.5"]).contains("0000.wal is damaged"));
+    assert!(refused(dir, &["import", "--data-dir=3.5"]).contains("0000.wal is corrupt"));
     assert!(files(&dir.join("3.5")) == before);
 }
 
@@ -206,7 +206,7 @@ fn a_snapshot_of_etcd_is_checked() {
     fs::write(dir.join("bare.db"), &bytes[..bytes.len() - 32]).unwrap();
     assert_eq!(told(dir, &["snapshot", "status", "snapshot.db"]), "2f441026, 2, 1, 20 kB, \n");
     let (status, out, err) = run(dir, &["snapshot", "restore", "bare.db", "--bump-revision=100", "--mark-compacted"]);
-    assert!(status.success() && out.contains("revision 102") && err.contains("has no hash"), "{out}{err}");
+    assert!(status.success() && out.contains("revision 102") && err.contains("has no integrity hash"), "{out}{err}");
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(dir.join("flipped.db"), bytes).unwrap();
     assert!(refused(dir, &["snapshot", "restore", "flipped.db", "--data-dir=x"]).contains("expected sha256"));

@@ -268,7 +268,7 @@ pub fn damage(product: Product) {
     };
     assert_whole(&cluster);
     let log = || std::fs::read_to_string(cluster.members[0].path("output")).unwrap();
-    until("a report of the damage", || log().contains("damaged"));
+    until("a report of the damage", || log().contains("corrupt"));
     cluster.until_whole();
     cluster.kill(1);
     cluster.until_serves(0);

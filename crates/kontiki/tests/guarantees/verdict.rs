@@ -87,7 +87,7 @@ fn agrees(
     case.cluster.until_whole();
 
     case.cluster.links.cut(follower, true);
-    case.expect("degraded", &format!("Check the network between {{{follower}}} and the others."), other);
+    case.expect("degraded", &format!("Check the network between {{{follower}}} and the rest of the cluster."), other);
     case.cluster.links.cut(follower, false);
     case.cluster.until_whole();
 
@@ -138,7 +138,7 @@ fn a_wrong_certificate_is_named_before_a_restart_needs_it() {
     eventually(|| cluster.tool("ctl", &["status"]));
     Authority::new("other").issue(&cluster.members[2].host, &cluster.members[2].machine);
     eventually(|| match cluster.tool("ctl", &["status"]) {
-        Err(text) if text.contains("TLS refuses new connections") && text.contains("Correct the certificates") => {
+        Err(text) if text.contains("TLS refuses new connections") && text.contains("Fix the peer certificates") => {
             Ok(())
         }
         other => Err(format!("{other:?}")),
@@ -164,7 +164,7 @@ fn a_store_with_other_tls_than_its_cluster_is_not_just_down() {
     cluster.members[2].tls = Tls::Required;
     cluster.start(2);
     eventually(|| match cluster.tool("ranges", &[]) {
-        Err(text) if text.contains("its flags for TLS") => Ok(()),
+        Err(text) if text.contains("its TLS flags") => Ok(()),
         other => Err(format!("{other:?}")),
     });
 }
@@ -180,7 +180,7 @@ fn a_recovery_ends_although_the_survivor_was_draining() {
     cluster.until_serves(0);
     [1, 2].into_iter().for_each(|at| cluster.lose_disk(at));
     let text = cluster.tool("ranges", &["recover", &ids[1], &ids[2], "--accept-loss"]).unwrap();
-    assert!(text.contains("these stores are removed"), "{text}");
+    assert!(text.contains("the lost stores have been removed"), "{text}");
     cluster.until_serves(0);
 }
 
@@ -192,7 +192,7 @@ fn a_member_that_advertises_a_wrong_address_is_not_down() {
     member.extra = vec![format!("--listen-client-urls=http://{}:{other_port}", member.host)];
     cluster.start(2);
     eventually(|| match cluster.tool("ctl", &["status"]) {
-        Err(text) if text.contains("Check its --advertise-client-urls") && !text.contains("Start m2") => Ok(()),
+        Err(text) if text.contains("check its --advertise-client-urls") && !text.contains("Start m2") => Ok(()),
         other => Err(format!("{other:?}")),
     });
 }

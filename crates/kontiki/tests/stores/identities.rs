@@ -45,7 +45,11 @@ async fn founded_together() -> ([Store; 3], String) {
     stores.iter_mut().for_each(|store| store.start(&[&join]));
     stores.iter_mut().for_each(Store::until_ready);
     until_voters(&client(&stores, None), &[1, 2, 3]).await;
-    assert!(!stores.iter().any(|store| store.log().contains("there is a store with an empty")), "{}", stores[0].log());
+    assert!(
+        !stores.iter().any(|store| store.log().contains("A store with an empty data directory")),
+        "{}",
+        stores[0].log()
+    );
     // The founder is first.
     stores.sort_by_key(|store| store.address.clone());
     (stores, join)
@@ -65,12 +69,12 @@ async fn stores_with_one_command_found_one_cluster_when_all_of_them_answer() {
     assert!(get(&stores[0], "/metrics").contains(version));
 
     stores[2].start(&[&join]);
-    stores[0].until_logged("founding a new cluster");
+    stores[0].until_logged("bootstrapping a new cluster");
     stores[0].end(Signal::KILL);
     stores[0].start(&[&join]);
     stores.iter_mut().for_each(Store::until_ready);
     assert_eq!(status(&client(&stores[1..], None)).await.stores.len(), 3);
-    assert!(!stores[1..].iter().any(|store| store.log().contains("founding a new cluster")));
+    assert!(!stores[1..].iter().any(|store| store.log().contains("bootstrapping a new cluster")));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -80,7 +84,7 @@ async fn the_first_write_to_a_new_cluster_survives_the_disk_of_the_founder() {
     let join = format!("--join={}", stores.each_ref().map(|store| &store.address[..]).join(","));
     // With the usual interval, the replicas take long enough for a client to be earlier.
     stores.iter_mut().for_each(|store| store.start(&[&join, "--report-interval=1s"]));
-    stores[0].until_logged("founding a new cluster");
+    stores[0].until_logged("bootstrapping a new cluster");
     client(&stores[..1], None).raw(Space::Plain).put("key", "value").await.unwrap();
     stores[0].end(Signal::KILL);
     std::fs::remove_dir_all(stores[0].data_dir()).unwrap();
@@ -129,7 +133,7 @@ async fn an_empty_store_never_serves_a_second_cluster_at_the_address_of_a_living
     let [first, second, third] = &mut stores;
     first.end(Signal::KILL);
     std::fs::remove_dir_all(first.data_dir()).unwrap();
-    first.refuses(&[], "this is the address of store 1 of cluster");
+    first.refuses(&[], "this address belongs to store 1 of cluster");
     first.refuses(&[&join], "run `kontiki ranges drain 1` first");
 
     // The refusal is remembered. Without that, and while the others are down, nobody can know better.
@@ -141,9 +145,10 @@ async fn an_empty_store_never_serves_a_second_cluster_at_the_address_of_a_living
     first.until_ready();
     second.start(&[]);
     third.start(&[]);
-    until_reported(first, "Store 1 has the address of store 1 of another cluster");
-    until_reported(second, "the address of store 1, there is a store of another cluster");
-    assert!(get(first, "/health").contains("refuses clients"));
+    until_reported(first, "Store 1 is using the address of store 1 of another cluster");
+    until_reported(second, "A store of another cluster");
+    until_reported(second, ", the address of store 1.");
+    assert!(get(first, "/health").contains("is rejecting clients"));
     let metrics = get(first, "/metrics");
     assert!(metrics.contains("kontiki_store_refuses_clients 1") && metrics.contains("sees_other_cluster 1"));
     assert_eq!(client(&stores[1..], None).raw(Space::Plain).get("key").await.unwrap().unwrap(), "value");
@@ -159,14 +164,14 @@ async fn a_join_that_was_forgotten_is_reported_on_both_sides_and_loses_nothing()
     let raw = client(std::slice::from_ref(&forgetful), None).raw(Space::Plain);
     raw.put("key", "value").await.unwrap();
     let both = format!("{},{}", meant.address, forgetful.address);
-    third.refuses(&[&format!("--join={both}")], "--join names stores of two clusters");
+    third.refuses(&[&format!("--join={both}")], "--join lists stores from two different clusters");
 
     forgetful.end(Signal::TERM);
     forgetful.start(&[&meant.join()]);
     forgetful.until_logged("which belongs to another cluster");
     until_reported(&forgetful, "Store 1 refuses clients");
-    until_reported(&meant, "names this cluster in its --join");
-    assert!(meant.log().contains("names this cluster in its --join") && get(&meant, "/health").contains("true"));
+    until_reported(&meant, "lists this cluster in --join");
+    assert!(meant.log().contains("lists this cluster in --join") && get(&meant, "/health").contains("true"));
 
     forgetful.end(Signal::TERM);
     forgetful.start(&[]);
@@ -191,7 +196,7 @@ async fn a_copy_of_a_directory_runs_neither_beside_its_store_nor_after_it() {
     store.end(Signal::KILL);
     std::fs::remove_dir_all(store.data_dir()).unwrap();
     copy(&twin.data_dir(), &store.data_dir());
-    store.refuses(&[], "was put back from an older time");
+    store.refuses(&[], "is a stale copy or was rolled back");
     store.start(&["--accept-older-data"]);
     store.until_ready();
     assert_eq!(client.raw(Space::Plain).get("key").await.unwrap().unwrap(), "value");

@@ -14,13 +14,13 @@ fn wrong_flags_are_refused_before_anything_is_written() {
     for (flags, words) in [
         ("--listen=0.0.0.0:2379", "add --advertise HOST:2379"),
         ("--peer-listen=[::]:2380", "add --peer-advertise HOST:2380"),
-        ("--advertise=0.0.0.0:2379", "give a real host"),
+        ("--advertise=0.0.0.0:2379", "specify a real host"),
         ("--listen=localhost", "the port is missing"),
         (&format!("--listen={taken}"), "in use by another process"),
         (&format!("--peer-listen={taken}"), "--peer-listen"),
         (&format!("--peer-listen={own}"), "each needs its own"),
-        (&store.join(), "only this store itself"),
-        (&store.join().replace("127.0.0.1", "localhost"), "only this store itself"),
+        (&store.join(), "lists only this store"),
+        (&store.join().replace("127.0.0.1", "localhost"), "lists only this store"),
         (&format!("--join=https://{taken}"), "https needs --cert-file"),
         ("--cert-file=a", "--cert-file needs --key-file"),
         ("--trusted-ca-file=a", "needs --cert-file"),
@@ -48,9 +48,9 @@ async fn stores_and_members_do_not_take_each_other_for_their_own_kind() {
     members.spawn(0);
     let (mut store, other) = (Store::ready(&[]), Store::new());
     members.wait_ready(0).await;
-    other.refuses(&[&format!("--data-dir={}", members.data_dir(0).display())], "start `kontiki server` on it");
+    other.refuses(&[&format!("--data-dir={}", members.data_dir(0).display())], "use it with `kontiki server`");
     other.refuses(&[&format!("--join={}", members.client_url(0))], "cannot join the cluster");
-    other.refuses(&[&format!("--join={}", store.peer_address)], "this is the port for other stores");
+    other.refuses(&[&format!("--join={}", store.peer_address)], "that is a peer port");
     let data_dir = format!("--data-dir={}", store.data_dir().display());
     other.refuses(&[&data_dir], "is in use by process");
 
@@ -59,7 +59,7 @@ async fn stores_and_members_do_not_take_each_other_for_their_own_kind() {
     let advertised = format!("--advertise-client-urls=http://{}", store.address);
     let peers = format!("--listen-peer-urls=http://{}", store.peer_address);
     let (status, _, error) = run(other.place(), &["server", &data_dir, &clients, &advertised, &peers]);
-    assert!(!status.success() && error.contains("start `kontiki store` on it"), "{error}");
+    assert!(!status.success() && error.contains("run it with `kontiki store`"), "{error}");
     std::fs::remove_file(store.data_dir().join("store-identity")).unwrap();
-    store.refuses(&[], "store-identity, which says whose it is, is missing");
+    store.refuses(&[], "store-identity, which identifies the store, is missing");
 }

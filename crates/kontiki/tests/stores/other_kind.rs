@@ -23,7 +23,10 @@ fn commands_of_the_etcd_store_recognise_a_sharded_store() {
         let (status, out, err) = run(place, &words);
         let said = out + &err;
         assert!(!status.success() && said.contains("`kontiki ranges`"), "{command}: {said}");
-        assert!(!said.contains("unreachable") && !said.contains("start a member"), "{command}: {said}");
+        assert!(
+            !["unreachable", "start a member", "start the member"].iter().any(|words| said.contains(words)),
+            "{command}: {said}"
+        );
     }
     told(place, &["ranges", &endpoints, "backup", "saved"]);
     store.end(Signal::TERM);
@@ -37,7 +40,7 @@ fn commands_of_the_etcd_store_recognise_a_sharded_store() {
         "ranges check data",
     ] {
         let said = refused(place, &command.split(' ').collect::<Vec<_>>());
-        assert!(said.contains("`kontiki store` runs"), "{command}: {said}");
+        assert!(said.contains("Start the store with `kontiki store`"), "{command}: {said}");
     }
     for command in ["snapshot status saved", "snapshot restore saved", "backup restore --from saved"] {
         let said = refused(place, &command.split(' ').collect::<Vec<_>>());

@@ -29,7 +29,7 @@ async fn only_stores_with_the_right_certificates_join() {
     let [untrusted_clients, untrusted_peers] =
         [(&other_clients, &clients), (&other_peers, &peers)].map(|(own, trusted)| [&own[..2], &trusted[2..]].concat());
     for (flags, expected) in [
-        (words(&[&join]), "the store there uses TLS, and this one does not"),
+        (words(&[&join]), "the store at that address uses TLS, but this store does not"),
         (words(&[&join, &clients]), "uses TLS for other stores"),
         (words(&[&join, &other_clients, &peers]), "Check --cert-file"),
         (words(&[&join, &untrusted_clients, &peers]), "Check --cert-file"),
@@ -39,7 +39,7 @@ async fn only_stores_with_the_right_certificates_join() {
         second.refuses(&flags, expected);
     }
     let plain = Store::ready(&[]);
-    second.refuses(&words(&[&[plain.join()], &clients]), "this store uses TLS, and the one there does not");
+    second.refuses(&words(&[&[plain.join()], &clients]), "this store uses TLS, but the store at that address does not");
     second.refuses(&words(&[&[plain.join()], &peers]), "this store uses TLS for other stores");
 
     second.start(&words(&[&join, &clients, &peers]));
@@ -60,7 +60,8 @@ async fn only_stores_with_the_right_certificates_join() {
 #[test]
 fn a_list_of_names_without_the_own_one_gets_a_warning() {
     let [_, peers] = certificate("member");
-    Store::ready(&words(&[&peers, &["--peer-cert-allowed-cn=membre".to_owned()]])).until_logged("-allowed-cn lacks");
+    Store::ready(&words(&[&peers, &["--peer-cert-allowed-cn=membre".to_owned()]]))
+        .until_logged("-allowed-cn does not include");
 }
 
 #[test]

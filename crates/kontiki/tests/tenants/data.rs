@@ -55,7 +55,7 @@ async fn a_snapshot_becomes_a_tenant_with_its_history() {
     let (status, out, error) =
         run(site.cluster.directory(), &site.words("tenant restore tight --snapshot large.db --quota 64KiB"));
     assert!(
-        status.success() && out.contains("64KiB") && error.contains("takes no writes above its quota"),
+        status.success() && out.contains("64 KiB") && error.contains("rejects writes above its quota"),
         "{out}{error}"
     );
     let with_path = format!("{endpoint}/tenants/copy/etcd");
@@ -125,7 +125,7 @@ async fn a_restore_does_not_take_the_backup_of_a_former_owner_of_the_name() {
     let newest = site.json("backup now --tenant shop --to cut")["file"].as_str().unwrap().to_owned();
     let file = std::fs::File::options().write(true).open(site.cluster.directory().join(newest)).unwrap();
     file.set_len(file.metadata().unwrap().len() - 40).unwrap();
-    site.refuses("tenant restore shop --from cut --replace", "An earlier backup can be chosen");
+    site.refuses("tenant restore shop --from cut --replace", "To restore an earlier backup");
     site.told("tenant delete shop");
     site.told("tenant create shop");
     for choice in ["", " --backup 1"] {
@@ -157,7 +157,7 @@ async fn a_damaged_tenant_is_repaired_or_stops_alone() {
         let data_dir = site.cluster.data_dir(0).display().to_string();
         let inspect = |words: &[&str]| run(site.cluster.directory(), &[words, &[&data_dir]].concat());
         let (status, out, _) = inspect(&["check"]);
-        assert!(status.success() && out.contains("3 further tenants were checked"), "{out}");
+        assert!(status.success() && out.contains("3 other tenants were checked"), "{out}");
         let id = dir.file_name().unwrap().to_str().unwrap();
         assert!(inspect(&["dump", "--keys", "--tenant", id]).1.starts_with(r#"key key="key" value="hurt""#));
         let (_, out, error) = inspect(&["dump", "--tenant=sound"]);
@@ -166,7 +166,7 @@ async fn a_damaged_tenant_is_repaired_or_stops_alone() {
         let file = std::fs::File::options().write(true).open(dir.join("state.redb")).unwrap();
         file.write_all_at(&[0x55; 16_384], 0).unwrap();
         let (status, out, _) = inspect(&["check"]);
-        assert!(status.code() == Some(1) && out.contains("damaged: tenant hurt: "), "{out}");
+        assert!(status.code() == Some(1) && out.contains("corrupt: tenant hurt: "), "{out}");
         site.cluster.start_member(0).await;
 
         let read = async |channel| get(channel, "key").await.map_err(|error| error.to_string());
@@ -229,6 +229,6 @@ async fn a_member_without_the_directory_serves_no_tenant_but_the_default_one() {
     site.insists("ctl put key value");
     site.refuses("ctl --tenant shop get key", "");
     until("the status says why", || {
-        run(site.cluster.directory(), &site.words("ctl status")).1.contains("directory of tenants")
+        run(site.cluster.directory(), &site.words("ctl status")).1.contains("the tenant directory")
     });
 }

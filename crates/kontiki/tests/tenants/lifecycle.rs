@@ -49,7 +49,7 @@ async fn a_tenant_is_created_deleted_brought_back_and_removed() {
     site.insists("tenant undelete shop --as old");
     assert_eq!(site.get("old", "key"), "first");
     let port = site.json("tenant show shop")["port"].to_string();
-    site.refuses(&format!("tenant set old --port {port}"), "has this port");
+    site.refuses(&format!("tenant set old --port {port}"), "this port is assigned to tenant");
     site.refuses("tenant set old --port 9", "--tenant-ports");
     let url = site.url("shop", 1);
     site.told("tenant delete shop");
@@ -162,14 +162,16 @@ async fn a_port_that_another_program_has_is_reported_until_it_is_free() {
     let port = range.split('-').next().unwrap();
     let held = std::net::TcpListener::bind(format!("127.0.0.1:{port}")).unwrap();
     site.told("tenant create shop --port");
-    until("the list has it", || site.told("tenant list").contains(&format!("its port {port} cannot be opened")));
+    until("the list has it", || {
+        site.told("tenant list").contains(&format!("cannot listen on the tenant's port {port}"))
+    });
     assert_eq!(site.metric(0, "kontiki_tenants_troubled").await, Some(1.0));
     drop(held);
     until("the port is open", || !site.told("tenant list").contains("not served"));
     put(&site.channel("shop", 0), "key", "value").await.unwrap();
 
     let error = refused(site.cluster.directory(), &["server", "--check-config", "--tenant-ports=2000-2379"]);
-    assert!(error.contains("the member itself listens at"), "{error}");
+    assert!(error.contains("on which this member already listens"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -221,7 +223,7 @@ async fn limits_hold_for_their_tenant_alone() {
     assert_eq!(refusal.unwrap().code(), Code::ResourceExhausted);
     until("the operator sees it", || site.told("tenant list").contains("full"));
     let (_, findings, _) = run(site.cluster.directory(), &site.words("doctor --scan-time=0"));
-    assert!(findings.contains("take no writes: small"), "{findings}");
+    assert!(findings.contains("are rejecting writes: small"), "{findings}");
     assert_eq!(site.metric(0, r#"kontiki_tenant_full{tenant="small"}"#).await, Some(1.0));
     assert!(site.told("ctl --tenant small alarm list").contains("NOSPACE"));
     assert_eq!(site.told("ctl --tenant other alarm list") + &site.told("ctl alarm list"), "");

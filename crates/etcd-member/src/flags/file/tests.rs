@@ -89,7 +89,7 @@ fn a_misspelled_key_for_backups_is_refused() {
         warning("backup-s3-key-file: /k").contains("has no effect")
             && warning("backup-retention-age: 7d").contains("has no effect")
     );
-    assert!(message("backup-age-key-file:").contains("it is empty"));
+    assert!(message("backup-age-key-file:").contains("the value is empty"));
 }
 
 #[test]

@@ -55,7 +55,7 @@ impl Guarded {
             cluster.terminal.text(&by("admin", line)).await;
         }
         cluster.terminal.until(&by("admin", "access list"), |list| list["stores"][0] == "store").await;
-        cluster.terminal.refuses(&by("admin", "access grant teller --write bank"), "first grant it --steer").await;
+        cluster.terminal.refuses(&by("admin", "access grant teller --write bank"), "grant it --steer first").await;
         for rights in
             ["admin --steer", "teller --write bank", "auditor --read bank", "shop --write shop", "prometheus --monitor"]
         {
@@ -282,7 +282,7 @@ async fn commands_and_pages_need_their_rights_and_a_revocation_reaches_open_conn
     }
     terminal.refuses(&by("teller", "backup file"), "Error: permission denied").await;
     terminal.refuses(&by("prometheus", "get k --keyspace bank"), "permission denied").await;
-    terminal.refuses(&by("admin", "access revoke admin"), "could not steer the cluster afterwards").await;
+    terminal.refuses(&by("admin", "access revoke admin"), "could not administer the cluster").await;
     for (name, request, status) in [
         ("nobody", "GET /health", 200),
         ("teller", "GET /metrics", 403),
@@ -322,8 +322,8 @@ async fn a_store_that_cannot_enforce_the_rights_ends_and_says_why() {
     let flags = flags.map(|(flag, file)| format!("--{flag}={}", terminal.path(file).display()));
     let flags = flags.each_ref().map(String::as_str);
     let new = Store::new();
-    new.refuses(&[&flags[..], &[&first.join()]].concat(), "cannot tell who they are");
+    new.refuses(&[&flags[..], &[&first.join()]].concat(), "cannot authenticate clients");
     assert!(kontiki_shards::Node::is_new(&new.data_dir()), "it has not joined");
     second.end(rustix::process::Signal::TERM);
-    second.refuses(&flags, "cannot tell who they are");
+    second.refuses(&flags, "cannot authenticate clients");
 }

@@ -114,7 +114,7 @@ async fn a_restore_takes_only_a_whole_file_and_an_empty_cluster_and_can_be_repea
     source.terminal.text("put gone v --txn").await;
     source.terminal.text("delete gone --txn").await;
     source.terminal.text("backup small").await;
-    source.terminal.refuses("restore small", "needs an empty cluster").await;
+    source.terminal.refuses("restore small", "requires an empty cluster").await;
     let value = vec![7; 1 << 20];
     for key in 0..12 {
         source.client.raw(Space::Plain).put([key], &value).await.unwrap();
@@ -130,9 +130,9 @@ async fn a_restore_takes_only_a_whole_file_and_an_empty_cluster_and_can_be_repea
     {
         std::fs::write(target.terminal.path(name), bytes).unwrap();
     }
-    target.terminal.refuses("backup large", "is a backup of another one").await;
+    target.terminal.refuses("backup large", "is a backup of another cluster").await;
     target.terminal.refuses("restore cut", "cut is incomplete").await;
-    target.terminal.refuses("restore flipped", "flipped is damaged").await;
+    target.terminal.refuses("restore flipped", "flipped is corrupt").await;
     assert_eq!(target.terminal.json("").await["healthy"], true);
     assert_eq!(target.terminal.text("scan").await, "");
 
@@ -142,7 +142,7 @@ async fn a_restore_takes_only_a_whole_file_and_an_empty_cluster_and_can_be_repea
         target.terminal.refuses(&format!("--command-timeout=1s {line}"), "a restore has not finished").await;
     }
     target.terminal.refuses("gc --keep 0s", "a restore has not finished").await;
-    target.terminal.refuses("restore small", "another backup has not finished").await;
+    target.terminal.refuses("restore small", "a different backup has not finished").await;
     target.terminal.refuses("backup small", "has not finished").await;
     assert_eq!(std::fs::read(target.terminal.path("small")).unwrap(), small, "a failed backup leaves the earlier file");
     assert_eq!(target.terminal.path("").read_dir().unwrap().count(), 4, "and no temporary one");
@@ -152,12 +152,12 @@ async fn a_restore_takes_only_a_whole_file_and_an_empty_cluster_and_can_be_repea
     let pairs = target.client.raw(Space::Plain).scan(Span::default(), 100).await.unwrap();
     assert!(pairs.len() == 12 && pairs.iter().all(|(_, found)| *found == value));
     assert_eq!(target.terminal.json("").await["healthy"], true);
-    target.terminal.refuses("restore large", "needs an empty cluster").await;
+    target.terminal.refuses("restore large", "requires an empty cluster").await;
 
     let said = target.terminal.text("backup small").await;
     let kept = format!("small.cluster-{}", super::super::cluster::status(&source.client).await.cluster);
     assert!(said.contains(&kept) && std::fs::read(target.terminal.path(&kept)).unwrap() == small, "{said}");
-    assert!(!target.terminal.text("backup small").await.contains("is kept"));
+    assert!(!target.terminal.text("backup small").await.contains("has been kept"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -165,7 +165,7 @@ async fn a_restore_refuses_a_cluster_with_a_later_safe_point() {
     let cluster = Operated::start(1, &[]).await;
     cluster.terminal.text("backup empty").await;
     cluster.terminal.text("gc --keep 0s").await;
-    cluster.terminal.refuses("restore empty", "the safe point of this one was raised").await;
+    cluster.terminal.refuses("restore empty", "this cluster's safe point is already past").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -181,7 +181,10 @@ async fn a_restore_gives_way_to_one_that_has_begun_a_moment_earlier_unless_that_
         }
         ask(Placement::PutSetting(RESTORE_MARK.into(), "other".into())).await;
     };
-    tokio::join!(cluster.terminal.refuses("restore empty", "another backup has not finished (other)"), other_goes_on);
+    tokio::join!(
+        cluster.terminal.refuses("restore empty", "a different backup has not finished (other)"),
+        other_goes_on
+    );
 
     ask(Placement::DeleteSettings(Span::new(RESTORE_MARK, ""))).await;
     cluster.terminal.text("restore empty").await;
@@ -195,15 +198,17 @@ async fn neither_store_replaces_a_backup_of_the_other() {
     sharded.terminal.text("put k v").await;
     sharded.terminal.text("backup ranges").await;
     crate::support::told(&dir, &["snapshot", "save", "etcd", &endpoint]);
-    sharded.terminal.refuses("backup etcd", "It was not replaced").await;
-    assert!(crate::support::refused(&dir, &["snapshot", "save", "ranges", &endpoint]).contains("was not replaced"));
+    sharded.terminal.refuses("backup etcd", "so it was not replaced").await;
+    assert!(
+        crate::support::refused(&dir, &["snapshot", "save", "ranges", &endpoint]).contains("refusing to overwrite")
+    );
     sharded.terminal.text("check ranges").await;
 
     let (data, state) = (sharded.stores[0].data_dir(), etcd.directory().join("m0/member/state/state.redb"));
-    sharded.terminal.refuses(&format!("backup {}/state", data.display()), "It was not replaced").await;
+    sharded.terminal.refuses(&format!("backup {}/state", data.display()), "so it was not replaced").await;
     assert!(
         crate::support::refused(&dir, &["snapshot", "save", state.to_str().unwrap(), &endpoint])
-            .contains("was not replaced")
+            .contains("refusing to overwrite")
     );
     for _ in 0..2 {
         sharded.terminal.text(&format!("backup {}/nightly", data.display())).await;

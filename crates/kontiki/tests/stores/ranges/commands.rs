@@ -23,7 +23,7 @@ async fn wrong_input_is_explained_without_a_cluster() {
         ("replicas 0", "0 is not in 1.."),
         ("balance maybe", "on, off"),
         ("gc --keep 5", "not a duration"),
-        ("drain 1 --timeout 0s", "more than 0"),
+        ("drain 1 --timeout 0s", "greater than 0"),
         ("get a --raw-v1 --txn", "cannot be used with"),
         ("unlock", "<TRANSACTION>"),
         ("list --cacert missing.pem", "missing.pem"),
@@ -66,13 +66,13 @@ async fn each_kind_of_key_is_kept_apart_and_shown_as_it_was_typed() {
     let starts: Vec<_> =
         listed["ranges"].as_array().unwrap().iter().map(|range| range["start"]["text"].as_str()).collect();
     assert_eq!(starts, [None, Some(r#"[plain] "\x01""#), Some(r#""g""#), Some(r#""p""#), Some(r#"[shop txn] "m""#)]);
-    assert!(terminal.text("locate g").await.contains("As a raw key of API version 1"));
+    assert!(terminal.text("locate g").await.contains("As an API version 1 raw key"));
     let (left, right) = (range_of(terminal, "g").await, range_of(terminal, "p").await);
     assert_eq!(terminal.json(&format!("merge {right}")).await, json!({ "range": right, "into": left, "done": true }));
     assert_eq!(range_of(terminal, "p").await, left);
 
     for (line, expected) in [
-        ("merge 2", "is the first one"),
+        ("merge 2", "is the first range"),
         ("merge 1", "there is no range 1"),
         ("lead 2 9", "there is no store 9"),
         ("get k --keyspace none", "there is no keyspace \"none\""),
@@ -110,7 +110,9 @@ async fn replicas_and_leaders_go_where_they_are_sent() {
     assert!(terminal.text(&format!("drain {to}")).await.contains("is drained"));
     terminal.text(&format!("remove {to}")).await;
     assert_eq!(terminal.json("stores").await["stores"][to as usize - 1]["state"], "removed");
-    terminal.refuses(&format!("drain {from}"), "each range needs 3 replicas, and 2 serving stores would be left").await;
+    terminal
+        .refuses(&format!("drain {from}"), "each range needs 3 replicas, and only 2 serving stores would remain")
+        .await;
     assert_eq!(terminal.text("get k").await, "v\n");
 
     cluster.kill(from);
@@ -118,7 +120,7 @@ async fn replicas_and_leaders_go_where_they_are_sent() {
     terminal.until("", |status| status["healthy"] == false && status["under_replicated"] == 1).await;
     terminal.refuses("", &format!("PROBLEM Store {from} is down")).await;
     terminal.text("backup without-one-store").await;
-    assert!(terminal.text(&format!("drain {from}")).await.contains("nowhere to go yet"));
+    assert!(terminal.text(&format!("drain {from}")).await.contains("no other store can take its replicas yet"));
     terminal.text("replicas 2").await;
     terminal.text(&format!("drain {from}")).await;
 }
@@ -170,8 +172,8 @@ async fn stuck_transactions_are_shown_and_ended() {
 
         assert_eq!(terminal.json("unlock --expired").await, json!({ "transactions": 1, "locks": 2 }));
         assert_eq!(terminal.json(&format!("unlock {decided}")).await["commit"], commit.to_string());
-        terminal.refuses(&format!("unlock {alive}"), "is alive").await;
-        assert!(terminal.text(&format!("unlock {alive} --force")).await.contains("It has not committed"));
+        terminal.refuses(&format!("unlock {alive}"), "is still alive").await;
+        assert!(terminal.text(&format!("unlock {alive} --force")).await.contains("The transaction did not commit"));
         terminal.refuses(&format!("unlock {alive}"), "has no locks").await;
     };
     let (found, ()) = tokio::join!(waiter.get_for_update("b"), operator);
@@ -219,7 +221,7 @@ async fn a_store_with_the_last_replica_of_a_range_is_not_drained_in_vain() {
     cluster.terminal.text("balance off").await;
     let last = cluster.terminal.until("", is_settled).await["ranges"][0]["voters"][0].as_u64().unwrap();
     cluster.kill(last);
-    let status = cluster.terminal.until("", |status| status.to_string().contains("Most replicas are down")).await;
+    let status = cluster.terminal.until("", |status| status.to_string().contains("Quorum is lost for")).await;
     assert!(!status.to_string().contains("ranges drain"), "{status}");
     cluster.terminal.refuses(&format!("drain {last}"), "run `kontiki ranges recover`").await;
     cluster.terminal.text("replicas 2").await;
@@ -243,5 +245,5 @@ async fn a_new_leader_of_placement_does_not_make_a_dead_store_look_healthy() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_port_for_other_stores_is_recognised() {
     let Operated { stores, .. } = Operated::start(1, &[]).await;
-    Terminal::new(stores[0].peer_address.clone()).refuses("stores", "is the port for other stores").await;
+    Terminal::new(stores[0].peer_address.clone()).refuses("stores", "is a peer port").await;
 }

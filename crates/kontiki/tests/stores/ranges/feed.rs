@@ -20,7 +20,7 @@ async fn watch_prints_the_changes_of_a_span_between_two_moments_unless_they_are_
         format!("{first}\tput\tb\t1\\x09\\x0a\t0\n{second}\tdelete\tb\t\t1\\x09\\x0a\n")
     );
     terminal.text("gc --keep 0s").await;
-    terminal.refuses(&line, "The earliest start is --since").await;
+    terminal.refuses(&line, "The earliest possible start is --since").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

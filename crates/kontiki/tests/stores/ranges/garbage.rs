@@ -19,7 +19,7 @@ async fn old_versions_go_by_themselves_unless_their_keyspace_keeps_them_longer()
         commit(client, &[("k", "new")]).await;
     }
     wait_for(async || is_collected(&shop, gone).await.then_some(()).ok_or("nothing is collected".to_owned())).await;
-    cluster.terminal.refuses("keyspace create audit --keep 1s", "exists already, with other limits").await;
+    cluster.terminal.refuses("keyspace create audit --keep 1s", "already exists with different limits").await;
     cluster.terminal.text("gc --keep 7d").await;
     cluster.terminal.run("simple", "gc --keep 0s").await;
     assert_eq!([state(&audit, Some(kept)).await.unwrap(), state(&shop, None).await.unwrap()], ["k=old", "k=new"]);

@@ -61,14 +61,17 @@ async fn encrypted_backups_lead_to_any_moment_although_the_store_that_made_them_
     let target = Operated::start(1, &own_flags).await;
     target
         .terminal
-        .refuses(&format!("backups restore --from {}", place.display()), "give its key with --age-key-file")
+        .refuses(&format!("backups restore --from {}", place.display()), "specify the key file with --age-key-file")
         .await;
-    target.terminal.refuses(&format!("backups restore {from} --time 2099-01-01T00:00:00Z"), "are not saved").await;
+    target
+        .terminal
+        .refuses(&format!("backups restore {from} --time 2099-01-01T00:00:00Z"), "the change log ends at")
+        .await;
     assert!(refused(dir.path(), &["backup", "list", "--from=place"]).contains("`kontiki ranges backups`"));
     source.terminal.refuses(&format!("backups now --full --to {}", place.display()), "are encrypted").await;
     let own = format!("--from {own_place}");
     until_saved(&target.terminal, &own, Timestamp::ZERO).await;
-    target.terminal.refuses(&format!("backups restore {own}"), "of this very cluster").await;
+    target.terminal.refuses(&format!("backups restore {own}"), "the cluster that you are restoring into").await;
     target.terminal.text(&format!("backups restore {from} --time {moment}")).await;
     assert_eq!(state(&target.client, None).await.unwrap(), "a=2 n=2");
     assert_eq!(state(&target.client, Some(first)).await.unwrap(), "a=plain-secret z=1");
@@ -103,7 +106,7 @@ async fn one_keyspace_comes_back_into_a_cluster_that_goes_on() {
     commit(&other, &[("a", "own")]).await;
     until_saved(terminal, &from, commit(&shop, &[("a", ""), ("d", "mistake")]).await).await;
 
-    assert!(terminal.text("gc --keep 0s").await.contains("The service \"kontiki-backups\" holds"));
+    assert!(terminal.text("gc --keep 0s").await.contains("Service \"kontiki-backups\" holds"));
     let restore = format!("backups restore {from} --time {moment} --keyspace shop");
     terminal.refuses(&restore, "--into NAME").await;
     terminal.text(&format!("{restore} --into before")).await;
@@ -135,12 +138,12 @@ async fn one_keyspace_comes_back_into_a_cluster_that_goes_on() {
         std::fs::create_dir_all(to.parent().unwrap()).unwrap();
         drop(std::fs::copy(file, to)); // one that was being written has another name by now
     }
-    terminal.refuses("backups restore --from copy --keyspace other --into new", "are missing").await;
+    terminal.refuses("backups restore --from copy --keyspace other --into new", "the change log from").await;
 
     std::fs::remove_file(earlier).unwrap();
     terminal.until(&format!("backups restore {from} --keyspace other --into new"), |done| done["id"].is_u64()).await;
     assert_eq!(state(&keyspace(&cluster, "new").await, None).await.unwrap(), "a=beyond");
-    assert!(cluster.stores[0].log().contains("were saved and are gone"));
+    assert!(cluster.stores[0].log().contains("the change log files after"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -173,7 +176,7 @@ async fn a_backup_saves_what_has_changed_and_outlives_those_on_which_it_builds()
     let whole = std::fs::read(&largest).unwrap();
     std::fs::write(&largest, &whole[..whole.len() - 1]).unwrap();
     terminal.refuses("backups verify --from place", "is incomplete").await;
-    target.terminal.refuses(&restore, "Put back a good copy").await;
+    target.terminal.refuses(&restore, "Replace the file with a good copy").await;
     std::fs::write(&largest, whole).unwrap();
     target.terminal.text(&restore).await;
     let restored = target.client.raw(Space::Plain).scan(Span::default(), 9_000).await.unwrap();

@@ -40,11 +40,16 @@ async fn what_survives_serves_again_and_the_rest_is_named_before() {
     cluster.kill(3);
 
     let terminal = &cluster.terminal;
-    terminal.refuses("recover 1 2 --accept-loss", "store 3 does not answer").await;
-    terminal.refuses("recover 1 2 3 4 --accept-loss", "store 4 answers").await;
+    terminal.refuses("recover 1 2 --accept-loss", "store 3 is not responding").await;
+    terminal.refuses("recover 1 2 3 4 --accept-loss", "store 4 is responding").await;
     terminal.refuses("recover 1 2 3 9", "there is no store 9").await;
     let warning = terminal.text("recover 1,2,3").await;
-    let expected = ["Placement goes on", "goes on at store 4", "ALL KEYS from (start) to", "Nothing was changed"];
+    let expected = [
+        "The placement service continues",
+        "continues from the replica on store 4",
+        "ALL KEYS from (start) to",
+        "Nothing was changed",
+    ];
     assert!(expected.iter().all(|words| warning.contains(words)), "{warning}");
     assert_eq!(warning.matches("ALL KEYS").count(), 2, "{warning}");
     terminal.refuses("get --txn b --command-timeout 1s", "").await;
@@ -53,7 +58,7 @@ async fn what_survives_serves_again_and_the_rest_is_named_before() {
     for key in ["a", "b", "c", "d"] {
         terminal.text(&format!("put --txn {key}3 new")).await;
     }
-    assert!(terminal.text("recover 1 2 3").await.contains("Nothing is lost"));
+    assert!(terminal.text("recover 1 2 3").await.contains("No data is lost"));
     // The new ranges are durable, and their neighbours know them.
     for id in [4, 5] {
         cluster.kill(id);

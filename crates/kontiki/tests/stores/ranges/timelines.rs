@@ -126,5 +126,5 @@ async fn a_manual_backup_that_the_disks_have_forgotten_is_not_continued() {
     let after = commit(&cluster.client, &[("a", "90"), ("b", "10")]).await;
     until_saved(&cluster.terminal, &from, after).await;
     assert_eq!(restored_state(&from, after).await, "a=90 b=10");
-    assert!(cluster.terminal.text(&format!("backups list {from}")).await.contains("A new timeline began"));
+    assert!(cluster.terminal.text(&format!("backups list {from}")).await.contains("A new timeline started"));
 }

@@ -41,7 +41,7 @@ async fn the_loss_of_the_zone_with_all_leaders_loses_no_write_and_stops_no_range
     };
     let status = terminal.until("", |status| is_spread(status) && leads(status)).await;
     let (range, voters) = (&status["ranges"][0]["id"], status["ranges"][0]["voters"].as_array().unwrap());
-    terminal.refuses(&format!("lead {range} {}", voters[2]), "leaders go to zone z0").await;
+    terminal.refuses(&format!("lead {range} {}", voters[2]), "the preferred zone for leaders is z0").await;
     assert_eq!(status["survival"]["vital"], json!({ "zone": [], "host": [] }));
     let stores = http_get(cluster.stores[5].address[10..].parse().unwrap(), "/pd/api/v1/stores").await.unwrap();
     assert!(stores.contains(r#"{"key":"zone","value":"z2"}"#), "{stores}");

@@ -130,17 +130,17 @@ fn settings_that_make_no_sense_are_named() {
     let error = |settings: &str| Jwt::new(settings).unwrap_err();
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/auth/jwt/testdata");
     assert!(error("pub-key=/nowhere").contains("/nowhere"));
-    assert!(error("sign-method=none").contains("no sign-method `none`"));
+    assert!(error("sign-method=none").contains("unknown sign-method `none`"));
     assert!(error("").contains("sign-method is missing"));
     assert!(error("sign-method=RS256").contains("priv-key"));
     assert!(error("sign-method=HS256").contains("priv-key is missing"));
     assert!(error("colour").contains("`colour`"));
     let file = key_file(b"no key");
     assert!(error(&format!("sign-method=RS256,pub-key={}", file.path().display())).contains("PEM"));
-    assert!(error(&format!("sign-method=ES256,pub-key={folder}/rsa.pub")).contains("another kind"));
-    assert!(error(&format!("sign-method=ES256,priv-key={folder}/ec521.key")).contains("another kind"));
+    assert!(error(&format!("sign-method=ES256,pub-key={folder}/rsa.pub")).contains("the key type does not match"));
+    assert!(error(&format!("sign-method=ES256,priv-key={folder}/ec521.key")).contains("the key type does not match"));
     let strangers = format!("sign-method=ES256,pub-key={folder}/ec521.pub,priv-key={folder}/ec.key");
-    assert!(error(&strangers).contains("do not belong together"));
+    assert!(error(&strangers).contains("pub-key does not match priv-key"));
     assert!(error("ttl=soon").contains("soon"));
 }
 

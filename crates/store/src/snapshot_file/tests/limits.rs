@@ -27,7 +27,7 @@ fn a_header_survives_and_each_of_its_parts_is_checked() {
     let encoded = HEADER.encode(None);
     let decode = |bytes: Vec<u8>| SnapshotHeader::decode(&bytes.try_into().unwrap()).unwrap_err();
     assert_eq!(decode(with_header(&encoded, |bytes| bytes[72] = 3)), HeaderProblem::Damaged, "an unknown origin");
-    for (format, word) in [(0, "of an older version"), (2, "of a newer version")] {
+    for (format, word) in [(0, "from an older version"), (2, "from a newer version")] {
         let problem = decode(with_header(&encoded, |bytes| bytes[19] = format));
         assert_eq!(problem, HeaderProblem::Format { found: format.into() });
         assert!(problem.to_string().contains(word), "{problem}");
