@@ -1,20 +1,21 @@
-//! Nights in which the cluster works, but has the wrong data.
+//! Drills in which the cluster works, but has the wrong data.
 
 use serde_json::Value;
 
-use super::night::Night;
+use super::drill::Drill;
 use super::page::Section;
 use crate::support::free_ports;
 
-/// Follows "Restore a cluster", on all machines.
-fn restore(night: &mut Night, file: &str, token: &str, bump: &str) {
-    let mut page = Section::named("Restore a cluster");
-    let (stop, restore) = (page.commands(), page.commands());
+/// Follows "Restore a snapshot", with a file for each machine.
+pub fn restore(drill: &mut Drill, files: [&str; 3], token: &str, bump: &str) {
+    let mut page = Section::under("etcd/restore.md", "Restore a snapshot");
+    let stop = page.commands();
+    let restore = page.commands();
     for machine in 0..3 {
-        night.on(machine, &stop, &[]);
+        drill.on(machine, &stop, &[]);
     }
-    for machine in 0..3 {
-        night.on(machine, &restore, &[("FILE", file), ("TOKEN", token), ("BUMP", bump)]);
+    for (machine, file) in files.into_iter().enumerate() {
+        drill.on(machine, &restore, &[("FILE", file), ("TOKEN", token), ("BUMP", bump)]);
     }
 }
 
@@ -30,27 +31,29 @@ fn different_hashes(printed: &str) -> usize {
 
 #[test]
 fn wrong_restore() {
-    let mut page = Section::named("Wrong restore");
-    let mut night = Night::start(3, "");
+    let mut page = Section::page("etcd/runbooks/wrong-restore.md");
+    let mut drill = Drill::start(3, "");
     for day in ["monday", "friday"] {
-        night.put("day", day);
-        night.on(0, &format!("kontiki snapshot save {day}.db --endpoints CLIENT_URL"), &[]);
+        drill.put("day", day);
+        drill.on(0, &format!("kontiki snapshot save {day}.db --endpoints CLIENT_URL"), &[]);
     }
-    restore(&mut night, "monday.db", "restored-1", "1000000000");
-    night.healthy();
-    assert_eq!(night.get(0, "day"), "monday");
+    restore(&mut drill, ["monday.db"; 3], "restored-1", "1000000000");
+    drill.healthy();
+    assert_eq!(drill.get(0, "day"), "monday");
     // Clients go on for a while, and see revisions beyond those of the right file with the same bump.
-    (0..5).for_each(|_| night.put("since", "written"));
-    let seen = night.field(0, "get day", "Revision");
+    (0..5).for_each(|_| drill.put("since", "written"));
+    let seen = drill.field(0, "get day", "Revision");
 
-    let printed = night.on(0, &page.commands(), &[("FILE", "friday.db")]);
+    drill.on(0, &page.commands(), &[]);
+    drill.on(0, &page.commands(), &[("FILE", "friday.db")]);
+    let printed = drill.on(0, &page.commands(), &[]);
     assert!(printed.contains("Snapshot saved at wrong.db"), "{printed}");
-    restore(&mut night, "friday.db", "restored-2", "2000000000");
-    night.healthy();
-    assert_eq!(different_hashes(&night.shell.run("kontiki ctl endpoint hashkv --cluster")), 1);
-    assert_eq!([0, 1, 2].map(|machine| night.get(machine, "day")), ["friday"; 3]);
+    restore(&mut drill, ["friday.db"; 3], "restored-2", "2000000000");
+    drill.healthy();
+    assert_eq!(different_hashes(&drill.shell.run("kontiki ctl endpoint hashkv --cluster")), 1);
+    assert_eq!([0, 1, 2].map(|machine| drill.get(machine, "day")), ["friday"; 3]);
     // A client that has seen the wrong data must read everything again.
-    assert!(night.shell.refused(&format!("kontiki ctl watch day --rev {}", seen + 1)).contains("compacted"));
+    assert!(drill.shell.refused(&format!("kontiki ctl watch day --rev {}", seen + 1)).contains("compacted"));
 }
 
 /// Keys and values that a careless script would change.
@@ -67,46 +70,64 @@ const ALL: &str = "kontiki ctl get '' --prefix --hex";
 
 #[test]
 fn accidental_deletion() {
-    let mut page = Section::named("Accidental deletion");
-    let mut night = Night::start(1, "backup-to: /var/backups/kontiki\nbackup-changes-interval: 100ms");
-    night.shell.run(KEYS);
-    night.shell.run("kontiki ctl del app/ --prefix\nkontiki ctl put app/rewritten new");
+    let mut page = Section::page("etcd/runbooks/accidental-deletion.md");
+    let mut drill = Drill::start(1, "backup-to: /var/backups/kontiki\nbackup-changes-interval: 100ms");
+    drill.shell.run(KEYS);
+    drill.shell.run("kontiki ctl del app/ --prefix\nkontiki ctl put app/rewritten new");
 
-    let watch = night.filled(0, &page.commands(), &[("PREFIX", "app/")]);
-    let line = night.shell.start(&watch).line_with(page.quotes(r#""type":1"#));
+    let watch = drill.filled(0, &page.commands(), &[("PREFIX", "app/")]);
+    let line = drill.shell.start(&watch).line_with(page.quotes(r#""type":1"#));
     let response: Value = serde_json::from_str(&line).unwrap();
     let deletion = response["Events"].as_array().unwrap().iter().find(|event| event["type"] == 1).unwrap();
     let revision = (deletion["kv"][page.quotes("mod_revision")].as_u64().unwrap() - 1).to_string();
     let hex = |text: &str| text.bytes().map(|byte| format!("\\x{byte:02x}")).collect::<String>();
-    let expected = night.shell.run(&format!("{ALL} --rev {revision}")).replace(&hex("old"), &hex("new"));
+    let expected = drill.shell.run(&format!("{ALL} --rev {revision}")).replace(&hex("old"), &hex("new"));
     assert_eq!(expected.lines().count(), 12, "{expected}");
 
-    let (write_back, member) = (page.commands(), night.client_urls[0].clone());
-    night.on(0, &write_back, &[("PREFIX", "app/"), ("SOURCE", &member), ("REVISION", &revision)]);
-    assert_eq!(night.shell.run(ALL), expected);
+    let write_back = page.commands();
+    let member = drill.client_urls[0].clone();
+    drill.on(0, &write_back, &[("PREFIX", "app/"), ("SOURCE", &member), ("REVISION", &revision)]);
+    assert_eq!(drill.shell.run(ALL), expected);
 
     // The same again, but the history is compacted before anybody notices.
-    let time = backed_up(&night, night.field(0, "get other", "Revision"));
-    let deleted_at = night.field(0, "del app/ --prefix", "Revision");
-    backed_up(&night, deleted_at);
-    night.shell.run(&format!("kontiki ctl compaction {deleted_at}"));
-    assert!(night.shell.refused(&watch).contains(page.quotes("CompactRevision")));
+    let time = drill.backed_up("/var/backups/kontiki", drill.field(0, "get other", "Revision"));
+    let deleted_at = drill.field(0, "del app/ --prefix", "Revision");
+    drill.backed_up("/var/backups/kontiki", deleted_at);
+    drill.shell.run(&format!("kontiki ctl compaction {deleted_at}"));
+    assert!(drill.shell.refused(&watch).contains(page.quotes("CompactRevision")));
     let ports: Vec<String> = free_ports(2).iter().map(u16::to_string).collect();
     let words = [("TIME", &*time), ("12379", &*ports[0]), ("12380", &*ports[1])];
-    let rescue = night.shell.start(&night.filled(0, &page.commands(), &words));
+    let rescue = drill.shell.start(&drill.filled(0, &page.commands(), &words));
     rescue.line_with("ready to serve client requests");
-    let source = night.filled(0, page.quotes("http://127.0.0.1:12379"), &words);
-    night.on(0, &write_back, &[("PREFIX", "app/"), ("SOURCE", &source), ("REVISION", "0")]);
-    assert_eq!(night.shell.run(ALL), expected);
+    let source = drill.filled(0, page.quotes("http://127.0.0.1:12379"), &words);
+    drill.on(0, &write_back, &[("PREFIX", "app/"), ("SOURCE", &source), ("REVISION", "0")]);
+    assert_eq!(drill.shell.run(ALL), expected);
 }
 
-/// Waits until the backups reach a revision. Returns the last moment that can be restored.
-fn backed_up(night: &Night, revision: u64) -> String {
-    let newest = |printed: &str| {
-        let list: Value = serde_json::from_str(printed).ok()?;
-        let span = list["clusters"][0]["restorable"].as_array()?.last()?;
-        (span["to_revision"].as_u64()? >= revision).then(|| span["to_time"].as_str().unwrap().to_owned())
-    };
-    let list = night.filled(0, "kontiki backup list --from /var/backups/kontiki -w json", &[]);
-    newest(&night.shell.until(&list, |_, printed| newest(printed).is_some())).unwrap()
+#[test]
+fn data_corruption() {
+    let mut page = Section::page("etcd/runbooks/data-corruption.md");
+    let mut drill = Drill::start(3, "");
+    let value = "a-value-that-is-easy-to-find";
+    drill.put("before", value);
+    assert_eq!(drill.get(2, "before"), value);
+    drill.on(2, "systemctl stop kontiki", &[]);
+
+    // The state file can also hold outdated copies of the value, so all of them are changed.
+    let state = drill.path(2, "/var/lib/kontiki/data/member/state/state.redb");
+    let mut bytes = std::fs::read(&state).unwrap();
+    let positions: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(value.as_bytes())).collect();
+    assert!(!positions.is_empty(), "the checkpoint lacks the value");
+    for at in positions {
+        bytes[at] ^= 1;
+    }
+    std::fs::write(&state, bytes).unwrap();
+
+    let (is_intact, printed) = drill.attempt(2, &page.commands(), &[]);
+    assert!(!is_intact, "{printed}");
+    assert!(printed.lines().any(|line| line.starts_with(page.quotes("corrupt"))), "{printed}");
+    drill.on(2, &page.commands(), &[]);
+    drill.healthy();
+    assert_eq!(drill.get(2, "before"), value);
+    assert!(drill.path(2, "/var/lib/kontiki/data").join(page.quotes("member/state/state.redb.damaged")).exists());
 }

@@ -1,110 +1,146 @@
-//! Nights in which a member's machine causes the trouble: its disk, its clock or its certificates.
+//! Drills in which a member's machine causes the trouble: its disk, its clock or its certificates.
 
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
-use super::night::Night;
+use super::drill::Drill;
 use super::page::Section;
 
+const MOVE_DATA_DIRECTORY: &str = "etcd/move-data-directory.md";
+
 /// Three members, of which the first one leads and can get the troubles of `trouble.c`.
-fn with_troubled_leader(settings: &str) -> Night {
-    let mut night = Night::prepare(3, "http", settings);
-    let library = night.path(0, "/trouble.so");
+fn with_troubled_leader(settings: &str) -> Drill {
+    let mut drill = Drill::prepare(3, "http", settings);
+    let library = drill.path(0, "/trouble.so");
     crate::support::build_trouble(&library);
-    night.cluster.set_variable(0, "LD_PRELOAD", library);
-    night.cluster.set_variable(0, "MACHINE", night.path(0, ""));
-    night.start_all();
-    night.shell.until(&format!("kontiki ctl move-leader {}", night.id(0)), |succeeded, _| succeeded);
-    night
+    drill.cluster.set_variable(0, "LD_PRELOAD", library);
+    drill.cluster.set_variable(0, "MACHINE", drill.path(0, ""));
+    drill.start_all();
+    drill.shell.until(&format!("kontiki ctl move-leader {}", drill.id(0)), |succeeded, _| succeeded);
+    drill
 }
 
 /// Overwrites a key with large values until the cluster refuses that for lack of space.
-fn fill(night: &Night, page: &Section) {
-    std::fs::write(night.shell.home.join("large"), vec![b'x'; 400_000]).unwrap();
+fn fill(drill: &Drill, page: &Section) {
+    std::fs::write(drill.shell.home.join("large"), vec![b'x'; 400_000]).unwrap();
     let words = page.quotes("database space exceeded");
     // The write that finds the disk full has no response.
-    night.shell.until("kontiki ctl put large --command-timeout 1s < large", |_, printed| printed.contains(words));
+    drill.shell.until("kontiki ctl put large --command-timeout 1s < large", |_, printed| printed.contains(words));
 }
 
 #[test]
 fn disk_full() {
-    let mut page = Section::named("Disk full");
+    let mut page = Section::page("etcd/runbooks/disk-full.md");
     file_system_full(&page.commands(), &page);
 
-    let mut night = Night::start(3, "quota-backend-bytes: 3000000");
-    night.put("before", "kept");
-    fill(&night, &page);
-    night.doctor_finds(&page, "alarm-nospace", "");
-    night.on(0, &page.commands(), &[]);
-    night.shell.run("kontiki ctl put large < large");
-    night.healthy();
-    assert_eq!(night.get(2, "before"), "kept");
+    let mut drill = Drill::start(3, "quota-backend-bytes: 3000000");
+    drill.put("before", "kept");
+    fill(&drill, &page);
+    drill.doctor_finds(&page, "alarm-nospace", "");
+    assert!(drill.on(0, &page.commands(), &[]).contains("compacted revision"));
+    assert!(drill.on(0, &page.commands(), &[]).contains("Finished defragmenting"));
+    drill.on(0, &page.commands(), &[]);
+    drill.shell.run("kontiki ctl put large < large");
+    drill.healthy();
+    assert_eq!(drill.get(2, "before"), "kept");
 }
 
 /// A limit for the size of the member's files stands in for a full file system, which only root could mount.
 fn file_system_full(commands: &str, page: &Section) {
-    let mut night = Night::start(1, "");
-    night.put("before", "kept");
-    let lock = std::fs::read_to_string(night.path(0, "/var/lib/kontiki/data/member/LOCK")).unwrap();
+    let mut drill = Drill::start(1, "");
+    drill.put("before", "kept");
+    let lock = std::fs::read_to_string(drill.path(0, "/var/lib/kontiki/data/member/LOCK")).unwrap();
     let process = Pid::from_raw(lock.trim().parse().unwrap());
     let limit = |current| prlimit(process, Resource::Fsize, Rlimit { current, maximum: None }).unwrap();
     limit(Some(1 << 20));
-    fill(&night, page);
-    night.logs(0, page.quotes("is full"));
-    night.doctor_finds(page, "disk-full", "m0");
-    assert_eq!(night.get(0, "before"), "kept");
+    fill(&drill, page);
+    drill.logs(0, page.quotes("is full"));
+    drill.doctor_finds(page, "disk-full", "m0");
+    assert_eq!(drill.get(0, "before"), "kept");
 
-    assert!(night.on(0, commands, &[]).contains("/var/lib/kontiki/data"));
+    assert!(drill.on(0, commands, &[]).contains("/var/lib/kontiki/data"));
     limit(None);
-    night.put("after", "written");
-    night.healthy();
+    drill.put("after", "written");
+    drill.healthy();
 }
 
 #[test]
 fn slow_disk() {
-    let mut page = Section::named("Slow disk");
-    let mut night = with_troubled_leader("");
-    let data = night.path(0, "/var/lib/kontiki/data").canonicalize().unwrap();
-    std::os::unix::fs::symlink(data, night.path(0, "/slow-disk")).unwrap();
-    let load = night.shell.start("while true; do kontiki ctl put load on || true; done");
-    night.doctor_finds(&page, "slow-disk", "m0");
+    let mut page = Section::page("etcd/runbooks/slow-disk.md");
+    let mut drill = with_troubled_leader("");
+    let data = drill.path(0, "/var/lib/kontiki/data").canonicalize().unwrap();
+    std::os::unix::fs::symlink(data, drill.path(0, "/slow-disk")).unwrap();
+    let load = drill.shell.start("while true; do kontiki ctl put load on || true; done");
+    drill.doctor_finds(&page, "slow-disk", "m0");
     drop(load);
 
-    night.put("before", "kept");
-    let (move_leader, good) = (page.commands(), night.id(1));
-    night.shell.until(&night.filled(0, &move_leader, &[("ID", &good)]), |succeeded, _| succeeded);
-    std::fs::create_dir(night.path(0, "/var/lib/kontiki/fast")).unwrap();
-    night.on(0, &page.commands(), &[]);
-    night.healthy();
+    drill.put("before", "kept");
+    let move_leader = page.commands();
+    let good = drill.id(1);
+    drill.shell.until(&drill.filled(0, &move_leader, &[("ID", &good)]), |succeeded, _| succeeded);
+    std::fs::create_dir(drill.path(0, "/var/lib/kontiki/ssd")).unwrap();
+    let mut move_log = Section::under(MOVE_DATA_DIRECTORY, "Move only the write-ahead log");
+    drill.on(0, &move_log.commands(), &[]);
+    drill.on(0, &move_log.commands(), &[]);
+    drill.healthy();
 
     // Now a write needs the first member, which keeps it on the other disk.
-    night.cluster.kill(2);
-    night.put("after", "on-the-fast-disk");
-    assert_eq!(night.get(0, "before"), "kept");
-    night.on(0, "grep -r -q on-the-fast-disk /var/lib/kontiki/fast/wal", &[]);
+    drill.cluster.kill(2);
+    drill.put("after", "on-the-fast-disk");
+    assert_eq!(drill.get(0, "before"), "kept");
+    drill.on(0, "grep -r -q on-the-fast-disk /var/lib/kontiki/ssd/wal", &[]);
+}
+
+#[test]
+fn move_data_directory() {
+    let mut page = Section::under(MOVE_DATA_DIRECTORY, "Move the data directory");
+    let mut drill = Drill::start(3, "");
+    // A large value can stay in a segment of the log, to which the state then has a hard link.
+    let large = "x".repeat(400_000);
+    std::fs::write(drill.shell.home.join("large"), &large).unwrap();
+    drill.shell.until("kontiki ctl put large < large", |succeeded, _| succeeded);
+    assert!(drill.get(0, "large") == large);
+    let id = drill.id(0);
+    std::fs::create_dir(drill.path(0, "/var/lib/kontiki/ssd")).unwrap();
+
+    drill.on(0, &page.commands(), &[]);
+    drill.put("meanwhile", "written");
+    assert!(drill.on(0, &page.commands(), &[]).contains("member m0"));
+    drill.on(0, &page.commands(), &[]);
+    drill.healthy();
+    assert_eq!(drill.id(0), id);
+    std::fs::remove_dir_all(drill.path(0, "/var/lib/kontiki/moved")).unwrap();
+
+    // From here on a write needs the first member.
+    drill.cluster.kill(2);
+    drill.put("after", "on-the-new-disk");
+    assert!(drill.get(0, "large") == large);
+    assert_eq!(drill.get(0, "meanwhile"), "written");
+    drill.on(0, "grep -r -q on-the-new-disk /var/lib/kontiki/ssd/data", &[]);
+    assert!(!drill.path(0, "/var/lib/kontiki/data").exists());
 }
 
 #[test]
 fn clock_jump() {
-    let mut page = Section::named("Clock jump");
-    let mut night = with_troubled_leader("auto-compaction-retention: 1h");
-    let lease = night.field(0, "lease grant 3600", "ID");
-    night.put("leased", &format!("alive --lease {lease:x}"));
-    let revision = night.field(0, "get leased", "Revision");
-    night.put("later", "written");
-    let is_unharmed = |night: &Night| {
-        assert_eq!(night.get(0, &format!("leased --rev {revision}")), "alive", "the history is there");
-        assert_eq!(night.get(0, "leased"), "alive");
-        assert!((3_000..=3_600).contains(&night.field(0, &format!("lease timetolive {lease:x}"), "TTL")));
+    let mut page = Section::page("etcd/runbooks/clock-skew.md");
+    let mut drill = with_troubled_leader("auto-compaction-retention: 1h");
+    let lease = drill.field(0, "lease grant 3600", "ID");
+    drill.put("leased", &format!("alive --lease {lease:x}"));
+    let revision = drill.field(0, "get leased", "Revision");
+    drill.put("later", "written");
+    let is_unharmed = |drill: &Drill| {
+        assert_eq!(drill.get(0, &format!("leased --rev {revision}")), "alive", "the history is there");
+        assert_eq!(drill.get(0, "leased"), "alive");
+        assert!((3_000..=3_600).contains(&drill.field(0, &format!("lease timetolive {lease:x}"), "TTL")));
     };
 
-    std::fs::write(night.path(0, "/clock-ahead"), "").unwrap();
-    night.doctor_finds(&page, "clock-skew", "m0");
-    is_unharmed(&night);
+    std::fs::write(drill.path(0, "/clock-ahead"), "").unwrap();
+    drill.doctor_finds(&page, "clock-skew", "m0");
+    is_unharmed(&drill);
 
-    night.on(0, &page.commands(), &[]);
-    night.doctor_misses("clock-skew");
-    is_unharmed(&night);
-    night.put("after", "written");
+    drill.on(0, &page.commands(), &[]);
+    drill.doctor_misses("clock-skew");
+    is_unharmed(&drill);
+    drill.put("after", "written");
 }
 
 const TLS: &str = "  cert-file: /etc/kontiki/member.crt
@@ -125,39 +161,39 @@ fn sign(request: &str, days: u32, certificate: &str) -> String {
 #[test]
 #[ignore = "the runbook needs OpenSSL 3; `.ci/release runbooks` runs this test"]
 fn expired_certificates() {
-    let mut page = Section::named("Expired certificates");
+    let mut page = Section::page("etcd/runbooks/expired-certificates.md");
     let settings = format!("client-transport-security:\n{TLS}\npeer-transport-security:\n{TLS}");
-    let mut night = Night::prepare(3, "https", &settings);
-    night.shell.run(&format!("openssl req -x509 {NEW_KEY} -days 3650 -subj /CN=ca -keyout ca.key -out ca.crt"));
-    night.shell.run(&format!("openssl req {NEW_KEY} -subj /CN=operator -keyout client.key -out client.csr"));
-    night.shell.run(&sign("client.csr", 365, "client.crt"));
+    let mut drill = Drill::prepare(3, "https", &settings);
+    drill.shell.run(&format!("openssl req -x509 {NEW_KEY} -days 3650 -subj /CN=ca -keyout ca.key -out ca.crt"));
+    drill.shell.run(&format!("openssl req {NEW_KEY} -subj /CN=operator -keyout client.key -out client.csr"));
+    drill.shell.run(&sign("client.csr", 365, "client.crt"));
     let files = [("ETCDCTL_CACERT", "ca.crt"), ("ETCDCTL_CERT", "client.crt"), ("ETCDCTL_KEY", "client.key")];
-    night.shell.variables.extend(files.map(|(name, file)| (name, file.to_owned())));
+    drill.shell.variables.extend(files.map(|(name, file)| (name, file.to_owned())));
     for machine in 0..3 {
         let request = format!("openssl req {NEW_KEY} -subj /CN=NAME -keyout /etc/kontiki/member.key -out NAME.csr");
-        night.on(machine, &format!("{request}\ncp ca.crt /etc/kontiki"), &[]);
-        night.on(machine, &sign("NAME.csr", 365, "/etc/kontiki/member.crt"), &[]);
+        drill.on(machine, &format!("{request}\ncp ca.crt /etc/kontiki"), &[]);
+        drill.on(machine, &sign("NAME.csr", 365, "/etc/kontiki/member.crt"), &[]);
     }
-    night.start_all();
-    night.put("before", "kept");
+    drill.start_all();
+    drill.put("before", "kept");
 
     for machine in 0..3 {
-        night.on(machine, &sign("NAME.csr", 0, "/etc/kontiki/member.crt"), &[]);
+        drill.on(machine, &sign("NAME.csr", 0, "/etc/kontiki/member.crt"), &[]);
     }
     let words = page.quotes("expired on");
-    for url in &night.client_urls {
+    for url in &drill.client_urls {
         let get = format!("kontiki ctl --endpoints {url} get before");
-        night.shell.until(&get, |succeeded, printed| !succeeded && printed.contains(words));
+        drill.shell.until(&get, |succeeded, printed| !succeeded && printed.contains(words));
     }
-    night.on(2, "systemctl stop kontiki\nsystemctl start --no-block kontiki", &[]);
-    night.logs(2, words);
-    night.doctor_finds(&page, "certificate-expired", "");
+    drill.on(2, "systemctl stop kontiki\nsystemctl start --no-block kontiki", &[]);
+    drill.logs(2, words);
+    drill.doctor_finds(&page, "certificate-expired", "");
 
-    let renew = page.commands();
+    let renew = [page.commands(), page.commands(), page.commands(), page.commands()].join("\n");
     for machine in 0..3 {
-        assert!(night.on(machine, &renew, &[]).contains("notAfter="));
+        assert!(drill.on(machine, &renew, &[]).contains("notAfter="));
     }
-    night.healthy();
-    night.put("after", "written");
-    assert_eq!([night.get(2, "before"), night.get(2, "after")], ["kept", "written"]);
+    drill.healthy();
+    drill.put("after", "written");
+    assert_eq!([drill.get(2, "before"), drill.get(2, "after")], ["kept", "written"]);
 }

@@ -1,73 +1,90 @@
-//! Nights in which members are lost.
+//! Drills in which members are lost.
 
-use super::night::Night;
+use super::drill::Drill;
 use super::page::Section;
 use crate::support::eventually;
 
+const QUORUM_LOST: &str = "etcd/runbooks/quorum-lost.md";
+
 /// Follows "Add a member" for a machine without data.
-pub fn add(night: &mut Night, machine: usize) {
-    let mut page = Section::named("Add a member");
-    let announce = night.filled(machine, &page.commands(), &[]);
-    let printed = night.shell.until(&announce, |_, printed| !printed.contains(page.quotes("unhealthy cluster")));
+pub fn add(drill: &mut Drill, machine: usize) {
+    let mut page = Section::under("etcd/add-member.md", "Add a voting member");
+    let announce = drill.filled(machine, &page.commands(), &[]);
+    let printed = drill.shell.until(&announce, |_, printed| !printed.contains(page.quotes("unhealthy cluster")));
     let members = printed.lines().find_map(|line| line.strip_prefix("ETCD_INITIAL_CLUSTER=")).expect(&printed);
-    night.on(machine, &page.commands(), &[("MEMBERS", members.trim_matches('"'))]);
+    drill.on(machine, &page.commands(), &[("MEMBERS", members.trim_matches('"'))]);
+}
+
+/// Follows "Replace a failed member" for the member with this ID.
+pub fn replace(drill: &mut Drill, machine: usize, id: &str) {
+    let mut page = Section::under("etcd/replace-member.md", "Remove the member and add it again");
+    let remove = drill.filled(machine, &page.commands(), &[("ID", id)]);
+    drill.shell.until(&remove, |succeeded, _| succeeded);
+    drill.on(machine, &page.commands(), &[("ID", id)]);
+    add(drill, machine);
+}
+
+/// Follows the runbook for quorum loss until a machine's member is a cluster of its own.
+pub fn force_new_cluster(drill: &mut Drill, machine: usize) {
+    let mut page = Section::page(QUORUM_LOST);
+    let report = drill.on(machine, &page.commands(), &[]);
+    assert!(report.contains("the highest last log index"), "{report}");
+    drill.on(machine, &page.commands(), &[]);
+    drill.on(machine, &page.commands(), &[]);
 }
 
 #[test]
 fn quorum_lost() {
-    let mut page = Section::named("Quorum lost");
-    let mut night = Night::start(3, "");
-    night.put("before", "kept");
-    assert_eq!(night.get(0, "before"), "kept");
+    let symptoms = Section::under(QUORUM_LOST, "Symptoms");
+    let limitations = Section::under(QUORUM_LOST, "Limitations");
+    let mut drill = Drill::start(3, "");
+    drill.put("before", "kept");
+    assert_eq!(drill.get(0, "before"), "kept");
     for lost in [1, 2] {
-        night.cluster.kill(lost);
-        std::fs::remove_dir_all(night.path(lost, "/var/lib/kontiki/data")).unwrap();
+        drill.cluster.kill(lost);
+        std::fs::remove_dir_all(drill.path(lost, "/var/lib/kontiki/data")).unwrap();
     }
-    night.doctor_finds(&page, "no-quorum", "");
-    let words = page.quotes("nothing can be written");
-    night.shell.until("kontiki ctl status --command-timeout 1s", |healthy, text| !healthy && text.contains(words));
+    drill.doctor_finds(&symptoms, "no-quorum", "");
+    let words = symptoms.quotes("quorum is lost");
+    drill.shell.until("kontiki ctl status --command-timeout 1s", |healthy, text| !healthy && text.contains(words));
 
-    night.on(0, &page.commands(), &[]);
-    night.put("alone", "written");
+    force_new_cluster(&mut drill, 0);
+    drill.put("alone", "written");
     for machine in [1, 2] {
-        add(&mut night, machine);
-        let voters = format!("{0} of {0} voters answer", machine + 1);
-        night.shell.until("kontiki ctl status", |_, text| text.contains(&voters));
+        add(&mut drill, machine);
+        let voters = format!("{0} of {0} voting members are responding", machine + 1);
+        drill.shell.until("kontiki ctl status", |_, text| text.contains(&voters));
     }
     // The setting is still there on a machine whose operator forgot the last command. It must not count again.
-    night.on(0, "echo 'force-new-cluster: true' >> /etc/kontiki/kontiki.yaml\nsystemctl restart kontiki", &[]);
-    night.logs(0, "--force-new-cluster is ignored");
-    assert!(night.path(0, "/var/lib/kontiki/data").join(page.quotes("member/forced")).exists());
-    night.healthy();
+    drill.on(0, "echo 'force-new-cluster: true' >> /etc/kontiki/kontiki.yaml\nsystemctl restart kontiki", &[]);
+    drill.logs(0, limitations.quotes("ignoring --force-new-cluster"));
+    assert!(drill.path(0, "/var/lib/kontiki/data").join(limitations.quotes("member/forced")).exists());
+    drill.healthy();
     for machine in 0..3 {
-        assert_eq!([night.get(machine, "before"), night.get(machine, "alone")], ["kept", "written"]);
+        assert_eq!([drill.get(machine, "before"), drill.get(machine, "alone")], ["kept", "written"]);
     }
 }
 
 #[test]
 fn a_member_does_not_come_back() {
-    let mut page = Section::named("A member does not come back");
-    let mut night = Night::start(3, "");
-    night.put("before", "kept");
-    let id = night.id(2);
-    night.cluster.kill(2);
-    std::fs::remove_dir_all(night.path(2, "/var/lib/kontiki/data/member/wal")).unwrap();
-    night.cluster.spawn(2);
-    assert!(!eventually(|| night.cluster.exited(2).ok_or_else(|| "it runs without its log".to_owned())).success());
-    night.doctor_finds(&page, "member-down", "m2");
-    night.put("meanwhile", "written");
+    let mut page = Section::page("etcd/runbooks/member-down.md");
+    let mut drill = Drill::start(3, "");
+    drill.put("before", "kept");
+    let id = drill.id(2);
+    drill.cluster.kill(2);
+    std::fs::remove_dir_all(drill.path(2, "/var/lib/kontiki/data/member/wal")).unwrap();
+    drill.cluster.spawn(2);
+    assert!(!eventually(|| drill.cluster.exited(2).ok_or_else(|| "it runs without its log".to_owned())).success());
+    drill.doctor_finds(&page, "member-down", "m2");
+    drill.put("meanwhile", "written");
 
-    let (is_whole, printed) = night.attempt(2, &page.commands(), &[]);
-    assert!(!is_whole, "{printed}");
-    for words in ["the log of this member is missing", "fatal"] {
-        assert!(printed.contains(page.quotes(words)), "{printed}");
-    }
+    let log = drill.on(2, &page.commands(), &[]);
+    assert!(log.contains(page.quotes("this member's write-ahead log is missing")), "{log}");
+    let (is_intact, printed) = drill.attempt(2, &page.commands(), &[]);
+    assert!(!is_intact && printed.contains(page.quotes("fatal")), "{printed}");
 
-    let mut replace = Section::named("Replace a member");
-    night.on(2, &replace.commands(), &[("ID", &id)]);
-    night.on(2, &replace.commands(), &[("ID", &id)]);
-    add(&mut night, 2);
-    night.healthy();
-    assert_ne!(night.id(2), id);
-    assert_eq!([night.get(2, "before"), night.get(2, "meanwhile")], ["kept", "written"]);
+    replace(&mut drill, 2, &id);
+    drill.healthy();
+    assert_ne!(drill.id(2), id);
+    assert_eq!([drill.get(2, "before"), drill.get(2, "meanwhile")], ["kept", "written"]);
 }

@@ -1,12 +1,14 @@
-//! Carries out the runbooks of `docs/etcd/runbooks.md`, and in [`sharded`] those of the other store. Each test causes a trouble with real processes, checks the signs that
-//! the page names, and runs the commands that it reads from the page.
+//! Runs the commands of the manual's runbooks and task pages against real processes. A runbook's test causes the
+//! failure, checks the symptoms that the page names, and runs the commands that it reads from the page.
 
+mod backups;
 mod data;
-mod histories;
+mod drill;
 mod load;
 mod machine;
 mod members;
-mod night;
 mod page;
 mod sharded;
 mod shell;
+mod split_brain;
+mod tutorials;

@@ -1,4 +1,5 @@
-//! A cluster as the Debian package sets it up, with a directory for each machine, and an operator who follows the page.
+//! A recovery drill: a cluster as the Debian package sets it up, with a directory for each machine, and an operator who
+//! follows a page of the manual.
 //!
 //! The commands run as they are written, with three changes: words in capitals and the package's paths are replaced,
 //! `sudo` is left out, and the test does the work of `systemctl`, `journalctl` and `chronyc`.
@@ -18,23 +19,23 @@ const PLACES: [&str; 3] = ["/etc/kontiki", "/var/lib/kontiki", "/var/backups/kon
 /// Values for the words in capitals.
 pub type Words<'a> = &'a [(&'a str, &'a str)];
 
-pub struct Night {
+pub struct Drill {
     pub cluster: Cluster,
     pub shell: Shell,
     pub client_urls: Vec<String>,
-    peer_urls: Vec<String>,
+    pub peer_urls: Vec<String>,
 }
 
-impl Night {
+impl Drill {
     /// Starts members with these further lines in their settings.
-    pub fn start(members: usize, settings: &str) -> Night {
-        let mut night = Night::prepare(members, "http", settings);
-        night.start_all();
-        night
+    pub fn start(members: usize, settings: &str) -> Drill {
+        let mut drill = Drill::prepare(members, "http", settings);
+        drill.start_all();
+        drill
     }
 
     /// Writes the settings of the members without starting them.
-    pub fn prepare(members: usize, scheme: &str, settings: &str) -> Night {
+    pub fn prepare(members: usize, scheme: &str, settings: &str) -> Drill {
         let cluster = Cluster::prepare(members, &[]);
         let urls = |flag: &str| -> Vec<String> {
             let url = |index| cluster.arguments(index).iter().find_map(|word| word.strip_prefix(flag)).unwrap();
@@ -43,9 +44,9 @@ impl Night {
         let (client_urls, peer_urls) = (urls("--listen-client-urls="), urls("--listen-peer-urls="));
         let mut shell = Shell::new(cluster.directory());
         shell.variables.push(("ETCDCTL_ENDPOINTS", client_urls.join(",")));
-        let mut night = Night { cluster, shell, client_urls, peer_urls };
-        (0..members).for_each(|machine| night.install(machine, settings));
-        night
+        let mut drill = Drill { cluster, shell, client_urls, peer_urls };
+        (0..members).for_each(|machine| drill.install(machine, settings));
+        drill
     }
 
     fn install(&mut self, machine: usize, settings: &str) {
@@ -173,7 +174,7 @@ impl Night {
 
     /// Waits until the cluster is healthy, and all machines have a member with a vote.
     pub fn healthy(&self) {
-        let all = format!("{0} of {0} voters answer", self.cluster.size());
+        let all = format!("{0} of {0} voting members are responding", self.cluster.size());
         self.shell.until("kontiki ctl status", |succeeded, output| succeeded && output.contains(&all));
     }
 
@@ -197,6 +198,18 @@ impl Night {
     /// The ID of a machine's member, as commands take it.
     pub fn id(&self, machine: usize) -> String {
         format!("{:x}", self.field(machine, "endpoint status", "MemberID"))
+    }
+
+    /// Waits until the backups in a destination reach a revision. Returns the last moment that can be restored.
+    pub fn backed_up(&self, destination: &str, revision: u64) -> String {
+        let newest = |printed: &str| {
+            // A note about tenants can precede the list.
+            let list: Value = serde_json::from_str(printed.lines().last()?).ok()?;
+            let span = list["clusters"][0]["restorable"].as_array()?.last()?;
+            (span["to_revision"].as_u64()? >= revision).then(|| span["to_time"].as_str().unwrap().to_owned())
+        };
+        let list = self.filled(0, &format!("kontiki backup list --from {destination} -w json"), &[]);
+        newest(&self.shell.until(&list, |_, printed| newest(printed).is_some())).unwrap()
     }
 
     /// Waits until the doctor reports a finding that the section names, about something with these words.
