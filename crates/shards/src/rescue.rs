@@ -4,7 +4,8 @@
 //! begins again, until none is left. So it can be interrupted at any point.
 //!
 //! 1. In each range without a quorum, the replica with the newest log is forced to continue alone. It then applies all of its log,
-//!    which may bring new ranges to light. It serves nothing yet, because its bounds may be outdated.
+//!    which may bring new ranges to light. It serves nothing yet, because its bounds may be outdated. Its other replicas are
+//!    removed if they could still elect a leader.
 //! 2. The surviving replicas may be from different times, and then they overlap or leave gaps. Each key goes to the replica with
 //!    its newest state. A range gives up the keys that it does not get. Keys that only an outdated replica has are copied into a
 //!    new range, and gaps become empty ranges.
@@ -99,7 +100,7 @@ pub enum Step {
     SkipIds(u64),
     /// A new range gets these keys from the store's outdated replica of `source`. Later writes to them are lost.
     Salvage { range: RangeId, span: Span, next: Option<RangeId>, version: u64, source: RangeId },
-    /// The store removes a range of which it is the only member, because other ranges have all its keys.
+    /// The store removes its replica of a range, because other replicas have all its keys and it could compete with them.
     Discard(RangeId),
     /// An idle range that has its quorum elects a leader.
     Wake(RangeId),

@@ -66,7 +66,7 @@ fn is_majority(voters: &[StoreId], counts: impl Fn(StoreId) -> bool) -> bool {
 }
 
 /// True if the stores that count are a majority of the newest voters, and during a membership change also of the former ones.
-fn is_quorum(replica: &Survivor, counts: impl Fn(StoreId) -> bool) -> bool {
+pub fn is_quorum(replica: &Survivor, counts: impl Fn(StoreId) -> bool) -> bool {
     replica.voters.iter().all(|voters| is_majority(voters, &counts))
 }
 
@@ -139,7 +139,11 @@ fn parent_before_split(survey: &Survey, child: &Descriptor, groups: &BTreeMap<Ra
 }
 
 fn without_quorums<'s>(surveys: &'s [Survey]) -> BTreeMap<RangeId, Group<'s>> {
-    let log_rank = |located: &Located<'_>| (located.replica.last, located.is_applied, located.replica.descriptor.epoch);
+    // Of equal logs a voter's is better: if a learner is forced, more of the former voters are left to compete with it.
+    let log_rank = |located: &Located<'_>| {
+        let is_voter = located.replica.voters[0].contains(&located.store);
+        (located.replica.last, is_voter, located.is_applied, located.replica.descriptor.epoch)
+    };
     let bounds_rank = |replica: &Survivor| (replica.descriptor.epoch.version, replica.descriptor.frozen);
     let mut groups: BTreeMap<RangeId, Group<'s>> = BTreeMap::new();
     for located in replicas(surveys) {

@@ -108,6 +108,8 @@ pub fn plan_with(surveys: &[Survey], lost: &BTreeSet<StoreId>, patience: Patienc
     if successors.iter().any(is_expected) {
         forcing.retain(|(_, step)| matches!(step, Step::Wake(_)));
     }
+    let are_bounds_final = is_settled && forcing.is_empty();
+    forcing.extend(discarding_rivals(&groups, &salvage_sources(&successors), &knowledge, lost, are_bounds_final));
     let mut fitting = fitting(&successors, &knowledge);
     fitting.extend(discarding(&successors, &groups));
     let mut last = Vec::new();
@@ -176,13 +178,55 @@ fn successors<'s>(parts: Vec<Part<'s>>, knowledge: &Knowledge<'s>) -> Vec<Succes
     successors
 }
 
+/// The replicas from which keys are yet to be copied.
+fn salvage_sources(successors: &[Successor<'_>]) -> BTreeSet<(StoreId, RangeId)> {
+    let source = |successor: &Successor<'_>| match &successor.origin {
+        Origin::Salvaged(claim) => Some((claim.store, claim.descriptor.id)),
+        Origin::Kept(_) | Origin::Empty => None,
+    };
+    successors.iter().filter_map(source).collect()
+}
+
+/// Removes the other replicas of a forced range if they could still elect a leader.
+///
+/// A range can lack a quorum although enough of its voters survive, because their replicas are missing or corrupt. Such a store
+/// gets a working replica later, votes for one that knows nothing of the recovery, and the range has a split brain.
+///
+/// Unless `are_bounds_final`, a log may still bring a split to light, and make a replica with more keys their only source.
+fn discarding_rivals(
+    groups: &BTreeMap<RangeId, Group<'_>>,
+    sources: &BTreeSet<(StoreId, RangeId)>,
+    knowledge: &Knowledge<'_>,
+    lost: &BTreeSet<StoreId>,
+    are_bounds_final: bool,
+) -> Vec<(StoreId, Step)> {
+    let mut steps = Vec::new();
+    for survey in knowledge.surveys {
+        for rival in &survey.replicas {
+            let range = rival.descriptor.id;
+            let Some(group) = groups.get(&range).filter(|_| knowledge.forced.contains_key(&range)) else { continue };
+            let forced = group.newest;
+            // Once the forced configuration is applied, it is durable, and so are all splits before it.
+            if forced.store == survey.store || forced.replica.descriptor.voters != [forced.store] {
+                continue;
+            }
+            let could_elect = claims::is_quorum(rival, |store| store != forced.store && !lost.contains(&store));
+            let has_more_keys = !forced.replica.descriptor.span.covers(&rival.descriptor.span);
+            let may_be_needed = sources.contains(&(survey.store, range)) || has_more_keys && !are_bounds_final;
+            if could_elect && !may_be_needed {
+                steps.push((survey.store, Step::Discard(range)));
+            }
+        }
+    }
+    steps
+}
+
 /// The steps that give the successors their bounds. Some must wait for others, and appear in a later plan.
 fn fitting(successors: &[Successor<'_>], knowledge: &Knowledge<'_>) -> Vec<(StoreId, Step)> {
-    let mut sources = BTreeSet::new();
+    let sources = salvage_sources(successors);
     let mut frozen_sources = BTreeSet::new();
     for successor in successors {
         if let Origin::Salvaged(claim) = &successor.origin {
-            sources.insert((claim.store, claim.descriptor.id));
             frozen_sources.extend(claim.descriptor.frozen.then_some(claim.descriptor.id));
         }
     }

@@ -31,6 +31,44 @@ fn only_a_range_without_a_majority_goes_on_alone_and_at_its_newest_replica() {
 }
 
 #[test]
+fn the_former_voters_of_a_forced_range_cannot_regain_their_quorum() {
+    let first_stage = |former_voters: &[u64]| {
+        let forced = Survey {
+            store: StoreId(1),
+            replicas: vec![replica(2, ["", ""], 1, 0, &[1], 6)],
+            forced: vec![(RangeId(2), Forced { version: 1, last: 5 })],
+            ..Survey::default()
+        };
+        let replicas = vec![replica(2, ["", ""], 1, 0, former_voters, 5)];
+        let former_voter = Survey { store: StoreId(2), replicas, ..Survey::default() };
+        let without_replica = Survey { store: StoreId(3), ..Survey::default() };
+        let [steps, ..] = plan(&[forced, former_voter, without_replica], &BTreeSet::from([StoreId(7)])).stages;
+        steps
+    };
+    // Store 1 was a learner, and store 3 would vote for store 2 as soon as it has created its replica.
+    assert_eq!(first_stage(&[2, 3, 7]), [(StoreId(2), Step::Discard(RangeId(2)))]);
+    assert_eq!(first_stage(&[1, 2, 7]), []);
+}
+
+#[test]
+fn a_rival_stays_until_the_forced_replica_has_applied_its_log() {
+    let mut learner = replica(2, ["", ""], 1, 0, &[2, 3, 7], 6);
+    learner.voters[0] = vec![StoreId(1)];
+    let forced = vec![(RangeId(2), Forced { version: 1, last: 5 })];
+    let forced = Survey { store: StoreId(1), replicas: vec![learner], forced, ..Survey::default() };
+    let replicas = vec![replica(2, ["", ""], 1, 0, &[2, 3, 7], 4)];
+    let rival = Survey { store: StoreId(2), replicas, ..Survey::default() };
+    assert_eq!(plan(&[forced, rival], &BTreeSet::from([StoreId(7)])).stages[0], []);
+}
+
+#[test]
+fn a_voter_is_forced_rather_than_a_learner_with_the_same_log() {
+    let copy = replica(2, ["", ""], 1, 0, &[2, 3, 7], 5);
+    let found = stages(&[std::slice::from_ref(&copy), std::slice::from_ref(&copy), &[]]);
+    assert_eq!(found[0], [(StoreId(2), Step::GoOnAlone { range: RangeId(2), last: 5 })]);
+}
+
+#[test]
 fn a_replica_that_has_missed_splits_gives_way_and_a_gap_becomes_a_range() {
     let found = stages(&[&[replica(2, ["", "p"], 1, 0, &[1], 5)], &[replica(3, ["g", "p"], 3, 4, &[2], 5)]]);
     let new = RangeId(100 + IDS_SKIPPED + 2);

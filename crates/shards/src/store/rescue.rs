@@ -1,6 +1,6 @@
 //! A store's part in a [rescue](crate::rescue). Only the steps that concern placement need it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -37,21 +37,6 @@ fn survivor(id: RangeId, record: &Record, last: LogPosition, members: &Configura
         next: record.bounds.next,
         last: (last.term.0, last.index.0),
         voters: [&members.voters, &members.outgoing].map(stores),
-    }
-}
-
-/// Writes the rows of forced ranges again if [`Step::Finish`] fails or is cancelled before their deletion is durable.
-/// These ranges still get no replicas, so the next run of the recovery must see that the step is due.
-struct Unfinished<'a> {
-    store: &'a Store,
-    ranges: Vec<(RangeId, Forced)>,
-}
-
-impl Drop for Unfinished<'_> {
-    fn drop(&mut self) {
-        for (range, forced) in &self.ranges {
-            self.store.0.storage.writer().set(Kind::Forced.of(*range), Some(encode(forced)));
-        }
     }
 }
 
@@ -170,12 +155,7 @@ impl Store {
             Step::Salvage { range, span, next, version, source } => {
                 self.salvage(range, bounds(span, next, version), source).await?;
             }
-            Step::Discard(range) => {
-                // The log of a range is needed to repeat its splits until a checkpoint has them.
-                core.save_now().await?;
-                core.orders.remove_unless_changed(GroupId(range.0), Index(u64::MAX));
-                core.wake_engine();
-            }
+            Step::Discard(range) => self.discard(range).await?,
             Step::Wake(range) => self.wake(range).await,
             Step::SkipIds(first) => {
                 let missing = first.saturating_sub(core.table().globals.next_id);
@@ -206,17 +186,40 @@ impl Store {
         for (range, _) in &ranges {
             core.storage.writer().set(Kind::Forced.of(*range), None);
         }
-        let mut unfinished = Unfinished { store: self, ranges };
         core.save_now().await?;
-        let ranges = std::mem::take(&mut unfinished.ranges);
         for replica in ranges.iter().filter_map(|(range, _)| core.replica(*range)) {
             replica.state().forced = None;
         }
         Ok(())
     }
 
+    /// A replica stays forced until the deletion of its row is durable. So if [`Step::Finish`] fails, is cancelled or is still
+    /// waiting for the disk, the next run of the recovery sees that the step is due.
     fn forced_ranges(&self) -> Result<Vec<(RangeId, Forced)>, Error> {
-        forced_ranges(&self.0.storage.view()).map_err(|fault| self.0.fail(fault))
+        let rows = forced_ranges(&self.0.storage.view()).map_err(|fault| self.0.fail(fault))?;
+        let mut forced = BTreeMap::from_iter(rows);
+        for replica in self.0.ranges() {
+            forced.extend(replica.state().forced.map(|state| (replica.id, state)));
+        }
+        Ok(forced.into_iter().collect())
+    }
+
+    async fn discard(&self, range: RangeId) -> Result<(), Error> {
+        let core = &*self.0;
+        let Some(replica) = core.replica(range) else { return Ok(()) };
+        // An order can arrive late, when this store has become a member of the recovered range.
+        let version = replica.state().record.as_ref().map(|record| record.bounds.epoch.version);
+        if version.is_none() || lock(&core.surveyed).get(&range) != version.as_ref() {
+            return Err(has_changed(range));
+        }
+        // The log of a range is needed to repeat its splits until a checkpoint has them. Otherwise this works on a full disk.
+        let last_split = replica.state().last_split;
+        if !core.storage.is_durable(last_split) {
+            core.save_now().await?;
+        }
+        core.orders.remove_unless_changed(GroupId(range.0), Index(u64::MAX));
+        core.wake_engine();
+        Ok(())
     }
 
     fn force(&self, range: RangeId) {
