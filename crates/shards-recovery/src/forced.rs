@@ -321,14 +321,16 @@ impl Recovery<'_> {
     /// of surveys, and a new run would begin its wait for missing replicas again.
     async fn survey(&self, store: StoreId) -> Result<Survey, Error> {
         let began = self.host.now();
+        let mut first_failure = None;
         loop {
             let answer = self.stores.survey(store).await;
-            let timeout = match &answer {
+            let deadline = match &answer {
                 Ok(_) | Err(Error::Invalid(_)) => return answer,
-                Err(Error::Busy) => STUCK,
-                Err(_) => RECONNECT,
+                Err(Error::Busy) => began + STUCK,
+                // A request whose response is lost fails only after its own timeout.
+                Err(_) => *first_failure.get_or_insert(self.host.now()) + RECONNECT,
             };
-            if self.lost.contains(&store) || self.host.now() >= began + timeout {
+            if self.lost.contains(&store) || self.host.now() >= deadline {
                 return answer;
             }
             self.host.pause(LOOK_AGAIN).await;
