@@ -410,6 +410,10 @@ impl Visit {
 impl World {
     /// Every member has served a read of every tenant, and knows all that were never deleted.
     pub fn is_read_everywhere(&self) -> Result<(), String> {
+        // Such a member lists no tenants, so the check below would pass.
+        if let Some((member, _)) = self.hosts().find(|(_, host)| *host.changes().borrow() == 0) {
+            return Err(format!("member {member} cannot read the directory of tenants"));
+        }
         let lasting = self.created.iter().filter(|(_, name)| !self.doomed.contains(*name)).map(|(id, _)| *id);
         let served = self.hosts().flat_map(|(_, host)| host.records()).filter(|record| record.state == State::Serving);
         for id in lasting.chain(served.map(|record| record.id)) {

@@ -14,8 +14,12 @@ use crate::script::{Action, Target};
 pub fn force(cluster: &mut Cluster<Tenants>) -> Result<bool, Violation> {
     let victim = cluster.subject().victim;
     let is_fit = |id: &NodeId| {
+        // Faults may have corrupted such a member unnoticed, and nobody would be left to repair it.
+        if *id == victim || cluster.plan().damageable.contains(&id.0) {
+            return false;
+        }
         let world = cluster.subject().world();
-        let Some(resident) = world.residents.get(id).filter(|_| *id != victim) else { return false };
+        let Some(resident) = world.residents.get(id) else { return false };
         // A restored tenant begins at one member, and is lost with it until it has been copied.
         let has_copy = |tenant: u64| resident.host.replica(tenant).configuration.is_voter(*id);
         resident.host.records().iter().all(|record| has_copy(record.id)) && resident.host.has_fences()
