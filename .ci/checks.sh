@@ -19,7 +19,7 @@ check_lints() {
 check_script_lints() {
     local venv=$target/lint-venv
     local benches=(backups.py cluster.py figures.py growth.py large.py lists.py streams.py ycsb.py)
-    local typed=(.ci/*.py .ci/quick packaging/sbom.py crates/kontiki/tests/released/record.py)
+    local typed=(.ci/*.py .ci/quick docs/site/{build,sources.py} packaging/sbom.py crates/kontiki/tests/released/record.py)
     if [ ! -x "$venv/bin/mypy" ]; then
         python3 -m venv "$venv"
         "$venv/bin/pip" install --quiet --disable-pip-version-check ruff==0.17.8 mypy==2.5.0
@@ -27,7 +27,7 @@ check_script_lints() {
     (cd benches && "$venv/bin/ruff" check --no-cache "${benches[@]}")
     (cd benches && "$venv/bin/mypy" --follow-imports=silent --cache-dir "$venv/cache" "${benches[@]}")
     "$venv/bin/ruff" check --no-cache "${typed[@]}" packaging/checks/sbom.py
-    "$venv/bin/mypy" --strict --cache-dir "$venv/cache" "${typed[@]}"
+    "$venv/bin/mypy" --strict --scripts-are-modules --cache-dir "$venv/cache" "${typed[@]}"
 
     need shellcheck shellcheck
     git grep --untracked -zlE '^#!/.*sh$|^# shellcheck shell=' -- .ci crates/tls/tests/openssl fuzz packaging \
@@ -35,9 +35,10 @@ check_script_lints() {
         xargs -0 shellcheck --external-sources --severity warning
 }
 
-# The types and style of the web pages' scripts, and the playground's lessons without a browser.
+# The types and style of the web pages' scripts, the style of the site's tests, and the playground's lessons without a browser.
 check_pages() {
     (cd crates/pages/web && npm ci --no-audit --no-fund --silent && npm run --silent check)
+    crates/pages/web/node_modules/.bin/eslint --config crates/pages/web/eslint.config.js --max-warnings 0 docs/site
     node --test crates/pages/web/tests/*.test.js
 }
 
@@ -57,6 +58,41 @@ check_features() {
 check_documentation() { RUSTDOCFLAGS='-D warnings' cargo doc --locked --workspace --no-deps --quiet; }
 
 check_generated_code() { cargo run --locked --quiet --package xtask --no-default-features --features codegen -- codegen --check; }
+
+# --- The manual ---
+
+# The versions are pinned, because a new release can add words to the dictionary or change the ranking of search results.
+manual_tools() { conda_packages mdbook=0.5.2 lychee=0.23.0 typos=1.47.0; }
+
+# verify_links: checks the links and anchors in the files that are named on standard input. Links to other sites are skipped.
+verify_links() { lychee --offline --include-fragments --no-progress --files-from -; }
+
+# verify_site DIR: checks the links, the table of contents and the search of a built site.
+verify_site() {
+    find "$1" -name '*.html' -not -path "$1/rustdoc/*" | verify_links
+    SITE=$1 node --test docs/site/site.test.mjs
+}
+
+# Spelling and links in all Markdown files, and the site without its playground and rustdoc. Builds no Rust code.
+check_manual() {
+    local page
+    manual_tools
+    git ls-files --cached --others --exclude-standard '*.md' | while read -r page; do
+        [ ! -f "$page" ] || echo "$page" # Git also lists a deleted file until the deletion is staged
+    done >"$logs/markdown"
+    typos --config docs/site/typos.toml --file-list "$logs/markdown"
+    verify_links <"$logs/markdown"
+    docs/site/build --only-manual "$logs/manual" >/dev/null
+    verify_site "$logs/manual"
+}
+
+# The whole site, which stays in target/site for publishing.
+check_site() {
+    manual_tools
+    check_build
+    KONTIKI=$program docs/site/build "$target/site"
+    verify_site "$target/site"
+}
 
 # --- Tests ---
 
@@ -203,5 +239,6 @@ check_packages() {
     need umoci umoci
     need jq jq
     conda_packages kubernetes-helm kubernetes-server kubernetes-client
+    manual_tools
     for kind in manual values sbom static deb image chart store-chart; do packaging/check "$kind"; done
 }
