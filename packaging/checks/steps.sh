@@ -53,6 +53,17 @@ check_sbom() {
     "${sbom_python:?}" "$here/sbom.py" "$1/share/doc/kontiki/sbom.cdx.json" "$2"
 }
 
+# check_documentation PREFIX: a package installs below PREFIX every page that the binary can name, and the files they link to.
+check_documentation() {
+    local installed=$1/share/doc/kontiki page
+    step 'the manual is complete'
+    while read -r page; do
+        [ -s "$installed/docs/$page" ] || fail "docs/$page is missing from the package"
+    done < <(find "$here/../../docs" -name '*.md' -printf '%P\n')
+    need lychee 'lychee, for example from conda-forge'
+    find "$installed" -type f -name '*.md' | lychee --offline --no-progress --files-from -
+}
+
 # child_of PID NAME: waits until the process has a child of this name, and prints its ID.
 child_of() {
     eventually pgrep -P "$1" "$2"

@@ -1,5 +1,5 @@
 # Configuration file for this store of a sharded cluster. `man kontiki-store` lists all options, and
-# /usr/share/doc/kontiki/sharded/production.md describes a production setup. To validate and apply a change:
+# /usr/share/doc/kontiki/docs/sharded/production.md describes a production setup. To validate and apply a change:
 #
 #     sudo -u kontiki kontiki store --config-file /etc/kontiki/store.yaml --check-config
 #     sudo systemctl restart kontiki-store
