@@ -10,8 +10,24 @@ use tempfile::NamedTempFile;
 
 use crate::support::{Process, eventually};
 
-const PROGRAMS: &[&str] =
-    &["age", "age-keygen", "awk", "bash", "cp", "df", "du", "grep", "head", "install", "mv", "openssl", "sed", "sleep"];
+const PROGRAMS: &[&str] = &[
+    "age",
+    "age-keygen",
+    "awk",
+    "bash",
+    "cat",
+    "cp",
+    "df",
+    "du",
+    "grep",
+    "head",
+    "install",
+    "mv",
+    "openssl",
+    "rm",
+    "sed",
+    "sleep",
+];
 
 /// The operator's terminal.
 pub struct Shell {
