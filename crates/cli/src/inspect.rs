@@ -66,3 +66,27 @@ pub struct DumpArgs {
     #[arg(short, long, default_value = "simple", value_name = "FORM")]
     pub write_out: Form,
 }
+
+/// A number with its noun in the singular or the plural: `1 entry`, `2 entries`.
+pub fn quantity(number: u64, singular: &str, plural: &str) -> String {
+    format!("{number} {}", if number == 1 { singular } else { plural })
+}
+
+/// The size of a log, as `check` reports it for both stores.
+pub fn log_size(segments: u64, batches: u64, entries: u64) -> String {
+    let segments = quantity(segments, "segment", "segments");
+    let batches = quantity(batches, "batch", "batches");
+    let entries = quantity(entries, "entry", "entries");
+    format!("{segments}, {batches}, {entries}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_count_of_one_takes_the_singular() {
+        assert_eq!(log_size(1, 1, 1), "1 segment, 1 batch, 1 entry");
+        assert_eq!(log_size(2, 11, 0), "2 segments, 11 batches, 0 entries");
+    }
+}

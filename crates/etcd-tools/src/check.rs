@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 use std::process::ExitCode;
 
-use kontiki_cli::inspect::{CheckArgs, DAMAGED, UNKNOWN};
+use kontiki_cli::inspect::{CheckArgs, DAMAGED, UNKNOWN, log_size, quantity};
 use kontiki_cli::output::json::{Json, Object};
 use kontiki_cli::output::{Form, print};
 use kontiki_cli::progress::Progress;
@@ -71,8 +71,11 @@ fn simple(args: &CheckArgs, report: &CheckReport) -> String {
         line(
             &mut text,
             format_args!(
-                "log: {} segments, {} batches, {} entries; compacted to {}, last {}, term {}",
-                log.segments, log.batches, log.entries, log.compacted, log.last, log.term
+                "log: {}; compacted to {}, last {}, term {}",
+                log_size(log.segments, log.batches, log.entries),
+                log.compacted,
+                log.last,
+                log.term
             ),
         );
     }
@@ -81,8 +84,13 @@ fn simple(args: &CheckArgs, report: &CheckReport) -> String {
         line(
             &mut text,
             format_args!(
-                "state: index {index} of term {term}, revision {}, compacted {}, {} keys, {} leases, {} blocks, hash {:08x}",
-                state.revision, state.compacted, state.keys, state.leases, state.blocks, state.hash
+                "state: index {index} of term {term}, revision {}, compacted {}, {}, {}, {}, hash {:08x}",
+                state.revision,
+                state.compacted,
+                quantity(state.keys, "key", "keys"),
+                quantity(state.leases, "lease", "leases"),
+                quantity(state.blocks, "block", "blocks"),
+                state.hash
             ),
         );
     }

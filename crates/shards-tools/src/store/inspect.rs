@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::io::{BufWriter, Write};
 use std::process::ExitCode;
 
-use kontiki_cli::inspect::{CheckArgs, DAMAGED, DumpArgs, UNKNOWN};
+use kontiki_cli::inspect::{CheckArgs, DAMAGED, DumpArgs, UNKNOWN, log_size};
 use kontiki_cli::output::{Form, finish, print};
 use kontiki_cli::progress::Progress;
 use kontiki_shards::findings::count;
@@ -63,9 +63,10 @@ fn shown(args: &CheckArgs, Report { identity, log, state, findings }: &Report, d
     }
     let figures = [
         identity.map(|(cluster, store)| format!("store {store} of cluster {cluster}\n")),
-        log.as_ref()
-            .map(|log| format!("log: {} segments, {} batches, {} entries\n", log.segments, log.batches, log.entries)),
-        state.map(|(ranges, rows, bytes)| format!("state: {}, {rows} rows, {bytes} bytes\n", count(ranges, "range"))),
+        log.as_ref().map(|log| format!("log: {}\n", log_size(log.segments, log.batches, log.entries))),
+        state.map(|(ranges, rows, bytes)| {
+            format!("state: {}, {}, {bytes} bytes\n", count(ranges, "range"), count(rows, "row"))
+        }),
     ];
     // The words in JSON are part of the released interface, so only the text says "corrupt".
     let label = |severity: &Severity| if *severity == Severity::Repairable { "corrupt" } else { word(severity) };
