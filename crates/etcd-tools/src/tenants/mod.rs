@@ -12,6 +12,8 @@ use serde_json::Value;
 
 /// The status of a tenant that does not exist.
 const NOT_FOUND: u16 = 404;
+/// The error of a password change for a user that does not exist.
+const USER_NOT_FOUND: &str = "etcdserver: user name not found";
 /// A member gives up after about seven seconds, and then says why.
 const TIMEOUT_MIN: Duration = Duration::from_secs(20);
 
@@ -70,7 +72,9 @@ impl Admin {
         let login = &self.context.settings.login;
         let has_login = login.given().is_some() || login.auth_jwt_token.is_some();
         let token = if has_login { self.context.connect(0).await?.token() } else { None };
-        let (changes, path) = (method != Method::GET, format!("/tenants{path}"));
+        let changes = method != Method::GET;
+        let sets_root_password = method == Method::PUT && path.ends_with("/root");
+        let path = format!("/tenants{path}");
         let request = Request { method, path: &path, token: token.as_deref(), timeout };
         let response = self.context.http_with(&self.endpoint, request, body).await.map_err(|problem| {
             let advice =
@@ -87,6 +91,11 @@ impl Admin {
         let message = answer["message"].as_str().unwrap_or(&response.body).trim_start_matches("kontiki: ").to_owned();
         match response.status {
             200 => Ok(Ok(answer)),
+            400..=403 if message == USER_NOT_FOUND && sets_root_password => {
+                Err(Failure::error(message).advising(Some(
+                    "The tenant has no root user. Create one with `kontiki ctl --tenant NAME user add root`".to_owned(),
+                )))
+            }
             400..=403 if message.starts_with("etcdserver: ") => Err(Failure::error(message).advising(Some(
                 "Managing tenants requires the root role: authenticate as a user with that role".to_owned(),
             ))),

@@ -1,5 +1,6 @@
 //! No call crosses from one tenant to another, or to the cluster.
 
+use std::fs::File;
 use std::path::Path;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -12,7 +13,7 @@ use tonic::Code;
 
 use super::Site;
 use crate::guarantees::authority::Authority;
-use crate::support::PATIENCE;
+use crate::support::{PATIENCE, kontiki};
 
 /// A client with a certificate, and what it says about its tenant.
 #[derive(Clone, Debug, Default)]
@@ -222,6 +223,20 @@ async fn a_token_and_a_root_count_only_in_their_tenant() {
     assert_eq!(admin.http(dir, "PUT", "/tenants/bank/root", "", &password).await.0, 200);
     site.told("ctl --tenant bank --user root:new get key");
     site.refuses("ctl --tenant shop --user root:new get key", "password");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn resetting_the_password_of_a_missing_root_user_advises_creating_the_user() {
+    let site = Site::start(1, &[]).await;
+    site.told("tenant create shop");
+    let password = site.cluster.directory().join("password");
+    std::fs::write(&password, "secret\n").unwrap();
+    let mut command = kontiki();
+    command.args(site.words("tenant passwd shop --interactive=false"));
+    let output = command.stdin(File::open(&password).unwrap()).output().unwrap();
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success());
+    assert!(error.contains("The tenant has no root user") && !error.contains("root role"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
