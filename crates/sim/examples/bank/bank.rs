@@ -141,11 +141,11 @@ pub struct Bank {
 }
 
 fn failed(error: std::io::Error) -> MachineError {
-    MachineError { group: 1, reason: format!("the books: {error}"), damaged: false }
+    MachineError { group: 1, reason: format!("cannot access the state file: {error}"), damaged: false }
 }
 
 fn damaged() -> MachineError {
-    MachineError { group: 1, reason: "the books are damaged".to_owned(), damaged: true }
+    MachineError { group: 1, reason: "the state file is corrupt".to_owned(), damaged: true }
 }
 
 fn save(disk: &dyn Disk, books: &Books) -> std::io::Result<()> {

@@ -4,10 +4,10 @@
 //! what is checked. This file draws plans from seeds and runs them.
 //!
 //! ```text
-//! cargo run --release --example bank                        # sound: 20 seeds pass
-//! cargo run --release --example bank -- --bug stale-read    # finds it, and says how to see it again
+//! cargo run --release --example bank                        # no bug: 20 seeds pass
+//! cargo run --release --example bank -- --bug stale-read    # finds the bug, and shows how to reproduce it
 //! cargo run --release --example bank -- --bug twice
-//! cargo run --release --example bank -- --seed 7 --seeds 1 --script what-happens.txt
+//! cargo run --release --example bank -- --seed 7 --seeds 1 --script faults.txt
 //! ```
 
 mod bank;
@@ -45,7 +45,7 @@ fn arguments() -> Result<Arguments, String> {
             parsed.trace = true;
             continue;
         }
-        let value = words.next().ok_or_else(|| format!("{word} needs a value"))?;
+        let value = words.next().ok_or_else(|| format!("{word} requires a value"))?;
         let number = || value.parse().map_err(|_| format!("{value} is not a number"));
         match word.as_str() {
             "--seed" => parsed.seed = number()?,
@@ -57,7 +57,7 @@ fn arguments() -> Result<Arguments, String> {
                 let text = std::fs::read_to_string(&value).map_err(|error| format!("{value}: {error}"))?;
                 parsed.script = Some(text.parse().map_err(|error| format!("{value}: {error}"))?);
             }
-            _ => return Err(format!("{word} {value} is unknown")),
+            _ => return Err(format!("unknown option: {word} {value}")),
         }
     }
     Ok(parsed)
@@ -67,7 +67,7 @@ fn arguments() -> Result<Arguments, String> {
 fn run(cluster: &mut Cluster<BankSubject>) -> Result<(), Violation> {
     cluster.run_until(cluster.plan().duration)?;
     let stuck = |cluster: &Cluster<BankSubject>, who| Violation {
-        property: "Members agree once nothing is wrong",
+        property: "Convergence after healing",
         at: cluster.now(),
         what: cluster.describe().iter().fold(format!("{who}:"), |mut text, line| {
             let _ = write!(text, "\n  {line}"); // writing to a string cannot fail
@@ -79,14 +79,14 @@ fn run(cluster: &mut Cluster<BankSubject>) -> Result<(), Violation> {
     if let Some(core) = cluster.draw_core(GroupId(1), &mut random) {
         cluster.heal(&core)?;
         if !cluster.converge(&core, CONVERGENCE_TIMEOUT)? {
-            return Err(stuck(cluster, format!("a quorum, {core:?}")));
+            return Err(stuck(cluster, format!("the quorum {core:?} did not converge")));
         }
         cluster.check(&core)?;
     }
     cluster.heal_all()?;
     let members = cluster.fit_members(GroupId(1));
     if !cluster.converge(&members, CONVERGENCE_TIMEOUT)? {
-        return Err(stuck(cluster, format!("all, {members:?}")));
+        return Err(stuck(cluster, format!("the members {members:?} did not converge")));
     }
     cluster.check(&members)
 }
@@ -134,11 +134,14 @@ fn one(seed: u64, arguments: &Arguments) -> Result<Duration, Violation> {
 
 fn tell_how_to_repeat(seed: u64, violation: &Violation, arguments: &Arguments) {
     let Arguments { profile, bug, .. } = arguments;
-    println!("seed {seed}: {violation}\n\nwhat happened to it:\n{}", Plan::draw(seed, *profile).script);
+    println!("seed {seed}: {violation}\n\nfault schedule:\n{}", Plan::draw(seed, *profile).script);
     let bug = match bug {
         Bug::None => "",
         Bug::Twice => " --bug twice",
         Bug::StaleRead => " --bug stale-read",
     };
-    println!("again: cargo run --release --example bank -- --seed {seed} --seeds 1 --profile {profile}{bug} --trace");
+    println!(
+        "to reproduce: cargo run --release -p kontiki-sim --example bank -- --seed {seed} --seeds 1 \
+         --profile {profile}{bug} --trace"
+    );
 }

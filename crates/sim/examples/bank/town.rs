@@ -116,7 +116,7 @@ impl Subject for BankSubject {
 
     fn turned(&mut self, now: Duration, _member: NodeId, _engine: &mut Engine<Bank>) -> Result<(), Violation> {
         match self.town.complaint.lock().unwrap_or_else(PoisonError::into_inner).take() {
-            Some(what) => Err(Violation { property: "Reads see what was done", at: now, what }),
+            Some(what) => Err(Violation { property: "Read freshness", at: now, what }),
             None => Ok(()),
         }
     }
@@ -128,17 +128,19 @@ impl Subject for BankSubject {
         for (id, own) in &books {
             let other = &books[0].1;
             if (own.balances, own.transfers) != (other.balances, other.transfers) {
-                return wrong("All members hold the same", format!("{id}: {own:?}, but {}: {other:?}", books[0].0));
+                return wrong("Replica agreement", format!("{id}: {own:?}, but {}: {other:?}", books[0].0));
             }
             if own.balances.iter().sum::<i64>() != 0 {
-                return wrong("Money neither comes nor goes", format!("{id}: {:?}", own.balances));
+                return wrong("Conservation of money", format!("{id}: {:?}", own.balances));
             }
             for account in 0..ACCOUNTS {
                 let (done, asked) = (self.town.done[account].load(SeqCst), self.town.asked[account].load(SeqCst));
                 if !(done..=asked).contains(&own.transfers[account]) {
-                    let what =
-                        format!("{id}, account {account}: {done} of {asked} done, {} held", own.transfers[account]);
-                    return wrong("What was done is done, once", what);
+                    let what = format!(
+                        "{id}, account {account}: {asked} transfers requested, {done} acknowledged, but {} applied",
+                        own.transfers[account]
+                    );
+                    return wrong("Exactly-once execution", what);
                 }
             }
         }
@@ -206,7 +208,8 @@ impl Client {
         self.town.reads.fetch_add(1, SeqCst);
         let seen = books.transfers[self.account];
         if seen < done {
-            let complaint = format!("account {}: {done} transfers were done, and a read shows {seen}", self.account);
+            let complaint =
+                format!("account {}: {done} transfers were acknowledged, but a read shows only {seen}", self.account);
             self.town.complaint.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(complaint);
         }
     }
