@@ -39,7 +39,7 @@ fn port(cluster: &Cluster) -> u16 {
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_are_answered_as_the_page_says() {
     let cluster = Cluster::start(1, &[]).await;
-    for row in rows("Calls") {
+    for row in rows("gRPC methods") {
         let mut names = row.name.split(", POST ");
         let path = names.next().unwrap();
         assert_eq!(answers(&cluster, path).await, row.is_there, "{path}: correct its line in compatibility/notes.txt");
@@ -74,7 +74,7 @@ async fn answers(cluster: &Cluster, path: &str) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn paths_and_metrics_are_there_as_the_page_says() {
     let cluster = Cluster::start(1, &["--enable-pprof", "--metrics=extensive"]).await;
-    for row in rows("Paths") {
+    for row in rows("HTTP endpoints") {
         let head = format!("GET {} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n", row.name);
         let told = raw(port(&cluster), &head).await;
         let missing = told.starts_with("HTTP/1.1 404") || told.contains("are not available in Kontiki");
