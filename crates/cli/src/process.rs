@@ -17,7 +17,7 @@ const IDLE_THREADS: Duration = Duration::from_millis(1_200);
 
 /// The runtime for the network. It has as many threads as half of the cores, or as `TOKIO_WORKER_THREADS` says. The
 /// store has its own threads for consensus and disk. Fewer threads handle more events at a time and wake each other
-/// less often; docs/internals/performance.md has the figures.
+/// less often; docs/benchmarks.md has the figures.
 pub fn runtime() -> Result<tokio::runtime::Runtime, SystemError> {
     let cores = std::thread::available_parallelism().map_or(2, usize::from);
     let told = std::env::var("TOKIO_WORKER_THREADS").ok().and_then(|threads| threads.parse().ok());

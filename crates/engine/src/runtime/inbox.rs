@@ -263,7 +263,7 @@ impl<S: StateMachine> Inbox<S> {
                 }
                 // The first of many events usually wakes this thread before the others are posted. Yielding once lets
                 // tasks that are ready add theirs. Under load a turn then handles more events; without load this costs
-                // nothing. Measured in docs/internals/performance.md.
+                // nothing.
                 drop(state);
                 std::thread::yield_now();
                 state = self.lock();
