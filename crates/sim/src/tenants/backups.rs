@@ -74,7 +74,9 @@ pub fn task(backups: &Backups, birth: &Birth, host: &Arc<Host>) -> Task {
 /// Chooses and downloads a backup as `kontiki tenant restore --from` does.
 pub async fn fetch(world: &SharedWorld, spawner: &Spawner, seed: u64, tenant: &Record) -> Option<SnapshotFile> {
     let storage = world.lock().backups.clone()?.storage;
-    let (name, id, own_spawner) = (tenant.name.clone(), tenant.id, spawner.clone());
+    let name = tenant.name.clone();
+    let id = tenant.id;
+    let own_spawner = spawner.clone();
     let (_, outcome) = run_command(spawner, seed, move |host| {
         let destination = storage.connect(&own_spawner, &host.threads);
         let chosen = tenants::choose(&destination, &name, Some(id), None, &mut |_| ()).ok()?;

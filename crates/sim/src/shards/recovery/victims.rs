@@ -107,7 +107,8 @@ async fn separate(
             continue;
         };
         let (moved, doomed) = if moves_upper { (upper, lower) } else { (lower, upper) };
-        let (moved, doomed) = (&moved.descriptor, &doomed.descriptor);
+        let moved = &moved.descriptor;
+        let doomed = &doomed.descriptor;
         let (victims, refuges): (BTreeSet<StoreId>, BTreeSet<StoreId>) =
             candidates.iter().partition(|store| doomed.has(**store));
         if moved.voters.iter().any(|store| refuges.contains(store)) {
