@@ -3,7 +3,7 @@
 
 use redb::StorageBackend;
 
-use crate::damage::DamageKind;
+use crate::corruption::DamageKind;
 use crate::layout::{BLOCK, BLOCK_LEN};
 
 /// The first bytes of redb's first block, once it is complete.

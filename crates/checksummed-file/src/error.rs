@@ -3,7 +3,7 @@
 use std::io;
 
 use crate::copies::FORMAT;
-use crate::damage::BlockDamage;
+use crate::corruption::BlockDamage;
 
 /// Why a file cannot be opened.
 #[derive(Debug, thiserror::Error)]

@@ -14,7 +14,7 @@
 //! checkpoint, which therefore needs a third one.
 
 mod copies;
-mod damage;
+mod corruption;
 mod error;
 mod handle;
 mod layout;
@@ -40,7 +40,7 @@ use sums::{Group, Sums, UNWRITTEN, seal};
 use write_buffer::WriteBuffer;
 
 pub use copies::FORMAT;
-pub use damage::{BlockDamage, DamageKind, damage_in};
+pub use corruption::{BlockDamage, DamageKind, damage_in};
 pub use error::{OpenError, block_text, format_text, is_full};
 pub use handle::Handle;
 pub use write_buffer::Buffering;

@@ -1,7 +1,8 @@
 //! Connects a [`BatchMachine`] with the engine, whose own trait has some thirty methods.
 //!
-//! The engine's turn never runs the program's code: the adapter only adds tasks to the group's [lane](crate::lane). So "applied" means
-//! "handed out" to the engine, and whatever depends on the state, such as a read, is a task behind these entries.
+//! The engine's turn never runs the program's code: the adapter only adds tasks to the group's [task
+//! queue](crate::task_queue). So "applied" means "handed out" to the engine, and whatever depends on the state, such as
+//! a read, is a task behind these entries.
 //!
 //! There is an adapter for each group, and there can be very many. So it has no thread, task, timer or channel, and
 //! allocates only while something happens in its group.
@@ -29,13 +30,13 @@ use crate::batch::{BatchMachine, Failure};
 use crate::conflict::Conflict;
 use crate::entry::{self, Request};
 use crate::error::Error;
-use crate::lane::{Lane, Task};
 use crate::reads::Reads;
 use crate::remote::{Answer, Question};
 use crate::replica::Replica;
 use crate::state::State;
 use crate::states::Checkpoint;
 use crate::states::save::{self, SMALL_BYTES};
+use crate::task_queue::{Task, TaskQueue};
 use crate::waiting::lock;
 
 mod checkpoints;
@@ -186,8 +187,9 @@ impl<M: BatchMachine> Adapter<M> {
         let bytes = commands.map(|command| command.len() as u64 + COMMAND_OVERHEAD).sum::<u64>();
         self.unsaved += bytes;
         let Some(last) = entries.last() else { return };
-        // Raft's own entries are all that most of many groups ever get. An idle lane stays idle, unless a local read comes.
-        if bytes == 0 && !M::DURABLE && lock(&self.replica.lane).state().is_some() {
+        // Raft's own entries are all that most of many groups ever get. An idle task queue stays idle, unless a local
+        // read comes.
+        if bytes == 0 && !M::DURABLE && lock(&self.replica.task_queue).state().is_some() {
             self.replica.note_applied(last.index, 0, Vec::new());
         } else {
             submit(&self.common, &self.replica, Task::Apply(entries, bytes));
@@ -232,12 +234,12 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
     }
 
     fn takes_entries(&self) -> bool {
-        let has_room = |lane: &Lane<M>| !lane.is_full() && !matches!(lane, Lane::Closed);
+        let has_room = |task_queue: &TaskQueue<M>| !task_queue.is_full() && !matches!(task_queue, TaskQueue::Closed);
         // The removal of a durable state machine waits until it is idle.
         let is_leaving = M::DURABLE && self.replica.is_closed();
         !is_leaving
             && self.work.as_ref().is_none_or(|work| work.capture.is_none())
-            && has_room(&lock(&self.replica.lane))
+            && has_room(&lock(&self.replica.task_queue))
     }
 
     fn unsaved_bytes(&self) -> u64 {
@@ -477,7 +479,7 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
 
     /// A split that waits needs this replica's log, and files must not be deleted while the state machine writes them.
     fn may_be_removed(&self) -> bool {
-        let is_writing = M::DURABLE && lock(&self.replica.lane).is_busy();
+        let is_writing = M::DURABLE && lock(&self.replica.task_queue).is_busy();
         !is_writing && self.work.as_ref().is_none_or(|work| work.born.is_none())
     }
 
@@ -490,7 +492,7 @@ impl<M: BatchMachine> EngineMachine for Adapter<M> {
         let (common, replica) = (Arc::clone(&self.common), Arc::clone(&self.replica));
         let request = common.states.request(replica.id, None);
         Some(Box::new(move || {
-            replica.close_lane();
+            replica.close_task_queue();
             let cleared = common.clear_machine(replica.id);
             cleared.map_err(|error| MachineError { group: replica.id.0, reason: error.to_string(), damaged: false })?;
             common.states.complete_removal(replica.id, &request)?;

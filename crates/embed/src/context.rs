@@ -164,9 +164,9 @@ impl<M: BatchMachine> NodeContext<M> {
 
 /// Belongs to the engine, and is dropped with it. If nobody has stopped the node by then, a thread has panicked, and
 /// this reports it.
-pub struct Life<M: BatchMachine>(pub Arc<NodeContext<M>>);
+pub struct PanicGuard<M: BatchMachine>(pub Arc<NodeContext<M>>);
 
-impl<M: BatchMachine> Drop for Life<M> {
+impl<M: BatchMachine> Drop for PanicGuard<M> {
     fn drop(&mut self) {
         if !self.0.has_stopped() {
             self.0.fail("a thread of the node panicked; see stderr for the panic message".to_owned());

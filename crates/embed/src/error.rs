@@ -55,6 +55,7 @@ pub enum Error {
     Stopped,
     /// The other members of the group belong to another history, so this one serves nothing.
     #[error("{0}")]
+    #[doc(alias("split brain", "lineage"))]
     OtherHistory(Box<Conflict>),
     /// The node does not have this group.
     #[error("this node has no group {group}: list the group in Builder::groups, or create or join it")]

@@ -13,9 +13,9 @@ use crate::conflict::Conflict;
 use crate::context::NodeContext;
 use crate::entry::{self, COMMAND_BYTES_MAX, Proposer, Request};
 use crate::error::Error;
-use crate::lane::Task;
 use crate::reads;
 use crate::replica::{Members, Replica, Status};
+use crate::task_queue::Task;
 use crate::waiting::lock;
 
 /// A handle of one replicated state machine. It is cheap to clone, and can be used by any number of tasks.
@@ -106,8 +106,9 @@ impl<M: BatchMachine> Group<M> {
         }
         // Such a caller would give up before its result, and send the next command. So the log would grow without end.
         let Status { applied, committed, .. } = replica.status();
-        let is_late =
-            || lock(&replica.lane).delay(applied, committed, context.clock.now()) > context.settings.request_timeout;
+        let is_late = || {
+            lock(&replica.task_queue).delay(applied, committed, context.clock.now()) > context.settings.request_timeout
+        };
         if committed > applied && is_late() { Err(Error::Overloaded) } else { Ok(()) }
     }
 
@@ -170,7 +171,7 @@ impl<M: BatchMachine> Group<M> {
 
     fn readable_replica(&self) -> Result<&Arc<Replica<M>>, Error> {
         let replica = self.member_replica()?;
-        if lock(&replica.lane).has_too_many_reads() { Err(Error::Overloaded) } else { Ok(replica) }
+        if lock(&replica.task_queue).has_too_many_reads() { Err(Error::Overloaded) } else { Ok(replica) }
     }
 
     /// The outer `None` means that time is up, and the inner one that the read was dropped.

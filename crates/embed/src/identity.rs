@@ -23,12 +23,12 @@ pub struct Identity {
     /// A random number that stands for this directory. If the directory is lost, the others notice it by another
     /// number.
     pub incarnation: Incarnation,
-    foundings: Vec<Founding>,
+    bootstraps: Vec<Bootstrap>,
 }
 
-/// Groups with the same first members.
+/// Groups that were bootstrapped with the same initial members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Founding {
+struct Bootstrap {
     /// Empty if this member joined later.
     members: Vec<NodeId>,
     /// Ranges of groups: the first and the last one of each.
@@ -37,7 +37,7 @@ struct Founding {
 
 impl Identity {
     pub fn new(cluster: u64, member: NodeId, incarnation: Incarnation) -> Identity {
-        Identity { cluster, member, incarnation, foundings: Vec::new() }
+        Identity { cluster, member, incarnation, bootstraps: Vec::new() }
     }
 
     /// Reads the identity. `None` if the directory is new.
@@ -72,19 +72,19 @@ impl Identity {
 
     /// The first members of a group, if this directory has it.
     pub fn founders(&self, group: GroupId) -> Option<&[NodeId]> {
-        let has = |founding: &&Founding| {
-            let place = founding.groups.partition_point(|(_, last)| *last < group.0);
-            founding.groups.get(place).is_some_and(|(first, _)| *first <= group.0)
+        let has = |bootstrap: &&Bootstrap| {
+            let place = bootstrap.groups.partition_point(|(_, last)| *last < group.0);
+            bootstrap.groups.get(place).is_some_and(|(first, _)| *first <= group.0)
         };
-        let founding = self.foundings.iter().find(has);
-        founding.map(|founding| &founding.members[..])
+        let bootstrap = self.bootstraps.iter().find(has);
+        bootstrap.map(|bootstrap| &bootstrap.members[..])
     }
 
     /// All groups that were named at a start.
     pub fn groups(&self) -> impl Iterator<Item = GroupId> {
-        self.foundings
+        self.bootstraps
             .iter()
-            .flat_map(|founding| &founding.groups)
+            .flat_map(|bootstrap| &bootstrap.groups)
             .flat_map(|(first, last)| *first..=*last)
             .map(GroupId)
     }
@@ -99,16 +99,16 @@ impl Identity {
             }
         }
         if !ranges.is_empty() {
-            self.foundings.push(Founding { members: members.to_vec(), groups: ranges });
+            self.bootstraps.push(Bootstrap { members: members.to_vec(), groups: ranges });
         }
     }
 
     /// All values are numbers of 8 bytes, and a list begins with its length.
     fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        let head = [self.cluster, self.member.0, self.incarnation.0, self.foundings.len() as u64];
+        let head = [self.cluster, self.member.0, self.incarnation.0, self.bootstraps.len() as u64];
         head.iter().for_each(|number| out.put_u64_le(*number));
-        for Founding { members, groups } in &self.foundings {
+        for Bootstrap { members, groups } in &self.bootstraps {
             out.put_u64_le(members.len() as u64);
             members.iter().for_each(|member| out.put_u64_le(member.0));
             out.put_u64_le(groups.len() as u64);
@@ -123,17 +123,17 @@ impl Identity {
     fn decode(mut bytes: &[u8]) -> Option<Identity> {
         let mut next = || bytes.try_get_u64_le().ok();
         let (cluster, member, incarnation) = (next()?, NodeId(next()?), Incarnation(next()?));
-        let mut foundings = Vec::new();
+        let mut bootstraps = Vec::new();
         for _ in 0..next()? {
-            let mut founding = Founding::default();
+            let mut bootstrap = Bootstrap::default();
             for _ in 0..next()? {
-                founding.members.push(NodeId(next()?));
+                bootstrap.members.push(NodeId(next()?));
             }
             for _ in 0..next()? {
-                founding.groups.push((next()?, next()?));
+                bootstrap.groups.push((next()?, next()?));
             }
-            foundings.push(founding);
+            bootstraps.push(bootstrap);
         }
-        bytes.is_empty().then_some(Identity { cluster, member, incarnation, foundings })
+        bytes.is_empty().then_some(Identity { cluster, member, incarnation, bootstraps })
     }
 }

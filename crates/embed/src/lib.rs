@@ -244,7 +244,6 @@ pub mod fuzzing;
 mod group;
 mod identity;
 mod incarnations;
-mod lane;
 mod machine;
 mod mark;
 mod membership;
@@ -266,6 +265,7 @@ mod simulator;
 mod state;
 mod states;
 mod storage;
+mod task_queue;
 #[cfg(test)]
 mod tests;
 #[cfg(feature = "tls")]

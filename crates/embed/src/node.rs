@@ -70,7 +70,7 @@ struct Machines<M>(Arc<Common<M>>);
 impl<M> Drop for Machines<M> {
     fn drop(&mut self) {
         self.0.machines.workers.stop();
-        self.0.replicas.close_lanes();
+        self.0.replicas.close_task_queues();
     }
 }
 

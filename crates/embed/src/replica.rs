@@ -10,9 +10,9 @@ use tokio::sync::Notify;
 
 use crate::conflict::Conflict;
 use crate::digests::{Comparison, Digests, Divergence};
-use crate::lane::Lane;
 use crate::reads::Gathering;
 use crate::state::State;
+use crate::task_queue::TaskQueue;
 use crate::waiting::lock;
 
 /// What a member knows about a group. On a member that was cut off from the others, this may be old.
@@ -57,7 +57,7 @@ pub struct Members {
 pub struct Replica<M> {
     pub id: GroupId,
     pub reads: Gathering<M>,
-    pub lane: Mutex<Lane<M>>,
+    pub task_queue: Mutex<TaskQueue<M>>,
     view: Mutex<View>,
     /// Commands that were applied since [`Replica::take_count`].
     commands: AtomicU32,
@@ -125,7 +125,7 @@ impl<M> Replica<M> {
         Replica {
             id,
             reads: Gathering::default(),
-            lane: Mutex::new(Lane::Idle(state)),
+            task_queue: Mutex::new(TaskQueue::Idle(state)),
             view: Mutex::new(View { status, configuration, rare: None }),
             commands: AtomicU32::new(0),
             closed: AtomicBool::new(false),
@@ -163,9 +163,9 @@ impl<M> Replica<M> {
     }
 
     /// Drops the state and the tasks. A task that is running drops the state when it ends.
-    pub fn close_lane(&self) {
-        let lane = std::mem::replace(&mut *lock(&self.lane), Lane::Closed);
-        drop(lane); // after the lock, because it runs code of the program
+    pub fn close_task_queue(&self) {
+        let task_queue = std::mem::replace(&mut *lock(&self.task_queue), TaskQueue::Closed);
+        drop(task_queue); // after the lock, because it runs code of the program
     }
 
     pub fn members(&self) -> Members {
@@ -266,7 +266,7 @@ impl<M> Replica<M> {
         (view.status.failed, view.rare().failure) = (true, Some(reason));
         (view.status.leader, view.status.leads) = (None, false);
         drop(view);
-        self.close_lane();
+        self.close_task_queue();
         self.end_waiting();
     }
 

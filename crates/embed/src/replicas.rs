@@ -128,8 +128,8 @@ impl<M> Replicas<M> {
     }
 
     /// Drops all state machines, because the node has stopped.
-    pub fn close_lanes(&self) {
+    pub fn close_task_queues(&self) {
         let leaving = std::mem::take(&mut lock(&self.table).leaving).into_values().map(|(_, replica)| replica);
-        self.all().into_iter().chain(leaving).for_each(|replica| replica.close_lane());
+        self.all().into_iter().chain(leaving).for_each(|replica| replica.close_task_queue());
     }
 }

@@ -49,6 +49,7 @@ pub struct Settings {
     /// On a node with more than one group, a group sleeps while nothing is under way in it: it costs no processor time and no
     /// messages. After an election its members must agree on that, and one that has not answered is asked again after this
     /// time. 100 ms by default. With [`Duration::MAX`] no group sleeps, and each has its own timers and heartbeats.
+    #[doc(alias("quiesce", "hibernate"))]
     pub sleep_after: Duration,
 }
 

@@ -225,7 +225,7 @@ impl<M: BatchMachine> Town<M> {
     /// True if the state machine of a member has executed all that it was given.
     fn has_settled(&self, member: NodeId) -> bool {
         let replica = lock(&self.contexts).get(&member).and_then(|context| context.common.replicas.get(GROUP));
-        replica.is_none_or(|replica| lock(&replica.lane).state().is_some())
+        replica.is_none_or(|replica| lock(&replica.task_queue).state().is_some())
     }
 }
 
@@ -392,7 +392,7 @@ impl<M: BatchMachine> Subject for Members<M> {
         }
         if let Some(context) = lock(&self.town.contexts).remove(&member) {
             context.stop();
-            context.common.replicas.close_lanes();
+            context.common.replicas.close_task_queues();
         }
     }
 
@@ -438,8 +438,9 @@ impl<M: BatchMachine> Subject for Members<M> {
 
     fn check(&mut self, at: Duration, engines: &mut [(NodeId, &mut Engine<Adapter<M>>)]) -> Result<(), Violation> {
         let adapters = engines.iter().filter_map(|(_, engine)| engine.machine(GROUP));
-        let lanes: Vec<_> = adapters.map(|adapter| lock(&adapter.replica().lane)).collect();
-        let states: Vec<_> = lanes.iter().map(|lane| lane.state().expect("the members have settled")).collect();
+        let task_queues: Vec<_> = adapters.map(|adapter| lock(&adapter.replica().task_queue)).collect();
+        let states: Vec<_> =
+            task_queues.iter().map(|task_queue| task_queue.state().expect("the members have settled")).collect();
         let machines: Vec<&M> = states.iter().map(|state| &state.machine).collect();
         (self.check)(&machines).map_err(|what| Violation { property: "The final check passes", at, what })?;
         let sessions: Vec<_> = states.iter().map(|state| state.replicated_sessions()).collect();

@@ -75,7 +75,7 @@ pub fn inspect<M: BatchMachine>(
     let opened = open_as(&Plan { groups: BTreeSet::new(), ..plan }, environment, make, true)?;
     let holdings = opened.engine.holdings();
     environment.workers.stop();
-    opened.common.replicas.close_lanes();
+    opened.common.replicas.close_task_queues();
     Ok(holdings)
 }
 
@@ -115,12 +115,12 @@ fn open_as<M: BatchMachine>(
         engine.let_groups_sleep(plan.sleep_after, entropy.draw());
     }
     add_groups(&mut engine, &common, &identity, recovered, &forced)?;
-    refuse_join_after_founding(plan, environment, &engine, &identity)?;
+    refuse_join_after_bootstrap(plan, environment, &engine, &identity)?;
     Ok(Opened { engine, common, lock })
 }
 
 /// A node that has run alone would go on alone, and acknowledge commands that the cluster which it is to join never sees.
-fn refuse_join_after_founding<M: BatchMachine>(
+fn refuse_join_after_bootstrap<M: BatchMachine>(
     plan: &Plan,
     environment: &Environment,
     engine: &Engine<Adapter<M>>,

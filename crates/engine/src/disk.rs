@@ -1,4 +1,4 @@
-//! How the engine deals with its disks: one that hangs, is full or is too slow, and the search for damage.
+//! How the engine deals with its disks: one that hangs, is full or is too slow, and the search for corruption.
 
 pub(crate) mod lag;
 pub(crate) mod room;

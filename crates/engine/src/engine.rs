@@ -12,12 +12,12 @@ mod early;
 mod elections;
 mod events;
 mod groups;
-mod histories;
 mod holdings;
 mod leaving;
 pub(crate) mod lifecycle;
+mod lineages;
+mod quiescence;
 mod repair;
-mod sleeping;
 pub(crate) mod start;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -31,19 +31,19 @@ use crate::disk::room::Room;
 use crate::disk::scrubbing::Scrubbing;
 use crate::disk::stall::Stall;
 use crate::engine::groups::Groups;
-use crate::engine::histories::Histories;
 use crate::engine::lifecycle::Lifecycle;
+use crate::engine::lineages::Lineages;
 use crate::error::EngineError;
 use crate::event::Event;
 use crate::group::{Group, Packed, Release};
 use crate::held::Held;
-use crate::history::commits_file::CommitsFile;
 use crate::machine::StateMachine;
-use crate::mending::Mending;
 use crate::outbox::Outbox;
+use crate::quiescence::Quiescence;
+use crate::repair::Repair;
 use crate::settings::Settings;
 use crate::shared::{Configurations, TurnContext};
-use crate::sleep::Sleep;
+use crate::split_brain::commits_file::CommitsFile;
 use crate::table::GroupSlot;
 
 /// If a group's oldest entry is more than this many segments back, the group must make a checkpoint.
@@ -64,10 +64,10 @@ const GATHERED_BYTES: usize = 64 << 10;
 pub struct Engine<S: StateMachine> {
     shared: TurnContext,
     groups: Groups<S>,
-    /// Damaged replicas, which have no core. A group is never in both maps.
-    mending: BTreeMap<GroupId, Mending<S>>,
+    /// Corrupt replicas, which have no core. A group is never in both maps.
+    repairs: BTreeMap<GroupId, Repair<S>>,
     lifecycle: Lifecycle<S>,
-    histories: Histories,
+    lineages: Lineages,
     scrubbing: Scrubbing,
     /// Groups with events in this turn, or with remaining work.
     touched: Vec<GroupSlot>,
@@ -81,8 +81,8 @@ pub struct Engine<S: StateMachine> {
     last_tick: Duration,
     /// The processes whose connections have broken.
     suspects: BTreeSet<NodeId>,
-    /// Which groups sleep. `None` if all of them get every tick.
-    sleep: Option<Box<Sleep>>,
+    /// The state of quiescence. `None` if all groups get every tick.
+    quiescence: Option<Box<Quiescence>>,
     /// Number of ticks, for groups that do not get all of them.
     ticks: u32,
 }
@@ -112,7 +112,7 @@ impl<S: StateMachine> Engine<S> {
             stall: Stall::default(),
             room: Room::default(),
             transfers: Arc::default(),
-            lets_groups_sleep: false,
+            quiescence_enabled: false,
             away: BTreeSet::new(),
             crowded: false,
             leaves_until: Duration::ZERO,
@@ -122,9 +122,9 @@ impl<S: StateMachine> Engine<S> {
         Engine {
             shared,
             groups: Groups::default(),
-            mending: BTreeMap::new(),
+            repairs: BTreeMap::new(),
             lifecycle: Lifecycle::default(),
-            histories: Histories::default(),
+            lineages: Lineages::default(),
             scrubbing: Scrubbing::new(now),
             touched: Vec::new(),
             backlog: VecDeque::new(),
@@ -133,12 +133,12 @@ impl<S: StateMachine> Engine<S> {
             has_written: true,
             last_tick: now,
             suspects: BTreeSet::new(),
-            sleep: None,
+            quiescence: None,
             ticks: 0,
         }
     }
 
-    /// The Raft core of a group, for tests and status pages. `None` while the replica is damaged.
+    /// The Raft core of a group, for tests and status pages. `None` while the replica is corrupt.
     #[must_use]
     pub fn node(&self, group: GroupId) -> Option<&Node> {
         self.groups.node(group)
@@ -153,18 +153,18 @@ impl<S: StateMachine> Engine<S> {
     /// The state machine of a group, for tests and status pages.
     #[must_use]
     pub fn machine(&self, group: GroupId) -> Option<&S> {
-        let mending = || self.mending.get(&group).map(|mending| &mending.replica.machine);
-        self.groups.machine(group).or_else(mending)
+        let repair = || self.repairs.get(&group).map(|repair| &repair.replica.machine);
+        self.groups.machine(group).or_else(repair)
     }
 
     /// The state machine of a group.
     pub fn machine_mut(&mut self, group: GroupId) -> Option<&mut S> {
         self.groups
             .machine_mut(group)
-            .or_else(|| self.mending.get_mut(&group).map(|mending| &mut mending.replica.machine))
+            .or_else(|| self.repairs.get_mut(&group).map(|repair| &mut repair.replica.machine))
     }
 
-    /// How much a replica keeps in memory. `None` while it is damaged.
+    /// How much a replica keeps in memory. `None` while it is corrupt.
     #[must_use]
     pub fn held(&self, group: GroupId) -> Option<Held> {
         self.groups.held(group)
@@ -173,14 +173,15 @@ impl<S: StateMachine> Engine<S> {
     /// The newest membership of a group that this replica knows.
     #[must_use]
     pub fn membership(&self, group: GroupId) -> Option<&Arc<Configuration>> {
-        let mending = || self.mending.get(&group).map(Mending::members);
-        self.groups.members(group).or_else(mending)
+        let repair = || self.repairs.get(&group).map(Repair::members);
+        self.groups.members(group).or_else(repair)
     }
 
-    /// True if the replica is damaged, and does not take part in its group until it is repaired.
+    /// True if the replica is corrupt, and does not take part in its group until it is repaired.
     #[must_use]
+    #[doc(alias("repair", "is_repairing"))]
     pub fn is_mending(&self, group: GroupId) -> bool {
-        self.mending.get(&group).is_some_and(|mending| !mending.is_halted())
+        self.repairs.get(&group).is_some_and(|repair| !repair.is_halted())
     }
 
     /// The log of all groups.
@@ -211,12 +212,12 @@ impl<S: StateMachine> Engine<S> {
     #[must_use]
     pub fn next_tick(&self) -> Duration {
         let next = self.last_tick + self.shared.settings.tick;
-        // While all groups sleep, only beats are due. The ticks in between are counted in the next turn.
-        let has_work = !self.mending.is_empty()
+        // While all groups are quiesced, only beats are due. The ticks in between are counted in the next turn.
+        let has_work = !self.repairs.is_empty()
             || !self.pinning.is_empty()
-            || self.histories.commits.as_ref().is_some_and(CommitsFile::has_news);
-        let idle = self.sleep.as_ref().filter(|_| self.awake() == 0 && !has_work);
-        idle.and_then(|sleep| sleep.idle_until()).map_or(next, |until| until.max(next))
+            || self.lineages.commits.as_ref().is_some_and(CommitsFile::has_news);
+        let idle = self.quiescence.as_ref().filter(|_| self.awake() == 0 && !has_work);
+        idle.and_then(|quiescence| quiescence.idle_until()).map_or(next, |until| until.max(next))
     }
 
     /// Runs one turn. Returns true if work is left, so that the next turn should follow at once.
@@ -235,7 +236,7 @@ impl<S: StateMachine> Engine<S> {
         self.take_orders()?;
         self.check_disk(now)?;
         self.shared.room.observe(self.shared.log.space());
-        self.continue_mending(outbox)?;
+        self.continue_repairs(outbox)?;
         self.start_elections()?;
         let touched = std::mem::take(&mut self.touched);
         for place in &touched {
@@ -250,7 +251,7 @@ impl<S: StateMachine> Engine<S> {
                 self.touch(*place);
             }
             let Some(slot) = self.groups.at(*place) else { continue };
-            if let Some(file) = &mut self.histories.commits {
+            if let Some(file) = &mut self.lineages.commits {
                 slot.group.note_applied(file);
             }
             let (id, children) = (slot.group.id(), slot.group.machine_mut().split_off());
@@ -262,13 +263,13 @@ impl<S: StateMachine> Engine<S> {
             self.release_parent_if_safe(id);
             self.settle(*place);
         }
-        if let Some(sleep) = &mut self.sleep {
-            sleep.send_news(&mut self.shared);
+        if let Some(quiescence) = &mut self.quiescence {
+            quiescence.send_news(&mut self.shared);
         }
         self.scrub(outbox);
         self.dispatch(outbox);
         let tick = self.shared.settings.tick;
-        if let Some(job) = self.histories.commits.as_mut().and_then(|file| file.start_write(now, tick)) {
+        if let Some(job) = self.lineages.commits.as_mut().and_then(|file| file.start_write(now, tick)) {
             outbox.note_commits(job);
         }
         Ok(!self.touched.is_empty() || !self.backlog.is_empty())
@@ -322,8 +323,8 @@ impl<S: StateMachine> Engine<S> {
 
     fn pass_time(&mut self, now: Duration) -> Result<(), EngineError> {
         let election_timeout = self.shared.election_timeout();
-        if let Some(sleep) = &mut self.sleep {
-            sleep.listen(now, !self.backlog.is_empty(), election_timeout);
+        if let Some(quiescence) = &mut self.quiescence {
+            quiescence.listen(now, !self.backlog.is_empty(), election_timeout);
         }
         self.notice_pause(now)?;
         let tick = self.shared.settings.tick;
@@ -333,8 +334,8 @@ impl<S: StateMachine> Engine<S> {
                 continue;
             }
             self.tick_groups()?;
-            self.tick_mending()?;
-            self.review_histories();
+            self.tick_repairs()?;
+            self.review_lineages();
             self.release_segments()?;
         }
         Ok(())
@@ -357,7 +358,7 @@ impl<S: StateMachine> Engine<S> {
             let Some(id) = self.pinning.pop_front() else { break };
             let Some(place) = self.groups.place(id) else { continue };
             if self.call_at(place, Group::release_segments)? == Some(Release::ByCheckpoint) {
-                self.touch(place); // the turn begins the checkpoint, even if the group sleeps
+                self.touch(place); // the turn begins the checkpoint, even if the group is quiesced
                 if self.groups.at(place).is_some_and(|slot| !slot.group.machine().shares_checkpoints()) {
                     break; // one of them at a time is enough work for the disk
                 }
@@ -372,15 +373,15 @@ impl<S: StateMachine> Engine<S> {
     /// pause in which the other members may have elected another leader, this member steps down in all its groups (bug
     /// G11). A busy processor alone is no reason to step down: that would cost an election without need.
     ///
-    /// If groups may sleep, a pause can also be a long turn for thousands of them, and new elections in all of them would
-    /// only add to the load. Then a leader steps down only if it may have a lease. Any other one learns from the next
-    /// message that it was replaced, as after a partition.
+    /// If groups may quiesce, a pause can also be a long turn for thousands of them, and new elections in all of them
+    /// would only add to the load. Then a leader steps down only if it may have a lease. Any other one learns from the
+    /// next message that it was replaced, as after a partition.
     fn notice_pause(&mut self, now: Duration) -> Result<(), EngineError> {
         let tick = self.shared.settings.tick;
         let pause = now.saturating_sub(self.last_tick);
         if pause > tick * self.pause_ticks() {
             self.last_tick = now - tick;
-            if self.sleep.is_none() || self.groups.len() == 1 {
+            if self.quiescence.is_none() || self.groups.len() == 1 {
                 // Before the first tick, the time has gone into opening the state machines.
                 if self.ticks > 0 {
                     tracing::warn!(
@@ -449,13 +450,13 @@ impl<S: StateMachine> Engine<S> {
     }
 
     /// Calls all groups, but packed ones only if it `matters` to them. The turn continues with them; if groups may
-    /// sleep, only with those in which something happens.
+    /// quiesce, only with those in which something happens.
     fn call_all(
         &mut self,
         matters: impl Fn(&Packed<S>) -> bool,
         mut call: impl FnMut(&mut Group<S>, &mut TurnContext) -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
-        let all = self.sleep.is_none();
+        let all = self.quiescence.is_none();
         for place in self.groups.places(matters) {
             let stirred = self.call_at(place, |group, shared| {
                 call(group, shared)?;
@@ -480,7 +481,7 @@ impl<S: StateMachine> Engine<S> {
         }
     }
 
-    /// Calls the group at this place, if there is one. If the call finds damage, the group gives up its core before
+    /// Calls the group at this place, if there is one. If the call finds corruption, the group gives up its core before
     /// anything else happens to it.
     fn call_at<T>(
         &mut self,
@@ -488,12 +489,12 @@ impl<S: StateMachine> Engine<S> {
         call: impl FnOnce(&mut Group<S>, &mut TurnContext) -> Result<T, EngineError>,
     ) -> Result<Option<T>, EngineError> {
         let Some(slot) = self.groups.at(place) else { return Ok(None) };
-        let caught_up = if self.sleep.is_some() { slot.catch_up(&mut self.shared, self.ticks) } else { Ok(()) };
+        let caught_up = if self.quiescence.is_some() { slot.catch_up(&mut self.shared, self.ticks) } else { Ok(()) };
         match caught_up.and_then(|()| call(&mut slot.group, &mut self.shared)) {
             Ok(done) => Ok(Some(done)),
             Err(error) => {
-                let (id, damage) = (slot.group.id(), error.damage().ok_or(error)?);
-                self.begin_mending(id, damage)?;
+                let (id, corruption) = (slot.group.id(), error.corruption().ok_or(error)?);
+                self.begin_repair(id, corruption)?;
                 Ok(None)
             }
         }

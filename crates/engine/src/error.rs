@@ -58,7 +58,7 @@ pub enum EngineError {
     },
 }
 
-/// Why the state machine cannot continue. Either its disk failed, which stops the process; or its data is damaged,
+/// Why the state machine cannot continue. Either its disk failed, which stops the process; or its data is corrupt,
 /// which excludes this replica from its group until it has another state.
 #[derive(Debug, thiserror::Error)]
 #[error("state machine of group {group}: {reason}")]
@@ -69,12 +69,13 @@ pub struct MachineError {
     pub reason: String,
     /// True if data that was durable has changed. The replica can be repaired from its log, or with another member's
     /// state.
+    #[doc(alias = "corrupt")]
     pub damaged: bool,
 }
 
-/// What is damaged.
+/// What is corrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Damage {
+pub(crate) enum Corruption {
     /// Entries of the log.
     Entries(Index, Index),
     /// The state.
@@ -82,11 +83,11 @@ pub(crate) enum Damage {
 }
 
 impl EngineError {
-    /// The damage that caused this error. `None` if it cannot be repaired, or if it concerns more than one group.
-    pub(crate) fn damage(&self) -> Option<Damage> {
+    /// The corruption that caused this error. `None` if it cannot be repaired, or if it concerns more than one group.
+    pub(crate) fn corruption(&self) -> Option<Corruption> {
         match self {
-            EngineError::Log(LogError::Lost { first, last, .. }) => Some(Damage::Entries(*first, *last)),
-            EngineError::Machine(MachineError { damaged: true, .. }) => Some(Damage::State),
+            EngineError::Log(LogError::Lost { first, last, .. }) => Some(Corruption::Entries(*first, *last)),
+            EngineError::Machine(MachineError { damaged: true, .. }) => Some(Corruption::State),
             EngineError::Log(_)
             | EngineError::Machine(_)
             | EngineError::LostEverywhere { .. }

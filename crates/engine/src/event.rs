@@ -54,7 +54,8 @@ pub enum Event<S: StateMachine> {
     LogReserved(ReserveDone),
     /// A checkpoint has ended.
     CheckpointDone(GroupId, Result<S::CheckpointDone, MachineError>),
-    /// A reader found damage in the state of a group.
+    /// A reader found corruption in the state of a group.
+    #[doc(alias("corrupt", "corruption"))]
     Damaged(GroupId),
     /// A part of the scrub has ended, and took this much CPU time.
     Scrubbed(Scrubbed, Duration),

@@ -13,7 +13,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kontiki_raft::{GroupId, NodeId, Term};
 use kontiki_transport::{Frame, REFUSED_HEAD_BYTES};
 
-use crate::history::note::PROCESS;
+use crate::split_brain::control_message::PROCESS;
 
 /// The first bytes of a [`Header`].
 const TAG: u64 = u64::from_le_bytes(*b"forward1");

@@ -17,6 +17,7 @@ pub struct Holding {
     /// The newest members that it knows.
     pub members: Arc<Configuration>,
     /// True if it lacks entries or its state, and waits for another replica to supply them.
+    #[doc(alias = "corrupt")]
     pub is_damaged: bool,
 }
 

@@ -9,9 +9,9 @@
 //! for disks and the network leaves the engine through an [`Outbox`]. So the engine is deterministic, and a test can
 //! run a whole cluster in one thread. [`Runtime`] runs an engine with real threads and sockets; it exists on Unix only.
 //!
-//! If the log or the state of a replica is damaged, the replica does not vote, acknowledge or answer anything until the
+//! If the log or the state of a replica is corrupt, the replica does not vote, acknowledge or answer anything until the
 //! other members have repaired it ([`StateMachine::mended`]). The engine also reads durable data again from time to
-//! time, to find damage before the data is needed.
+//! time, to find corruption before the data is needed.
 //!
 //! # Example
 //!
@@ -132,19 +132,19 @@ mod event;
 mod forwarded;
 mod group;
 mod held;
-mod history;
 mod holding;
 mod machine;
-mod mending;
 mod not_taken;
 mod orders;
 mod outbox;
+mod quiescence;
+mod repair;
 mod replica;
 mod requests;
 mod runtime;
 mod settings;
 mod shared;
-mod sleep;
+mod split_brain;
 mod table;
 mod transfer;
 
@@ -157,8 +157,6 @@ pub use entry::{
 pub use error::{EngineError, MachineError};
 pub use event::Event;
 pub use held::Held;
-pub use history::commits_file::CommitsJob;
-pub use history::{Divergence, HistoryConflict, HistoryGuard};
 pub use holding::Holding;
 pub use machine::{
     ChangeOutcome, CheckpointJob, Committed, InLog, Mend, Progress, ReceiveJob, ScrubStateJob, ScrubbedState,
@@ -175,6 +173,8 @@ pub use runtime::threads::Runtime;
 pub use runtime::timings::{Histogram, HistogramSnapshot, Timings};
 pub use settings::Settings;
 pub use shared::Configurations;
+pub use split_brain::commits_file::CommitsJob;
+pub use split_brain::{Divergence, HistoryConflict, HistoryGuard};
 pub use transfer::{PartDone, PartJob};
 
 /// Runs the examples in the README as tests.

@@ -10,9 +10,9 @@ use kontiki_raft::{
 };
 
 use crate::error::{EngineError, MachineError};
-use crate::history::{HistoryConflict, HistoryGuard};
 use crate::not_taken::NotTaken;
 use crate::orders::{NewGroup, NotCreated};
+use crate::split_brain::{HistoryConflict, HistoryGuard};
 
 /// A committed entry for the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,13 +35,14 @@ pub enum ChangeOutcome {
     Done,
     /// Nothing has changed.
     Refused(ChangeRefusal),
-    /// This replica lost its leadership or was found damaged before the change ended. Only the membership shows whether
+    /// This replica lost its leadership or was found corrupt before the change ended. Only the membership shows whether
     /// the change takes effect.
     Unknown,
 }
 
-/// What was done to repair a damaged replica.
+/// What was done to repair a corrupt replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[doc(alias = "repair")]
 pub struct Mend {
     /// Number of lost entries that other members supplied.
     pub entries: u64,
@@ -76,8 +77,8 @@ pub type CheckpointJob<Done> = Box<dyn FnOnce() -> Result<Done, MachineError> + 
 /// Writes a part of a received snapshot. Runs on another thread, one part after the other. Returns false to give up the
 /// transfer.
 pub type ReceiveJob = Box<dyn FnOnce() -> Result<bool, MachineError> + Send>;
-/// Reads a part of the durable state, and checks it for damage. Runs on another thread. The next job continues where
-/// this one ends.
+/// Reads a part of the durable state, and checks it for corruption. Runs on another thread. The next job continues
+/// where this one ends.
 pub type ScrubStateJob = Box<dyn FnOnce() -> Result<ScrubbedState, MachineError> + Send>;
 
 /// The result of a [`ScrubStateJob`].
@@ -173,13 +174,13 @@ pub trait StateMachine: Send + 'static {
     /// True if the state could not be read at the start, so that the state machine is now empty.
     fn state_lost(&self) -> bool;
 
-    /// True if readers may still use a state that was given up as damaged. The engine then ignores their reports of
-    /// damage.
+    /// True if readers may still use a state that was given up as corrupt. The engine then ignores their reports of
+    /// corruption.
     fn awaits_state(&self) -> bool {
         self.state_lost()
     }
 
-    /// Removes a damaged state for good. The state machine is then empty, at [`LogPosition::START`] and without a
+    /// Removes a corrupt state for good. The state machine is then empty, at [`LogPosition::START`] and without a
     /// checkpoint. A checkpoint or snapshot that is just being written becomes invalid.
     ///
     /// # Errors
@@ -191,7 +192,8 @@ pub trait StateMachine: Send + 'static {
         None
     }
 
-    /// The replica was damaged, and takes part in its group again.
+    /// The replica was corrupt, and takes part in its group again.
+    #[doc(alias("repaired", "repair"))]
     fn mended(&mut self, mend: Mend);
 
     /// No member has the data that this replica has lost, and the others are too few to decide without it. The replica
@@ -206,7 +208,7 @@ pub trait StateMachine: Send + 'static {
     /// If it cannot be written.
     fn receive_begin(&mut self, meta: &SnapshotMeta) -> Result<bool, MachineError>;
 
-    /// Receives a part of the snapshot. `Ok(false)` if the part is damaged or the disk is full; the transfer is then
+    /// Receives a part of the snapshot. `Ok(false)` if the part is corrupt or the disk is full; the transfer is then
     /// given up.
     ///
     /// # Errors
@@ -214,7 +216,7 @@ pub trait StateMachine: Send + 'static {
     fn receive_rows(&mut self, rows: &Bytes) -> Result<bool, MachineError>;
 
     /// Completes the snapshot and makes it durable, without changing the present state. `Ok(false)` if a part is
-    /// missing or damaged, or the disk is full.
+    /// missing or corrupt, or the disk is full.
     ///
     /// # Errors
     /// If it cannot be written.
@@ -283,8 +285,9 @@ pub trait StateMachine: Send + 'static {
     /// This replica is not a member, or no longer one. It takes part in nothing, and should be stopped.
     fn excluded(&mut self, exclusion: Exclusion);
 
-    /// What the engine does if an operator's mistake has given the group a second history. All members should agree on
+    /// What the engine does if an operator's mistake has given the group a second lineage. All members should agree on
     /// the kind. Called for each message.
+    #[doc(alias("split brain", "lineage"))]
     fn history_guard(&self) -> HistoryGuard {
         HistoryGuard::Off
     }
@@ -295,7 +298,8 @@ pub trait StateMachine: Send + 'static {
         false
     }
 
-    /// The members that belong to another history have changed. `None` if there are none any more.
+    /// The members that belong to another lineage have changed. `None` if there are none any more.
+    #[doc(alias("split brain", "lineage"))]
     fn history_conflict(&mut self, _conflict: Option<&HistoryConflict>) {}
 
     /// Time has passed. Returns payloads that the state machine itself wants to propose; they count only if `leading`
@@ -303,9 +307,10 @@ pub trait StateMachine: Send + 'static {
     /// state machine must then return them again.
     fn tick(&mut self, now: Duration, leading: bool) -> Vec<Bytes>;
 
-    /// True if this state machine needs no ticks while nothing happens in its group. The group can then sleep
+    /// True if this state machine needs no ticks while nothing happens in its group. The group can then quiesce
     /// ([`Engine::let_groups_sleep`](crate::Engine::let_groups_sleep)): nothing is called until something happens, and no
     /// checkpoint begins because time has passed.
+    #[doc(alias("quiesce", "hibernate"))]
     fn may_sleep(&self) -> bool {
         false
     }
@@ -388,7 +393,8 @@ pub struct Progress {
     pub disk_stalled: bool,
     /// True if a disk is full, so that commands that take space are refused.
     pub low_space: bool,
-    /// True if the replica is damaged, and does not take part in its group until it is repaired.
+    /// True if the replica is corrupt, and does not take part in its group until it is repaired.
+    #[doc(alias = "repairing")]
     pub mending: bool,
 }
 

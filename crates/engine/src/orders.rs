@@ -113,8 +113,8 @@ impl<S> Orders<S> {
     }
 
     /// Makes this replica the only member of its group, like [`GroupStart::force_new_cluster`](crate::GroupStart). Entries
-    /// that only others have are lost, and a majority of the former members must never run again. A damaged replica ignores it,
-    /// and so does one that is writing the final part of a snapshot.
+    /// that only others have are lost, and a majority of the former members must never run again. A corrupt replica
+    /// ignores it, and so does one that is writing the final part of a snapshot.
     pub fn go_on_alone(&self, group: GroupId) {
         self.lock().push(Order::GoOnAlone(group));
     }
@@ -132,7 +132,7 @@ impl<S> Orders<S> {
     }
 
     /// Gives what the leader of a group knows about the other members to `answer`, within a turn; nothing if this replica does not
-    /// lead. This does not wake the group, and [`PeerStatus::active`] is right even if it sleeps.
+    /// lead. This does not wake the group, and [`PeerStatus::active`] is right even if it is quiesced.
     pub fn followers(&self, group: GroupId, answer: impl FnOnce(Vec<PeerStatus>) + Send + 'static) {
         self.lock().push(Order::Followers(group, Box::new(answer)));
     }

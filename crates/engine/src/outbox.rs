@@ -5,8 +5,8 @@ use kontiki_raft::{GroupId, NodeId};
 use kontiki_transport::Frame;
 
 use crate::error::MachineError;
-use crate::history::commits_file::CommitsJob;
 use crate::machine::{CheckpointJob, ScrubStateJob, ScrubbedState, StateMachine};
+use crate::split_brain::commits_file::CommitsJob;
 use crate::transfer::PartJob;
 
 /// Receives the engine's work as soon as it can begin.

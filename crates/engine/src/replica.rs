@@ -1,7 +1,7 @@
 //! The part of a replica that remains when its core ends: the state machine, waiting proposals, and checkpoints that
 //! are being written.
 //!
-//! A replica gets a new core after it was damaged and repaired. This is like a start after a crash, except that the
+//! A replica gets a new core after it was corrupt and repaired. This is like a start after a crash, except that the
 //! state machine is still there.
 
 pub(crate) mod sending;
@@ -91,7 +91,7 @@ impl<S: StateMachine> Replica<S> {
         self.checkpointing.is_none() && self.unsaved_children == 0
     }
 
-    /// Removes a damaged state, and ignores a checkpoint of it that is being written.
+    /// Removes a corrupt state, and ignores a checkpoint of it that is being written.
     pub fn lose_state(&mut self) -> Result<(), EngineError> {
         self.machine.lose_state()?;
         self.abandon_checkpoint();
@@ -138,7 +138,7 @@ impl<S: StateMachine> Replica<S> {
         self.abandoned += u32::from(self.checkpointing.take().is_some());
     }
 
-    /// Takes note of a checkpoint that ended because of damage. True if it was an abandoned one.
+    /// Takes note of a checkpoint that ended because of corruption. True if it was an abandoned one.
     pub fn forget_abandoned(&mut self) -> bool {
         let abandoned = self.abandoned > 0;
         self.abandoned -= u32::from(abandoned);
@@ -163,7 +163,7 @@ impl<S: StateMachine> Replica<S> {
     pub fn show_no_leader(&mut self, shared: &TurnContext, term: Term) -> Result<(), EngineError> {
         let shown = self.machine.leadership(shared.now, Leadership { term, leader: None, role: RoleKind::Follower });
         match shown.map_err(EngineError::from) {
-            Err(error) if error.damage().is_none() => Err(error),
+            Err(error) if error.corruption().is_none() => Err(error),
             Ok(()) | Err(_) => Ok(()),
         }
     }

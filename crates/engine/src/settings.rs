@@ -46,11 +46,11 @@ pub struct Settings {
     pub parked_patience: Duration,
     /// A batch of reads is repeated if it is not confirmed after this time.
     pub read_retry: Duration,
-    /// Time after which a damaged replica asks the other members again.
+    /// Time after which a corrupt replica asks the other members again.
     pub repair_retry: Duration,
-    /// Limit for the bytes of entries in a response to a damaged replica.
+    /// Limit for the bytes of entries in a response to a corrupt replica.
     pub repair_bytes_max: u64,
-    /// Approximate size of the parts in which durable data is read again to find damage.
+    /// Approximate size of the parts in which durable data is read again to find corruption.
     pub scrub_bytes: u64,
     /// Limit for the CPU time of this search, in thousandths of a core. Zero turns it off.
     pub scrub_cpu_permille: u32,

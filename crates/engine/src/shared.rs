@@ -34,9 +34,10 @@ pub(crate) struct TurnContext {
     pub room: Room,
     /// Each snapshot that is being sent holds a copy.
     pub transfers: Arc<()>,
-    /// True if groups may sleep.
-    pub lets_groups_sleep: bool,
-    /// The processes that are silent, if groups may sleep. The clock of a sleeping core stands still, so it cannot tell.
+    /// True if groups may quiesce.
+    pub quiescence_enabled: bool,
+    /// The processes that are silent, if groups may quiesce. The clock of a quiesced core stands still, so it cannot
+    /// tell.
     pub away: BTreeSet<NodeId>,
     /// True while so many groups are awake that those without a leader wait for their turn to elect one.
     pub crowded: bool,

@@ -5,9 +5,9 @@ mod calls;
 mod checkpoints;
 mod disks;
 mod groups;
-mod mending;
 mod orders;
 mod proposals;
+mod repair;
 mod scrub;
 mod snapshots;
 

@@ -28,6 +28,7 @@ pub enum Error {
     },
     /// The file is not what it should be.
     #[error("{} is corrupt: {what}. Use another copy, or another member's files", .path.display())]
+    #[doc(alias("corrupt", "corruption"))]
     Damaged {
         /// The file or directory.
         path: PathBuf,

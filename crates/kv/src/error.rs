@@ -153,6 +153,7 @@ pub enum KvError {
          another member",
         table.name()
     )]
+    #[doc(alias("corrupt", "corruption"))]
     Damaged {
         /// The table.
         table: Table,
@@ -223,6 +224,7 @@ impl KvError {
     /// True if the state file is damaged: data is lost, even if the disk works. The member then needs another state. A
     /// disk that fails to read is not damage: the member stops, and reads the file again when it is restarted.
     #[must_use]
+    #[doc(alias = "is_corruption")]
     pub fn is_damage(&self) -> bool {
         match self {
             KvError::Block(damage) => damage.is_damage(),

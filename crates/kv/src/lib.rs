@@ -32,11 +32,11 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! # The folders
+//! # The directories
 //!
-//! A folder uses only those below it in this table.
+//! A directory uses only those below it in this table.
 //!
-//! | folder | what it does | read first |
+//! | directory | what it does | read first |
 //! |---|---|---|
 //! | (top) | [`Kv`] and [`Reader`], the two ways into the crate; [`Loader`] for states of other stores | `kv.rs` |
 //! | `whole` | snapshots, checksums and checks of the whole state | `snapshot.rs` |

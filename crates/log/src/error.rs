@@ -44,6 +44,7 @@ pub enum LogError {
          safely continue. Remove the node from the cluster, then add a replacement with an empty data directory",
         .file.display()
     )]
+    #[doc(alias("corrupt", "corruption"))]
     Damaged {
         /// The segment; the directory if a segment is missing.
         file: PathBuf,
@@ -124,6 +125,7 @@ impl LogError {
 
 /// What is wrong with data that was durable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[doc(alias = "corruption")]
 pub enum Damage {
     /// The file does not begin like a segment.
     #[error("the file does not start with a segment header")]

@@ -1,9 +1,9 @@
 //! The log itself. The modules below add its operations, one group each.
 
 mod erase;
-mod mend;
 mod read;
 mod relocate;
+mod repair;
 mod scrub;
 mod space;
 mod stage;

@@ -3,8 +3,8 @@
 
 mod atlas;
 mod behaviour;
+mod corruption;
 mod crash;
-mod damage;
 mod decode;
 mod fault;
 mod golden;

@@ -181,6 +181,7 @@ pub enum Exclusion {
     },
     /// The configuration at this index names another disk for this member. The replica has lost its disk, or uses the
     /// identity of another one.
+    #[doc(alias("foreign member", "unknown incarnation"))]
     Stranger {
         /// The index of the configuration.
         at: Index,

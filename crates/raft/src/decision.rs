@@ -167,6 +167,7 @@ pub enum VoteRefusal {
     /// The proposed term is not newer than the voter's own term.
     TermHasBegun(Term),
     /// The voter waits to be added to an existing group. A candidate with an empty log cannot lead that group.
+    #[doc(alias = "bootstrap")]
     FoundsAnother,
 }
 
@@ -204,6 +205,7 @@ pub enum Ignored {
     /// Parts of the message contradict each other.
     Malformed,
     /// The sender has another disk than the member (bugs M28, M29).
+    #[doc(alias("foreign member", "unknown incarnation"))]
     Stranger,
     /// The reply belongs to another membership session of the sender (bug M30).
     OtherSession,

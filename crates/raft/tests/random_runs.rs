@@ -13,9 +13,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::cluster::seen::Seen;
 use crate::walk::Walk;
 use crate::walk::action::Action;
-use crate::walk::chance::Chance;
 use crate::walk::choose::choose;
 use crate::walk::plan::Plan;
+use crate::walk::random::Randomness;
 use crate::walk::shrink::shrink;
 use kontiki_raft::NodeId;
 
@@ -38,9 +38,9 @@ fn walk(plan: &Plan, planted: bool) -> Result<Seen, Failure> {
         let mut walk = Walk::new(plan.clone());
         walk.planted = planted;
         walk.cluster.trace.mute = true; // a walk that fails is repeated with its text
-        let mut chance = Chance::new(plan.seed ^ 0x5eed);
+        let mut random = Randomness::new(plan.seed ^ 0x5eed);
         for _ in 0..STEPS {
-            let action = choose(&walk, &mut chance);
+            let action = choose(&walk, &mut random);
             actions.push(action.clone());
             walk.perform(&action);
         }

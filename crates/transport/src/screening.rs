@@ -9,6 +9,7 @@ use crate::options::Identity;
 /// A member of another cluster, or a removed member of this one, that has dialed this member. Its connection is refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[doc(alias = "foreign member")]
 pub struct Stranger {
     /// Who it says it is.
     pub identity: Identity,

@@ -266,6 +266,7 @@ impl Transport {
 
     /// Changes whenever a [`Stranger`] dials this member. It is refused, and tries again within some seconds.
     #[must_use]
+    #[doc(alias = "foreign members")]
     pub fn strangers(&self) -> watch::Receiver<Option<Stranger>> {
         self.shared.strangers.subscribe()
     }

@@ -38,6 +38,7 @@ pub enum Operation {
 
 /// What a fault does to an operation. Each variant lists the operations that it applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(alias("corruption", "disk fault"))]
 pub enum Damage {
     /// The operation does nothing and fails with EIO. Applies to all operations. After such a failed sync a later sync
     /// still makes the data durable; a real kernel may forget the data, as [`crate::SimDisk::fail_syncs`] does.

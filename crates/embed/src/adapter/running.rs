@@ -8,10 +8,10 @@ use crate::adapter::common::{Common, Signal};
 use crate::batch::{BatchMachine, Failure};
 use crate::entry;
 use crate::error::Error;
-use crate::lane::Task;
 use crate::panics::{Panic, catch};
 use crate::replica::Replica;
 use crate::state::{Results, State};
+use crate::task_queue::Task;
 use crate::waiting::lock;
 use crate::workers::Job;
 
@@ -36,20 +36,20 @@ pub fn submit_at_once<M: BatchMachine>(common: &Arc<Common<M>>, replica: &Arc<Re
 }
 
 fn push<M: BatchMachine>(common: &Arc<Common<M>>, replica: &Arc<Replica<M>>, task: Task<M>) -> Option<Job> {
-    let pushed = lock(&replica.lane).push(task);
+    let pushed = lock(&replica.task_queue).push(task);
     pushed.ok()?.map(|state| job(Arc::clone(common), Arc::clone(replica), state))
 }
 
 /// Each task is a job of its own, so that a busy group cannot keep a thread from the others.
 fn job<M: BatchMachine>(shared: Arc<Common<M>>, replica: Arc<Replica<M>>, state: State<M>) -> Job {
     Box::new(move || {
-        let Some((task, has_room)) = lock(&replica.lane).pop() else { return };
+        let Some((task, has_room)) = lock(&replica.task_queue).pop() else { return };
         if has_room {
             shared.signal(replica.id, Signal::Wake);
         }
         match catch(|| run(&shared, &replica, task, state)) {
             Ok(state) => {
-                let left = lock(&replica.lane).rest(state);
+                let left = lock(&replica.task_queue).rest(state);
                 if let Some(state) = left {
                     shared.machines.workers.run(job(Arc::clone(&shared), replica, state));
                 }

@@ -41,7 +41,7 @@ fn open_group(common: &Arc<Common<Log>>, group: GroupId) -> Adapter<Log> {
 
 impl Adapter<Log> {
     fn machine(&self) -> Log {
-        Log(lock(&self.replica.lane).state().unwrap().machine.0.clone())
+        Log(lock(&self.replica.task_queue).state().unwrap().machine.0.clone())
     }
 }
 

@@ -14,7 +14,7 @@ fn first_members_stay_as_they_were() {
     identity.found([1, 2, 3, 9, u64::MAX].map(GroupId), &founders);
     identity.found([GroupId(4)], &[]);
     identity.found([], &founders);
-    assert_eq!(identity.foundings[0].groups, [(1, 3), (9, 9), (u64::MAX, u64::MAX)]);
+    assert_eq!(identity.bootstraps[0].groups, [(1, 3), (9, 9), (u64::MAX, u64::MAX)]);
     identity.write(&disk, path).unwrap();
 
     let found = Identity::read(&disk, path).unwrap().unwrap();

@@ -44,7 +44,7 @@ impl StateMachine for Purse {
 }
 
 fn purse(engine: &Engine<Adapter<Purse>>, group: GroupId) -> Option<Purse> {
-    Some(lock(&engine.machine(group)?.replica().lane).state()?.machine.clone())
+    Some(lock(&engine.machine(group)?.replica().task_queue).state()?.machine.clone())
 }
 
 /// For each coin, whether it must be there at the end. `None` if nobody knows.

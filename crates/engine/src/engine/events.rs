@@ -12,11 +12,11 @@ use crate::engine::early::EarlyMessage;
 use crate::error::EngineError;
 use crate::event::Event;
 use crate::forwarded::Header;
-use crate::history::note::Note;
 use crate::machine::StateMachine;
-use crate::mending::respond::RepairRequest;
+use crate::quiescence::PROCESS;
+use crate::repair::respond::RepairRequest;
 use crate::requests::proposals::{Proposals, Sender};
-use crate::sleep::PROCESS;
+use crate::split_brain::control_message::ControlMessage;
 use crate::transfer::{PartAck, ReceivedPart};
 
 /// About so many messages of other members are handled in a turn. The next ones wait, so that a turn does not take long.
@@ -38,8 +38,8 @@ impl<S: StateMachine> Engine<S> {
         }
         self.backlog.extend(events);
         for (group, proposals) in proposals {
-            if let Some(mending) = self.mending.get_mut(&group) {
-                mending.replica.park(&mut self.shared, proposals);
+            if let Some(repair) = self.repairs.get_mut(&group) {
+                repair.replica.park(&mut self.shared, proposals);
                 continue;
             }
             self.with(group, |group, shared| group.propose(shared, proposals, None))?;
@@ -57,7 +57,7 @@ impl<S: StateMachine> Engine<S> {
                 group.want_read();
                 Ok(())
             })?,
-            Event::Call { group, id, .. } if self.mending.contains_key(&group) => self.answer_none(group, id),
+            Event::Call { group, id, .. } if self.repairs.contains_key(&group) => self.answer_none(group, id),
             Event::Call { group, id, body } => self.with(group, |group, shared| {
                 group.call(shared, id, body);
                 Ok(())
@@ -65,7 +65,7 @@ impl<S: StateMachine> Engine<S> {
             Event::Transfer(group, to) => {
                 self.with(group, |group, shared| group.input(shared, Input::TransferLeadership(to)))?;
             }
-            Event::ChangeMembership { group, id, .. } if self.mending.contains_key(&group) => {
+            Event::ChangeMembership { group, id, .. } if self.repairs.contains_key(&group) => {
                 self.refuse_change(group, id);
             }
             Event::ChangeMembership { group, id, changes } => {
@@ -77,7 +77,7 @@ impl<S: StateMachine> Engine<S> {
             Event::LogReserved(done) => self.shared.log.finish_reserve(done),
             Event::CheckpointDone(group, done) if self.is_arriving(group) => self.first_state_saved(group, done?)?,
             Event::CheckpointDone(group, done) => self.checkpoint_done(group, done)?,
-            Event::Damaged(group) => self.state_is_damaged(group)?,
+            Event::Damaged(group) => self.state_is_corrupt(group)?,
             Event::Scrubbed(done, took) => self.scrubbed(done, took)?,
         }
         Ok(())
@@ -89,7 +89,7 @@ impl<S: StateMachine> Engine<S> {
             if self.recorded(group, ticket)? {
                 continue;
             }
-            if self.mending.contains_key(&group) {
+            if self.repairs.contains_key(&group) {
                 self.persisted(group, ticket)?;
             } else {
                 self.with(group, |group, shared| group.persisted(shared, ticket))?;
@@ -111,9 +111,9 @@ impl<S: StateMachine> Engine<S> {
                 if self.shared.binders.forget(peer) {
                     self.shared.ask_if_it_binds(peer);
                 }
-                self.mending.values_mut().for_each(|mending| mending.connected(&self.shared, peer));
-                if let Some(sleep) = &mut self.sleep {
-                    sleep.elections.connected(peer);
+                self.repairs.values_mut().for_each(|repair| repair.connected(&self.shared, peer));
+                if let Some(quiescence) = &mut self.quiescence {
+                    quiescence.elections.connected(peer);
                 }
                 self.call_unpacked(|group, shared| group.connected(shared, peer))
             }
@@ -128,12 +128,12 @@ impl<S: StateMachine> Engine<S> {
         proposals: &mut BTreeMap<GroupId, Proposals>,
     ) -> Result<(), EngineError> {
         if let Frame::Call { group: PROCESS, body, .. } = &frame {
-            if let Some((group, note)) = Note::decode(from, body) {
-                let held = self.receive_history_note(from, group, note);
+            if let Some((group, message)) = ControlMessage::decode(from, body) {
+                let held = self.receive_lineage_message(from, group, message);
                 return held.map_or(Ok(()), |frame| self.receive_frame(from, frame, proposals));
             }
-            if self.sleep.is_some() {
-                return self.receive_note(from, body);
+            if self.quiescence.is_some() {
+                return self.receive_quiescence_message(from, body);
             }
         }
         if let Frame::Forward { group: PROCESS, payloads } = frame {
@@ -142,8 +142,8 @@ impl<S: StateMachine> Engine<S> {
         if !self.admits(from, &frame) {
             return Ok(());
         }
-        if self.mending.contains_key(&frame.group()) {
-            return self.receive_mending(from, frame);
+        if self.repairs.contains_key(&frame.group()) {
+            return self.receive_during_repair(from, frame);
         }
         match frame {
             Frame::Raft { group, message, payloads } => match self.groups.place(group) {
@@ -194,9 +194,9 @@ impl<S: StateMachine> Engine<S> {
         match payloads.first().and_then(|first| Header::decode(first)) {
             Some(Header::Question) => {
                 self.shared.send(from, Header::Answer.frame(Vec::new()));
-                // An answer is lost if its connection is not open yet, and a group that sleeps does not ask again. But such
-                // processes all ask each other when they connect, and who asks knows bound proposals.
-                if self.shared.lets_groups_sleep {
+                // An answer is lost if its connection is not open yet, and a group that is quiesced does not ask again.
+                // But such processes all ask each other when they connect, and who asks knows bound proposals.
+                if self.shared.quiescence_enabled {
                     self.shared.binders.insert(from);
                 }
             }

@@ -10,8 +10,8 @@ use crate::error::EngineError;
 use crate::group::{Group, Packed};
 use crate::held::Held;
 use crate::machine::StateMachine;
+use crate::quiescence::{Rest, Round};
 use crate::shared::TurnContext;
-use crate::sleep::{Rest, Round};
 use crate::table::{GroupSlot, Table};
 
 /// Limit for the groups that are packed in a tick, so that it does not take long.
@@ -33,7 +33,7 @@ impl<S: StateMachine> Slot<S> {
     }
 
     /// While many groups are awake, they do not get every tick. A lease would then last too long, so a group that has one
-    /// gets all ticks up to the present one before anything else happens in it. Such a group never sleeps.
+    /// gets all ticks up to the present one before anything else happens in it. Such a group never quiesces.
     pub fn catch_up(&mut self, shared: &mut TurnContext, tick: u32) -> Result<(), EngineError> {
         if self.group.members().lease.is_none() {
             self.rest.ticked = tick;
@@ -68,9 +68,9 @@ impl<S: StateMachine> Form<S> {
 /// All groups with a core.
 pub(crate) struct Groups<S: StateMachine> {
     table: Table<Form<S>>,
-    /// Those that need ticks, if groups may sleep.
+    /// Those that need ticks, if groups may quiesce.
     pub round: Round,
-    /// Groups that sleep and are not packed, with the tick at which this was noted.
+    /// Quiesced groups that are not packed, with the tick at which this was noted.
     idle: VecDeque<(GroupSlot, u32)>,
     tick: u32,
 }
@@ -160,7 +160,7 @@ impl<S: StateMachine> Groups<S> {
         }
     }
 
-    /// True if no group that sleeps waits to be packed.
+    /// True if no quiesced group waits to be packed.
     pub fn are_all_packed(&self) -> bool {
         self.idle.is_empty()
     }
@@ -186,7 +186,7 @@ impl<S: StateMachine> Groups<S> {
         }
     }
 
-    /// Packs a group if it sleeps and nothing waits in it.
+    /// Packs a group if it is quiesced and nothing waits in it.
     pub fn pack(&mut self, shared: &mut TurnContext, place: GroupSlot) {
         let sleeps = !self.round.is_awake(place);
         if sleeps && self.unpacked(place).is_some_and(|slot| !slot.touched && slot.group.can_pack()) {

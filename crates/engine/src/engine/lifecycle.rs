@@ -16,8 +16,8 @@ use crate::error::{EngineError, MachineError};
 use crate::group::Group;
 use crate::machine::{CheckpointJob, StateMachine};
 use crate::orders::{FIRST_STATE, NewGroup, NotCreated, Order, Orders};
+use crate::quiescence::PROCESS;
 use crate::replica::{Origin, Replica};
-use crate::sleep::PROCESS;
 use crate::transfer::PartJob;
 
 /// The term of a removed replica.
@@ -109,7 +109,7 @@ impl<S: StateMachine> Engine<S> {
     }
 
     fn go_on_alone(&mut self, id: GroupId) -> Result<(), EngineError> {
-        // The new history gives other entries the indexes of a snapshot that is on its way.
+        // The new lineage gives other entries the indexes of a snapshot that is on its way.
         if self.groups.get_mut(id).is_some_and(|group| !group.abandon_snapshot()) {
             tracing::warn!(
                 group = id.0,
@@ -117,7 +117,7 @@ impl<S: StateMachine> Engine<S> {
             );
             return Ok(());
         }
-        self.forget_history(id);
+        self.forget_lineage(id);
         self.with(id, |group, shared| group.input(shared, Input::ForceNewCluster))
     }
 
@@ -256,7 +256,7 @@ impl<S: StateMachine> Engine<S> {
         let id = replica.id;
         let chosen = replica.machine.starts_first_election();
         replica.machine.created(Ok(()));
-        self.start_core_as(replica, chosen)?; // it has no entries that could be damaged
+        self.start_core_as(replica, chosen)?; // it has no entries that could be corrupt
         let early = self.lifecycle.early.take(id);
         self.with(id, |group, shared| match early {
             Some(EarlyMessage { from, message, payloads }) => group.receive(shared, from, message, &payloads),
@@ -322,16 +322,16 @@ impl<S: StateMachine> Engine<S> {
             return Ok(());
         }
         self.lifecycle.postponed.remove(&id);
-        let replica = match (self.groups.remove(id), self.mending.remove(&id)) {
+        let replica = match (self.groups.remove(id), self.repairs.remove(&id)) {
             (Some(mut group), _) => {
                 self.forget_reliance(&mut group);
                 group.retire(&mut self.shared)?.replica
             }
-            (None, Some(mending)) => mending.end(self.shared.now).0,
+            (None, Some(repair)) => repair.end(self.shared.now).0,
             (None, None) => return Ok(()),
         };
         self.release_parent(id);
-        self.forget_history(id);
+        self.forget_lineage(id);
         self.record(id, TOMBSTONE, None, LogPosition::START);
         self.lifecycle.leaving.insert(id, replica.machine);
         Ok(())

@@ -1,5 +1,4 @@
-//! The engine's part in repairing damaged replicas: it knows which replicas are damaged, handles their messages, and
-//! searches for damage.
+//! The engine's side of replica repair: tracks corrupt replicas, routes their messages, and scrubs for corruption.
 
 use std::time::Duration;
 
@@ -9,13 +8,13 @@ use kontiki_transport::Frame;
 
 use crate::engine::Engine;
 use crate::engine::start::Started;
-use crate::error::{Damage, EngineError, MachineError};
+use crate::error::{Corruption, EngineError, MachineError};
 use crate::group::{Group, Retired};
 use crate::machine::{ChangeOutcome, StateMachine};
-use crate::mending::respond::RepairRequest;
-use crate::mending::{Mending, Next};
 use crate::not_taken::NotTaken;
 use crate::outbox::{Outbox, Scrubbed};
+use crate::repair::respond::RepairRequest;
+use crate::repair::{Next, Repair};
 use crate::replica::Replica;
 use crate::transfer::{PartAck, PartDone, ReceivedPart};
 
@@ -23,81 +22,81 @@ use crate::transfer::{PartAck, PartDone, ReceivedPart};
 const SCRUB_SEARCH_MAX: usize = 100;
 
 impl<S: StateMachine> Engine<S> {
-    /// A replica is damaged: it steps down, gives up its core, and is repaired.
-    pub(super) fn begin_mending(&mut self, id: GroupId, damage: Damage) -> Result<(), EngineError> {
+    /// Starts repairing a corrupt replica, which steps down and gives up its core.
+    pub(super) fn begin_repair(&mut self, id: GroupId, corruption: Corruption) -> Result<(), EngineError> {
         if self.groups.place(id).is_some() {
             tracing::warn!(
                 group = id.0,
-                ?damage,
+                damage = ?corruption,
                 "a replica is corrupt and will not participate in its group until it is repaired"
             );
         }
-        self.take_core(id, Some(damage))
+        self.take_core(id, Some(corruption))
     }
 
     /// A replica steps down, and takes no part in its group until the process starts again.
     pub(super) fn halt(&mut self, id: GroupId) -> Result<(), EngineError> {
         self.take_core(id, None)?;
-        self.mending.get_mut(&id).into_iter().for_each(Mending::halt);
+        self.repairs.get_mut(&id).into_iter().for_each(Repair::halt);
         Ok(())
     }
 
-    fn take_core(&mut self, id: GroupId, damage: Option<Damage>) -> Result<(), EngineError> {
+    fn take_core(&mut self, id: GroupId, corruption: Option<Corruption>) -> Result<(), EngineError> {
         let Some(mut group) = self.groups.remove(id) else { return Ok(()) };
         self.forget_reliance(&mut group);
         let children = group.machine_mut().split_off();
         let first_members = group.first_members().clone();
         let Retired { mut replica, members, mut applied_members } = group.retire(&mut self.shared)?;
-        match damage {
+        match corruption {
             None => {}
-            Some(Damage::Entries(first, last)) => self.shared.log.lose(id, first, last),
-            Some(Damage::State) => {
+            Some(Corruption::Entries(first, last)) => self.shared.log.lose(id, first, last),
+            Some(Corruption::State) => {
                 replica.lose_state()?;
                 applied_members = first_members;
             }
         }
-        self.mending.insert(id, Mending::new(replica, members, applied_members, false, &self.shared));
+        self.repairs.insert(id, Repair::new(replica, members, applied_members, false, &self.shared));
         children.into_iter().try_for_each(|child| self.create(child, Some(id)))
     }
 
-    /// Continues the repair of all damaged replicas. Those that are complete get their cores.
-    pub(super) fn continue_mending(&mut self, outbox: &mut dyn Outbox<S>) -> Result<(), EngineError> {
-        let ids: Vec<GroupId> = self.mending.keys().copied().collect();
+    /// Advances the repair of every corrupt replica. A replica whose repair is complete gets a new core.
+    pub(super) fn continue_repairs(&mut self, outbox: &mut dyn Outbox<S>) -> Result<(), EngineError> {
+        let ids: Vec<GroupId> = self.repairs.keys().copied().collect();
         for id in ids {
             // A state machine that executes entries on another thread may come to a split only now.
             for child in self.machine_mut(id).map(StateMachine::split_off).unwrap_or_default() {
                 self.create(child, Some(id))?;
             }
-            let Some(mending) = self.mending.get_mut(&id) else { continue };
-            match mending.proceed(&mut self.shared)? {
+            let Some(repair) = self.repairs.get_mut(&id) else { continue };
+            match repair.proceed(&mut self.shared)? {
                 Next::Wait => {}
                 Next::Checkpoint(job) => outbox.checkpoint(id, job),
-                Next::Whole => self.end_mending(id)?,
+                Next::Whole => self.end_repair(id)?,
             }
         }
         Ok(())
     }
 
-    /// A write for a damaged replica is durable.
+    /// A write for a corrupt replica is durable.
     pub(super) fn persisted(&mut self, id: GroupId, ticket: Ticket) -> Result<(), EngineError> {
         let whole = self
-            .mending
+            .repairs
             .get_mut(&id)
-            .is_some_and(|mending| matches!(mending.persisted(&self.shared.log, ticket), Next::Whole));
-        if whole { self.end_mending(id) } else { Ok(()) }
+            .is_some_and(|repair| matches!(repair.persisted(&self.shared.log, ticket), Next::Whole));
+        if whole { self.end_repair(id) } else { Ok(()) }
     }
 
-    /// A replica is complete again: it gets its core, and takes part in its group.
-    fn end_mending(&mut self, id: GroupId) -> Result<(), EngineError> {
-        let Some(mending) = self.mending.remove(&id) else { return Ok(()) };
-        let (members, applied_members) = mending.memberships();
-        let (replica, mend) = mending.end(self.shared.now);
-        if let Started::Damaged(mut replica, damage) = self.start_core(replica)? {
-            tracing::warn!(group = id.0, ?damage, "a repaired replica is corrupt again");
-            if damage == Damage::State {
+    /// Completes a repair: the replica gets a new core and rejoins its group.
+    fn end_repair(&mut self, id: GroupId) -> Result<(), EngineError> {
+        let Some(repair) = self.repairs.remove(&id) else { return Ok(()) };
+        let (members, applied_members) = repair.memberships();
+        let (replica, mend) = repair.end(self.shared.now);
+        if let Started::Corrupt(mut replica, corruption) = self.start_core(replica)? {
+            tracing::warn!(group = id.0, damage = ?corruption, "a repaired replica is corrupt again");
+            if corruption == Corruption::State {
                 replica.lose_state()?;
             }
-            self.mending.insert(id, Mending::new(*replica, members, applied_members, false, &self.shared));
+            self.repairs.insert(id, Repair::new(*replica, members, applied_members, false, &self.shared));
             return Ok(());
         }
         tracing::info!(group = id.0, %mend, "repaired a corrupt replica");
@@ -108,113 +107,118 @@ impl<S: StateMachine> Engine<S> {
         })
     }
 
-    /// Handles a message to a replica without a core. Messages that help to repair it are used. Requests to a leader
-    /// are answered as by a member that knows none. All others are dropped.
-    pub(super) fn receive_mending(&mut self, from: NodeId, frame: Frame) -> Result<(), EngineError> {
+    /// Handles a message for a replica without a core. Messages that contribute to the repair are processed, requests
+    /// for the leader get the response of a member that knows no leader, and all other messages are dropped.
+    pub(super) fn receive_during_repair(&mut self, from: NodeId, frame: Frame) -> Result<(), EngineError> {
         let id = frame.group();
-        let Some(mending) = self.mending.get_mut(&id) else { return Ok(()) };
+        let Some(repair) = self.repairs.get_mut(&id) else { return Ok(()) };
         let shared = &mut self.shared;
         let done = match frame {
             Frame::Repair { first, last, bytes_max, state, .. } => {
-                mending.repair_requested(shared, from, &RepairRequest { first, last, bytes_max, state })
+                repair.repair_requested(shared, from, &RepairRequest { first, last, bytes_max, state })
             }
             Frame::Repaired { held, payloads, .. } => {
-                mending.answered(shared, from, held, payloads);
+                repair.answered(shared, from, held, payloads);
                 Ok(())
             }
             Frame::SnapshotChunk { meta, sequence, last, rows, .. } => {
-                mending.snapshot_part(shared, &ReceivedPart { from, meta: &meta, sequence, last, rows: &rows })
+                repair.snapshot_part(shared, &ReceivedPart { from, meta: &meta, sequence, last, rows: &rows })
             }
             Frame::Call { id: call, .. } => {
                 shared.send(from, Frame::Answer { group: id, id: call, body: Bytes::new() });
                 Ok(())
             }
             Frame::Answer { id: call, body, .. } => {
-                mending.replica.machine.answered(call, (!body.is_empty()).then_some(body));
+                repair.replica.machine.answered(call, (!body.is_empty()).then_some(body));
                 Ok(())
             }
             Frame::Raft { .. } | Frame::Forward { .. } => {
-                mending.heard(from);
+                repair.heard(from);
                 Ok(())
             }
             Frame::Refused { reason, payloads, .. } => {
-                let machine = &mut mending.replica.machine;
+                let machine = &mut repair.replica.machine;
                 payloads.into_iter().for_each(|head| machine.refused(head, NotTaken::of_code(reason)));
                 Ok(())
             }
             Frame::SnapshotAck { position, sequence, accepted, .. } => {
-                mending.snapshot_answer(shared, from, PartAck { position, sequence, accepted })
+                repair.snapshot_answer(shared, from, PartAck { position, sequence, accepted })
             }
         };
-        self.or_note_damage(id, done)
+        self.or_record_corruption(id, done)
     }
 
-    /// Continues the work of damaged replicas as time passes.
-    pub(super) fn tick_mending(&mut self) -> Result<(), EngineError> {
-        let ids: Vec<GroupId> = self.mending.keys().copied().collect();
+    /// Gives a tick to every replica that is being repaired.
+    pub(super) fn tick_repairs(&mut self) -> Result<(), EngineError> {
+        let ids: Vec<GroupId> = self.repairs.keys().copied().collect();
         for id in ids {
-            let Some(mending) = self.mending.get_mut(&id) else { continue };
-            let done = mending.tick(&mut self.shared);
-            self.or_note_damage(id, done)?;
+            let Some(repair) = self.repairs.get_mut(&id) else { continue };
+            let done = repair.tick(&mut self.shared);
+            self.or_record_corruption(id, done)?;
         }
         Ok(())
     }
 
     /// A part of a snapshot was written.
     pub(super) fn part_written(&mut self, id: GroupId, done: PartDone) -> Result<(), EngineError> {
-        let Some(mending) = self.mending.get_mut(&id) else {
+        let Some(repair) = self.repairs.get_mut(&id) else {
             return self.with(id, |group, shared| group.part_done(shared, done));
         };
-        let done = mending.part_done(&mut self.shared, done);
-        self.or_note_damage(id, done)
+        let done = repair.part_done(&mut self.shared, done);
+        self.or_record_corruption(id, done)
     }
 
-    /// Takes note of further damage if an operation on a damaged replica has found some.
-    fn or_note_damage(&mut self, id: GroupId, done: Result<(), EngineError>) -> Result<(), EngineError> {
+    /// Records any further corruption that an operation on a corrupt replica has found.
+    fn or_record_corruption(&mut self, id: GroupId, done: Result<(), EngineError>) -> Result<(), EngineError> {
         match done {
             Err(error) => {
-                let damage = error.damage().ok_or(error)?;
-                self.note_damage(id, damage)
+                let corruption = error.corruption().ok_or(error)?;
+                self.record_corruption(id, corruption)
             }
             Ok(()) => Ok(()),
         }
     }
 
-    /// A damaged replica has more damage than was known.
-    fn note_damage(&mut self, id: GroupId, damage: Damage) -> Result<(), EngineError> {
-        let Some(mending) = self.mending.get_mut(&id) else { return Ok(()) };
-        match damage {
-            Damage::Entries(first, last) => self.shared.log.lose(id, first, last),
-            Damage::State => mending.lose_state()?,
+    /// Records further corruption in a replica that is already being repaired.
+    fn record_corruption(&mut self, id: GroupId, corruption: Corruption) -> Result<(), EngineError> {
+        let Some(repair) = self.repairs.get_mut(&id) else { return Ok(()) };
+        match corruption {
+            Corruption::Entries(first, last) => self.shared.log.lose(id, first, last),
+            Corruption::State => repair.lose_state()?,
         }
         Ok(())
     }
 
-    /// Handles damage that was found outside of the replica's own operations.
-    fn handle_damage(&mut self, id: GroupId, damage: Damage) -> Result<(), EngineError> {
-        if self.mending.contains_key(&id) { self.note_damage(id, damage) } else { self.begin_mending(id, damage) }
+    /// Handles corruption that was found outside of the replica's own operations.
+    fn handle_corruption(&mut self, id: GroupId, corruption: Corruption) -> Result<(), EngineError> {
+        if self.repairs.contains_key(&id) {
+            self.record_corruption(id, corruption)
+        } else {
+            self.begin_repair(id, corruption)
+        }
     }
 
-    /// A reader found damage in the state. Several readers may report it, some of them after the state was replaced.
-    pub(super) fn state_is_damaged(&mut self, id: GroupId) -> Result<(), EngineError> {
+    /// A reader found corruption in the state. Several readers may report it, some of them after the state was
+    /// replaced.
+    pub(super) fn state_is_corrupt(&mut self, id: GroupId) -> Result<(), EngineError> {
         if self.machine(id).is_none_or(StateMachine::awaits_state) {
             return Ok(());
         }
-        self.handle_damage(id, Damage::State)
+        self.handle_corruption(id, Corruption::State)
     }
 
-    /// A checkpoint has ended, or has found damage.
+    /// A checkpoint has ended, or has found corruption.
     pub(super) fn checkpoint_done(
         &mut self,
         id: GroupId,
         done: Result<S::CheckpointDone, MachineError>,
     ) -> Result<(), EngineError> {
         match done {
-            Ok(done) => match self.mending.get_mut(&id) {
+            Ok(done) => match self.repairs.get_mut(&id) {
                 None => self.with(id, |group, shared| group.finish_checkpoint(shared, done)),
-                Some(mending) => {
-                    let finished = mending.replica.finish_checkpoint(done).map(|_| ());
-                    self.or_note_damage(id, finished)
+                Some(repair) => {
+                    let finished = repair.replica.finish_checkpoint(done).map(|_| ());
+                    self.or_record_corruption(id, finished)
                 }
             },
             Err(error) if !error.damaged => Err(error.into()),
@@ -223,15 +227,15 @@ impl<S: StateMachine> Engine<S> {
                     return Ok(()); // the checkpoint of a state that was replaced
                 }
                 tracing::warn!(group = id.0, %error, "detected corruption while writing a checkpoint");
-                self.handle_damage(id, Damage::State)
+                self.handle_corruption(id, Corruption::State)
             }
         }
     }
 
-    /// A replica, whether it is damaged or not.
+    /// A replica, whether it is corrupt or not.
     pub(super) fn replica_mut(&mut self, id: GroupId) -> Option<&mut Replica<S>> {
-        match self.mending.get_mut(&id) {
-            Some(mending) => Some(&mut mending.replica),
+        match self.repairs.get_mut(&id) {
+            Some(repair) => Some(&mut repair.replica),
             None => self.groups.get_mut(id).map(Group::replica_mut),
         }
     }
@@ -282,14 +286,14 @@ impl<S: StateMachine> Engine<S> {
                     if self.call(id, Group::drop_lost_entries)? == Some(true) {
                         continue;
                     }
-                    self.handle_damage(id, Damage::Entries(gap.first, gap.last))?;
+                    self.handle_corruption(id, Corruption::Entries(gap.first, gap.last))?;
                 }
                 Ok(())
             }
             Scrubbed::State(_, Ok(_)) => Ok(()),
             Scrubbed::State(id, Err(error)) if error.damaged => {
                 tracing::warn!(group = id.0, %error, "the background scrub found corruption in the state of a replica");
-                self.state_is_damaged(id)
+                self.state_is_corrupt(id)
             }
             Scrubbed::State(_, Err(error)) => Err(error.into()),
         }

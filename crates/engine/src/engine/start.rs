@@ -1,4 +1,4 @@
-//! Giving a replica its Raft core: at the start of the process, and again after a damaged replica was repaired.
+//! Giving a replica its Raft core: at the start of the process, and again after a corrupt replica was repaired.
 
 use std::sync::Arc;
 
@@ -9,11 +9,11 @@ use kontiki_raft::{Configuration, GroupId, HardState, Incarnation, Index, Input,
 use crate::bug;
 use crate::engine::Engine;
 use crate::entry::{self, Payload};
-use crate::error::{Damage, EngineError};
+use crate::error::{Corruption, EngineError};
 use crate::group::Group;
 use crate::machine::StateMachine;
-use crate::mending::Mending;
-use crate::mending::accept::term_at;
+use crate::repair::Repair;
+use crate::repair::accept::term_at;
 use crate::replica::{Origin, Replica};
 
 /// What the engine needs to add a replica, apart from its state machine.
@@ -45,8 +45,8 @@ const NOTHING: Recovered = Recovered {
 pub(super) enum Started<S: StateMachine> {
     /// The replica takes part in its group.
     Running,
-    /// The replica is damaged, and takes no part until it is repaired.
-    Damaged(Box<Replica<S>>, Damage),
+    /// The replica is corrupt, and takes no part until it is repaired.
+    Corrupt(Box<Replica<S>>, Corruption),
 }
 
 /// What a start must know about the entries in a log.
@@ -59,7 +59,7 @@ struct Scanned {
 }
 
 impl<S: StateMachine> Engine<S> {
-    /// Adds a replica with its recovered log and the checkpoint of its state machine. A damaged replica takes no part
+    /// Adds a replica with its recovered log and the checkpoint of its state machine. A corrupt replica takes no part
     /// in its group until it is repaired ([`Engine::is_mending`]).
     ///
     /// # Errors
@@ -75,12 +75,12 @@ impl<S: StateMachine> Engine<S> {
     ) -> Result<(), EngineError> {
         let GroupStart { group, configuration, incarnation, seed, force_new_cluster } = start;
         assert!(
-            self.groups.place(group).is_none() && !self.mending.contains_key(&group),
+            self.groups.place(group).is_none() && !self.repairs.contains_key(&group),
             "group {group} was already added"
         );
         assert!(!self.was_removed(group), "group {group} was removed");
         if force_new_cluster {
-            self.forget_history(group);
+            self.forget_lineage(group);
         }
         let checkpoint = machine.checkpointed();
         if recovered.is_none() && (checkpoint.position.index > Index(0) || machine.state_lost()) {
@@ -94,17 +94,17 @@ impl<S: StateMachine> Engine<S> {
         let at_checkpoint = checkpoint.configuration;
         let at_applied =
             if at_checkpoint.voters.is_empty() { Arc::clone(&replica.origin.configuration) } else { at_checkpoint };
-        if let Started::Damaged(mut replica, damage) = self.start_core(replica)? {
-            if damage == Damage::State {
+        if let Started::Corrupt(mut replica, corruption) = self.start_core(replica)? {
+            if corruption == Corruption::State {
                 replica.lose_state()?;
             }
             let newest = self.newest_configuration(group).unwrap_or_else(|| Arc::clone(&at_applied));
-            let mending = Mending::new(*replica, newest, at_applied, force_new_cluster, &self.shared);
+            let repair = Repair::new(*replica, newest, at_applied, force_new_cluster, &self.shared);
             tracing::warn!(
                 group = group.0,
                 "a replica is corrupt and will not participate in its group until it is repaired"
             );
-            self.mending.insert(group, mending);
+            self.repairs.insert(group, repair);
         } else if force_new_cluster {
             self.with(group, |group, shared| group.input(shared, Input::ForceNewCluster))?;
         }
@@ -120,7 +120,7 @@ impl<S: StateMachine> Engine<S> {
         }
     }
 
-    /// Gives a replica its core, which starts from the log. Returns the replica if it is damaged: entries are lost, or
+    /// Gives a replica its core, which starts from the log. Returns the replica if it is corrupt: entries are lost, or
     /// the log begins after the state.
     pub(super) fn start_core(&mut self, replica: Replica<S>) -> Result<Started<S>, EngineError> {
         self.start_core_as(replica, None)
@@ -135,8 +135,8 @@ impl<S: StateMachine> Engine<S> {
     ) -> Result<Started<S>, EngineError> {
         let id = replica.id;
         let recovered = self.shared.log.recovered(id).unwrap_or(NOTHING);
-        if let Some(damage) = missing_entries(&recovered, replica.applied.index) {
-            return Ok(Started::Damaged(Box::new(replica), damage));
+        if let Some(corruption) = missing_entries(&recovered, replica.applied.index) {
+            return Ok(Started::Corrupt(Box::new(replica), corruption));
         }
         let before = replica.applied.index.previous();
         if planted(bug::LAST_ENTRY_APPLIED_AGAIN)
@@ -147,11 +147,11 @@ impl<S: StateMachine> Engine<S> {
         let Scanned { configurations, seal } = match self.scan(id, recovered.compacted.index, recovered.last) {
             Ok(scanned) => scanned,
             Err(error) => {
-                let damage = error.damage().ok_or(error)?;
-                if let Damage::Entries(first, last) = damage {
+                let corruption = error.corruption().ok_or(error)?;
+                if let Corruption::Entries(first, last) = corruption {
                     self.shared.log.lose(id, first, last);
                 }
-                return Ok(Started::Damaged(Box::new(replica), damage));
+                return Ok(Started::Corrupt(Box::new(replica), corruption));
             }
         };
         let node = Node::new(Start {
@@ -171,7 +171,7 @@ impl<S: StateMachine> Engine<S> {
         if let Some(slot) = self.groups.at(place).filter(|_| stands_first == Some(false)) {
             slot.rest.campaigned = Some(recovered.hard_state.term);
         }
-        if stands_first.is_some() || !self.sleeps_until_election(place) {
+        if stands_first.is_some() || !self.quiesces_until_election(place) {
             self.touch(place);
         }
         Ok(Started::Running)
@@ -223,12 +223,12 @@ impl<S: StateMachine> Engine<S> {
 
 /// The entries that are missing if the replica cannot start: lost ones, or the last one before the log if the state
 /// does not contain it.
-fn missing_entries(recovered: &Recovered, applied: Index) -> Option<Damage> {
+fn missing_entries(recovered: &Recovered, applied: Index) -> Option<Corruption> {
     let compacted = recovered.compacted.index;
     if compacted > applied {
-        return Some(Damage::Entries(compacted, compacted));
+        return Some(Corruption::Entries(compacted, compacted));
     }
-    recovered.gaps.first().map(|gap| Damage::Entries(gap.first, gap.last))
+    recovered.gaps.first().map(|gap| Corruption::Entries(gap.first, gap.last))
 }
 
 /// The configuration at the last applied entry.

@@ -41,7 +41,8 @@ impl<S: StateMachine> Group<S> {
         Ok(())
     }
 
-    /// The clock of a core stands still while it sleeps, so it may not know that a learner has long been silent (§4.2.1).
+    /// The clock of a core stands still while it is quiesced, so it may not know that a learner has long been silent
+    /// (§4.2.1).
     fn refuse_silent_learner(&self, shared: &TurnContext, change: &MemberChange) -> Option<ChangeRefusal> {
         let MemberChange::Promote(learner) = *change else { return None };
         let is_silent = shared.away.contains(&learner) && self.members().is_learner(learner);
@@ -77,8 +78,8 @@ impl<S: StateMachine> Group<S> {
         self.excluded
     }
 
-    /// This replica is damaged, and will not see the end of the change.
-    pub(super) fn end_change_on_damage(&mut self) {
+    /// This replica is corrupt, and will not see the end of the change.
+    pub(super) fn end_change_on_corruption(&mut self) {
         self.end_change(ChangeOutcome::Unknown);
     }
 

@@ -1,4 +1,4 @@
-//! What a leader does so that others can tell its history from another one ([`crate::history`]).
+//! What a leader does so that others can tell its lineage from another one ([`crate::split_brain`]).
 
 use std::time::Duration;
 
@@ -9,13 +9,13 @@ use crate::error::EngineError;
 use crate::group::Group;
 use crate::group::entries::Payloads;
 use crate::group::seals::Seals;
-use crate::history::HistoryGuard;
-use crate::history::commits_file::CommitsFile;
-use crate::history::fork::Sample;
-use crate::history::note::Note;
 use crate::machine::StateMachine;
 use crate::orders::FIRST_STATE;
 use crate::shared::TurnContext;
+use crate::split_brain::HistoryGuard;
+use crate::split_brain::commits_file::CommitsFile;
+use crate::split_brain::control_message::ControlMessage;
+use crate::split_brain::fork::Sample;
 
 /// A leader appends a seal when it has applied no command for this many heartbeats.
 const SEAL_HEARTBEATS: u32 = 2;
@@ -73,9 +73,9 @@ impl<S: StateMachine> Group<S> {
         Ok(())
     }
 
-    /// True until the configuration records the first disks, which identify the history. Commands wait for that, so that
-    /// a replica that has one can always tell which history it belongs to.
-    pub(super) fn is_founding(&self) -> bool {
+    /// True until the configuration records the first disks, which identify the lineage. Commands wait for that, so
+    /// that a replica that has one can always tell which lineage it belongs to.
+    pub(super) fn is_bootstrapping(&self) -> bool {
         self.incarnation().is_some()
             && matches!(self.replica.machine.history_guard(), HistoryGuard::Full { .. })
             && self.members().attributes.iter().all(|(_, attributes)| attributes.incarnation.is_none())
@@ -90,7 +90,7 @@ impl<S: StateMachine> Group<S> {
             let sample = Sample::of(&shared.log, self.replica.id, &self.node, disk, prev);
             // Thousands of idle groups that start together have better things to send.
             if sample.command.is_some() || !shared.crowded {
-                shared.send(to, Note::Sample(sample).frame(self.replica.id));
+                shared.send(to, ControlMessage::Sample(sample).frame(self.replica.id));
             }
         }
     }

@@ -8,9 +8,9 @@ use kontiki_raft::{Configuration, GroupId, Incarnation, LogPosition, Node, NodeI
 
 use crate::group::Group;
 use crate::machine::StateMachine;
+use crate::quiescence::{Agreement, Reliance};
 use crate::replica::{Origin, Replica};
 use crate::shared::TurnContext;
-use crate::sleep::{Agreement, Reliance};
 
 /// A replica in as little memory as possible.
 pub(crate) struct Packed<S> {
@@ -70,7 +70,7 @@ impl<S: StateMachine> Packed<S> {
         let applied = LogPosition { term, index: node.applied() };
         let replica = Replica { applied, replay_bytes: replay_bytes.into(), ..Replica::new(id, origin, machine) };
         let reliance = if relies { Reliance::of(&node) } else { Reliance::None };
-        // A leader sleeps only after that.
+        // A leader quiesces only after that.
         let agreement = if matches!(reliance, Reliance::Given { .. }) { Agreement::Reached } else { Agreement::Open };
         Group { reliance, agreement, stirred: false, just_started: leader.is_none(), ..Group::new(replica, node) }
     }

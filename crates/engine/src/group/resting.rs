@@ -1,16 +1,16 @@
-//! What a replica needs ticks for, and on whom it relies when it has none ([`crate::sleep`]).
+//! What a replica needs ticks for, and on whom it relies when it has none ([`crate::quiescence`]).
 
 use kontiki_raft::{Input, NodeId, PaceKind, RoleKind};
 
 use crate::error::EngineError;
 use crate::group::Group;
 use crate::machine::StateMachine;
+use crate::quiescence::{Agreement, Offer, Quiescence, Reign, Reliance};
 use crate::shared::TurnContext;
-use crate::sleep::{Agreement, Offer, Reign, Reliance, Sleep};
 
 impl<S: StateMachine> Group<S> {
     /// True if this replica needs no ticks now. If that depends on the other members, they are asked.
-    pub fn falls_asleep(&mut self, sleep: &mut Sleep, shared: &TurnContext) -> bool {
+    pub fn try_quiesce(&mut self, quiescence: &mut Quiescence, shared: &TurnContext) -> bool {
         if self.node.leader().is_none() && self.node.configuration().voters.is_empty() {
             return !self.has_waiting_work(); // it knows no member, so it can only wait until it is added
         }
@@ -18,7 +18,7 @@ impl<S: StateMachine> Group<S> {
             return false;
         }
         match self.node.role() {
-            RoleKind::Leader => self.is_relied_on(sleep, shared),
+            RoleKind::Leader => self.is_relied_on(quiescence, shared),
             RoleKind::Follower | RoleKind::PreCandidate | RoleKind::Candidate => {
                 matches!(self.reliance, Reliance::Taken { .. })
             }
@@ -26,16 +26,16 @@ impl<S: StateMachine> Group<S> {
     }
 
     pub(super) fn may_sleep(&self, shared: &TurnContext) -> bool {
-        shared.lets_groups_sleep && self.replica.machine.may_sleep()
+        shared.quiescence_enabled && self.replica.machine.may_sleep()
     }
 
     /// True if all members that can be heard rely on this leader. Otherwise they are asked, if that is due.
-    fn is_relied_on(&mut self, sleep: &mut Sleep, shared: &TurnContext) -> bool {
+    fn is_relied_on(&mut self, quiescence: &mut Quiescence, shared: &TurnContext) -> bool {
         let (mut question, is_due) = match std::mem::replace(&mut self.agreement, Agreement::Reached) {
             Agreement::Reached => return true,
-            Agreement::Open => (Box::new(sleep.question(shared.now)), true),
+            Agreement::Open => (Box::new(quiescence.question(shared.now)), true),
             Agreement::Asked(question) => {
-                let is_due = shared.now.saturating_sub(question.sent) >= sleep.retry_after;
+                let is_due = shared.now.saturating_sub(question.sent) >= quiescence.retry_after;
                 (question, is_due)
             }
         };
@@ -47,7 +47,7 @@ impl<S: StateMachine> Group<S> {
         }
         if is_due {
             let reign = Reign { group: self.replica.id, term: self.node.term() };
-            missing.for_each(|id| sleep.ask(id, Offer { reign, number: question.number }));
+            missing.for_each(|id| quiescence.ask(id, Offer { reign, number: question.number }));
             question.sent = shared.now;
         }
         self.agreement = Agreement::Asked(question);
@@ -85,7 +85,7 @@ impl<S: StateMachine> Group<S> {
         matches!(self.node.role(), RoleKind::PreCandidate | RoleKind::Candidate)
     }
 
-    /// True if this replica is a candidate, or has won and has only its own work to finish before it sleeps.
+    /// True if this replica is a candidate, or has won and has only its own work to finish before it quiesces.
     pub fn is_taking_office(&self) -> bool {
         let is_new = self.node.role() == RoleKind::Leader && !self.in_use && self.replica.machine.may_sleep();
         self.is_candidate() || is_new && !matches!(self.agreement, Agreement::Reached)
@@ -167,13 +167,13 @@ impl<S: StateMachine> Group<S> {
         self.agreement.note(from, offer.number)
     }
 
-    /// The followers must be asked again before this leader sleeps.
+    /// The followers must be asked again before this leader quiesces.
     pub fn reopen_agreement(&mut self) {
         self.agreement = Agreement::Open;
     }
 
-    /// A member does not hear this replica. If that is a leader which would fall asleep again without sending a heartbeat, it
-    /// repeats its last message to the member, and asks it anew.
+    /// A member does not hear this replica. If that is a leader which would quiesce again without sending a heartbeat,
+    /// it repeats its last message to the member, and asks it anew.
     pub(super) fn greet_if_relied_on(&mut self, shared: &mut TurnContext, member: NodeId) -> Result<(), EngineError> {
         let was_asked = !matches!(self.agreement, Agreement::Open);
         if !was_asked || self.node.role() != RoleKind::Leader || !self.members().is_member(member) {
@@ -208,26 +208,26 @@ impl<S: StateMachine> Group<S> {
     }
 
     /// The replica loses its core, so what was agreed ends.
-    pub fn end_reliance(&mut self, sleep: &mut Sleep) {
+    pub fn end_reliance(&mut self, quiescence: &mut Quiescence) {
         let group = self.replica.id;
         match std::mem::take(&mut self.reliance) {
             Reliance::Given { term, .. } => {
                 let others = self.members().members().into_iter().filter(|id| *id != self.node.id());
-                others.for_each(|id| sleep.give_up(Reign { group, term }, id));
+                others.for_each(|id| quiescence.give_up(Reign { group, term }, id));
             }
-            Reliance::Taken { term, leader } => sleep.give_up(Reign { group, term }, leader),
+            Reliance::Taken { term, leader } => quiescence.give_up(Reign { group, term }, leader),
             Reliance::None | Reliance::Doubted(_) => {}
         }
     }
 
     /// Ends an agreement that the last turn has made untrue, and tells those who would not notice.
-    pub fn review_reliance(&mut self, sleep: &mut Sleep) {
+    pub fn review_reliance(&mut self, quiescence: &mut Quiescence) {
         let (group, present) = (self.replica.id, Reliance::of(&self.node));
         if std::mem::take(&mut self.misses_leader)
             && let Reliance::Taken { term, leader } = present
         {
             self.reliance = Reliance::None;
-            sleep.give_up(Reign { group, term }, leader);
+            quiescence.give_up(Reign { group, term }, leader);
         }
         if self.reliance == present {
             return;
@@ -239,12 +239,12 @@ impl<S: StateMachine> Group<S> {
             Reliance::Taken { term, .. } if self.may_campaign() => self.reliance = Reliance::Doubted(term),
             Reliance::Doubted(term) => match present {
                 // The leader was heard before such a request was sent.
-                Reliance::Taken { leader, .. } => sleep.give_up(Reign { group, term }, leader),
+                Reliance::Taken { leader, .. } => quiescence.give_up(Reign { group, term }, leader),
                 Reliance::None | Reliance::Given { .. } | Reliance::Doubted(_) => {
                     self.reliance = Reliance::Doubted(term)
                 }
             },
-            Reliance::Taken { term, leader } => sleep.give_up(Reign { group, term }, leader),
+            Reliance::Taken { term, leader } => quiescence.give_up(Reign { group, term }, leader),
             Reliance::Given { term, .. } => {
                 self.reopen_agreement();
                 let continues = matches!(present, Reliance::Given { term: now, .. } if now == term);
@@ -252,9 +252,9 @@ impl<S: StateMachine> Group<S> {
                     self.reliance = present;
                 }
                 let mut members = self.members().members();
-                let excluded = sleep.others(&members);
+                let excluded = quiescence.others(&members);
                 members.retain(|id| !continues && *id != self.node.id());
-                excluded.into_iter().chain(members).for_each(|id| sleep.give_up(Reign { group, term }, id));
+                excluded.into_iter().chain(members).for_each(|id| quiescence.give_up(Reign { group, term }, id));
             }
         }
     }

@@ -11,7 +11,8 @@ use crate::machine::StateMachine;
 use crate::shared::TurnContext;
 use crate::transfer::{Outcome, Outgoing, PartAck};
 
-/// So many refusals in a row are repeated at once. A receiver that has restarted causes one, and damage on the way another.
+/// So many refusals in a row are repeated at once. A receiver that has restarted causes one, and corruption on the way
+/// another.
 const REFUSALS_WITHOUT_PAUSE: u32 = 2;
 /// The pause after the next one. It doubles with each further refusal, up to `PAUSE_MAX`.
 const PAUSE_FIRST: Duration = Duration::from_secs(1);

@@ -1,6 +1,6 @@
 //! Runs an engine with real threads: one for the engine, if no other thread runs it (see [`Inbox`]); one that writes
 //! the log; and one for everything that no client waits for: checkpoints, received snapshots, and the search for
-//! damage.
+//! corruption.
 
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
@@ -13,11 +13,11 @@ use kontiki_world::{Clock, lower_thread_priority};
 use crate::engine::Engine;
 use crate::error::EngineError;
 use crate::event::Event;
-use crate::history::commits_file::CommitsJob;
 use crate::machine::{CheckpointJob, StateMachine};
 use crate::outbox::{Outbox, Scrub};
 use crate::runtime::inbox::{Driver, Inbox};
 use crate::runtime::timings::Timings;
+use crate::split_brain::commits_file::CommitsJob;
 use crate::transfer::PartJob;
 
 /// A running engine. Dropping it stops the threads and waits for them.

@@ -56,7 +56,7 @@ pub enum Part {
     /// There is no new result yet. Either the part is being written; then the last written part is acknowledged again,
     /// if there is one, to show that the receiver still works. Or earlier parts are missing and will be sent again.
     Pending(Option<u64>),
-    /// The part is damaged, the disk is full, or the first parts of this transfer are missing. The sender must start
+    /// The part is corrupt, the disk is full, or the first parts of this transfer are missing. The sender must start
     /// from the beginning.
     Refused,
 }

@@ -1,7 +1,7 @@
 //! A whole cluster in one thread. It uses the real engine, log and frames on simulated disks, network and time, all
 //! from one seed.
 
-pub mod damage;
+pub mod corruption;
 mod disks;
 pub mod ledger;
 

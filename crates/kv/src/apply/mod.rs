@@ -1,7 +1,7 @@
 //! What each command of the log does to the state, and what is reported about it.
 //!
-//! This folder must not know where a command comes from, nor when a checkpoint is written. The result depends only on
-//! the state and the command, so it is the same on every member.
+//! This directory must not know where a command comes from, nor when a checkpoint is written. The result depends only
+//! on the state and the command, so it is the same on every member.
 
 pub(crate) mod auth;
 pub(crate) mod digest;

@@ -1,7 +1,7 @@
 //! The state file: the checkpoints that are written to it, the checksums of its blocks, and the large values that stay
 //! in the log beside it.
 //!
-//! This folder must not know the commands, nor how requests are answered. A checkpoint receives the tables in memory
+//! This directory must not know the commands, nor how requests are answered. A checkpoint receives the tables in memory
 //! that it writes out.
 
 pub(crate) mod base;

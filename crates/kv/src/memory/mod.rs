@@ -1,6 +1,6 @@
 //! What was written since the last checkpoint, in memory.
 //!
-//! This folder must not know the state file, nor which commands wrote the rows.
+//! This directory must not know the state file, nor which commands wrote the rows.
 
 pub(crate) mod arena;
 pub(crate) mod memtable;

@@ -1,7 +1,7 @@
 //! Reads keys at the latest revision or at an older one: ranges, counts and history. It combines the tables in memory
 //! and the state file.
 //!
-//! This folder must not know how commands change the state, and it writes nothing.
+//! This directory must not know how commands change the state, and it writes nothing.
 
 pub(crate) mod budget;
 pub(crate) mod changes;

@@ -1,7 +1,7 @@
 //! Requests, commands and their results as plain data; how commands are encoded in the log; and the checks that need no
 //! state.
 //!
-//! This folder must not know the state, nor how it is stored.
+//! This directory must not know the state, nor how it is stored.
 
 mod auth;
 pub(crate) mod check;

@@ -1,6 +1,6 @@
 //! How rows look in bytes: their keys, and the versions of user keys.
 //!
-//! This folder must not know where a row is stored, in memory or in the state file.
+//! This directory must not know where a row is stored, in memory or in the state file.
 
 pub(crate) mod change;
 pub(crate) mod key;

@@ -1,7 +1,7 @@
 //! Operations on the whole state: sending and receiving snapshots, checking a state file, finding damage early,
 //! rewriting the file, and starting a new cluster with a state.
 //!
-//! This folder must not know `kv` and `reader`, the two ways into the crate. It gets a checkpoint or a state to work
+//! This directory must not know `kv` and `reader`, the two ways into the crate. It gets a checkpoint or a state to work
 //! on.
 
 pub(crate) mod hash;

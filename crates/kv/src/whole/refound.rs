@@ -17,6 +17,7 @@ const BUMPED_REVISION_MAX: i64 = i64::MAX - (1 << 48);
 
 /// The differences in the new cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[doc(alias = "bootstrap")]
 pub struct Refounding {
     /// The bytes to store with the state, instead of the old ones: the membership of the new cluster.
     pub opaque: Bytes,
@@ -27,6 +28,7 @@ pub struct Refounding {
 
 /// The first state of the new cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(alias = "bootstrap")]
 pub struct Founded {
     /// Index and term of the last log entry in the state.
     pub applied: (u64, u64),
@@ -40,6 +42,7 @@ pub struct Founded {
 ///
 /// # Errors
 /// If the file has no complete state or cannot be written.
+#[doc(alias = "bootstrap")]
 pub fn refound(backend: impl StorageBackend, refounding: &Refounding) -> Result<Founded, KvError> {
     let file = Arc::new(File::open(backend, CACHE_BYTES, 0)?);
     let base = Base::pin(Arc::clone(&file))?;

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::damage::damage_of;
+use super::corruption::damage_of;
 use super::workload::steps;
 use super::*;
 use crate::format::record::{Record, directory};

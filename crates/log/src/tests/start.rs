@@ -64,7 +64,7 @@ fn batches_are_counted_over_all_segments() {
         let mut files = files.clone();
         set_headers(&mut files, &SegmentHeader { first_sequence, ..second }, &[Part::Log, Part::Ledger]);
         let disk = disk_of(&files);
-        let damage = damage::damage_of(&disk);
+        let damage = corruption::damage_of(&disk);
         let least = Damage::WrongSequence { expected: 2, found: 1 };
         assert_eq!(damage == least, first_sequence == 1, "{first_sequence}: {damage:?}");
         assert_eq!(image(&disk), files, "nothing is changed");

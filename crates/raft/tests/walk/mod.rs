@@ -1,9 +1,9 @@
 //! A walk: many actions happen to a cluster. Then the faults end, and everything that has begun must come to an end.
 
 pub mod action;
-pub mod chance;
 pub mod choose;
 pub mod plan;
+pub mod random;
 pub mod shrink;
 
 use std::collections::BTreeMap;

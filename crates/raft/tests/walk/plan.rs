@@ -2,7 +2,7 @@
 
 use kontiki_raft::{Attributes, Configuration, Lease, NodeId, Settings};
 
-use super::chance::Chance;
+use super::random::Randomness;
 use crate::cluster::{Beginning, life};
 
 /// The number of members in each walk. Some of them wait to be added.
@@ -44,30 +44,30 @@ pub struct Faults {
 
 impl Plan {
     pub fn new(seed: u64) -> Plan {
-        let mut chance = Chance::new(seed);
-        let settings = settings(&mut chance);
-        let lives = chance.percent(60);
-        let bound = lives && chance.percent(70);
-        let drift = chance.percent(40).then(|| chance.of(&[0, 100, 250]));
-        let rates = (0..MEMBERS).map(|_| 1000 - chance.below(drift.unwrap_or(0) as usize + 1) as u64).collect();
+        let mut random = Randomness::new(seed);
+        let settings = settings(&mut random);
+        let lives = random.percent(60);
+        let bound = lives && random.percent(70);
+        let drift = random.percent(40).then(|| random.of(&[0, 100, 250]));
+        let rates = (0..MEMBERS).map(|_| 1000 - random.below(drift.unwrap_or(0) as usize + 1) as u64).collect();
         let faults = Faults {
-            loss: chance.of(&[0, 5, 20]),
-            repetition: chance.of(&[0, 5, 10]),
-            delay: chance.of(&[0, 5, 20]),
-            slow_disks: chance.one_in(2),
-            crashes: !chance.one_in(4),
-            wipes: lives && chance.one_in(2),
-            cuts: !chance.one_in(3),
-            pauses: chance.one_in(3),
-            snapshots: !chance.one_in(3),
-            changes: !chance.one_in(5),
+            loss: random.of(&[0, 5, 20]),
+            repetition: random.of(&[0, 5, 10]),
+            delay: random.of(&[0, 5, 20]),
+            slow_disks: random.one_in(2),
+            crashes: !random.one_in(4),
+            wipes: lives && random.one_in(2),
+            cuts: !random.one_in(3),
+            pauses: random.one_in(3),
+            snapshots: !random.one_in(3),
+            changes: !random.one_in(5),
         };
-        let other_settings = chance.one_in(6).then(|| {
+        let other_settings = random.one_in(6).then(|| {
             let other = Settings { pre_vote: !settings.pre_vote, ..settings };
-            (NodeId(1 + chance.below(5) as u64), other)
+            (NodeId(1 + random.below(5) as u64), other)
         });
-        let configuration = configuration(&mut chance, drift, bound, &settings);
-        let applies_at_once = !chance.one_in(3);
+        let configuration = configuration(&mut random, drift, bound, &settings);
+        let applies_at_once = !random.one_in(3);
         Plan { seed, configuration, settings, other_settings, lives, applies_at_once, faults, drift, rates }
     }
 
@@ -138,24 +138,24 @@ impl Plan {
     }
 }
 
-fn settings(chance: &mut Chance) -> Settings {
+fn settings(random: &mut Randomness) -> Settings {
     Settings {
-        election_timeout_ticks: 8 + chance.below(8) as u32,
-        heartbeat_interval_ticks: 1 + chance.below(2) as u32,
-        pre_vote: !chance.one_in(4),
-        check_quorum: !chance.one_in(4),
-        tell_commit_at_once: !chance.one_in(3),
-        append_bytes_max: 1 + chance.below(4) as u64,
-        inflight_messages_max: 1 + chance.below(4),
-        inflight_bytes_max: 2 + chance.below(12) as u64,
+        election_timeout_ticks: 8 + random.below(8) as u32,
+        heartbeat_interval_ticks: 1 + random.below(2) as u32,
+        pre_vote: !random.one_in(4),
+        check_quorum: !random.one_in(4),
+        tell_commit_at_once: !random.one_in(3),
+        append_bytes_max: 1 + random.below(4) as u64,
+        inflight_messages_max: 1 + random.below(4),
+        inflight_bytes_max: 2 + random.below(12) as u64,
         uncommitted_bytes_max: 20,
     }
 }
 
 /// Groups of three to seven members. Some have learners, and some are in the middle of a change.
-fn configuration(chance: &mut Chance, drift: Option<u32>, bound: bool, settings: &Settings) -> Configuration {
+fn configuration(random: &mut Randomness, drift: Option<u32>, bound: bool, settings: &Settings) -> Configuration {
     let ids = |range: std::ops::RangeInclusive<u64>| range.map(NodeId).collect::<Vec<_>>();
-    let (voters, outgoing, learners) = match chance.below(10) {
+    let (voters, outgoing, learners) = match random.below(10) {
         0 => (ids(1..=2), vec![], vec![]),
         1 => (ids(1..=4), vec![], vec![]),
         2 => (ids(1..=5), vec![], ids(6..=6)),
@@ -167,14 +167,14 @@ fn configuration(chance: &mut Chance, drift: Option<u32>, bound: bool, settings:
         _ => (ids(1..=3), vec![], vec![]),
     };
     let mut first = Configuration { voters, outgoing, learners, ..Configuration::default() };
-    if let Some(drift_permille) = drift.filter(|_| chance.percent(70)) {
+    if let Some(drift_permille) = drift.filter(|_| random.percent(70)) {
         first.lease =
-            Some(Lease { ticks: 3 + chance.below(settings.election_timeout_ticks as usize) as u32, drift_permille });
+            Some(Lease { ticks: 3 + random.below(settings.election_timeout_ticks as usize) as u32, drift_permille });
     }
     for id in first.members() {
         let incarnation = bound.then(|| life(id, 1));
-        let promote = first.is_learner(id) && chance.one_in(2);
-        let priority = if chance.one_in(6) { chance.of(&[50, 200]) } else { Attributes::PRIORITY };
+        let promote = first.is_learner(id) && random.one_in(2);
+        let priority = if random.one_in(6) { random.of(&[50, 200]) } else { Attributes::PRIORITY };
         first.set_attributes(id, Attributes { incarnation, priority, promote });
     }
     first

@@ -1,0 +1,82 @@
+//! Split brain: members that end up in different lineages.
+
+use std::path::Path;
+
+use kontiki_embed::{Builder, Error, Network, Node, NodeId};
+
+use crate::support::{GROUP, Sum, add, leader, quick, sum, until};
+
+fn member(dir: &Path, network: &Network, id: u64) -> Builder<Sum> {
+    Node::builder(NodeId(id)).data_dir(dir.join(id.to_string())).network(network).settings(quick())
+}
+
+async fn start(builder: Builder<Sum>) -> Node<Sum> {
+    builder.start(|_| Sum::default()).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_survivor_of_two_empty_directories_stays_out_and_keeps_its_data() {
+    let (dir, network) = (tempfile::tempdir().unwrap(), Network::new([1, 2, 3].map(NodeId)));
+    let node = |id| member(dir.path(), &network, id);
+    let first = [start(node(1)).await, start(node(2)).await, start(node(3)).await];
+    assert_eq!(add(&first[0].group(GROUP), 7).await, Ok(7));
+    for node in first {
+        node.shutdown().await;
+    }
+    ["2", "3"].iter().for_each(|id| std::fs::remove_dir_all(dir.path().join(id)).unwrap());
+    let second = [start(node(2)).await, start(node(3)).await];
+    assert_eq!(add(&second[0].group(GROUP), 100).await, Ok(100));
+
+    let survivor = start(node(1)).await;
+    let group = survivor.group(GROUP);
+    until("the survivor notices", || group.conflict().unwrap().is_some_and(|conflict| conflict.isolated)).await;
+    until("the others notice", || second.iter().all(|node| node.metrics().in_conflict == 1)).await;
+    assert!(matches!(sum(&group).await, Err(Error::OtherHistory(_))));
+    assert!(add(&group, 1).await.unwrap_err().to_string().contains("bootstrapped twice"));
+    assert_eq!(second[0].group(GROUP).conflict().unwrap().unwrap().members, [NodeId(1)]);
+    assert_eq!(sum(&second[1].group(GROUP)).await, Ok(100));
+
+    drop(second);
+    survivor.shutdown().await;
+    let alone = start(node(1).force_new_cluster()).await;
+    assert_eq!(add(&alone.group(GROUP), 1).await, Ok(8));
+
+    // The flag is forgotten in its program.
+    let new = start(node(2).data_dir(dir.path().join("new")).join()).await;
+    alone.group(GROUP).add_learner(NodeId(2)).await.unwrap();
+    assert_eq!(add(&new.group(GROUP), 1).await, Ok(9));
+    alone.shutdown().await;
+    let again = start(node(1).force_new_cluster()).await;
+    assert_eq!(add(&again.group(GROUP), 1).await, Ok(10));
+    assert_eq!(sum(&new.group(GROUP)).await, Ok(10), "the new member was thrown out");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_ran_alone_takes_no_commands_once_it_is_added() {
+    let dir = tempfile::tempdir().unwrap();
+    let lone = start(member(dir.path(), &Network::new([NodeId(2)]), 2)).await;
+    assert_eq!(add(&lone.group(GROUP), 7).await, Ok(7));
+    lone.shutdown().await;
+
+    let network = Network::new([NodeId(1)]);
+    let cluster = [start(member(dir.path(), &network, 1)).await];
+    let refusal = member(dir.path(), &network, 2).join().start(|_| Sum::default()).await.unwrap_err();
+    assert!(refusal.to_string().contains("bootstrapped group 1 as its only member"), "{refusal}");
+    drop(cluster);
+
+    // Its program names both as members instead.
+    let network = Network::new([NodeId(1), NodeId(2)]);
+    let nodes = [start(member(dir.path(), &network, 1)).await, start(member(dir.path(), &network, 2)).await];
+    leader(&nodes[..1]).await;
+    nodes[0].group(GROUP).add_learner(NodeId(2)).await.unwrap();
+    until("it notices", || nodes[1].group(GROUP).status().unwrap().in_conflict).await;
+    assert!(matches!(add(&nodes[1].group(GROUP), 1).await, Err(Error::OtherHistory(_))));
+    assert_eq!(add(&nodes[0].group(GROUP), 1).await, Ok(1), "the cluster is not kept from its work");
+    until("the cluster notices", || nodes[0].group(GROUP).status().unwrap().in_conflict).await;
+    nodes[0].group(GROUP).remove(NodeId(2)).await.unwrap();
+    until("the conflict ends", || match nodes[0].group(GROUP).conflict().unwrap() {
+        Some(conflict) if conflict.isolated => panic!("nor after it has removed that member: {conflict:?}"),
+        conflict => conflict.is_none(),
+    })
+    .await;
+}
